@@ -8,8 +8,9 @@ from typing import Any
 import msgspec
 
 from holdfast.core.identity import effects, fields, listing
-from holdfast.core.identity.context import directory, mounts
+from holdfast.core.identity.context import alias_mounts, directory
 from holdfast.core.identity.directory import Directory, default_name, new_id
+from holdfast.core.identity.entities import persona_update
 from holdfast.core.identity.records import ALIASES_MAX, Alias, Entity
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
@@ -18,32 +19,32 @@ _FIELDS: Mapping[str, Field] = {
     "name": fields.ALIAS_NAME,
     "mount_accessor": Text("Accessor of the auth method's mount, as listed by sys/auth."),
     "canonical_id": Text("ID of the entity that owns the alias. If omitted, a new entity is created."),
+    "entity_id": Text("Deprecated name for canonical_id.", deprecated="canonical_id"),
     "custom_metadata": fields.IdentityMetadata("Custom metadata of the alias, as string key-value pairs."),
 }
 
 
 def alias_paths() -> Sequence[PathSpec]:
-    """Return the paths below `identity/entity-alias`."""
+    """Return the paths below `identity/entity-alias`, and below its deprecated names `alias` and `persona`."""
+    create = OperationSpec(_write, "Create or update an entity alias.", {**_FIELDS, "id": Text("ID of the alias.")})
+    update = OperationSpec(_write, "Update an entity alias.", _FIELDS)
     return (
+        PathSpec("entity-alias", {Operation.UPDATE: create}, "Entity aliases."),
+        *_id_paths("entity-alias", update),
+        PathSpec("alias", {Operation.UPDATE: create}, "Deprecated name for entity-alias."),
+        *_id_paths("alias", update),
+        *_id_paths("persona", persona_update()),
+    )
+
+
+def _id_paths(name: str, update: OperationSpec) -> Sequence[PathSpec]:
+    return (
+        PathSpec(f"{name}/id", listing.listing(_list), "The IDs of the entity aliases."),
         PathSpec(
-            "entity-alias",
-            {
-                Operation.UPDATE: OperationSpec(
-                    _write, "Create or update an entity alias.", {**_FIELDS, "id": Text("ID of the alias.")}
-                )
-            },
-            "Entity aliases.",
-        ),
-        PathSpec(
-            "entity-alias/id",
-            listing.listing(_list),
-            "The IDs of the entity aliases.",
-        ),
-        PathSpec(
-            "entity-alias/id/{id}",
+            f"{name}/id/{{id}}",
             {
                 Operation.READ: OperationSpec(_read, "Read an entity alias."),
-                Operation.UPDATE: OperationSpec(_write, "Update an entity alias.", _FIELDS),
+                Operation.UPDATE: update,
                 Operation.DELETE: OperationSpec(
                     _delete, "Delete an entity alias. The next login with its name creates a new entity."
                 ),
@@ -58,7 +59,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     entity = await directory(view).entity_of_alias_id(ctx.fields["id"])
     if entity is None:
         raise NotFound("no such alias: see identity/entity-alias/id")
-    alias = fields.alias_to_response(_alias_by_id(entity, ctx.fields["id"]), entity.id, await mounts(view))
+    alias = fields.alias_to_response(_alias_by_id(entity, ctx.fields["id"]), entity.id, await alias_mounts(ctx, view))
     return Response(data={**alias, "namespace_id": ctx.scope.id})
 
 
@@ -81,7 +82,7 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
             if id_
             else next(a for a in owner.aliases if (a.mount_accessor, a.name) == (accessor, name))
         )
-    if accessor and fields.mounted(await mounts(view), accessor) is None:
+    if accessor and fields.mounted(await alias_mounts(ctx, view), accessor) is None:
         raise InvalidArgument("no mount has this accessor: see sys/auth", field="mount_accessor")
     alias = existing or Alias(
         id=new_id(ctx.random_bytes), name=name, mount_accessor=accessor, created=ctx.now, updated=ctx.now
@@ -96,7 +97,11 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     alias = msgspec.structs.replace(alias, **changes)
     if existing is not None:
         await effects.authorize_alias_write(ctx, effects.WRITE_ENTITY_ALIAS, existing.id)
-    entity = await _put(ctx, entities, owner, alias, ctx.data["canonical_id"])
+    canonical_id = ctx.data["canonical_id"] or ctx.data["entity_id"]
+    is_unchanged = existing is not None and msgspec.structs.replace(existing, updated=ctx.now) == alias
+    if ctx.like_vault and is_unchanged and owner is not None and canonical_id in ("", owner.id):
+        return Response()
+    entity = await _put(ctx, entities, owner, alias, canonical_id)
     return Response(data={"id": alias.id, "canonical_id": entity.id})
 
 
@@ -117,7 +122,7 @@ async def _put(
         return created
     others = tuple(other for other in target.aliases if other.id != alias.id)
     if any(other.mount_accessor == alias.mount_accessor for other in others):
-        raise AlreadyExists("the entity already has an alias for this mount: update or delete that alias first")
+        raise AlreadyExists("Alias already exists for requested entity and mount accessor: update or delete it first")
     if len(others) >= ALIASES_MAX:
         raise FailedPrecondition(f"an entity can have at most {ALIASES_MAX} aliases")
     if owner is not None and owner.id != target.id:
@@ -138,7 +143,7 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:
-    entities, table = directory(view), await mounts(view)
+    entities, table = directory(view), await alias_mounts(ctx, view)
 
     def info(id_: str, entity: Entity) -> dict[str, Any]:
         return fields.alias_data(_alias_by_id(entity, id_), entity.id, table)

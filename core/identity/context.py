@@ -10,6 +10,7 @@ from contextlib import AbstractContextManager
 from typing import TypeVar
 
 from holdfast.core.identity.directory import Directory
+from holdfast.core.mounts.built_in import TOKEN_PATH, built_in_mounts
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable, mount_table_in
 from holdfast.core.plugin import HandlerContext, StorageView
@@ -79,6 +80,12 @@ async def drop_later(ctx: HandlerContext, view: StorageView, part: str) -> None:
     table = await mounts(view)
     prefix = f"{identity_prefix(ctx.scope)}/{part}"
     view.put(MOUNTS_NAME, MountTable(table.mounts, (*table.dropping, prefix)).encode())
+
+
+async def alias_mounts(ctx: HandlerContext, view: StorageView) -> MountTable:
+    """Return the mounts that an alias can name: the namespace's mount table and the token auth method."""
+    tokens = (await built_in_mounts(view, ctx.scope))[TOKEN_PATH]
+    return MountTable({**(await mounts(view)).mounts, TOKEN_PATH: tokens})
 
 
 async def mounts(view: StorageView) -> MountTable:

@@ -1,13 +1,13 @@
 """The identity store of one namespace, as seen by one request.
 
 entity/<id>                          the entity, with its aliases and the IDs of its groups
-entity-name/<lowercase name>         the entity's ID
+entity-name/<`name_key`>             the entity's ID
 moved/<id>                           the ID of the entity that this one was merged into
 alias/<id>                           the ID of the alias's entity
 alias-of/<accessor>/<hash of name>   the ID of the alias's entity; a login reads this and the entity
 alias-case/<accessor>/<hash>/<hash>  an alias name with upper-case letters, below the hash of its lower-case form
 group/<id>                           the group, with its alias, member groups and parent groups
-group-name/<lowercase name>          the group's ID
+group-name/<`name_key`>              the group's ID
 group-alias/<id>                     the ID of the alias's group
 group-alias-of/<accessor>/<hash>     the ID of the alias's group
 imported-mount/<accessor>            empty; the mount has entries in one of the next two indexes
@@ -17,8 +17,7 @@ member/<group>/<entity>              empty; only for listing members, since the 
 mfa                                  MFA methods and login enforcements (`mfa/settings.py`)
 factor/<entity>/<method>             an entity's MFA secret (`mfa/factors.py`)
 
-Every index entry is written in the same batch as its record. Name lookups are case-sensitive, but two names that differ
-only in case cannot coexist.
+Every index entry is written in the same batch as its record. Two names that differ only in case cannot coexist.
 """
 
 from __future__ import annotations
@@ -44,6 +43,9 @@ _ASCII_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
 
 Unicode case folding would equate different names, such as one with a Kelvin sign and one with a K.
 """
+
+_ALIAS_TAKEN = "alias with combination of mount accessor and name already exists"
+GROUP_ALIAS_TAKEN = "combination of mount and group alias name is already in use"
 
 
 class Directory:
@@ -71,10 +73,10 @@ class Directory:
         target = await self._get("moved", id_)
         return None if target is None else await self._entity_at(target)
 
-    async def entity_named(self, name: str) -> Entity | None:
-        """Return the entity with exactly this name, or None."""
-        entity = await self._entity_by(f"entity-name/{name.lower()}") if name else None
-        return entity if entity is not None and entity.name == name else None
+    async def entity_named(self, name: str, *, any_case: bool = False) -> Entity | None:
+        """Return the entity with this name, or None."""
+        entity = await self._entity_by(f"entity-name/{name_key(name)}") if name else None
+        return entity if entity is not None and (any_case or entity.name == name) else None
 
     async def entity_of_alias(self, accessor: str, name: str) -> Entity | None:
         """Return the entity that has this alias on a mount, or None. Both records are cached, since logins repeat."""
@@ -118,12 +120,8 @@ class Directory:
         """
         if before is None or before.name.lower() != entity.name.lower():
             if before is not None:
-                self._view.delete(f"entity-name/{before.name.lower()}")
-            await self._claim(
-                f"entity-name/{entity.name.lower()}",
-                entity.id,
-                "an entity with this name (ignoring case)",
-            )
+                self._view.delete(f"entity-name/{name_key(before.name)}")
+            await self._claim_name("entity", entity)
         new = {alias.id: alias for alias in entity.aliases}
         old = {} if before is None else {alias.id: alias for alias in before.aliases}
         for id_, alias in old.items():
@@ -137,9 +135,7 @@ class Directory:
             if id_ not in old:
                 self._view.put(f"alias/{id_}", entity.id.encode())
             if id_ not in old or _alias_key(old[id_]) != _alias_key(alias):
-                await self._claim(
-                    _alias_path("alias-of", *_alias_key(alias)), entity.id, "an alias with this name and mount"
-                )
+                await self._claim(_alias_path("alias-of", *_alias_key(alias)), entity.id, _ALIAS_TAKEN)
         joined = set(entity.groups)
         left = set() if before is None else set(before.groups)
         for group in sorted(left - joined):
@@ -153,7 +149,7 @@ class Directory:
     def drop_entity(self, entity: Entity) -> None:
         """Delete an entity and its index entries."""
         self._view.delete(f"entity/{entity.id}")
-        self._view.delete(f"entity-name/{entity.name.lower()}")
+        self._view.delete(f"entity-name/{name_key(entity.name)}")
         for alias in entity.aliases:
             self._view.delete(f"alias/{alias.id}")
             self._unindex_alias(alias)
@@ -184,10 +180,10 @@ class Directory:
             self._groups[id_] = None if record is None else decode(record, Group)
         return self._groups[id_]
 
-    async def group_named(self, name: str) -> Group | None:
-        """Return the group with exactly this name, or None."""
-        group = await self._group_by(f"group-name/{name.lower()}") if name else None
-        return group if group is not None and group.name == name else None
+    async def group_named(self, name: str, *, any_case: bool = False) -> Group | None:
+        """Return the group with this name, or None."""
+        group = await self._group_by(f"group-name/{name_key(name)}") if name else None
+        return group if group is not None and (any_case or group.name == name) else None
 
     async def group_of_alias(self, accessor: str, name: str) -> Group | None:
         """Return the external group that has this alias on a mount, or None."""
@@ -207,19 +203,15 @@ class Directory:
     async def group_of_alias_id(self, id_: str) -> Group | None:
         """Return the group that has the alias with this ID, or None."""
         record = await self._get("group-alias", id_)
-        group = None if record is None else _require(await self.group(record.decode()))
+        group = None if record is None else _require(await self.group(_decode_id(record)))
         return group and _verified(group, group.alias is not None and group.alias.id == id_)
 
     async def put_group(self, group: Group, before: Group | None = None) -> None:
         """Store a group and update its indexes. Raises AlreadyExists if its name or alias belongs to another group."""
         if before is None or before.name.lower() != group.name.lower():
             if before is not None:
-                self._view.delete(f"group-name/{before.name.lower()}")
-            await self._claim(
-                f"group-name/{group.name.lower()}",
-                group.id,
-                "a group with this name (ignoring case)",
-            )
+                self._view.delete(f"group-name/{name_key(before.name)}")
+            await self._claim_name("group", group)
         old, new = None if before is None else before.alias, group.alias
         if old is not None and (new is None or new.id != old.id):
             self._view.delete(f"group-alias/{old.id}")
@@ -228,9 +220,7 @@ class Directory:
         if new is not None:
             self._view.put(f"group-alias/{new.id}", group.id.encode())
             if old is None or _alias_key(old) != _alias_key(new):
-                await self._claim(
-                    _alias_path("group-alias-of", *_alias_key(new)), group.id, "a group alias with this name and mount"
-                )
+                await self._claim(_alias_path("group-alias-of", *_alias_key(new)), group.id, GROUP_ALIAS_TAKEN)
         self._replace(group)
 
     async def drop_group(self, group: Group) -> None:
@@ -238,7 +228,7 @@ class Directory:
         ignored.
         """
         self._view.delete(f"group/{group.id}")
-        self._view.delete(f"group-name/{group.name.lower()}")
+        self._view.delete(f"group-name/{name_key(group.name)}")
         if group.alias is not None:
             self._view.delete(f"group-alias/{group.alias.id}")
             self._view.delete(_alias_path("group-alias-of", *_alias_key(group.alias)))
@@ -298,7 +288,7 @@ class Directory:
     async def named_by(self, kind: str, key: str) -> str:
         """Return the entity or group ID under `key` in an index, or "". kind: the index, such as "entity-name"."""
         record = await self._view.get(f"{kind}/{key}")
-        return "" if record is None else record.decode()
+        return "" if record is None else _decode_id(record)
 
     async def _get(self, kind: str, id_: str) -> bytes | None:
         """Read a record by a client-supplied ID. A malformed ID finds nothing."""
@@ -309,21 +299,27 @@ class Directory:
         return None if record is None else await self._entity_at(record)
 
     async def _entity_at(self, record: bytes) -> Entity:
-        return _require(await self.entity(record.decode()))
+        return _require(await self.entity(_decode_id(record)))
 
     async def _group_by(self, path: str) -> Group | None:
         record = await self._view.get(path)
-        return None if record is None else _require(await self.group(record.decode()))
+        return None if record is None else _require(await self.group(_decode_id(record)))
 
     def _unindex_alias(self, alias: Alias) -> None:
         self._view.delete(_alias_path("alias-of", *_alias_key(alias)))
         if path := _case_path(alias):
             self._view.delete(path)
 
-    async def _claim(self, path: str, id_: str, what: str) -> None:
+    async def _claim_name(self, kind: AliasKind, owner: Entity | Group) -> None:
+        if "/" in owner.name:  # older nodes would look for its index entry under another key
+            (await self.feature_level()).require(FeatureLevel.V0_4, 'a name of an entity or a group with "/"')
+        conflict = f"{kind} name is already in use (ignoring case)"
+        await self._claim(f"{kind}-name/{name_key(owner.name)}", owner.id, conflict)
+
+    async def _claim(self, path: str, id_: str, conflict: str) -> None:
         taken = await self._view.get(path)
-        if taken is not None and taken.decode() != id_:
-            raise AlreadyExists(f"{what} already exists: choose another name, or update the existing one")
+        if taken is not None and _decode_id(taken) != id_:
+            raise AlreadyExists(f"{conflict}: choose another name, or update the existing one")
         self._view.put(path, id_.encode())
 
 
@@ -345,8 +341,15 @@ def _exists(record: bytes | None) -> bool:
     return record is not None
 
 
+def _decode_id(record: bytes) -> str:
+    """Decode an index entry. Raises Corruption."""
+    if not record.isascii():
+        raise Corruption("an identity store index is damaged: restore this node from its peers")
+    return record.decode()
+
+
 def _id(record: bytes | None) -> str | None:
-    return None if record is None else record.decode()
+    return None if record is None else _decode_id(record)
 
 
 def _entity(record: bytes | None) -> Entity | None:
@@ -369,6 +372,11 @@ _ID_CHARS = 36
 def new_id(random_bytes: Callable[[int], bytes]) -> str:
     """Generate an ID: a random UUID."""
     return str(UUID(bytes=random_bytes(16), version=4))
+
+
+def name_key(name: str) -> str:
+    """Return the key of a name in the index. An upper-case letter, which no other key has, stands for "/"."""
+    return name.lower().replace("/", "A")
 
 
 def default_name(kind: str, id_: str) -> str:

@@ -18,21 +18,33 @@ def _by_id_and_name(kind: str, verb: str, operation: str, *others: str) -> Seque
 
     others: the routes whose parameters name the object.
     """
-    routes = [f"{operation} {kind}/{key}/{{{key}}}" for key in ("id", "name")]
+    routes = [f"{operation} {kind}/id/{{id}}", f"{operation} {kind}/name/{{name...}}"]
     also = [Via(route, in_handler=True) for route in (*routes, *others)]
     return [Effect(f"{kind}.{verb}", route, also) for route in routes]
 
 
 READ_ENTITY = _by_id_and_name("entity", "read", "read", "update lookup/entity")
-WRITE_ENTITY = _by_id_and_name("entity", "write", "update", "update entity", "update entity/merge")
+WRITE_ENTITY = _by_id_and_name(
+    "entity", "write", "update", "update entity", "update entity/merge", "update persona", "update persona/id/{id}"
+)
 DELETE_ENTITY = _by_id_and_name("entity", "delete", "delete", "update entity/batch-delete", "update entity/merge")
 READ_GROUP = _by_id_and_name("group", "read", "read", "update lookup/group")
 WRITE_GROUP = _by_id_and_name("group", "write", "update", "update group")
 DELETE_GROUP = _by_id_and_name("group", "delete", "delete")
-WRITE_ENTITY_ALIAS, WRITE_GROUP_ALIAS = (
-    Effect(f"{kind}_alias.write", f"update {kind}-alias/id/{{id}}", (Via(f"update {kind}-alias", in_handler=True),))
-    for kind in ("entity", "group")
+WRITE_ENTITY_ALIAS = Effect(
+    "entity_alias.write",
+    "update entity-alias/id/{id}",
+    (Via("update entity-alias", in_handler=True), Via("update alias", in_handler=True), Via("update alias/id/{id}")),
 )
+WRITE_GROUP_ALIAS = Effect(
+    "group_alias.write", "update group-alias/id/{id}", (Via("update group-alias", in_handler=True),)
+)
+
+
+def _with_deprecated_names(verb: str, operation: str, rest: str) -> Effect:
+    others = vault_routes(f"{operation} alias/{rest}", f"{operation} persona/{rest}")
+    return Effect(f"entity_alias.{verb}", f"{operation} entity-alias/{rest}", others)
+
 
 EFFECTS = (
     *READ_ENTITY,
@@ -43,6 +55,11 @@ EFFECTS = (
     *DELETE_GROUP,
     WRITE_ENTITY_ALIAS,
     WRITE_GROUP_ALIAS,
+    Effect("entity.create", "update entity", vault_routes("update persona")),
+    Effect("entity_alias.create", "update entity-alias", vault_routes("update alias")),
+    _with_deprecated_names("list", "list", "id"),
+    _with_deprecated_names("read", "read", "id/{id}"),
+    _with_deprecated_names("delete", "delete", "id/{id}"),
     Effect("entity.list", "list entity/name", vault_routes("list entity/id")),
     Effect("group.list", "list group/name", vault_routes("list group/id")),
     Effect("mfa_method.list", "list mfa/method/totp", vault_routes("list mfa/method")),
@@ -63,6 +80,8 @@ async def authorize_write(
     A rename is checked under the old and the new name.
     """
     parameters = _parameters(ctx)
+    if "policies" in parameters:
+        parameters["policies"] = after.policies  # not the client's spelling
     if before is None or before.name == after.name:
         parameters.pop("name", None)  # it only identifies the object
     else:

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Collection, Sequence
 
 from holdfast.core.identity import effects, entities, fields, groups, imports
 from holdfast.core.identity.aliases import alias_paths
-from holdfast.core.identity.context import directory, mounts
+from holdfast.core.identity.context import alias_mounts, directory
 from holdfast.core.identity.mfa.enforcements import EnforcementPaths
 from holdfast.core.identity.mfa.logins import enrolment_path
 from holdfast.core.identity.mfa.methods import method_paths
@@ -24,7 +24,7 @@ IDENTITY_PATH = "identity/"
 
 _LOOKUP = {
     "id": Text("ID of the entity or group."),
-    "name": fields.Name("Name of the entity or group."),
+    "name": fields.Name("Name of the entity or group.", slashes=True),
     "alias_id": Text("ID of an alias."),
     "alias_name": Text("Name of an alias. Requires alias_mount_accessor."),
     "alias_mount_accessor": Text("Accessor of the alias's mount."),
@@ -37,8 +37,6 @@ class IdentityEngine:
     type = "identity"
     help = "The identity store: entities, groups and aliases, MFA, and the OIDC provider."
     sole_routes = (
-        "entity-alias/id",
-        "entity-alias/id/{id}",
         "group-alias/id",
         "group-alias/id/{id}",
         "mfa/login-enforcement",
@@ -118,7 +116,7 @@ async def _lookup_entity(ctx: HandlerContext, view: StorageView) -> Response:
         case "id":
             entity = await store.moved(value)
         case "name":
-            entity = await store.entity_named(value)
+            entity = await store.entity_named(value, any_case=ctx.like_vault)
         case "alias_id":
             entity = await store.entity_of_alias_id(value)
         case _:
@@ -126,7 +124,7 @@ async def _lookup_entity(ctx: HandlerContext, view: StorageView) -> Response:
     if entity is None:
         return Response()
     await effects.authorize(ctx, effects.READ_ENTITY, entity)
-    return Response(data=await entities.to_response(ctx, entity, store, await mounts(view)))
+    return Response(data=await entities.to_response(ctx, entity, store, await alias_mounts(ctx, view)))
 
 
 async def _lookup_group(ctx: HandlerContext, view: StorageView) -> Response:
@@ -136,7 +134,7 @@ async def _lookup_group(ctx: HandlerContext, view: StorageView) -> Response:
         case "id":
             group = await store.group(value)
         case "name":
-            group = await store.group_named(value)
+            group = await store.group_named(value, any_case=ctx.like_vault)
         case "alias_id":
             group = await store.group_of_alias_id(value)
         case _:
@@ -144,7 +142,7 @@ async def _lookup_group(ctx: HandlerContext, view: StorageView) -> Response:
     if group is None:
         return Response()
     await effects.authorize(ctx, effects.READ_GROUP, group)
-    return await groups.to_response(ctx, group, store, await mounts(view))
+    return await groups.to_response(ctx, group, store, await alias_mounts(ctx, view))
 
 
 def _criterion(ctx: HandlerContext) -> tuple[str, str, str]:

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.identity import effects, fields, listing
-from holdfast.core.identity.context import directory, mounts
+from holdfast.core.identity.context import alias_mounts, directory
 from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.merge import merge
@@ -36,8 +36,14 @@ _FIELDS: Mapping[str, Field] = {
     "policies": fields.IdentityPolicies("Policies that apply to all of the entity's tokens.", default=None),
     "disabled": Boolean("Disable the entity: its tokens and logins are rejected."),
 }
-_NAME: Mapping[str, Field] = {"name": fields.Name("Name of the entity. Generated if omitted.")}
+_NAME: Mapping[str, Field] = {"name": fields.Name("Name of the entity. Generated if omitted.", slashes=True)}
 _ID: Mapping[str, Field] = {"id": Text("ID of an existing entity to update.")}
+_SAME_ID: Mapping[str, Field] = {"id": Text("ID that the entity with this name must have.")}
+_PERSONA: Mapping[str, Field] = {
+    **_NAME,
+    "metadata": _FIELDS["metadata"],
+    **dict.fromkeys(("entity_id", "mount_accessor"), Text("Has no effect: use entity-alias to create an alias.")),
+}
 _DELETE: Mapping[str, Field] = {"entity_ids": fields.Ids("IDs of the entities to delete.", count_max=BATCH_MAX)}
 _MERGE: Mapping[str, Field] = {
     "from_entity_ids": fields.Ids("IDs of the entities to merge and remove.", count_max=MERGED_MAX),
@@ -55,10 +61,11 @@ def entity_paths() -> Sequence[PathSpec]:
     """Return the paths below `identity/entity`."""
     return (
         _update_path("entity", _write, "Create or update an entity.", {**_NAME, **_ID, **_FIELDS}),
+        _update_path("persona", _write, "Deprecated. Create or update an entity, as Vault does.", {**_ID, **_PERSONA}),
         _update_path("entity/merge", _merge, "Merge several entities into one.", _MERGE),
         _update_path("entity/batch-delete", _batch_delete, "Delete several entities.", _DELETE),
         PathSpec("entity/id", listing.listing(_list_ids), "The IDs of the entities."),
-        PathSpec("entity/name", listing.listing(_list_names), "The names of the entities."),
+        PathSpec("entity/name", listing.listing(_list_names, listing.NAME_PAGING), "The names of the entities."),
         PathSpec(
             "entity/id/{id}",
             _operations({**_NAME, **_FIELDS}),
@@ -66,9 +73,17 @@ def entity_paths() -> Sequence[PathSpec]:
             captures={"id": "ID of the entity."},
         ),
         PathSpec(
-            "entity/name/{name}", _operations(_FIELDS), "An entity, by name.", captures={"name": "Name of the entity."}
+            "entity/name/{name...}",
+            _operations({**_FIELDS, **_SAME_ID}),
+            "An entity, by name.",
+            captures={"name": "Name of the entity."},
         ),
     )
+
+
+def persona_update() -> OperationSpec:
+    """Return the write of `persona/id/ID`, which in Vault addresses an entity although its read addresses an alias."""
+    return OperationSpec(_write, "Deprecated. Update the entity with this ID, as Vault does.", _PERSONA)
 
 
 def _update_path(pattern: str, handler: Any, help_: str, parameters: Mapping[str, Field]) -> PathSpec:
@@ -89,7 +104,7 @@ async def _find(ctx: HandlerContext, entities: Directory) -> Entity | None:
     """Return the entity that the path names. The ID of a merged entity resolves to the surviving entity."""
     if "id" in ctx.fields:
         return await entities.moved(ctx.fields["id"])
-    return await entities.entity_named(ctx.fields["name"])
+    return await entities.entity_named(ctx.fields["name"], any_case=ctx.like_vault)
 
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
@@ -98,7 +113,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     if entity is None:
         raise NotFound("no such entity: see identity/entity/id")
     await effects.authorize(ctx, effects.READ_ENTITY, entity)
-    return Response(data=await to_response(ctx, entity, entities, await mounts(view)))
+    return Response(data=await to_response(ctx, entity, entities, await alias_mounts(ctx, view)))
 
 
 async def to_response(ctx: HandlerContext, entity: Entity, entities: Directory, table: MountTable) -> dict[str, Any]:
@@ -108,8 +123,8 @@ async def to_response(ctx: HandlerContext, entity: Entity, entities: Directory, 
         "id": entity.id,
         "name": entity.name,
         "namespace_id": ctx.scope.id,
-        "metadata": entity.metadata or None,
-        "policies": list(entity.policies),
+        "metadata": fields.metadata_as_written(ctx, entity),
+        "policies": sorted(fields.policies_as_written(entity)),
         "disabled": entity.disabled,
         "aliases": [fields.alias_to_response(alias, entity.id, table) for alias in entity.aliases],
         "direct_group_ids": [group.id for group in direct],
@@ -126,7 +141,11 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     requested_name = ctx.fields.get("name") or ctx.data.get("name", "")
     requested_id = ctx.fields.get("id") or ctx.data.get("id", "")
     # Do not follow merged IDs: that would bypass policy rules on the surviving entity's ID.
-    before = await entities.entity(requested_id) if requested_id else await entities.entity_named(requested_name)
+    if requested_id and "name" not in ctx.fields:
+        before = await entities.entity(requested_id)
+    else:
+        before = await entities.entity_named(requested_name, any_case=ctx.like_vault)
+        fields.check_same_id(before, requested_id)
     if before is None and requested_id:
         raise NotFound(
             "no entity has this id; if the entity was merged, read identity/entity/id/<id> to get its new ID"
@@ -134,15 +153,19 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     entity = before
     if entity is None:
         id_ = new_id(ctx.random_bytes)
-        name = fields.checked_name(requested_name) if requested_name else default_name("entity", id_)
+        name = fields.checked_name(requested_name, slashes=True) if requested_name else default_name("entity", id_)
         entity = Entity(id=id_, name=name, created=ctx.now, updated=ctx.now)
     changes: dict[str, Any] = {"updated": ctx.now}
     if before is not None and requested_name:
-        changes["name"] = fields.checked_name(requested_name)
-    changes |= {key: ctx.data[key] for key in _FIELDS if ctx.data[key] is not None}
+        changes["name"] = fields.checked_name(requested_name, slashes=True)
+    if ctx.data.get("disabled") is not None:
+        changes["disabled"] = ctx.data["disabled"]
+    changes |= fields.metadata_attributes(ctx.data["metadata"]) | fields.policy_attributes(ctx.data.get("policies"))
     entity = msgspec.structs.replace(entity, **changes)
     await effects.authorize_write(ctx, effects.WRITE_ENTITY, before, entity)
     await entities.put_entity(entity, before)
+    if before is not None and ctx.like_vault:
+        return Response()
     return Response(
         data={"id": entity.id, "name": entity.name, "aliases": [alias.id for alias in entity.aliases] or None}
     )
@@ -204,7 +227,7 @@ async def _list_ids(ctx: HandlerContext, view: StorageView) -> Response:
     def info(_: str, entity: Entity) -> dict[str, Any]:
         return {"name": entity.name, "aliases": [fields.alias_summary(alias, table) for alias in entity.aliases]}
 
-    entities, table = directory(view), await mounts(view)
+    entities, table = directory(view), await alias_mounts(ctx, view)
     return await listing.by_id(ctx, entities, "entity", find=entities.entity, info=info, what="entities")
 
 

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
 from holdfast.core.identity.directory import is_id
-from holdfast.core.identity.records import Alias
+from holdfast.core.identity.records import Alias, Entity, Group
 from holdfast.core.mounts.table import Mount, MountTable
-from holdfast.core.plugin import Text, Texts
+from holdfast.core.plugin import HandlerContext, Text, Texts
 from holdfast.core.plugin.forms import Metadata, Policies
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.tokens import ROOT_POLICY
@@ -19,29 +20,37 @@ NAME_BYTES_MAX = 256
 
 ALIAS_NAME_BYTES_MAX = 1024
 
+_POLICIES = Policies("")
 
-def checked_name(text: str, field: str = "name") -> str:
-    """Return a name if it is valid as a path segment. Otherwise raise InvalidArgument for `field`."""
+
+def checked_name(text: str, field: str = "name", *, slashes: bool = False) -> str:
+    """Return a name if it is valid as a path segment. Otherwise raise InvalidArgument for `field`.
+
+    slashes: allow "/", as in the name of an entity or a group.
+    """
     if (
         not text
         or text in (".", "..")
-        or "/" in text
+        or ("/" in text and not slashes)
         or not text.isprintable()
         or len(text.encode(errors="surrogatepass")) > NAME_BYTES_MAX
     ):
+        without = "" if slashes else ' without "/"'
         raise InvalidArgument(
-            f'a name must be 1 to {NAME_BYTES_MAX} bytes of printable characters without "/"', field=field
+            f"a name must be 1 to {NAME_BYTES_MAX} bytes of printable characters{without}", field=field
         )
     return text
 
 
 @dataclass(frozen=True, kw_only=True)
 class Name(Text):
-    """The name of an entity or a group."""
+    """The name of an object of the identity store."""
+
+    slashes: bool = False
 
     def read(self, value: Any, name: str) -> Any:
         text = super().read(value, name)
-        return checked_name(text, name) if text else text
+        return checked_name(text, name, slashes=self.slashes) if text else text
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -65,13 +74,45 @@ class IdentityMetadata(Metadata):
 class IdentityPolicies(Policies):
     """Policy names for an entity or a group. The root policy is not allowed."""
 
+    as_written: bool = True
+
     def read(self, value: Any, name: str) -> Any:
         names = super().read(value, name)
-        if ROOT_POLICY in names:
+        if ROOT_POLICY in self.effective(names):
             raise InvalidArgument(
                 "the root policy can be attached only to tokens, not to entities or groups", field=name
             )
         return names
+
+
+def check_same_id(named: Entity | Group | None, requested_id: str) -> None:
+    """Raise InvalidArgument if a write by name has the ID of another object, which its path does not authorize."""
+    if requested_id and (named is None or named.id != requested_id):
+        raise InvalidArgument("id is not the ID of the object with this name: use the id/ path to rename", field="id")
+
+
+def metadata_attributes(written: dict[str, str] | None) -> dict[str, Any]:
+    """Return the attributes of an entity or a group for its metadata parameter, if it was sent."""
+    return {} if written is None else {"metadata": written, "metadata_cleared": not written}
+
+
+def metadata_as_written(ctx: HandlerContext, owner: Entity | Group) -> dict[str, str] | None:
+    """Return the metadata of an entity or a group, or None if it has none."""
+    return owner.metadata or ({} if owner.metadata_cleared and ctx.like_vault else None)
+
+
+def policy_attributes(written: Sequence[str] | None) -> dict[str, tuple[str, ...]]:
+    """Return the attributes of an entity or a group for an `IdentityPolicies` parameter, if it was sent."""
+    if written is None:
+        return {}
+    policies, spelled = _POLICIES.effective(written), tuple(dict.fromkeys(filter(None, map(str.strip, written))))
+    return {"policies": policies, "written_policies": () if spelled == policies else spelled}
+
+
+def policies_as_written(owner: Entity | Group) -> list[str]:
+    """Return the policies in the client's spelling, unless a merge or an older release has changed them since."""
+    is_current = _POLICIES.effective(owner.written_policies) == owner.policies
+    return list(owner.written_policies if is_current else owner.policies)
 
 
 @dataclass(frozen=True, kw_only=True)

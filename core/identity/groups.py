@@ -8,12 +8,13 @@ from typing import Any
 import msgspec
 
 from holdfast.core.identity import effects, fields, listing
-from holdfast.core.identity.context import directory, drop_later, mounts
-from holdfast.core.identity.directory import Directory, default_name, new_id
+from holdfast.core.identity.context import alias_mounts, directory, drop_later
+from holdfast.core.identity.directory import GROUP_ALIAS_TAKEN, Directory, default_name, new_id
 from holdfast.core.identity.membership import leave_all, set_member_groups, with_groups
 from holdfast.core.identity.records import MEMBER_GROUPS_MAX, MEMBERS_MAX, Alias, Group, GroupType
 from holdfast.core.mounts.table import MountTable
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound
 
@@ -24,8 +25,9 @@ _FIELDS: Mapping[str, Field] = {
     "member_entity_ids": fields.Ids("IDs of the member entities.", default=None, count_max=MEMBERS_MAX),
     "member_group_ids": fields.Ids("IDs of the member groups.", default=None, count_max=MEMBER_GROUPS_MAX),
 }
-_NAME: Mapping[str, Field] = {"name": fields.Name("Name of the group. Generated if omitted.")}
+_NAME: Mapping[str, Field] = {"name": fields.Name("Name of the group. Generated if omitted.", slashes=True)}
 _ID: Mapping[str, Field] = {"id": Text("ID of the group or group alias.")}
+_SAME_ID: Mapping[str, Field] = {"id": Text("ID that the group with this name must have.")}
 _ALIAS: Mapping[str, Field] = {
     "name": fields.ALIAS_NAME,
     "mount_accessor": Text("Accessor of the auth method's mount, as listed by sys/auth."),
@@ -42,7 +44,7 @@ def group_paths() -> Sequence[PathSpec]:
             "Identity groups.",
         ),
         PathSpec("group/id", listing.listing(_list_ids), "The IDs of the groups."),
-        PathSpec("group/name", listing.listing(_list_names), "The names of the groups."),
+        PathSpec("group/name", listing.listing(_list_names, listing.NAME_PAGING), "The names of the groups."),
         PathSpec(
             "group/id/{id}",
             _operations({**_NAME, **_FIELDS}),
@@ -50,7 +52,10 @@ def group_paths() -> Sequence[PathSpec]:
             captures={"id": "ID of the group or group alias."},
         ),
         PathSpec(
-            "group/name/{name}", _operations(_FIELDS), "A group, by name.", captures={"name": "Name of the group."}
+            "group/name/{name...}",
+            _operations({**_FIELDS, **_SAME_ID}),
+            "A group, by name.",
+            captures={"name": "Name of the group."},
         ),
         PathSpec(
             "group-alias",
@@ -86,7 +91,7 @@ def _operations(parameters: Mapping[str, Field]) -> dict[Operation, OperationSpe
 async def _find(ctx: HandlerContext, groups: Directory) -> Group | None:
     if "id" in ctx.fields:
         return await groups.group(ctx.fields["id"])
-    return await groups.group_named(ctx.fields["name"])
+    return await groups.group_named(ctx.fields["name"], any_case=ctx.like_vault)
 
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
@@ -95,7 +100,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     if group is None:
         raise NotFound("no such group: see identity/group/id")
     await effects.authorize(ctx, effects.READ_GROUP, group)
-    return await to_response(ctx, group, groups, await mounts(view))
+    return await to_response(ctx, group, groups, await alias_mounts(ctx, view))
 
 
 async def to_response(ctx: HandlerContext, group: Group, groups: Directory, table: MountTable) -> Response:
@@ -106,8 +111,9 @@ async def to_response(ctx: HandlerContext, group: Group, groups: Directory, tabl
             "name": group.name,
             "namespace_id": ctx.scope.id,
             "type": group.type.value,
-            "metadata": group.metadata or None,
-            "policies": list(group.policies),
+            "metadata": fields.metadata_as_written(ctx, group),
+            "policies": fields.policies_as_written(group),
+            "modify_index": group.modify_index,
             "member_entity_ids": await groups.all_members(group.id),
             "member_group_ids": list(group.members) or None,
             "parent_group_ids": list(group.parents) or None,
@@ -122,19 +128,23 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     groups = directory(view)
     requested_name = ctx.fields.get("name") or ctx.data.get("name", "")
     requested_id = ctx.fields.get("id") or ctx.data.get("id", "")
-    before = await groups.group(requested_id) if requested_id else await groups.group_named(requested_name)
+    if requested_id and "name" not in ctx.fields:
+        before = await groups.group(requested_id)
+    else:
+        before = await groups.group_named(requested_name, any_case=ctx.like_vault)
+        fields.check_same_id(before, requested_id)
     if before is None and requested_id:
         raise NotFound("no group has this id: omit id to create a group")
     type_ = _type(ctx.data, before)
     group = before
     if group is None:
         id_ = new_id(ctx.random_bytes)
-        name = fields.checked_name(requested_name) if requested_name else default_name("group", id_)
+        name = fields.checked_name(requested_name, slashes=True) if requested_name else default_name("group", id_)
         group = Group(id=id_, name=name, type=type_, created=ctx.now, updated=ctx.now)
-    changes: dict[str, Any] = {"updated": ctx.now}
+    changes: dict[str, Any] = {"updated": ctx.now, "modify_index": _next_index(before)}
     if before is not None and requested_name:
-        changes["name"] = fields.checked_name(requested_name)
-    changes |= {name: ctx.data[name] for name in ("metadata", "policies") if ctx.data[name] is not None}
+        changes["name"] = fields.checked_name(requested_name, slashes=True)
+    changes |= fields.metadata_attributes(ctx.data["metadata"]) | fields.policy_attributes(ctx.data["policies"])
     group = msgspec.structs.replace(group, **changes)
     await effects.authorize_write(ctx, effects.WRITE_GROUP, before, group)
     await groups.put_group(group, before)
@@ -144,7 +154,11 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if ctx.data["member_entity_ids"] is not None:
         _require_internal(group, "member_entity_ids")
         await _set_members(groups, group, ctx.data["member_entity_ids"])
-    return Response(data={"id": group.id, "name": group.name})
+    return Response(data=None if before is not None and ctx.like_vault else {"id": group.id, "name": group.name})
+
+
+def _next_index(before: Group | None) -> int:
+    return 1 if before is None else before.modify_index + 1
 
 
 def _type(data: Mapping[str, Any], before: Group | None) -> GroupType:
@@ -209,8 +223,12 @@ async def _list_ids(ctx: HandlerContext, view: StorageView) -> Response:
             **({} if group.alias is None else {"alias": fields.alias_summary(group.alias, table)}),
         }
 
-    groups, table = directory(view), await mounts(view)
-    return await listing.by_id(ctx, groups, "group", find=groups.group, info=info, what="groups")
+    groups, table = directory(view), await alias_mounts(ctx, view)
+    response = await listing.by_id(ctx, groups, "group", find=groups.group, info=info, what="groups")
+    if ctx.vault_api and response.data is not None:
+        async for id_, summary in paced(response.data["key_info"].items()):
+            summary["num_member_entities"] = len(await groups.all_members(id_))
+    return response
 
 
 async def _list_names(ctx: HandlerContext, view: StorageView) -> Response:
@@ -230,7 +248,7 @@ async def _read_alias(ctx: HandlerContext, view: StorageView) -> Response:
     group = await directory(view).group_of_alias_id(ctx.fields["id"])
     if group is None or group.alias is None:
         raise NotFound("no such group alias: see identity/group-alias/id")
-    alias = fields.alias_to_response(group.alias, group.id, await mounts(view))
+    alias = fields.alias_to_response(group.alias, group.id, await alias_mounts(ctx, view))
     return Response(data={**alias, "namespace_id": ctx.scope.id})
 
 
@@ -243,7 +261,9 @@ async def _write_alias(ctx: HandlerContext, view: StorageView) -> Response:
     owner = await groups.group_of_alias_id(id_) if id_ else await groups.group_of_alias(accessor, name)
     if id_ and owner is None:
         raise NotFound("no group alias has this id: omit id to create an alias")
-    if accessor and fields.mounted(await mounts(view), accessor) is None:
+    if not id_ and owner is not None and ctx.like_vault:
+        raise AlreadyExists(f"{GROUP_ALIAS_TAKEN}: update the alias by its ID")
+    if accessor and fields.mounted(await alias_mounts(ctx, view), accessor) is None:
         raise InvalidArgument("no mount has this accessor: see sys/auth", field="mount_accessor")
     canonical_id = ctx.data["canonical_id"]
     target = await groups.group(canonical_id) if canonical_id else owner
@@ -267,9 +287,12 @@ async def _write_alias(ctx: HandlerContext, view: StorageView) -> Response:
     alias = msgspec.structs.replace(
         alias, name=name or alias.name, mount_accessor=accessor or alias.mount_accessor, updated=ctx.now
     )
+    if ctx.like_vault and target.alias is not None and msgspec.structs.replace(target.alias, updated=ctx.now) == alias:
+        return Response()
     if owner is not None and owner.id != target.id:
         await groups.put_group(msgspec.structs.replace(owner, alias=None, updated=ctx.now), owner)
-    await groups.put_group(msgspec.structs.replace(target, alias=alias, updated=ctx.now), before)
+    target = msgspec.structs.replace(target, alias=alias, updated=ctx.now, modify_index=_next_index(before))
+    await groups.put_group(target, before)
     return Response(data={"id": alias.id, "canonical_id": target.id})
 
 
@@ -277,12 +300,13 @@ async def _delete_alias(ctx: HandlerContext, view: StorageView) -> Response:
     groups = directory(view)
     group = await groups.group_of_alias_id(ctx.fields["id"])
     if group is not None:
-        await groups.put_group(msgspec.structs.replace(group, alias=None, updated=ctx.now), group)
+        without = msgspec.structs.replace(group, alias=None, updated=ctx.now, modify_index=_next_index(group))
+        await groups.put_group(without, group)
     return Response()
 
 
 async def _list_aliases(ctx: HandlerContext, view: StorageView) -> Response:
-    groups, table = directory(view), await mounts(view)
+    groups, table = directory(view), await alias_mounts(ctx, view)
 
     def info(_: str, group: Group) -> dict[str, Any]:
         assert group.alias is not None, "the index of group aliases leads to a group with that alias"

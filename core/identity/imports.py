@@ -66,7 +66,7 @@ _ALIAS: Mapping[str, Field] = {
 }
 _ENTITY_OR_GROUP: Mapping[str, Field] = {
     "id": _Id("ID of the entity or group."),
-    "name": fields.Name("Name of the entity or group.", required=True),
+    "name": fields.Name("Name of the entity or group.", required=True, slashes=True),
     "metadata": ImportedMetadata("Metadata of the entity or group.", default={}),
     "policies": fields.IdentityPolicies("Policies of the entity or group.", count_max=_LIST_MAX),
     **_TIMES,
@@ -94,6 +94,7 @@ _GROUP: Mapping[str, Field] = {
     "type": Text("Type of the group.", choices=tuple(GroupType), required=True),
     "members": fields.Ids("IDs of the member groups.", count_max=_LIST_MAX),
     "parents": fields.Ids("IDs of the groups that have this group as a member.", count_max=_LIST_MAX),
+    "modify_index": Integer("Number of writes to the group.", default=1),
     "alias": Object("Alias of an external group.", members=_ALIAS),
 }
 _ENFORCEMENT: Mapping[str, Field] = {
@@ -129,6 +130,7 @@ async def _import_entities(ctx: HandlerContext, view: StorageView) -> Response:
     entities = directory(view)
     async for item in paced(ctx.data["entities"]):
         stored = {name: value for name, value in item.items() if name not in ("aliases", "totp_secrets")}
+        stored |= fields.policy_attributes(item["policies"])
         entity = Entity(**stored, aliases=tuple(Alias(**alias) for alias in item["aliases"]))
         await entities.put_entity(entity, await entities.entity(entity.id))
         for alias in entity.aliases if ctx.data["ignore_case"] else ():
@@ -147,7 +149,7 @@ async def _import_groups(ctx: HandlerContext, view: StorageView) -> Response:
     groups = directory(view)
     async for item in paced(ctx.data["groups"]):
         converted = {"type": GroupType(item["type"]), "alias": item["alias"] and Alias(**item["alias"])}
-        group = Group(**{**item, **converted})
+        group = Group(**{**item, **converted, **fields.policy_attributes(item["policies"])})
         await groups.put_group(group, await groups.group(group.id))
         if group.alias and ctx.data["ignore_case"]:
             groups.ignore_case_of("group", group.alias)

@@ -5,17 +5,21 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from typing import Any, TypeVar
 
-from holdfast.core.identity.directory import Directory
-from holdfast.core.plugin import Handler, HandlerContext, Operation, OperationSpec, Response
+from holdfast.core.identity.directory import Directory, name_key
+from holdfast.core.identity.fields import Name
+from holdfast.core.plugin import Field, Handler, HandlerContext, Operation, OperationSpec, Response
 from holdfast.core.plugin.names import PAGING, Page, paced, select_page
 from holdfast.proto.errors import NotFound
 
 T = TypeVar("T")
 
 
-def listing(handler: Handler) -> dict[Operation, OperationSpec]:
+NAME_PAGING: Mapping[str, Field] = {**PAGING, "after": Name(PAGING["after"].help, slashes=True)}
+
+
+def listing(handler: Handler, paging: Mapping[str, Field] = PAGING) -> dict[Operation, OperationSpec]:
     """Return the operations of a list path."""
-    return {Operation.LIST: OperationSpec(handler, "List the IDs or names, with a summary of each.", PAGING)}
+    return {Operation.LIST: OperationSpec(handler, "List the IDs or names, with a summary of each.", paging)}
 
 
 async def by_id(
@@ -46,7 +50,7 @@ async def by_name(
     """
 
     async def names(after: str) -> AsyncGenerator[str, None]:
-        async for key in store.scan(kind, after.lower(), alphabetical=ctx.sorted_lists):
+        async for key in store.scan(kind, name_key(after), alphabetical=ctx.sorted_lists):
             if (name := await find(await store.named_by(kind, key))) is not None:
                 yield name
 

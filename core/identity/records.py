@@ -71,6 +71,10 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True):
     aliases: tuple[Alias, ...] = ()
     groups: tuple[str, ...] = ()
     merged: tuple[str, ...] = ()
+    written_policies: tuple[str, ...] = ()
+    """The client's spelling of `policies`, if it differs."""
+    metadata_cleared: bool = False
+    """Whether the client wrote empty metadata, which a read returns as an empty object instead of null."""
     format: int = FORMAT
 
     def __repr__(self) -> str:
@@ -102,6 +106,12 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
     members: tuple[str, ...] = ()
     parents: tuple[str, ...] = ()
     alias: Alias | None = None
+    written_policies: tuple[str, ...] = ()
+    """The client's spelling of `policies`, if it differs."""
+    metadata_cleared: bool = False
+    """Whether the client wrote empty metadata, which a read returns as an empty object instead of null."""
+    modify_index: int = 1
+    """The number of writes to the group and its alias. Logins that join or leave the group do not count."""
     format: int = FORMAT
 
     def __repr__(self) -> str:

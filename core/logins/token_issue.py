@@ -86,7 +86,7 @@ async def issue(
     """
     mount, scope = at.mount, at.scope
     type_ = _type(login, mount)
-    ttl_s, warnings = _ttl(login, mount, system_s, default_s)
+    ttl_s, warnings = initial_ttl(login, mount, system_s, default_s)
     default = () if login.no_default_policy else (DEFAULT_POLICY,)
     entry = TokenEntry(
         accessor="" if type_ is TokenType.BATCH else store.new_accessor(random_bytes),
@@ -134,7 +134,7 @@ def _max_ttl_s(login: Login, mount: Mount, system_s: int) -> int:
     return min(login.max_ttl_s or bound_s, bound_s)
 
 
-def _ttl(login: Login, mount: Mount, system_s: int, default_s: int) -> tuple[int, tuple[str, ...]]:
+def initial_ttl(login: Login, mount: Mount, system_s: int, default_s: int) -> tuple[int, tuple[str, ...]]:
     """Return the initial TTL and any warning about capping it."""
     requested_s = login.period_s or login.ttl_s or mount.config.default_lease_ttl_s or default_s or DEFAULT_TTL_S
     longest_s = smaller(_max_ttl_s(login, mount, system_s), login.explicit_max_ttl_s)

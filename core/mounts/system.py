@@ -15,10 +15,11 @@ from holdfast.core.plugin import Engine, PathSpec
 from holdfast.core.plugin.helpers.tool_paths import TOOL_PATHS
 from holdfast.core.tokens import tokens_prefix
 from holdfast.core.tokens.batch import BatchTokens
-from holdfast.core.tokens.cubbyhole import CubbyholeEngine, cubbyhole_prefix
+from holdfast.core.tokens.cubbyhole import cubbyhole_prefix
 from holdfast.core.tokens.decoding import DECODE_TOKEN
 from holdfast.core.tokens.engine import TokenEngine
 from holdfast.core.vault_features import feature_mounts
+from holdfast.core.wrapping.cubbyhole import UnwrappingCubbyhole
 
 
 class ToolsEngine:
@@ -40,7 +41,7 @@ def system_mounts(
     return [
         SystemMount("sys/", mounts, Scope.shared),
         SystemMount("sys/import/mount/", Paths("import-mount", "Imports mounts.", mounts.import_paths()), Scope.shared),
-        SystemMount("cubbyhole/", CubbyholeEngine(), cubbyhole_prefix),
+        SystemMount("cubbyhole/", UnwrappingCubbyhole(), cubbyhole_prefix),
         SystemMount("auth/token/", TokenEngine(batch, methods), tokens_prefix),
         SystemMount("sys/tools/", ToolsEngine(), Scope.shared),
         SystemMount(IDENTITY_PATH, IdentityEngine(methods, batch), Scope.shared),

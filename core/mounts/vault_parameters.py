@@ -76,15 +76,8 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
         Rejected("secondary_rate", "requests cannot be grouped by entity"),
         Harmless("context generic_mount_paths", "it affects only names in the document", paths="internal/specs/*"),
     ),
-    "identity": (
-        Rejected("entity_id", "use canonical_id", paths="entity-alias*"),
-        Rejected("id", "use the id/ path to update by ID", paths="entity/name/* group/name/*"),
-        Rejected("allowed_client_id", "the list of providers cannot be filtered", paths="oidc/provider"),
-    ),
     "cubbyhole": (_SNAPSHOT_READ,),
     "auth/token": (
-        Rejected("entity_alias allowed_entity_aliases", "a token can have only the entity of its parent"),
-        Rejected("path_suffix", "use a separate role for tokens that are revoked together"),
         Rejected("token", "send the token in the body of a POST request", paths="lookup"),
         Harmless("token", "the path applies to the calling token", paths="lookup-self renew-self"),
     ),

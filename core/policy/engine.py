@@ -15,10 +15,11 @@ from holdfast.common import insecure
 from holdfast.common.hcl import TEXT_BYTES_MAX, plain
 from holdfast.core import tokens
 from holdfast.core.identity import identity_prefix, policies_of
+from holdfast.core.identity.context import alias_mounts
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.router import MatchedPath, Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import MountTable, mount_table, mount_table_in
+from holdfast.core.mounts.table import MountTable, mount_table
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -149,7 +150,7 @@ class _Policies:
         windows = [window for rule in rules if rule.conditions is not None for window in rule.conditions.windows]
         if any(zone_of(window.zone) is None for window in windows):
             raise InvalidArgument("allowed_times contains an unknown time zone", field="policy")
-        accessors = await _mount_accessors(view) if any(rule.template for rule in rules) else set()
+        accessors = await _mount_accessors(ctx, view) if any(rule.template for rule in rules) else set()
         unmatchable = tuple(islice(unmatchable_rules(rules, accessors), _PROBLEMS_MAX))
         if unmatchable and insecure.is_forbidden():
             raise InvalidArgument(f"{insecure.FORBIDDEN}; {unmatchable[0]}", field="policy")
@@ -165,9 +166,9 @@ class _Policies:
         unused = [f"{word} has no effect in Holdfast" for word in ignored if word != "comment"]
         return Response(warnings=(*unmatchable, *islice(weak_restrictions(rules), _PROBLEMS_MAX), *unused))
 
-    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:
         """Report rules that can never match or that deny less than they appear to."""
-        accessors = await _mount_accessors(view)
+        accessors = await _mount_accessors(ctx, view)
         for name in await _stored_names(view):
             text = policy_text(name, await view.get(f"{POLICY_FOLDER}/{name}")) or ""
             if text == BLOCKING_TEXT:
@@ -181,8 +182,8 @@ class _Policies:
             await asyncio.sleep(0)
 
 
-async def _mount_accessors(view: StorageView) -> set[str]:
-    mounts = (await mount_table_in(view)).mounts
+async def _mount_accessors(ctx: HandlerContext, view: StorageView) -> set[str]:
+    mounts = (await alias_mounts(ctx, view)).mounts
     return {mount.accessor for mount in mounts.values()}
 
 

@@ -61,6 +61,9 @@ WRAPPING_TEXT = """\
 path "sys/wrapping/unwrap" {
   capabilities = ["update"]
 }
+path "cubbyhole/response" {
+  capabilities = ["read"]
+}
 """
 
 BLOCKING_TEXT = """\

@@ -10,13 +10,17 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.mounts.built_in import with_token_tuning
+from holdfast.core.identity import entity_of_login, identity_prefix
+from holdfast.core.identity.fields import ALIAS_NAME_BYTES_MAX
+from holdfast.core.identity.login import with_stored_spelling
+from holdfast.core.mounts.built_in import TOKEN_PATH, built_in_mounts, with_token_tuning
 from holdfast.core.plugin import (
     Boolean,
     Duration,
     Field,
     HandlerContext,
     Integer,
+    Login,
     Response,
     StorageView,
     Text,
@@ -33,6 +37,7 @@ from holdfast.core.tokens.store import TOKEN_CHARS_MAX, AuthenticatedToken
 from holdfast.proto.errors import (
     AlreadyExists,
     FailedPrecondition,
+    HoldfastError,
     InvalidArgument,
     NotFound,
     PermissionDenied,
@@ -62,6 +67,10 @@ CREATE_FIELDS: Mapping[str, Field] = {
         bytes_max=TOKEN_CHARS_MAX,
         default="",
         secret=True,
+    ),
+    "entity_alias": Text(
+        "Alias of the entity that the token belongs to. The token role must list it in allowed_entity_aliases.",
+        bytes_max=ALIAS_NAME_BYTES_MAX,
     ),
     "type": Text("Token type. Defaults to service, unless the role specifies another type.", choices=tuple(TokenType)),
 }
@@ -99,12 +108,43 @@ async def create_token(ctx: HandlerContext, tree: StorageView, *, batch: BatchTo
             " token higher in the hierarchy"
         )
     warnings += await _missing_policy_warnings(ctx, tree, entry.policies)
+    if ctx.data["entity_alias"]:
+        entry = msgspec.structs.replace(entry, entity_id=await _entity_of_alias(ctx, tree, role))
+    identity_policies = (await token_scope.entity_of(ctx.scope, tree, entry))[1]
     if entry.type == TokenType.BATCH:
-        return Response(auth=auth_of(entry, ctx.now, batch.seal(entry, ctx.scope)), warnings=warnings)
+        return Response(
+            auth=auth_of(entry, ctx.now, batch.seal(entry, ctx.scope), identity_policies), warnings=warnings
+        )
     if chosen := ctx.data["id"]:
         await _check_id(ctx, view, parent, chosen)
     token = await store.create(view, entry, ctx.random_bytes, ctx.scope, chosen)
-    return Response(auth=auth_of(entry, ctx.now, token), warnings=warnings)
+    return Response(auth=auth_of(entry, ctx.now, token, identity_policies), warnings=warnings)
+
+
+async def _entity_of_alias(ctx: HandlerContext, tree: Transaction, role: TokenRole | None) -> str:
+    """Return the ID of the entity that `entity_alias` names in the token auth method, creating it if necessary.
+
+    Raises PermissionDenied if the entity is disabled.
+    """
+    name = ctx.data["entity_alias"]
+    if role is None:
+        raise InvalidArgument(
+            "'entity_alias' is only allowed in combination with token role: use create/ROLE", field="entity_alias"
+        )
+    if not role.allows_alias(name):
+        raise InvalidArgument(
+            "invalid 'entity_alias' value: the token role's allowed_entity_aliases do not match it",
+            field="entity_alias",
+        )
+    accessor = (await built_in_mounts(tree.view(ctx.scope.shared()), ctx.scope))[TOKEN_PATH].accessor
+    identity = tree.view(identity_prefix(ctx.scope))
+    login = await with_stored_spelling(identity, accessor, Login(alias=name, case_insensitive=True))
+    return await entity_of_login(identity, accessor, login.alias, {}, ctx.now, ctx.random_bytes)
+
+
+def _denial(ctx: HandlerContext, phrase: str, message: str) -> HoldfastError:
+    """Return the error for a token that the caller may not create. Vault reports its phrase with status 400."""
+    return InvalidArgument(f"{phrase}: {message}") if ctx.like_vault else PermissionDenied(message)
 
 
 async def _missing_policy_warnings(ctx: HandlerContext, tree: StorageView, policies: Sequence[str]) -> tuple[str, ...]:
@@ -153,11 +193,13 @@ def _entry(
     data = ctx.data
     if data["no_parent"]:
         if not ctx.caller.sudo:
-            raise PermissionDenied("no_parent requires the sudo capability on this path")
+            phrase = "root or sudo privileges required to create orphan token"
+            raise _denial(ctx, phrase, "no_parent requires the sudo capability on this path")
         orphan = True
     period_s = data["period"]
     if period_s and not ctx.caller.sudo:
-        raise PermissionDenied("period requires the sudo capability on this path")
+        phrase = "root or sudo privileges required to create periodic token"
+        raise _denial(ctx, phrase, "period requires the sudo capability on this path")
     explicit_s = data["explicit_max_ttl"]
     uses = data["num_uses"]
     renewable = data["renewable"]
@@ -196,7 +238,7 @@ def _entry(
         entity_id="" if orphan else parent.entry.entity_id,  # as in Vault, an orphan has no entity
         display_name=_display_name(data["display_name"]),
         metadata=data["meta"] or {},
-        path=f"auth/token/{ctx.path}",
+        path=f"auth/token/{ctx.path}" + (f"/{role.path_suffix}" if role is not None and role.path_suffix else ""),
         max_ttl_s=ctx.longest_ttl_s,
     )
     return entry, warnings
@@ -230,13 +272,16 @@ def _policies(ctx: HandlerContext, parent: AuthenticatedToken, role: TokenRole |
         default = not role.forbids(DEFAULT_POLICY)
         chosen = asked or set(role.allowed_policies) or (set() if role.restricts else held)
         if not all(role.allows(policy) or policy == DEFAULT_POLICY for policy in chosen):
-            raise PermissionDenied("the token role does not allow one of the requested policies")
+            phrase = "token policies must be subset of the role's allowed policies"
+            raise _denial(ctx, phrase, "the token role does not allow one of the requested policies")
         if not default:
             chosen = chosen - {DEFAULT_POLICY}
     else:
         if not ctx.caller.sudo and not asked <= held:
-            raise PermissionDenied(
-                "the policies must be a subset of the calling token's, unless it has the sudo capability on this path"
+            raise _denial(
+                ctx,
+                "child policies must be subset of parent",
+                "the policies must be a subset of the calling token's, unless it has the sudo capability on this path",
             )
         chosen = asked or held
         default = bool(asked) and (ctx.caller.sudo or DEFAULT_POLICY in held)
@@ -247,7 +292,8 @@ def _policies(ctx: HandlerContext, parent: AuthenticatedToken, role: TokenRole |
         if not ctx.scope.is_root:
             raise PermissionDenied("tokens with the root policy can be created in the root namespace only")
         if ROOT_POLICY not in parent.entry.policies:
-            raise PermissionDenied("only a token with the root policy can create a token with the root policy")
+            phrase = "root tokens may not be created without parent token being root"
+            raise _denial(ctx, phrase, "only a token with the root policy can create a token with the root policy")
         return (ROOT_POLICY,)
     return tuple(sorted(chosen | ({DEFAULT_POLICY} if default else set())))
 

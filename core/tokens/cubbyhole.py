@@ -29,7 +29,7 @@ class CubbyholeEngine:
 
     type = "cubbyhole"
     help = "Private storage for the calling token, deleted when the token expires or is revoked."
-    sole_routes = ("{path...}",)
+    sole_routes: tuple[str, ...] = ("{path...}",)
 
     def paths(self) -> Sequence[PathSpec]:
         return (

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.identity import identity_prefix, refresh_groups
-from holdfast.core.logins.token_issue import bounds
+from holdfast.core.logins.token_issue import bounds, initial_ttl
 from holdfast.core.mounts.built_in import with_token_tuning
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount, find_mount_table
@@ -70,7 +70,8 @@ async def apply_auth_method_limits(
     the method has no renewal hook. Other tokens get the token auth method's limit. All reads become preconditions.
 
     Raises FailedPrecondition if the method no longer accepts the holder or now grants different policies. In Vault mode
-    only some methods compare policies, and the token keeps its CIDRs and its explicit maximum TTL.
+    only some methods compare policies, the token keeps its CIDRs and its explicit maximum TTL, and `ttl_s` is that of
+    a new login.
     """
     current, system_s = await _current_login(ctx, tree, scope, entry, methods), ctx.longest_ttl_s
     if current is None:
@@ -88,7 +89,8 @@ async def apply_auth_method_limits(
     if login.groups is not None and entry.entity_id:
         await refresh_groups(tree.view(identity_prefix(scope)), entry.entity_id, mount.accessor, login.groups)
     if ctx.vault_mode:
-        return msgspec.structs.replace(entry, **bounds(login, mount, system_s))
+        ttl_s, _ = initial_ttl(login, mount, system_s, ctx.default_ttl_s)
+        return msgspec.structs.replace(entry, ttl_s=ttl_s, **bounds(login, mount, system_s))
     networks = common(entry.bound_cidrs, login.bound_cidrs)
     if networks is None:
         raise FailedPrecondition("the login is now bound to CIDRs that do not overlap the token's: log in again")
@@ -125,6 +127,7 @@ _TOKEN: Mapping[str, Field] = {
 }
 _ACCESSOR: Mapping[str, Field] = {"accessor": Text("Accessor of the token.", required=True)}
 _BATCH = "a batch token cannot be renewed or revoked: it expires at the end of its TTL or with its parent token"
+_OMITTED_IF_EMPTY = ("bound_cidrs", "identity_policies", "last_renewal", "last_renewal_time", "period", "role")
 _INCREMENT: Mapping[str, Field] = {"increment": Duration("Requested TTL, counted from now.", default=0)}
 
 
@@ -332,12 +335,15 @@ def _apply_renewal(
     ctx: HandlerContext, view: StorageView, known: AuthenticatedToken, identity_policies: Sequence[str]
 ) -> Response:
     increment_s = ctx.data["increment"]
-    renewed = known.entry.renewed_at(ctx.now, increment_s)
+    renewed = known.entry.renewed_at(ctx.now, increment_s or (known.entry.ttl_s if ctx.like_vault else 0))
     store.store(view, known, renewed)
     warnings: tuple[str, ...] = ()
     if increment_s > renewed.ttl_s:
         warnings = (f"the increment was capped at the maximum of {renewed.ttl_s} s",)
-    return Response(auth=auth_of(renewed, ctx.now, "", identity_policies), warnings=warnings)
+    auth = auth_of(renewed, ctx.now, "", identity_policies)
+    if ctx.like_vault and renewed.initial_uses:
+        auth["num_uses"] = renewed.initial_uses
+    return Response(auth=auth, warnings=warnings)
 
 
 async def _revoke_self(ctx: HandlerContext, tree: StorageView) -> Response:
@@ -375,6 +381,10 @@ async def _accessors(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _tidy(ctx: HandlerContext, view: StorageView) -> Response:
     removed, after = await sweep_page(view, ctx.now, mounted=ctx.auth_mounts, after=ctx.data["after"])
+    if ctx.like_vault:
+        return Response(
+            warnings=(f"deleted {removed} expired tokens; a background task deletes any others",), status=202
+        )
     return Response(data={"removed": removed, "after": after})
 
 
@@ -409,29 +419,32 @@ async def _token_from_accessor(ctx: HandlerContext, view: StorageView) -> Authen
 
 
 def _to_response(ctx: HandlerContext, entry: TokenEntry, entity_id: str, identity_policies: Sequence[str]) -> Response:
-    return Response(
-        data={
-            "accessor": entry.accessor,
-            "bound_cidrs": list(entry.bound_cidrs) or None,
-            "creation_time": int(entry.created.timestamp()),
-            "creation_ttl": entry.creation_ttl_s or entry.ttl_s,
-            "display_name": entry.display_name,
-            "entity_id": entity_id,
-            "expire_time": None if entry.expires is None else rfc3339(entry.expires),
-            "explicit_max_ttl": entry.explicit_max_ttl_s,
-            "identity_policies": list(identity_policies) or None,
-            "issue_time": rfc3339(entry.created),
-            "last_renewal": None if entry.renewed is None else rfc3339(entry.renewed),
-            "last_renewal_time": None if entry.renewed is None else int(entry.renewed.timestamp()),
-            "meta": entry.metadata or None,
-            "num_uses": entry.num_uses,
-            "orphan": entry.orphan,
-            "path": entry.path,
-            "period": entry.period_s,
-            "policies": list(entry.policies),
-            "renewable": entry.renewable,
-            "role": entry.role,
-            "ttl": entry.remaining_s(ctx.now),
-            "type": entry.type,
-        }
-    )
+    data: dict[str, Any] = {
+        "accessor": entry.accessor,
+        "bound_cidrs": list(entry.bound_cidrs) or None,
+        "creation_time": int(entry.created.timestamp()),
+        "creation_ttl": entry.creation_ttl_s or entry.ttl_s,
+        "display_name": entry.display_name,
+        "entity_id": entity_id,
+        "expire_time": None if entry.expires is None else rfc3339(entry.expires),
+        "explicit_max_ttl": entry.explicit_max_ttl_s,
+        "identity_policies": list(identity_policies) or None,
+        "issue_time": rfc3339(entry.created),
+        "last_renewal": None if entry.renewed is None else rfc3339(entry.renewed),
+        "last_renewal_time": None if entry.renewed is None else int(entry.renewed.timestamp()),
+        "meta": entry.metadata or None,
+        "num_uses": entry.num_uses,
+        "orphan": entry.orphan,
+        "path": entry.path,
+        "period": entry.period_s,
+        "policies": list(entry.policies),
+        "renewable": entry.renewable,
+        "role": entry.role,
+        "ttl": entry.remaining_s(ctx.now),
+        "type": entry.type,
+    }
+    if ctx.like_vault:
+        data = {name: value for name, value in data.items() if value or name not in _OMITTED_IF_EMPTY}
+    if ctx.vault_api and identity_policies:
+        data["external_namespace_policies"] = {}
+    return Response(data=data)

@@ -60,6 +60,8 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True):
     """Identifies the request that holds one of `num_uses` while the primary cluster commits its write."""
     generation: int | msgspec.UnsetType = msgspec.UNSET
     """The number of revocations by prefix that preceded the token (`revoked_prefixes.py`); unset for none."""
+    initial_uses: int | msgspec.UnsetType = msgspec.UNSET
+    """The use limit at creation, which Vault reports at a renewal; unset for none or one."""
 
     @property
     def expires(self) -> datetime | None:

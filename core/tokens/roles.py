@@ -2,84 +2,90 @@
 
 from __future__ import annotations
 
-import dataclasses
 import fnmatch
 import re
-from collections.abc import AsyncIterator, Mapping
-from typing import Any
+from collections.abc import AsyncIterator, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Annotated, Any
 
 import msgspec
 
+from holdfast.common import insecure
 from holdfast.core.plugin import (
     Boolean,
-    Field,
+    FeatureLevel,
     HandlerContext,
     Operation,
     OperationSpec,
     PathSpec,
     Response,
     StorageView,
+    Text,
+    Texts,
 )
-from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
+from holdfast.core.plugin.declared import Stored, Written, parameters, require_levels, response, updated
+from holdfast.core.plugin.diagnostics import Finding, stored_records
 from holdfast.core.plugin.forms import Networks, Policies
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.records import find
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry, smaller
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
+from holdfast.proto.errors import FailedPrecondition, NotFound
 from holdfast.storage.decoding import FORMAT
 
-_TOKEN_PARAMETERS = (
-    "token_period",
-    "token_explicit_max_ttl",
-    "token_num_uses",
-    "token_no_default_policy",
-    "token_type",
-)
 
-_FIELDS: Mapping[str, Field] = {
-    "allowed_policies": Policies(
-        "Policies that tokens of this role may have. If empty, they are limited to the calling token's policies.",
-        default=None,
-    ),
-    "disallowed_policies": Policies("Policies that tokens of this role must not have.", default=None),
-    "allowed_policies_glob": Policies("Like allowed_policies, but with `*` as a wildcard.", default=None),
-    "disallowed_policies_glob": Policies("Like disallowed_policies, but with `*` as a wildcard.", default=None),
-    "orphan": Boolean("Create orphan tokens, which are not revoked with the calling token."),
-    "renewable": Boolean("Allow tokens of this role to be renewed. Defaults to true."),
-    **{name: TOKEN_FIELDS[name] for name in _TOKEN_PARAMETERS},
-    "token_bound_cidrs": Networks("CIDR blocks from which the role's tokens can be used.", default=None),
-}
-"""The parameters of a token role. An omitted parameter is None and leaves the stored value unchanged."""
+@dataclass(frozen=True, kw_only=True)
+class _AliasPatterns(Texts):
+    """Alias names with `*` as a wildcard: lowercased, deduplicated and sorted."""
 
-_DEPRECATED_NAMES = {
-    "token_period": "period",
-    "token_explicit_max_ttl": "explicit_max_ttl",
-    "token_bound_cidrs": "bound_cidrs",
-}
-"""Deprecated parameter names that Vault still accepts and returns."""
-
-_WRITE_FIELDS: Mapping[str, Field] = {
-    **_FIELDS,
-    **{older: dataclasses.replace(_FIELDS[name], deprecated=name) for name, older in _DEPRECATED_NAMES.items()},
-}
+    def read(self, value: Any, name: str) -> Any:
+        return tuple(sorted({text.strip().lower() for text in super().read(value, name)} - {""}))
 
 
 class TokenRole(msgspec.Struct, frozen=True, kw_only=True):
     """A stored token role. Durations are in seconds."""
 
-    allowed_policies: tuple[str, ...] = ()
-    disallowed_policies: tuple[str, ...] = ()
-    allowed_policies_glob: tuple[str, ...] = ()
-    disallowed_policies_glob: tuple[str, ...] = ()
-    orphan: bool = False
-    renewable: bool = True
-    token_period: int = 0
-    token_explicit_max_ttl: int = 0
-    token_num_uses: int = 0
-    token_bound_cidrs: tuple[str, ...] = ()
-    token_no_default_policy: bool = False
-    token_type: str = ""
+    allowed_policies: Annotated[
+        tuple[str, ...],
+        Policies(
+            "Policies that tokens of this role may have. If empty, they are limited to the calling token's policies."
+        ),
+    ] = ()
+    disallowed_policies: Annotated[tuple[str, ...], Policies("Policies that tokens of this role must not have.")] = ()
+    allowed_policies_glob: Annotated[
+        tuple[str, ...], Policies("Like allowed_policies, but with `*` as a wildcard.")
+    ] = ()
+    disallowed_policies_glob: Annotated[
+        tuple[str, ...], Policies("Like disallowed_policies, but with `*` as a wildcard.")
+    ] = ()
+    allowed_entity_aliases: Annotated[
+        tuple[str, ...],
+        _AliasPatterns("Names that a request may give as entity_alias, in any letter case and with `*` as a wildcard."),
+        Stored(level=FeatureLevel.V0_4),
+    ] = ()
+    path_suffix: Annotated[
+        str,
+        Text(
+            "Suffix for the creation path of new tokens, so that they can be revoked together by prefix.",
+            pattern=r"(?!.*\.\.)(?=.*\w[\w.-]+\w)[ -~]+",
+            rule='printable ASCII without "..", with a word of at least three characters',
+            bytes_max=256,
+        ),
+        Stored(level=FeatureLevel.V0_4),
+    ] = ""
+    orphan: Annotated[bool, Boolean("Create orphan tokens, which are not revoked with the calling token.")] = False
+    renewable: Annotated[bool, Boolean("Allow tokens of this role to be renewed. Defaults to true.")] = True
+    token_period: Annotated[int, TOKEN_FIELDS["token_period"], Stored(alias="period")] = 0
+    token_explicit_max_ttl: Annotated[int, TOKEN_FIELDS["token_explicit_max_ttl"], Stored(alias="explicit_max_ttl")] = 0
+    token_num_uses: Annotated[int, TOKEN_FIELDS["token_num_uses"]] = 0
+    token_bound_cidrs: Annotated[
+        tuple[str, ...],
+        Networks("CIDR blocks from which the role's tokens can be used.", as_written=True, bare_hosts=True),
+        Stored(alias="bound_cidrs"),
+    ] = ()
+    token_no_default_policy: Annotated[bool, TOKEN_FIELDS["token_no_default_policy"]] = False
+    token_type: Annotated[str, TOKEN_FIELDS["token_type"]] = ""
+    written: Written = ()
     format: int = FORMAT
 
     @property
@@ -94,7 +100,7 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True):
 
     def forbids(self, policy: str) -> bool:
         """Return whether the role disallows a policy."""
-        # An older release may have stored a pattern in disallowed_policies. It fails closed.
+        # A pattern in disallowed_policies fails closed.
         return _matches_glob(policy, (*self.disallowed_policies, *self.disallowed_policies_glob))
 
     def allows(self, policy: str) -> bool:
@@ -107,10 +113,14 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True):
             not self.restricts or policy in self.allowed_policies or _matches_glob(policy, self.allowed_policies_glob)
         )
 
+    def allows_alias(self, name: str) -> bool:
+        """Return whether the role's tokens may belong to the entity with this alias."""
+        return _matches_glob(name.lower(), self.allowed_entity_aliases)
 
-def _matches_glob(policy: str, patterns: tuple[str, ...]) -> bool:
-    """Return whether a policy matches any pattern. Only `*` is a wildcard."""
-    return any(fnmatch.fnmatchcase(policy, re.sub(r"([?\[])", r"[\1]", pattern)) for pattern in patterns)
+
+def _matches_glob(name: str, patterns: Iterable[str]) -> bool:
+    """Return whether a name matches any pattern. Only `*` is a wildcard."""
+    return any(fnmatch.fnmatchcase(name, re.sub(r"([?\[])", r"[\1]", pattern)) for pattern in patterns)
 
 
 async def load(view: StorageView, name: str) -> TokenRole | None:
@@ -141,7 +151,7 @@ def role_paths() -> tuple[PathSpec, ...]:
             "roles/{role}",
             {
                 Operation.READ: OperationSpec(_read, "Read a token role."),
-                Operation.UPDATE: OperationSpec(_write, "Create or update a token role.", _WRITE_FIELDS),
+                Operation.UPDATE: OperationSpec(_write, "Create or update a token role.", parameters(TokenRole)),
                 Operation.DELETE: OperationSpec(_delete, "Delete a token role."),
             },
             "A token role.",
@@ -166,41 +176,44 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     role = await load(view, ctx.fields["role"])
     if role is None:
         raise NotFound("no such token role")
-    fields: dict[str, Any] = msgspec.json.decode(msgspec.json.encode(role))
-    del fields["format"]
-    older = {older: fields[name] for name, older in _DEPRECATED_NAMES.items()}
+    data = {"name": ctx.fields["role"], **response(role)}
     if ctx.vault_api:
-        fields |= {"token_type": role.token_type or "default-service", "allowed_entity_aliases": [], "path_suffix": ""}
-    return Response(data={"name": ctx.fields["role"], **fields, **older})
+        data["token_type"] = role.token_type or "default-service"
+    if ctx.like_vault:  # a deprecated name has a value only if it was written
+        unset = [name for name in ("token_num_uses", "token_bound_cidrs") if not data[name]]
+        data = {name: value for name, value in data.items() if name not in unset}
+        return Response(data={"period": 0, "explicit_max_ttl": 0, **data})
+    deprecated = {name: data[f"token_{name}"] for name in ("period", "explicit_max_ttl", "bound_cidrs")}
+    return Response(data=data | deprecated)
 
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     name = ctx.fields["role"]
-    role = msgspec.structs.replace(await load(view, name) or TokenRole(), **_changes_from(ctx.data))
-    _validate(role)
+    role = updated(await load(view, name) or TokenRole, ctx.data)
+    await require_levels(view, role)
+    warnings = insecure.accept(_risks(role))
     view.put(f"role/{name}", msgspec.msgpack.encode(role))
-    return Response()
+    return Response(warnings=warnings)
 
 
-def _validate(role: TokenRole) -> None:
-    for name in ("allowed_policies", "disallowed_policies"):
+def _risks(role: TokenRole) -> Iterator[insecure.Risk]:
+    """Yield the entries that do not mean what they appear to."""
+    for name, effect in (
+        ("allowed_policies", "is not a wildcard"),
+        ("disallowed_policies", "is a wildcard, unlike in Vault"),
+    ):
         if any("*" in policy for policy in getattr(role, name)):
-            raise InvalidArgument(f'"*" is not a wildcard in {name}: use {name}_glob for patterns', field=name)
+            yield insecure.Risk(name, f'"*" in {name} {effect}', f"use {name}_glob for patterns")
+    if ROOT_POLICY in role.allowed_policies_glob:
+        problem = "allowed_policies_glob never allows the root policy"
+        yield insecure.Risk("allowed_policies_glob", problem, "remove it, or list it in allowed_policies")
 
 
 async def diagnose_roles(view: StorageView) -> AsyncIterator[Finding]:
-    """Report stored token roles that would fail validation if they were written now."""
+    """Report the stored token roles whose write causes a warning."""
     async for name, role in stored_records(view, "role", TokenRole):
-        for finding in revalidate(f"roles/{name}", _validate, role):
-            yield finding
-
-
-def _changes_from(data: Mapping[str, Any]) -> dict[str, Any]:
-    merged = {name: data[_DEPRECATED_NAMES.get(name, name)] if data[name] is None else data[name] for name in _FIELDS}
-    changes = {name: value for name, value in merged.items() if value is not None}
-    if ROOT_POLICY in changes.get("allowed_policies_glob", ()):
-        raise InvalidArgument("the root policy can be allowed only in allowed_policies", field="allowed_policies_glob")
-    return changes
+        for risk in _risks(role):
+            yield Finding(f"roles/{name}", risk.problem, risk.remedy, invalid=insecure.is_forbidden())
 
 
 async def _delete(ctx: HandlerContext, view: StorageView) -> Response:

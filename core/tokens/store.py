@@ -149,6 +149,8 @@ async def create(
     token_hash = hashes.token(token)
     if generation := (await revoked_prefixes.load(view)).generation:
         entry = msgspec.structs.replace(entry, generation=generation)
+    if entry.num_uses > 1:
+        entry = msgspec.structs.replace(entry, initial_uses=entry.num_uses)
     view.put(f"id/{token_hash}", encode(entry))
     view.put(f"accessor/{hashes.accessor(entry.accessor)}", token_hash.encode())
     if not entry.orphan:

@@ -120,6 +120,22 @@ CHANGES: Sequence[Change] = (
         "They report Vault's defaults, and a field that Vault omits is omitted instead of null.",
     ),
     Change(
+        "renewal without an increment",
+        "The token gets its initial TTL.",
+        "A login token gets its role's current TTL, and any other token the TTL of its last renewal.",
+    ),
+    Change(
+        "token responses",
+        "Unset fields are null or empty, a renewal reports the remaining uses, and a forbidden token gets 403.",
+        "Unset fields are omitted, a renewal reports the initial uses, a forbidden token gets 400, and `tidy` 202.",
+    ),
+    Change(
+        "entities, groups and aliases",
+        "An update returns the ID, a name matches only its own letter case, and a group alias can be written twice.",
+        "An update returns 204, a name matches in any letter case, and a group alias is updated only by its ID.",
+    ),
+    Change("OIDC issuers", "Setting one returns 204.", "It returns 200 with a warning."),
+    Change(
         "KV mounts",
         "A mount that was enabled as `kv` without a version has the option `version=1`.",
         "It has no such option.",

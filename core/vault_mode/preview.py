@@ -25,6 +25,8 @@ from holdfast.core.policy.templates import UNKNOWN, Directive
 from holdfast.storage.transaction import Transaction
 
 _ANY_NAME = "x"
+_OWN_ENTITY = "identity/entity/name/{{identity.entity.name}}"
+"""A rule of the default policy. It matches only the caller's own entity, whatever its name is."""
 
 
 class ChangedRoute(NamedTuple):
@@ -142,13 +144,13 @@ def _of_lists(acls: Mapping[str, Acl]) -> Iterator[Impact]:
 
 
 def _of_templates(policies: Mapping[str, Sequence[Rule]]) -> Iterator[Impact]:
-    """Yield the rules that grant access through a value that can contain a slash: an alias name or metadata."""
+    """Yield the rules that grant access through a value that can contain a slash: a name or metadata."""
     for name, rules in policies.items():
         for rule in rules:
             parts = () if rule.template is None or Capability.DENY in rule.capabilities else rule.template.parts
             directives = [part for part in parts if isinstance(part, Directive)]
-            is_free_text = any(one.key or (one.kind, one.member) == ("aliases", "name") for one in directives)
-            if is_free_text and rule.capabilities and UNKNOWN not in directives:
+            is_free_text = any(one.member != "id" for one in directives)
+            if is_free_text and rule.capabilities and UNKNOWN not in directives and rule.pattern != _OWN_ENTITY:
                 yield Impact(name, "templates", True, f'{rule.pattern} with a value that contains "/"')
 
 

@@ -32,6 +32,9 @@ class WrappingEngine:
     sole_routes = ("rewrap", "unwrap", "wrap")
 
     def paths(self) -> Sequence[PathSpec]:
+        lookup = OperationSpec(
+            _lookup, "Look up a wrapping token's creation path, creation time and TTL.", _REQUIRED_TOKEN, in_turn=False
+        )
         return (
             _path(
                 "wrap",
@@ -49,21 +52,18 @@ class WrappingEngine:
                     _rewrap, "Move a wrapped response to a new wrapping token.", _REQUIRED_TOKEN, in_turn=False
                 ),
             ),
-            _path(
+            PathSpec(
                 "lookup",
-                OperationSpec(
-                    _lookup,
-                    "Look up a wrapping token's creation path, creation time and TTL.",
-                    _REQUIRED_TOKEN,
-                    in_turn=False,
-                ),
+                {Operation.READ: lookup, Operation.UPDATE: lookup},
+                lookup.help,
+                tree=True,
                 unauthenticated=True,
             ),
         )
 
 
-def _path(pattern: str, operation: OperationSpec, *, unauthenticated: bool = False) -> PathSpec:
-    return PathSpec(pattern, {Operation.UPDATE: operation}, operation.help, tree=True, unauthenticated=unauthenticated)
+def _path(pattern: str, operation: OperationSpec) -> PathSpec:
+    return PathSpec(pattern, {Operation.UPDATE: operation}, operation.help, tree=True)
 
 
 async def _wrap(ctx: HandlerContext, tree: StorageView) -> Response:  # noqa: ARG001  (the contract's form)

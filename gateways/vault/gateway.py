@@ -42,6 +42,7 @@ from holdfast.gateways.vault.requests import (
 from holdfast.gateways.vault.responses import VaultResponse, build_response, encoded, sort_keys
 from holdfast.gateways.vault.snapshots import SNAPSHOT_ENTRY, SNAPSHOT_PATHS, DownloadAborted, serve_snapshot
 from holdfast.gateways.vault.vault_mode import adapt_response
+from holdfast.gateways.vault.wrapping import with_wrapping_token
 from holdfast.proto.errors import (
     HoldfastError,
     InvalidArgument,
@@ -153,6 +154,7 @@ class VaultGateway:
             health = await self._handle(request_of(call, Operation.READ, HEALTH_PATH))
             return health_response(adapt_fields(HEALTH_PATH, health.data or {}), parsed.data)
         reads = parsed.operation is Operation.READ
+        parsed, call = with_wrapping_token(parsed, call)
         request = request_of(call, parsed.operation, parsed.path, parsed.data, lenient=True, as_stored=reads)
         try:
             if parsed.path in _UNCOUNTED:

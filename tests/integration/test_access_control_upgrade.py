@@ -27,10 +27,12 @@ WEB_ROLE = {"allow_any_name": True, "key_type": "ec", "ttl": "1h", **SUBJECT}
 NAMELESS_ROLE = {"AWS": "arn:aws:iam::000000000000:role/team/"}
 DENIAL = {"Effect": "Deny", "Principal": NAMELESS_ROLE, "Action": "secretsmanager:GetSecretValue", "Resource": "*"}
 
-NOW_REJECTED: dict[str, dict[str, Any]] = {
+WITH_WARNING: dict[str, dict[str, Any]] = {
     "sys/policies/acl/typo": {"policy": 'path "secret//data" { capabilities = ["deny"] }'},
-    "sys/network-rules/rule/typo": {"path": "secret/config/x", "cidrs": "127.0.0.2/32", "mode": "enforced"},
     "auth/token/roles/glob": {"disallowed_policies": "admin-*"},
+}
+NOW_REJECTED: dict[str, dict[str, Any]] = {
+    "sys/network-rules/rule/typo": {"path": "secret/config/x", "cidrs": "127.0.0.2/32", "mode": "enforced"},
     "pki/roles/template": {"allowed_domains": "{{identity.entity.name}}", "allow_bare_domains": True},
     "ssh/roles/glob": {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "dev-*"},
     "secret/resource-policy/app": {"policy": json.dumps({"Version": "2012-10-17", "Statement": [DENIAL]})},
@@ -173,7 +175,7 @@ def test_what_0_2_0_stored_keeps_its_meaning_at_both_feature_levels(tmp_path: Pa
         write("pki/roles/web", **WEB_ROLE)
         subject = scenario.issue_subject()
         write("secret/data/app", data={"password": "value"})
-        for path, body in NOW_REJECTED.items():
+        for path, body in (NOW_REJECTED | WITH_WARNING).items():
             write(path, **body)
         write("sys/policies/acl/read", policy='path "secret/data/app" { capabilities = ["read"] }')
         reader = write("auth/token/create", policies=["read"])["client_token"]
@@ -198,7 +200,9 @@ def test_what_0_2_0_stored_keeps_its_meaning_at_both_feature_levels(tmp_path: Pa
             write("pki/roles/web", **WEB_ROLE)
             assert scenario.issue_subject() == subject, "rewriting a role keeps its DN"
 
-            assert scenario.findings() >= NOW_REJECTED.keys()
+            assert scenario.findings() >= (NOW_REJECTED | WITH_WARNING).keys()
+            for path, body in WITH_WARNING.items():
+                assert send("POST", path, body).json()["warnings"], path
             for path, body in NOW_REJECTED.items():
                 assert send("POST", path, body).status_code == 400, path
                 assert send("GET", path).ok, path

@@ -51,7 +51,7 @@ def test_a_search_covers_every_node_and_names_those_that_it_cannot(tmp_path: Pat
             line.split()[:2] for line in holdfast("token analyze -", stdin=auth["client_token"]).splitlines()
         ]
         assert "3 newly denied" in holdfast("policy simulate billing -", stdin='path "a" { capabilities = ["read"] }')
-        assert holdfast("policy validate -", stdin='\npath "a" {}', code=2).startswith("-:2:1: error: the rule grants")
+        assert holdfast("policy validate -", stdin='\npath "a/+*" {}', code=2).startswith("-:2:1: error: ")
 
         leader = running.cluster.wait_serving()
         other = next(node for node in nodes if node is not leader)

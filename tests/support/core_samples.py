@@ -224,6 +224,18 @@ IDENTITY = Conformance(
             Sample("delete", f"oidc/{name}")
             for name in ("role/ci", "provider/mine", "client/shop", "assignment/staff", "scope/profile", "key/fast")
         ),
+        Sample("update", "persona", {"name": "carol"}),
+        Sample("update", "alias", {**_ALIAS, "name": "dave"}),
+        *(Sample("list", f"{name}/id") for name in ("alias", "persona")),
+        *(
+            Sample(operation, f"{name}/id/{_id(8)}", refused=None if operation == "delete" else NotFound)
+            for name in ("alias", "persona")
+            for operation in ("read", "update", "delete")
+        ),
+        *(
+            Sample("read", f"oidc/child/.well-known/{name}", refused=InvalidArgument)
+            for name in ("keys", "openid-configuration")
+        ),
     ],
     prepare=_with_a_method,
     unused=_WITH_THE_WHOLE_TREE,

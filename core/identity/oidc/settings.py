@@ -4,6 +4,7 @@ parameters."""
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -46,9 +47,23 @@ Write = Callable[[HandlerContext, Store, str], Awaitable[None]]
 Show = Callable[[HandlerContext, Store, str], Awaitable[dict[str, Any] | None]]
 
 
-_ISSUER = Text("Scheme, host and port at which clients reach the cluster, such as https://vault.example:8200.")
+@dataclass(frozen=True, kw_only=True)
+class _Algorithm(Text):
+    """A signing algorithm, with Vault's phrase for an unknown one."""
+
+    def read(self, value: Any, name: str) -> Any:
+        try:
+            return super().read(value, name)
+        except InvalidArgument as error:
+            raise InvalidArgument(f"unknown signing algorithm: {error.message}", field=name) from None
+
+
+_ISSUER = Text(
+    "Scheme, host and port at which clients reach the cluster, such as https://vault.example:8200.", default=None
+)
+_ISSUER_WARNING = 'tokens from every cluster must now be validated against this issuer; write issuer="" to undo that'
 _KEY: Mapping[str, Field] = {
-    "algorithm": Text("Signing algorithm.", choices=signing.ALGORITHMS),
+    "algorithm": _Algorithm("Signing algorithm.", choices=signing.ALGORITHMS),
     "rotation_period": Duration("Interval between key rotations. Defaults to 24 hours."),
     "verification_ttl": Duration(
         "How long a public key stays published after it is rotated out. Defaults to 24 hours."
@@ -58,14 +73,16 @@ _KEY: Mapping[str, Field] = {
 _ROLE: Mapping[str, Field] = {
     "key": fields.Name("Name of the signing key."),
     "template": Text(
-        "Template of the claims, as JSON, optionally base64-encoded.", bytes_max=2 * claims.TEMPLATE_BYTES_MAX
+        "Template of the claims, as JSON, optionally base64-encoded.",
+        bytes_max=2 * claims.TEMPLATE_BYTES_MAX,
+        default=None,
     ),
     "client_id": Text("Audience (aud claim) of the tokens. Generated if omitted."),
     "ttl": Duration("TTL of the identity tokens. Defaults to 24 hours."),
 }
 _SCOPE: Mapping[str, Field] = {
     "template": _ROLE["template"],
-    "description": Text("Human-readable description of the scope."),
+    "description": Text("Human-readable description of the scope.", default=None),
 }
 _ASSIGNMENT: Mapping[str, Field] = {
     "entity_ids": Texts("IDs of the assigned entities; * for all.", default=None),
@@ -88,6 +105,7 @@ _PROVIDER: Mapping[str, Field] = {
     "allowed_client_ids": Texts("Client IDs that may use the provider; * for all.", default=None),
     "scopes_supported": fields.Names("Names of the scopes that clients may request.", default=None),
 }
+_PROVIDER_FILTER: Mapping[str, Field] = {"allowed_client_id": Text("List only the providers that allow this client.")}
 
 
 def settings_paths() -> Sequence[PathSpec]:
@@ -150,8 +168,10 @@ def _crud_paths(
     """
 
     async def put(ctx: HandlerContext, view: StorageView) -> Response:
-        await write(ctx, Store(view), fields.checked_name(ctx.fields["name"]))
-        return Response()
+        store, name = Store(view), fields.checked_name(ctx.fields["name"])
+        await write(ctx, store, name)
+        provider = await store.provider(name) if folder == "provider" else None
+        return _issuer_response(ctx, provider.issuer if provider else "")
 
     async def read(ctx: HandlerContext, view: StorageView) -> Response:
         result = await show(ctx, Store(view), ctx.fields["name"])
@@ -177,11 +197,15 @@ def _crud_paths(
         if folder not in _WITH_KEY_INFO:
             return Response(data={"keys": listed})
         details = {name: await show(ctx, store, name) or {} async for name in paced(listed)}
+        if client_id := ctx.data.get("allowed_client_id"):
+            listed = [name for name in listed if {client_id, EVERY} & set(details[name]["allowed_client_ids"])]
+            details = {name: details[name] for name in listed}
         info = {name: {k: v for k, v in item.items() if k != "client_secret"} for name, item in details.items()}
         return Response(data={"keys": listed, "key_info": info})
 
+    filters = _PROVIDER_FILTER if folder == "provider" else {}
     return (
-        PathSpec(f"oidc/{folder}", {Operation.LIST: OperationSpec(names, f"List the OIDC {folder}s.")}, help_),
+        PathSpec(f"oidc/{folder}", {Operation.LIST: OperationSpec(names, f"List the OIDC {folder}s.", filters)}, help_),
         PathSpec(
             f"oidc/{folder}/{{name}}",
             {
@@ -235,8 +259,13 @@ async def _read_config(ctx: HandlerContext, view: StorageView) -> Response:  # n
 
 async def _write_config(ctx: HandlerContext, view: StorageView) -> Response:
     issuer = ctx.data["issuer"]
-    Store(view).put("config", Config(issuer=checked_issuer(issuer) if issuer else ""))
-    return Response()
+    if issuer is not None:
+        Store(view).put("config", Config(issuer=checked_issuer(issuer) if issuer else ""))
+    return _issuer_response(ctx, issuer)
+
+
+def _issuer_response(ctx: HandlerContext, issuer: str | None) -> Response:
+    return Response(warnings=(_ISSUER_WARNING,) if issuer and ctx.like_vault else ())
 
 
 # --- keys
@@ -303,16 +332,17 @@ async def _rotate(ctx: HandlerContext, view: StorageView) -> Response:
 # --- roles and scopes
 
 
-def _template(ctx: HandlerContext) -> dict[str, str]:
-    if not ctx.data["template"]:
+async def _template(ctx: HandlerContext, store: Store) -> dict[str, str]:
+    if ctx.data["template"] is None:
         return {}
     text = plain(ctx.data["template"])
-    claims.check(text)
+    if newer := sorted(claims.check(text) & claims.RESERVED_BEFORE_LEVEL_3):
+        (await store.view.feature_level()).require(FeatureLevel.V0_4, f"a template that sets {', '.join(newer)}")
     return {"template": text}
 
 
 async def _write_role(ctx: HandlerContext, store: Store, name: str) -> None:
-    changes = _supplied(ctx, {"key": "key", "client_id": "client_id", "ttl": "ttl_s"}) | _template(ctx)
+    changes = _supplied(ctx, {"key": "key", "client_id": "client_id", "ttl": "ttl_s"}) | await _template(ctx, store)
     before = await store.get(f"role/{name}", Role)
     default_role = Role(key="", client_id=ctx.random_bytes(16).hex())
     role = msgspec.structs.replace(before or default_role, **changes)
@@ -333,7 +363,9 @@ async def _write_scope(ctx: HandlerContext, store: Store, name: str) -> None:
     if name == "openid":
         raise InvalidArgument("the openid scope is built in and has no claims of its own", field="name")
     before = await store.get(f"scope/{name}", ClaimScope) or ClaimScope()
-    changes = _supplied(ctx, {"description": "description"}) | _template(ctx)
+    changes = await _template(ctx, store)
+    if ctx.data["description"] is not None:
+        changes["description"] = ctx.data["description"]
     store.put(f"scope/{name}", msgspec.structs.replace(before, **changes))
 
 
@@ -410,9 +442,9 @@ async def _show_client(ctx: HandlerContext, store: Store, name: str) -> dict[str
 
 
 async def _write_provider(ctx: HandlerContext, store: Store, name: str) -> None:
-    changes = _supplied(ctx, {"issuer": "issuer", "allowed_client_ids": "allowed", "scopes_supported": "scopes"})
-    if "issuer" in changes:
-        changes["issuer"] = checked_issuer(changes["issuer"])
+    changes = _supplied(ctx, {"allowed_client_ids": "allowed", "scopes_supported": "scopes"})
+    if (issuer := ctx.data["issuer"]) is not None:
+        changes["issuer"] = issuer and checked_issuer(issuer)
     provider = msgspec.structs.replace(await store.provider(name) or Provider(), **changes)
     for scope in provider.scopes:
         if await store.get(f"scope/{scope}", ClaimScope) is None:

@@ -18,6 +18,8 @@ from holdfast.core.plugin.helpers.crypto.private_keys import load
 
 _CURVES: dict[str, Any] = {"ES256": ec.SECP256R1, "ES384": ec.SECP384R1, "ES512": ec.SECP521R1}
 
+_BAD_SIGNATURE = "unable to validate the token signature"
+
 ALGORITHMS = ("RS256", "RS384", "RS512", *_CURVES, "EdDSA")
 
 
@@ -99,25 +101,33 @@ def to_jwks(keys: Sequence[Key], now: datetime) -> dict[str, Any]:
     return {"keys": jwks}
 
 
-def verify(keys: Sequence[Key], token: str, now: datetime, **wanted: Any) -> dict[str, Any] | None:
-    """Return the claims of an unexpired JWT that one of the keys signed, or None for any other token.
+class InvalidToken(Exception):
+    """A JWT is not valid. The message begins with Vault's phrase for the step that failed."""
+
+
+def verify(keys: Sequence[Key], token: str, now: datetime, **wanted: Any) -> dict[str, Any]:
+    """Return the claims of a current JWT that one of the keys signed. Raises InvalidToken.
 
     wanted: arguments for `jwt.decode`, such as the expected `audience`.
     """
     try:
         key_id = jwt.get_unverified_header(token).get("kid")
     except jwt.InvalidTokenError:
-        return None
-    for key in keys:
-        for signing_key in (key.present, *valid(key, now)):
-            if signing_key.id != key_id:
-                continue
-            options: Any = {"verify_aud": "audience" in wanted, "verify_exp": False, "verify_iat": False}
-            try:
-                public = _public_key(signing_key)
-                algorithm = signing_key.algorithm or key.algorithm
-                claims: dict[str, Any] = jwt.decode(token, public, [algorithm], options=options, **wanted)
-            except jwt.InvalidTokenError:
-                return None
-            return claims if claims.get("exp", 0) > now.timestamp() else None
-    return None
+        raise InvalidToken("error parsing token: it is not a JWT") from None
+    signers = ((key, one) for key in keys for one in (key.present, *valid(key, now)) if one.id == key_id)
+    key, signing_key = next(signers, (None, None))
+    if key is None or signing_key is None:
+        raise InvalidToken(_BAD_SIGNATURE)
+    options: Any = {f"verify_{claim}": False for claim in ("exp", "iat", "jti", "nbf")}
+    options["verify_aud"] = "audience" in wanted
+    try:
+        algorithm = signing_key.algorithm or key.algorithm
+        claims: dict[str, Any] = jwt.decode(token, _public_key(signing_key), [algorithm], options=options, **wanted)
+    except (jwt.InvalidAudienceError, jwt.InvalidIssuerError):
+        raise InvalidToken("error validating claims: the token has another audience or issuer") from None
+    except jwt.InvalidTokenError:
+        raise InvalidToken(_BAD_SIGNATURE) from None
+    not_before = claims.get("nbf", 0)  # a template can set it to any value
+    if not (isinstance(not_before, int | float) and not_before <= now.timestamp() < claims.get("exp", 0)):
+        raise InvalidToken("error validating claims: the token is expired or not valid yet")
+    return claims

@@ -56,6 +56,16 @@ def token_paths() -> Sequence[PathSpec]:
             "The public keys of identity tokens.",
             unauthenticated=True,
         ),
+        *(
+            PathSpec(
+                f"oidc/{{child}}/.well-known/{name}",
+                {Operation.READ: OperationSpec(_child_issuer, "Report that the child issuer does not exist.")},
+                "Child issuers, which only Vault Enterprise has.",
+                captures={"child": "Name of the child issuer."},
+                unauthenticated=True,
+            )
+            for name in ("openid-configuration", "keys")
+        ),
     )
 
 
@@ -116,15 +126,22 @@ async def _introspect(ctx: HandlerContext, view: StorageView) -> Response:
     expected = {"audience": client_id} if client_id else {}
     if (await store.config()).issuer:
         expected["issuer"] = await issuer_of(store, ctx)
-    payload = signing.verify(await _role_keys(store), ctx.data["token"], ctx.now, **expected)
+    try:
+        payload = signing.verify(await _role_keys(store), ctx.data["token"], ctx.now, **expected)
+    except signing.InvalidToken as error:
+        return _inactive(str(error))
     # The default issuer has the address of the node that signed the token, so only its path is compared. The path
     # excludes the ID tokens of OIDC providers, which may be signed with the same keys.
-    if payload is not None and not str(payload.get("iss")).endswith(f"/v1/{ctx.scope.path}identity/oidc"):
-        payload = None
-    entity = None if payload is None else await directory(view).moved(str(payload.get("sub")))
+    if not str(payload.get("iss")).endswith(f"/v1/{ctx.scope.path}identity/oidc"):
+        return _inactive("error validating claims: the token has another issuer")
+    entity = await directory(view).moved(str(payload.get("sub")))
     if entity is None or entity.disabled:
-        return as_json({"active": False, "error": "the token is not valid, has expired, or has another audience"})
+        return _inactive("entity was not found" if entity is None else "entity is disabled")
     return as_json({"active": True})
+
+
+def _inactive(reason: str) -> Response:
+    return as_json({"active": False, "error": reason})
 
 
 async def _discovery(ctx: HandlerContext, view: StorageView) -> Response:
@@ -138,6 +155,10 @@ async def _discovery(ctx: HandlerContext, view: StorageView) -> Response:
             "id_token_signing_alg_values_supported": list(signing.ALGORITHMS),
         }
     )
+
+
+async def _child_issuer(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
+    raise InvalidArgument("invalid child issuer: there are none, so use identity/oidc/.well-known", field="child")
 
 
 async def _keys(ctx: HandlerContext, view: StorageView) -> Response:

@@ -118,7 +118,7 @@ def test_kv(servers: Servers) -> None:
 def test_identity(servers: Servers) -> None:
     helpers = ["validate_member_id_params_for_group_type"]
     with (
-        servers.compare("hvac-identity", "identity") as api,
+        servers.compare("hvac-identity") as api,
         hvac_calls(api, secrets_engines.Identity, omitted=helpers) as call,
     ):
         api.post("sys/auth/userpass", type="userpass")
@@ -161,14 +161,14 @@ def test_identity(servers: Servers) -> None:
         call("read_role", "web")
         each(call, "list_named_keys list_roles")
         call("generate_signed_id_token", "web", error="")  # the root token has no entity
-        call("introspect_signed_id_token", "a.b.c")
+        call("introspect_signed_id_token", "eyJhbGciOiJFUzI1NiJ9.e30.YWJj")  # an empty JWT with a wrong signature
         call("rotate_named_key", "apps", "24h")
         call("delete_role", "web")
         call("delete_named_key", "apps")
 
 
 def test_auth_methods(servers: Servers) -> None:
-    with servers.compare("hvac-auth-methods", "auth-methods", "tokens") as api:
+    with servers.compare("hvac-auth-methods", "auth-methods") as api:
         for method in [
             "approle",
             "aws",
@@ -211,6 +211,7 @@ def compare_tokens(api: Session) -> None:
         each(call, "create create_orphan lookup_self tidy")
         call("renew_self", error="")
         created = call("create", policies=["default"], ttl="1h")
+        api.get("auth/token/lookup-self", token=created["auth.client_token"])
         each(call, "lookup renew", created["auth.client_token"])
         each(call, "lookup_accessor renew_accessor revoke_accessor", created["auth.accessor"])
         for method in ("revoke", "revoke_and_orphan_children"):

@@ -38,7 +38,7 @@ def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
         vault.write(f"auth/{mount}/users/{name}", password=PASSWORD)
         logins[name] = vault.write(f"auth/{mount}/login/{name}", password=PASSWORD)["auth"]
     ids = {name: auth["entity_id"] for name, auth in logins.items()}
-    vault.write(f"identity/entity/id/{ids['ann']}", name="Ann", metadata={"may_read": "staff"}, policies="own")
+    vault.write(f"identity/entity/id/{ids['ann']}", name="Ann", metadata={"may_read": "staff"}, policies="Own")
     (alias,) = vault.read(f"identity/entity/id/{ids['ann']}")["aliases"]
     vault.write(f"identity/entity-alias/id/{alias['id']}", custom_metadata={"desk": "7"})
     vault.write(f"identity/entity/id/{ids['disabled']}", disabled=True)
@@ -122,7 +122,7 @@ def _verify(token: str, jwks: Any) -> Any:
 
 
 class TestIdentity:
-    @pytest.mark.parametrize("name", ["ann", "disabled", "survivor", "local"])
+    @pytest.mark.parametrize("name", ["ann", "disabled", "survivor", "local", "slashed"])
     def test_an_entity_matches_vault(self, cluster: Api, vault: RaftVault, held: Any, name: str) -> None:
         actual, expected = (api.read(f"identity/entity/id/{held['ids'][name]}") for api in (cluster, vault))
         fields = "id name metadata policies disabled direct_group_ids inherited_group_ids merged_entity_ids"
@@ -134,7 +134,7 @@ class TestIdentity:
     @pytest.mark.parametrize("name", ["inner", "outer", "external"])
     def test_a_group_matches_vault(self, cluster: Api, vault: RaftVault, name: str) -> None:
         actual, expected = (api.read(f"identity/group/name/{name}") for api in (cluster, vault))
-        fields = "id type metadata policies member_entity_ids member_group_ids parent_group_ids"
+        fields = "id type metadata policies member_entity_ids member_group_ids parent_group_ids modify_index"
         assert _select(actual, fields) == _select(expected, fields)
         fields = "id name mount_accessor"
         assert _select(actual["alias"], fields) == _select(expected["alias"], fields)

@@ -15,7 +15,9 @@ POLICIES = {
     # Vault accepts both of these rules, and Holdfast's public API rejects them.
     "system-legacy": 'path "system-kv/*/key" { capabilities = ["deny"] }\n'
     'path "system-kv/{{identity.entity.aliases.auth_ldap_00000000.name}}" { capabilities = ["read"] }',
-    "system-odd": 'path "system-kv/own" { capabilities = ["update"] }\npath "system-kv/hidden" { }',
+    "system-odd": 'path "system-kv/own" { capabilities = ["update"] }\n'
+    'path "system-kv/hidden" { capabilities = ["read"], control_group = { ttl = "1h", factor = { a = { identity = {'
+    ' group_names = ["a"], approvals = 1, unknown = 1 } } } } }',
 }
 
 

@@ -75,6 +75,9 @@ def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
         "tokens": tokens,
         "lookups": {name: _look_up(vault, accessors[name]) for name in COMPARED},
         "wrapped data": vault.call("POST", "sys/wrapping/wrap", SECRET, headers=wrap)["wrap_info"],
+        "wrapped as JWT": vault.call(
+            "POST", "sys/wrapping/wrap", SECRET, headers=wrap | {"X-Vault-Wrap-Format": "jwt"}
+        ),
         "wrapped token": vault.call("POST", "auth/token/create", {"policies": ["tokens"]}, headers=wrap)["wrap_info"],
     }
 
@@ -120,7 +123,7 @@ class TestTokens:
         actual = _look_up(cluster, expected["accessor"])
         fields = ("creation_time", "creation_ttl", "display_name", "entity_id", "explicit_max_ttl", "last_renewal_time")
         fields += ("meta", "num_uses", "orphan", "path", "policies", "renewable", "role", "type")
-        assert {key: actual[key] or None for key in fields} == {key: expected.get(key) or None for key in fields}
+        assert {key: actual.get(key) for key in fields} == {key: expected.get(key) for key in fields}
         ends = [data["expire_time"] and int(_parse(data["expire_time"])) for data in (actual, expected)]
         assert ends[0] == ends[1]
 
@@ -151,7 +154,7 @@ class TestTokens:
         tokens = held["tokens"]
         assert _renew(cluster, tokens["periodic"], increment="1m") == 24 * 3600
         assert _renew(cluster, tokens["of role"]) == 3 * 3600
-        assert _renew(cluster, tokens["renewed"]) == 3600
+        assert _renew(cluster, tokens["renewed"]) == 7 * 3600
         assert 9 * 3600 < _renew(cluster, tokens["renewed"], increment="20h") <= 10 * 3600
         assert cluster.request("POST", "auth/token/renew-self", token=tokens["chosen"]).status_code == 400
 
@@ -160,12 +163,12 @@ class TestTokens:
         cluster.write("auth/token/revoke", token=held["tokens"]["parent"])
         assert [_status(cluster, held["tokens"][name]) for name in ("parent", "child", "grandchild")] == [403] * 3
 
-    def test_a_token_role_matches_vault(self, cluster: Api, vault: RaftVault) -> None:
-        actual, expected = cluster.read("auth/token/roles/jobs"), vault.read("auth/token/roles/jobs")
-        assert actual["token_bound_cidrs"] == ["127.0.0.1/32"]
-        names = "allowed_policies disallowed_policies_glob orphan renewable token_period token_explicit_max_ttl"
-        for name in (*names.split(), "token_type"):
-            assert actual[name] == expected[name], name
+    @pytest.mark.parametrize("role", ["jobs", "aliased", "suffixed"])
+    def test_a_token_role_matches_vault(self, cluster: Api, vault: RaftVault, role: str) -> None:
+        actual, expected = (api.read(f"auth/token/roles/{role}") for api in (cluster, vault))
+        assert {name: value or None for name, value in actual.items()} == {
+            name: value or None for name, value in expected.items()
+        }
 
     def test_unsupported_restrictions_withhold_tokens(self, vault: Api, cluster: Api, held: Any, imported: Any) -> None:
         withheld = ("inline policy", "child of withheld", "of future role")
@@ -178,10 +181,10 @@ class TestTokens:
         assert any("bound_weekdays" in item["reason"] for item in findings)
         assert any("inline_policy" in item["reason"] for item in findings)
 
-    def test_a_role_loses_only_a_setting_that_grants_more(self, cluster: Api, held: Any, imported: Any) -> None:
+    def test_an_entity_alias_keeps_its_entity(self, cluster: Api, held: Any) -> None:
         assert _renew(cluster, held["tokens"]["of aliased role"]) > 0
-        assert cluster.request("POST", "auth/token/create/aliased", {"entity_alias": "job-1"}).status_code == 400
-        assert "allowed_entity_aliases" in imported.findings("auth/token/roles/aliased")[0]["reason"]
+        old = cluster.read("auth/token/lookup-self", token=held["tokens"]["of aliased role"])
+        assert cluster.write("auth/token/create/aliased", entity_alias="JOB-1")["auth"]["entity_id"] == old["entity_id"]
 
     def test_the_report_names_batch_tokens_and_has_no_token(self, cluster: Api, held: Any, imported: Any) -> None:
         assert _status(cluster, held["tokens"]["batch"]) == 403
@@ -199,6 +202,13 @@ class TestTokens:
         assert (lookup["creation_path"], lookup["creation_ttl"]) == ("sys/wrapping/wrap", 24 * 3600)
         assert cluster.call("POST", "sys/wrapping/unwrap", token=info["token"])["data"] == SECRET
         assert cluster.request("POST", "sys/wrapping/unwrap", {"token": info["token"]}).status_code == 400
+
+    def test_a_wrapping_token_in_jwt_format_is_unwrapped_once(self, cluster: Api, held: Any) -> None:
+        token = held["wrapped as JWT"]["wrap_info"]["token"]
+        assert token.startswith("eyJ")
+        assert cluster.write("sys/wrapping/lookup", token=token)["data"]["creation_ttl"] == 24 * 3600
+        assert cluster.call("POST", "sys/wrapping/unwrap", token=token)["data"] == SECRET
+        assert cluster.request("POST", "sys/wrapping/unwrap", {"token": token}).status_code == 400
 
     def test_a_wrapped_token_works_after_rewrapping(self, cluster: Api, held: Any) -> None:
         rewrapped = cluster.write("sys/wrapping/rewrap", token=held["wrapped token"]["token"])["wrap_info"]

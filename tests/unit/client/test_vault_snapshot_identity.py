@@ -72,12 +72,12 @@ def test_aliases_ignore_case_unless_two_differ_only_in_case(second: str, ignore_
 
 @pytest.mark.parametrize(("path", "disabled"), [("identity/entity/name", False), ("secret/reviews", True)])
 def test_a_renamed_entity_is_disabled_if_a_policy_depends_on_entity_names(path: str, disabled: bool) -> None:
-    vault = vault_with({2: "ada", 3: "sales/ada"}, {2: "bob", 3: "bob"})
+    vault = vault_with({2: "ada", 3: "sales\tada"}, {2: "bob", 3: "bob"})
     vault.put("sys/policy/p", {"Raw": 'path "%s/{{identity.entity.name}}" { capabilities = ["deny"] }' % path})  # noqa: UP031
     assert [entity["disabled"] for entity in sent(translate(vault)[1], "entities").values()] == [disabled, False]
 
 
-@pytest.mark.parametrize(("name", "tokens"), [("sales", ["s.ada"]), ("/sales", [])])
+@pytest.mark.parametrize(("name", "tokens"), [("/sales", ["s.ada"]), ("\tsales", [])])
 def test_logins_are_withheld_if_a_policy_names_a_renamed_group(name: str, tokens: list[str]) -> None:
     vault = vault_with({2: "ada", 3: "ada"})
     item = encode_message({1: "g", 2: encode_message({2: encode_message({1: "g", 2: name})})})

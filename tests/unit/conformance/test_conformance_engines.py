@@ -104,7 +104,7 @@ async def _save_unchanged(trial: Trial, view: MemoryView, path: str) -> list[dic
     before = await send("read", {})
     await send("update", {name: before[name] for name in resent if before.get(name) is not None})
     return [
-        {name: value for name, value in stored.items() if not name.endswith(("_time", "updated"))}
+        {name: value for name, value in stored.items() if not name.endswith(("_time", "updated", "modify_index"))}
         for stored in (before, await send("read", {}))
     ]
 

@@ -314,7 +314,7 @@ async def test_entities_and_groups_are_found_listed_and_looked_up() -> None:
     made = await identity("update", "entity", {"name": "Bob", "metadata": ["team=eng", "tel=a=b"], "policies": "P,q"})
     shown = await identity("read", "entity/name/Bob")
     assert shown["metadata"] == {"team": "eng", "tel": "a=b"}
-    assert shown["policies"] == ["p", "q"]
+    assert shown["policies"] == ["P", "q"]
     with pytest.raises(NotFound):
         await identity("read", "entity/name/bob")  # a rule about Bob is not passed by
     with pytest.raises(AlreadyExists):
@@ -325,7 +325,7 @@ async def test_entities_and_groups_are_found_listed_and_looked_up() -> None:
         "entity-alias",
         {"name": "bob", "mount_accessor": accessor, "canonical_id": made["id"], "custom_metadata": {"a": "b"}},
     )
-    with pytest.raises(AlreadyExists, match="alias for this mount"):
+    with pytest.raises(AlreadyExists, match="already exists for requested entity and mount"):
         await identity("update", "entity-alias", {"name": "b2", "mount_accessor": accessor, "canonical_id": made["id"]})
     with pytest.raises(InvalidArgument, match="accessor"):
         await identity("update", "entity-alias", {"name": "b2", "mount_accessor": "kv_0"})
@@ -352,7 +352,7 @@ async def test_entities_and_groups_are_found_listed_and_looked_up() -> None:
     assert (await identity("update", "lookup/group", {"name": "G"}))["metadata"] == {"x": "y"}
     assert (await identity("list", "group/name"))["keys"] == ["G"]
     assert group["id"] in (await identity("list", "group/id"))["key_info"]
-    for data in ({"name": "a/b"}, {"name": "x" * 300}, {"policies": "root"}, {"metadata": {"data": {"a": 1}}}):
+    for data in ({"name": ".."}, {"name": "x" * 300}, {"policies": "root"}, {"metadata": {"data": {"a": 1}}}):
         with pytest.raises(InvalidArgument):
             await identity("update", "entity", data)
     await identity("update", "entity/batch-delete", {"entity_ids": [made["id"]]})

@@ -28,13 +28,8 @@ async def test_unknown_members_are_left_out_with_a_warning_for_who_asks_for_that
 
 async def test_what_means_something_to_vault_is_refused_and_not_left_out() -> None:
     node = await CoreNode().bootstrap()
-    for path, data in (
-        ("auth/token/create", {"policies": "a", "entity_alias": "amy"}),
-        ("auth/token/roles/r", {"path_suffix": "x"}),
-    ):
-        with pytest.raises(InvalidArgument, match="does not support"):
-            await lenient(node, "update", path, data)
-    assert (await lenient(node, "update", "auth/token/create", {"policies": "a", "entity_alias": ""})).auth
+    with pytest.raises(InvalidArgument, match="does not support"):
+        await lenient(node, "update", "sys/policies/acl/a", {"policy": "# empty", "ttl": "1h"})
 
 
 async def test_free_members_are_all_kept() -> None:
@@ -81,7 +76,7 @@ async def test_a_plain_secret_says_how_soon_it_is_to_be_read_again() -> None:
 @pytest.mark.parametrize("value", [None, "", 0, False, [], {}, "false", "0", "0s", [""]])
 async def test_a_rejected_parameter_is_accepted_if_it_requests_nothing(value: object) -> None:
     node = await CoreNode().bootstrap()
-    assert not (await lenient(node, "update", "auth/token/roles/r", {"path_suffix": value})).warnings
+    assert not (await lenient(node, "update", "auth/token/roles/r", {"token_strictly_bind_ip": value})).warnings
 
 
 async def test_a_rejected_parameter_is_rejected_in_a_namespace_and_from_a_cached_decision() -> None:

@@ -2,15 +2,11 @@
 
 import re
 
-import msgspec
 import pytest
 from support.core_node import CoreNode
-from support.stored_state import findings, store
+from support.stored_state import findings
 
 from holdfast.common import insecure
-from holdfast.core.mounts.scope import ROOT
-from holdfast.core.tokens import tokens_prefix
-from holdfast.core.tokens.roles import TokenRole
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
 
 POLICY = 'path "cubbyhole/*" { capabilities = ["list"] }\npath "%s" { capabilities = ["%s"] }'
@@ -86,15 +82,16 @@ async def test_a_rule_that_denies_less_than_it_appears_to_causes_a_warning(text:
     assert await findings(node) == [("sys/policies/acl/weak", "warn")]
 
 
-async def test_a_glob_in_disallowed_policies_is_rejected_and_a_stored_one_denies() -> None:
+async def test_a_glob_in_disallowed_policies_causes_a_warning_and_denies(monkeypatch: pytest.MonkeyPatch) -> None:
     node = await CoreNode().bootstrap()
     for name in ("allowed_policies", "disallowed_policies"):
-        with pytest.raises(InvalidArgument, match=f"use {name}_glob"):
-            await node.ask("update", "auth/token/roles/ci", {name: "admin-*"})
-    await store(
-        node, f"{tokens_prefix(ROOT)}/role/ci", msgspec.msgpack.encode(TokenRole(disallowed_policies=("admin-*",)))
-    )
+        await node.ask("delete", "auth/token/roles/ci")
+        (warning,) = (await node.core.handle(node.request("update", "auth/token/roles/ci", {name: "admin-*"}))).warnings
+        assert f"use {name}_glob" in warning
     await node.auth("auth/token/create/ci", {"policies": "web"})
     with pytest.raises(PermissionDenied):
         await node.auth("auth/token/create/ci", {"policies": "admin-db"})
-    assert await findings(node) == [("auth/token/roles/ci", "fail")]
+    assert await findings(node) == [("auth/token/roles/ci", "warn")]
+    monkeypatch.setattr(insecure, "is_forbidden", lambda: True)
+    with pytest.raises(InvalidArgument, match="use disallowed_policies_glob"):
+        await node.ask("update", "auth/token/roles/ci")

@@ -113,6 +113,7 @@ def _groups(scope: Scope, member_groups: Mapping[str, list[str]], policies: str)
             "type": group.string(12) or "internal",
             "policies": _policies(scope, "group", group_id, group.strings(3)),
             "metadata": group.string_map(6),
+            "modify_index": group.integer(9),
             "parents": group.strings(4),
             "members": member_groups.get(group_id, []),
             **_times(scope, group, 7, 8),
@@ -211,9 +212,11 @@ def _times(scope: Scope, message: Message, created: int, updated: int) -> dict[s
 
 def _usable_name(scope: Scope, kind: str, object_id: str, name: str, taken: set[str]) -> str:
     """Return the name of an entity or a group, or a replacement if the cluster would reject it, and reserve it."""
-    is_valid = name.isprintable() and "/" not in name and name not in ("", ".", "..")
+    is_valid = name.isprintable() and name not in ("", ".", "..")
     if not is_valid or len(name.encode()) > _NAME_BYTES_MAX or name.lower() in taken:
-        reason = 'a name must be unique ignoring case, and must not contain "/"'
+        reason = (
+            f"a name must be unique ignoring case, and have at most {_NAME_BYTES_MAX} bytes of printable characters"
+        )
         scope.note(kind, f"{kind}/id/{object_id}", f"renamed from {name!r} to {kind}_{object_id}: {reason}")
         name = f"{kind}_{object_id}"
     taken.add(name.lower())
@@ -221,7 +224,11 @@ def _usable_name(scope: Scope, kind: str, object_id: str, name: str, taken: set[
 
 
 def _policies(scope: Scope, kind: str, object_id: str, policies: Iterable[str]) -> list[str]:
-    names = [name.strip().lower() for name in policies]
-    if "root" in names:
+    names = list(policies)
+    if any(map(_is_root, names)):
         scope.leave_out(f"{kind} policy", f"{kind}/id/{object_id}", "only a token can have the root policy")
-    return [name for name in names if name != "root"]
+    return [name for name in names if not _is_root(name)]
+
+
+def _is_root(policy: str) -> bool:
+    return policy.strip().lower() == "root"

@@ -17,7 +17,7 @@ from holdfast.client.migration.snapshot.fields import Fields, to_seconds
 from holdfast.client.migration.snapshot.records import Records, parse_json
 from holdfast.client.migration.snapshot.scope import Scope, Step
 from holdfast.client.migration.snapshot.translators import identity
-from holdfast.client.migration.snapshot.translators.auth.common import copy_token_parameters, drop_setting, unix_time
+from holdfast.client.migration.snapshot.translators.auth.common import copy_token_parameters, unix_time
 from holdfast.client.migration.snapshot.translators.auth.logins import Logins
 
 _ROLE, _TOKEN = "token role", "token"
@@ -64,13 +64,12 @@ def translate(scope: Scope) -> Iterator[Step]:
 def _translate_roles(scope: Scope) -> Iterator[Step]:
     for name in scope.records.names("roles/"):
         with scope.translating(_ROLE, name, restriction=True):
-            fields = copy_token_parameters(Fields(scope.records.json(f"roles/{name}"))).ignore("name")
+            stored = scope.records.json(f"roles/{name}")
+            fields = copy_token_parameters(Fields(stored)).ignore("name")
+            for older in filter(stored.get, ("period", "explicit_max_ttl", "bound_cidrs")):  # a read returns both names
+                fields.parameters[older] = fields.parameters[f"token_{older}"]
             fields.copy("allowed_policies", "disallowed_policies", "allowed_policies_glob", "disallowed_policies_glob")
-            fields.copy("orphan", "renewable")
-            if fields.take("allowed_entity_aliases"):
-                drop_setting(scope, f"roles/{name}", "allowed_entity_aliases: requests with entity_alias are rejected")
-            if fields.take("path_suffix"):
-                drop_setting(scope, f"roles/{name}", "path_suffix: the paths of new tokens have no suffix")
+            fields.copy("orphan", "renewable", "allowed_entity_aliases", "path_suffix")
             yield scope.step(_ROLE, name, f"roles/{name}", fields.finish(), restriction=True)
 
 

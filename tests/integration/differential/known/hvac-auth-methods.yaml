@@ -1,7 +1,3 @@
-- requests: [POST auth/token/tidy]
-  fields: [status]
-  difference: Tidying returns its result with status 200 instead of 202.
-  reason: It runs within the request.
 - requests: [POST auth/aws/login]
   fields: [status]
   difference: A login whose provider cannot be reached returns 503.
