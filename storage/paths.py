@@ -53,3 +53,8 @@ def split(path: str) -> tuple[KeyClass, Sequence[str]]:
     if key_class is None:
         raise InvalidArgument("a storage path must begin with 'cluster', 'shared' or 'local'", field="path")
     return key_class, names_of(rest) if rest or path != first else []
+
+
+def local_path(path: str) -> str:
+    """Return the path of the same name in the class `local`."""
+    return f"local/{path.partition('/')[2]}"

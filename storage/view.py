@@ -6,6 +6,8 @@ from collections.abc import Callable, Coroutine, Sequence
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from holdfast.storage.paths import local_path
+
 if TYPE_CHECKING:
     from holdfast.storage.feature_level import FeatureLevel
     from holdfast.storage.transaction import Transaction
@@ -63,6 +65,10 @@ class View:
     async def sorted_names(self, path: str) -> Sequence[str] | None:
         """List like `Transaction.sorted_names`. The empty path lists the view's root."""
         return await self._transaction.sorted_names(self._absolute(path) if path else self._prefix)
+
+    def local(self) -> View:
+        """Return the subtree of the same name that is not replicated to performance secondaries."""
+        return self if self._prefix.startswith("local/") else View(self._transaction, local_path(self._prefix))
 
     async def feature_level(self) -> FeatureLevel:
         """Return the feature level, which determines the formats that may be written."""

@@ -24,11 +24,12 @@ from holdfast.auth.approle.records import (
     remove,
     role_with,
     secret_id_with,
+    secret_ids_of,
     secret_path,
 )
 from holdfast.auth.approle.roles import ROLES, role_paths
 from holdfast.auth.approle.secret_ids import secret_id_paths
-from holdfast.auth.approle.tidy import tidy
+from holdfast.auth.approle.tidy import tidy, tidy_local
 from holdfast.auth.common.rejections import LoginRejected, LoginRejectedWithoutGuess, login_handler
 from holdfast.core.plugin import HandlerContext, Login, Operation, OperationSpec, PathSpec, StorageView, Text
 from holdfast.core.plugin.diagnostics import Finding
@@ -84,6 +85,10 @@ class ApproleMethod:
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Delete the expired secret IDs, and those of deleted roles, in one page. Returns whether more pages remain."""
         return (await tidy(view, context.now))[1]
+
+    async def periodic_local(self, context: PeriodicContext, view: StorageView) -> bool:
+        """Do the same on a performance secondary, for its local secret IDs."""
+        return (await tidy_local(view, context.now))[1]
 
     def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report policies that no login can get."""
@@ -177,7 +182,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
 async def _use(ctx: HandlerContext, view: StorageView, role: Role, hashed: str, secret: SecretId) -> None:
     """Count one use of a secret ID."""
     if secret.uses_left == 1:
-        await remove(view, role.uuid, hashed, secret)
+        await remove(view, role, hashed, secret)
     elif secret.uses_left:
         used = msgspec.structs.replace(secret, uses_left=secret.uses_left - 1, updated=ctx.now)
-        view.put(secret_path(role.uuid, hashed), encode(used))
+        secret_ids_of(view, role).put(secret_path(role.uuid, hashed), encode(used))

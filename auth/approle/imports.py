@@ -10,12 +10,12 @@ import msgspec
 from holdfast.auth.approle.records import (
     ROLE_NAME,
     SecretId,
-    accessor_path,
     encode,
     hashes,
     known_role,
     role_name,
-    secret_path,
+    secret_ids_of,
+    store,
 )
 from holdfast.core.plugin import (
     Field,
@@ -71,13 +71,11 @@ def import_path() -> PathSpec:
 async def _import(ctx: HandlerContext, view: StorageView) -> Response:
     role, hashed = await known_role(ctx, view), await hashes(view)
     if role.hmac_key != ctx.data["hmac_key"]:
-        if await view.list(f"secret/{role.uuid}/id", limit=1):
+        if await secret_ids_of(view, role).list(f"secret/{role.uuid}/id", limit=1):
             raise FailedPrecondition("the role has secret IDs that another hmac_key would invalidate: destroy them")
         view.put(f"role/{role_name(ctx)}", encode(msgspec.structs.replace(role, hmac_key=ctx.data["hmac_key"])))
     async for item in paced(ctx.data["secret_ids"]):
-        digest = hashed.imported_secret_id(item["hmac"])
-        view.put(secret_path(role.uuid, digest), encode(_secret_id(item)))
-        view.put(accessor_path(role.uuid, hashed.accessor(item["accessor"])), digest.encode())
+        await store(view, role, hashed.imported_secret_id(item["hmac"]), _secret_id(item))
     return Response()
 
 

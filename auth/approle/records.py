@@ -8,6 +8,9 @@
     secret/<uuid>/by/<hash>    the <hash> of the secret ID with this accessor
     tidied                     <uuid>/<hash>: the position of the current tidy run
 
+The secret IDs of roles with `local_secret_ids` have the same paths in the mount's local storage, which has its own
+`tidied`.
+
 <hash> is HMAC-SHA-256 keyed with the salt, so storage keys reveal no role ID or secret ID.
 """
 
@@ -19,11 +22,12 @@ from typing import Annotated, Any
 
 import msgspec
 
-from holdfast.core.plugin import Boolean, Duration, HandlerContext, Integer, Redacted, StorageView
-from holdfast.core.plugin.declared import Stored, Written, no_effect
+from holdfast.core.plugin import Boolean, Duration, FeatureLevel, HandlerContext, Integer, Redacted, StorageView
+from holdfast.core.plugin.declared import Stored, Written
 from holdfast.core.plugin.forms import Networks
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash, hmac_sha256
 from holdfast.core.plugin.helpers.token_params import TokenParams
+from holdfast.core.plugin.local_storage import local_storage
 from holdfast.core.plugin.records import decoded, find
 from holdfast.proto.errors import Corruption, NotFound
 
@@ -50,7 +54,9 @@ class Role(Redacted, frozen=True, kw_only=True):
     ] = 0
     secret_id_ttl: Annotated[int, Duration("TTL of each secret ID. 0 means that secret IDs do not expire.")] = 0
     local_secret_ids: Annotated[
-        bool, Boolean(no_effect("secret IDs are replicated with their role") + " Only a new role can set it.")
+        bool,
+        Boolean("Keep each secret ID in the cluster that generated it and its DR secondaries. Only for a new role."),
+        Stored(level=FeatureLevel.V0_4),
     ] = False
     written: Written = ()
     cidrs_were_cleared: bool = False
@@ -158,7 +164,7 @@ async def secret_id_with(view: StorageView, role: Role, hashed: str) -> SecretId
     A limited-use secret ID is always read from storage, which makes it a precondition of the login's write.
     """
     try:
-        return await view.parsed(secret_path(role.uuid, hashed), _unlimited)
+        return await secret_ids_of(view, role).parsed(secret_path(role.uuid, hashed), _unlimited)
     except _NotKept:
         return await load_secret_id(view, role, hashed)
 
@@ -194,13 +200,26 @@ async def known_role(ctx: HandlerContext, view: StorageView) -> Role:
 
 async def load_secret_id(view: StorageView, role: Role, hashed: str) -> SecretId | None:
     """Load a secret ID by its hash. Raises Corruption."""
-    return await find(view, secret_path(role.uuid, hashed), SecretId)
+    return await find(secret_ids_of(view, role), secret_path(role.uuid, hashed), SecretId)
 
 
-async def remove(view: StorageView, uuid: str, hashed: str, secret: SecretId) -> None:
+def secret_ids_of(view: StorageView, role: Role) -> StorageView:
+    """Return the storage that has a role's secret IDs."""
+    return local_storage(view) if role.local_secret_ids else view
+
+
+async def store(view: StorageView, role: Role, hashed: str, secret: SecretId) -> None:
+    """Store a new secret ID and its accessor."""
+    storage = secret_ids_of(view, role)
+    storage.put(secret_path(role.uuid, hashed), encode(secret))
+    storage.put(accessor_path(role.uuid, (await hashes(view)).accessor(secret.accessor)), hashed.encode())
+
+
+async def remove(view: StorageView, role: Role, hashed: str, secret: SecretId) -> None:
     """Delete a secret ID and its accessor."""
-    view.delete(secret_path(uuid, hashed))
-    view.delete(accessor_path(uuid, (await hashes(view)).accessor(secret.accessor)))
+    storage = secret_ids_of(view, role)
+    storage.delete(secret_path(role.uuid, hashed))
+    storage.delete(accessor_path(role.uuid, (await hashes(view)).accessor(secret.accessor)))
 
 
 def secret_path(uuid: str, hashed: str) -> str:

@@ -18,6 +18,7 @@ from holdfast.auth.approle.records import (
     load_secret_id,
     remove,
     role_name,
+    secret_ids_of,
 )
 from holdfast.auth.common.records import Records, RecordWithWarnings
 from holdfast.auth.common.roles import deprecated_fields
@@ -136,9 +137,9 @@ class _Roles(Records[Role]):
     async def forget(self, ctx: HandlerContext, view: StorageView, record: Role) -> None:  # noqa: ARG002
         view.delete(f"owner/{record.uuid}")
         view.delete((await hashes(view)).role_id(record.role_id))
-        for hashed in await view.list(f"secret/{record.uuid}/id", limit=DELETED_WITH_ROLE_MAX):
+        for hashed in await secret_ids_of(view, record).list(f"secret/{record.uuid}/id", limit=DELETED_WITH_ROLE_MAX):
             if (secret := await load_secret_id(view, record, hashed)) is not None:
-                await remove(view, record.uuid, hashed, secret)
+                await remove(view, record, hashed, secret)
 
 
 ROLES = _Roles(

@@ -10,12 +10,12 @@ from holdfast.auth.approle.records import (
     Role,
     SecretId,
     accessor_path,
-    encode,
     hashes,
     known_role,
     load_secret_id,
     remove,
-    secret_path,
+    secret_ids_of,
+    store,
 )
 from holdfast.auth.approle.tidy import tidy
 from holdfast.core.plugin import (
@@ -145,8 +145,7 @@ async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
         cidrs=ctx.data["cidr_list"],
         token_cidrs=ctx.data["token_bound_cidrs"],
     )
-    view.put(secret_path(role.uuid, hashed.secret_id(role, secret)), encode(record))
-    view.put(accessor_path(role.uuid, hashed.accessor(record.accessor)), hashed.secret_id(role, secret).encode())
+    await store(view, role, hashed.secret_id(role, secret), record)
     warnings: tuple[str, ...] = ()
     if custom and len(custom) < _CUSTOM_CHARS_ADVISED:
         warnings = (_SHORT,)
@@ -186,7 +185,8 @@ def _check_within(requested: Sequence[str], bounds: Sequence[str], name: str, of
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     role = await known_role(ctx, view)
-    records = [await load_secret_id(view, role, name) async for name in scan(view, f"secret/{role.uuid}/id")]
+    names = scan(secret_ids_of(view, role), f"secret/{role.uuid}/id")
+    records = [await load_secret_id(view, role, name) async for name in names]
     accessors = sorted(secret.accessor for secret in records if secret is not None)
     if not accessors:
         raise NotFound("the role has no secret IDs")
@@ -215,7 +215,7 @@ async def _lookup(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _destroy(ctx: HandlerContext, view: StorageView) -> Response:
     role, hashed, secret = await _load_requested_secret_id(ctx, view)
-    await remove(view, role.uuid, hashed, secret)
+    await remove(view, role, hashed, secret)
     return Response()
 
 
@@ -225,7 +225,8 @@ async def _load_requested_secret_id(ctx: HandlerContext, view: StorageView) -> t
     if "secret_id" in ctx.data:
         digest = hashed.secret_id(role, ctx.data["secret_id"])
     else:
-        record = await view.get(accessor_path(role.uuid, hashed.accessor(ctx.data["secret_id_accessor"])))
+        path = accessor_path(role.uuid, hashed.accessor(ctx.data["secret_id_accessor"]))
+        record = await secret_ids_of(view, role).get(path)
         digest = "" if record is None else record.decode()
     secret = await load_secret_id(view, role, digest) if digest else None
     if secret is None:

@@ -9,6 +9,7 @@ from datetime import datetime
 
 from holdfast.auth.approle.records import Role, load_secret_id, remove
 from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.local_storage import local_storage
 
 PAGE = 200
 """How many secret IDs and roles one tidy step examines."""
@@ -17,29 +18,50 @@ _PLACE = "tidied"
 
 
 async def tidy(view: StorageView, now: datetime) -> tuple[int, bool]:
-    """Tidy the next page. Returns the number of secret IDs removed, and whether more remain to be examined."""
-    begun = await view.get(_PLACE)
+    """Tidy the next page: the replicated secret IDs first, then the local ones.
+
+    Returns the number of secret IDs removed, and whether more remain to be examined.
+    """
+    local = local_storage(view)
+    if local is not view and await local.get(_PLACE) is not None:
+        return await tidy_local(view, now)
+    removed, more = await _tidy_page(view, now, is_local=False)
+    if more or local is view:
+        return removed, more
+    removed_locally, more = await tidy_local(view, now)
+    return removed + removed_locally, more
+
+
+async def tidy_local(view: StorageView, now: datetime) -> tuple[int, bool]:
+    """Tidy the next page of the local secret IDs, like `tidy`."""
+    return await _tidy_page(view, now, is_local=True)
+
+
+async def _tidy_page(view: StorageView, now: datetime, *, is_local: bool) -> tuple[int, bool]:
+    storage = local_storage(view) if is_local else view
+    begun = await storage.get(_PLACE)
     uuid, _, after = (begun or b"").decode().partition("/")
-    uuid = uuid or await _role_after(view, "")
+    uuid = uuid or await _role_after(storage, "")
     removed, left = 0, PAGE
     while uuid and left > 0:
-        with view.listings(checked=False):
-            names = await view.list(f"secret/{uuid}/id", after=after, limit=left)
+        with storage.listings(checked=False):
+            names = await storage.list(f"secret/{uuid}/id", after=after, limit=left)
         gone = await view.get(f"owner/{uuid}") is None
+        role = Role(uuid=uuid, role_id="", local_secret_ids=is_local)
         for hashed in names:
-            secret = await load_secret_id(view, Role(uuid=uuid, role_id=""), hashed)
+            secret = await load_secret_id(view, role, hashed)
             if secret is not None and (gone or secret.ended(now)):
-                await remove(view, uuid, hashed, secret)
+                await remove(view, role, hashed, secret)
                 removed += 1
         if len(names) >= left:
             after = names[-1]
         else:
-            uuid, after = await _role_after(view, uuid), ""
+            uuid, after = await _role_after(storage, uuid), ""
         left -= len(names) + 1
     if uuid:
-        view.put(_PLACE, f"{uuid}/{after}".encode())
+        storage.put(_PLACE, f"{uuid}/{after}".encode())
     elif begun is not None:
-        view.delete(_PLACE)
+        storage.delete(_PLACE)
     return removed, bool(uuid)
 
 

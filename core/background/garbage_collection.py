@@ -20,6 +20,7 @@ from holdfast.core.mounts.table import LOCAL_MOUNTS, MOUNTS_NAME, MountTable
 from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, stored_namespaces
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.walking import walk
+from holdfast.storage.paths import local_path
 from holdfast.storage.transaction import Transaction
 
 PIECE = 200
@@ -222,7 +223,8 @@ async def _remove_mount_records(txn: Transaction, scope: Scope, prefix: str) -> 
         if (record := await txn.get(f"{prefix}/{RETAINED}/{name}")) is not None:
             txn.put(f"{retained_prefix(scope, prefix)}/{RETAINED}/{name}", record)
             txn.delete(f"{prefix}/{RETAINED}/{name}")
-    return len(retained) or await remove_below(txn, prefix, PIECE)
+    # A replicated mount may have local records too (`local_storage`).
+    return len(retained) or await remove_below(txn, prefix, PIECE) or await remove_below(txn, local_path(prefix), PIECE)
 
 
 async def remove_below(txn: Transaction, path: str, count: int) -> int:

@@ -63,7 +63,7 @@ class PeriodicWork:
 
     engines, methods: the secrets engines and auth methods, by type.
     barrier: returns the open barrier; raises Sealed.
-    secondary: returns whether this cluster is a replication secondary, which runs tasks only for local mounts.
+    secondary: returns whether this cluster is a replication secondary, which runs tasks only for local records.
     check_side_effects: raises Unavailable while this cluster must not change external systems.
     event: records an audit event, given its name and its data as keyword arguments.
     index: the index that the node's jobs share.
@@ -123,9 +123,14 @@ class PeriodicWork:
         if due is None:
             return False
         self._check_side_effects()
-        if due.mount.local or not self._secondary():  # it may have been queued while this cluster was the primary
+        if self._step_function(due.mount):  # it may have been queued while this cluster was the primary
             await self._run_with_backoff(due)
         return True
+
+    def _step_function(self, mount: Mount) -> Any:
+        """Return the engine's method that this cluster calls for a mount, or None."""
+        name = "periodic" if mount.local or not self._secondary() else "periodic_local"
+        return getattr(self._working.get((mount.kind, mount.type)), name, None)
 
     def _forget(self) -> None:
         self._tasks, self._tasks_of, self._schedules = {}, None, {}
@@ -160,7 +165,7 @@ class PeriodicWork:
             mount.uuid: _Task(scope, path, mount)
             for scope, table in tables.mounts.items()
             for path, mount in table.mounts.items()
-            if (mount.kind, mount.type) in self._working and (mount.local or not secondary)
+            if self._step_function(mount)
         }
         self._schedules = {uuid: schedule for uuid, schedule in self._schedules.items() if uuid in self._tasks}
         self._work.replace(self._tasks)
@@ -179,7 +184,7 @@ class PeriodicWork:
         period_s = PERIOD_S_MIN
         try:
             period_s = max(PERIOD_S_MIN, float(engine.period_s))
-            more = await self._run_step(engine, *task)
+            more = await self._run_step(self._step_function(mount), *task)
         except (Fatal, asyncio.CancelledError):
             raise
         except Exception as error:  # noqa: BLE001  (a plug-in may raise anything)
@@ -192,7 +197,7 @@ class PeriodicWork:
         schedule.failures = 0
         schedule.due_s = self._runtime.monotonic() + (0 if more else period_s)
 
-    async def _run_step(self, engine: Any, scope: Scope, mount_path: str, mount: Mount) -> bool:
+    async def _run_step(self, step: Any, scope: Scope, mount_path: str, mount: Mount) -> bool:
         """Run and commit one step of a task. Return whether it has more work."""
         txn = Transaction(self._consensus, self._barrier())
         effects: list[tuple[str, str]] = []
@@ -205,7 +210,7 @@ class PeriodicWork:
             audit=lambda effect, captures: effects.append((effect.name, mount_path + effect.path(captures))),
         )
         async with asyncio.timeout(PERIODIC_CALL_S):
-            more = bool(await engine.periodic(context, txn.view(mount.records(scope))))
+            more = bool(await step(context, txn.view(mount.records(scope))))
         if not txn.writes:
             return more
         if (await _table(txn, scope)).mounts.get(mount_path) != mount:  # also makes the table a precondition

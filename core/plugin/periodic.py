@@ -46,6 +46,9 @@ class Periodic(Protocol):
 
     It may also have `work_folders`, the storage folders from which the task takes its work; "" is the whole mount. The
     task is then not run for a mount while all of them are empty.
+
+    A performance secondary runs the task only for local mounts. For a replicated mount it calls `periodic_local`, if
+    the engine has that method. It has the signature of `periodic`, and may write only to `local_storage(view)`.
     """
 
     @property
