@@ -143,8 +143,13 @@ def _is_equivalent(current: x509.Certificate, renewed: x509.Certificate, ca: x50
 
 
 def _grants(certificate: x509.Certificate) -> tuple[object, ...]:
-    """Return the subject and the extensions that determine what a certificate authorizes."""
-    extensions = {ext.oid: ext.value for ext in certificate.extensions if ext.oid not in _INFORMATIONAL}
+    """Return the subject and the extensions that determine what a certificate authorizes, in any order."""
+    unordered = x509.SubjectAlternativeName | x509.ExtendedKeyUsage
+    extensions = {
+        ext.oid: set(ext.value) if isinstance(ext.value, unordered) else ext.value
+        for ext in certificate.extensions
+        if ext.oid not in _INFORMATIONAL
+    }
     return set(certificate.subject), extensions
 
 
@@ -250,6 +255,9 @@ def self_sign(policy: Policy, now: int, serial: int, private: bytes, key: Any = 
     not_after = months_after(datetime.fromtimestamp(now, UTC), policy.months)
     subject = parse_subject(policy.subject)
     sans = names.names(VERBATIM, names_of(policy), subject.common_name, Caller(), repeat_cn=True)
+    written = [names.to_idna(name).lower() for name in (subject.common_name, *policy.alt_names)]
+    # Azure's clients expect the names in the policy's order.
+    sans = msgspec.structs.replace(sans, dns=tuple(sorted(sans.dns, key=lambda name: written.index(name.lower()))))
     plan = CertificateTemplate(
         public=keys.public_der(key) if key else keys.public_of(private),
         subject=subject,

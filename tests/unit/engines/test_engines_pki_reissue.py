@@ -11,6 +11,7 @@ from support.core_node import CoreNode
 from support.pki_node import parsed, pki
 
 from holdfast.engines.pki import keys, x509_builder
+from holdfast.engines.pki.managed import policy_issuance
 
 NAMED = {"common_name": "Issuing CA", "organization": "Example", "country": "DE", "key_ref": "ca"}
 
@@ -76,3 +77,17 @@ async def test_a_ca_name_that_the_parent_forbids_as_a_host_name_is_not_an_altern
     for name, is_listed in (("Issuing", False), ("ca.example.com", True)):
         oids = [extension.oid for extension in (await sign(node, csr, common_name=name)).extensions]
         assert (x509.SubjectAlternativeName.oid in oids) == is_listed
+
+
+def test_the_order_of_names_and_usages_does_not_stop_the_renewal_of_a_managed_certificate() -> None:
+    private = keys.new_key("ec", 256)
+
+    def grants(dns: tuple[str, ...], purposes: tuple[str, ...]) -> object:
+        plan = x509_builder.CertificateTemplate(
+            public=keys.public_of(private), serial=1, names=x509_builder.SubjectAltNames(dns=dns), purposes=purposes
+        )
+        der = x509_builder.sign(plan, x509_builder.SigningCa(private=private))
+        return policy_issuance._grants(x509.load_der_x509_certificate(der))
+
+    assert grants(("b", "a"), ("1.2.4", "1.2.3")) == grants(("a", "b"), ("1.2.3", "1.2.4"))
+    assert grants(("b", "a"), ()) != grants(("a", "c"), ())
