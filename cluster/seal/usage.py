@@ -58,9 +58,14 @@ async def promoted(consensus: Consensus, replication_state: ReplicationState | N
     """Return whether this cluster was promoted since the last rotation.
 
     Its former primary has its own count, and may keep encrypting under the same key, unaware of the promotion.
+
+    A cluster that is rebuilt from a promoted cluster's snapshot has that epoch, but its revisions start again. No
+    rotation could pass the promotion's revision there, and the restore causes a rotation of its own.
     """
-    keyring = await consensus.get(KEYRING_KEY)
-    return replication_state is not None and keyring is not None and keyring.revision <= replication_state.epoch.after
+    keyring, stored = await consensus.get(KEYRING_KEY), await consensus.get(REPLICATION_STATE_KEY)
+    if replication_state is None or keyring is None or stored is None:
+        return False
+    return keyring.revision <= replication_state.epoch.after < stored.revision
 
 
 async def count_was_rolled_back(consensus: Consensus, barrier: Barrier) -> bool:
