@@ -303,6 +303,10 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
         secondaries, invitations = map(updated, self.secondaries), map(updated, self.invitations)
         return msgspec.structs.replace(self, secondaries=tuple(secondaries), invitations=tuple(invitations))
 
+    def siblings_of(self, name: str) -> tuple[Secondary, ...]:
+        """Return this primary's secondaries other than `name`, which that one must tell if it is promoted."""
+        return tuple(secondary for secondary in self.secondaries if secondary.id != name)
+
     def own_replicas(self) -> tuple[Secondary, ...]:
         """Return this cluster's DR secondaries."""
         return tuple(secondary for secondary in self.secondaries if secondary.mode is Mode.DR)

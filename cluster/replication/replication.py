@@ -368,7 +368,8 @@ class Replication:
     async def _send_announcement(self, replication_state: ReplicationState, target: Secondary) -> bool:
         name, pending = target.id, target.id in replication_state.announce_to
         history = epochs.for_announcement(replication_state.epochs)
-        message = wire.Supersede(history, self.site(), target.id, target.mode, timelines.own(self._raft.state))
+        timeline, siblings = timelines.own(self._raft.state), replication_state.siblings_of(name)
+        message = wire.Supersede(history, self.site(), name, target.mode, timeline, siblings)
         remote = RemotePrimary(self._network, target.site, self._runtime.rng)
         try:
             for node in remote.nodes:
@@ -448,7 +449,7 @@ class Replication:
             raise NotLeader("this node is not the leader", details={"leader_id": status.leader_id})
         self._check_known(caller, message.site)
         await self.transitions.superseded(
-            message.site, message.epochs, message.secondary, message.mode, message.timeline
+            message.site, message.epochs, message.secondary, message.mode, message.timeline, message.siblings
         )
         return wire.encode(wire.Accepted())
 

@@ -259,9 +259,7 @@ class Source:
                 upstream=replication_state.upstream,
                 replicated=self.replicated_revision(),
                 reserved_filters=reserve_filters(replication_state.invitations),
-                siblings=tuple(
-                    secondary for secondary in replication_state.secondaries if secondary.id != report.secondary
-                ),
+                siblings=replication_state.siblings_of(report.secondary),
             )
         )
 

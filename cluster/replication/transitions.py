@@ -132,6 +132,7 @@ class Transitions(Secondaries):
         upstream: ReplicationState | None = None,
         timeline: Timeline = (),
         check_data: Callable[[], Awaitable[None]] | None = None,
+        siblings: tuple[Secondary, ...] = (),
     ) -> ReplicationState:
         """Become a secondary of the cluster `site`, whose data replaces this cluster's.
 
@@ -145,7 +146,17 @@ class Transitions(Secondaries):
         timeline: the new primary's.
         check_data: raises if an unrelated primary may not replace this cluster's data. No write commits between it and
             the change.
+        siblings: the new primary's other secondaries.
         """
+        wanted = ReplicationState(
+            role=Role.SECONDARY,
+            epochs=tuple(known),
+            primary=site,
+            secondary_id=name,
+            mode=mode,
+            siblings=siblings,
+            upstream=upstream,
+        )
         async with self._promotion:
             if self._state_tracker.current is not None and self._state_tracker.following is None:
                 raise FailedPrecondition("this cluster has become a primary meanwhile: demote it first")
@@ -161,23 +172,25 @@ class Transitions(Secondaries):
                 await self._detach()
                 if epochs.are_related(part.epochs, [epoch.id for epoch in known]):
                     divergence = self._divergence(part, known, timeline)
-                    await self._retain_before_following(part, known, mode, divergence)
+                    await self._retain_before_following(part, wanted, divergence)
                     shared, check_data = divergence.shared, None
             if check_data is None and not keys_differ:
-                return await self._follow(site, known, name, Batch(), mode, upstream, shared)
+                return await self._follow(wanted, Batch(), shared)
             # A write between the scan and the batch would be undone, or remain under keys that nobody has any more.
             async with self._raft.exclusive(timeout_s=COMMIT_S):
                 if check_data is not None:
                     await check_data()
                 if adopt_keys is None or not keys_differ:
-                    return await self._follow(site, known, name, Batch(), mode, upstream, shared)
-                return await self._follow(site, known, name, await adopt_keys(), mode, upstream, ())
+                    return await self._follow(wanted, Batch(), shared)
+                return await self._follow(wanted, await adopt_keys(), ())
 
     def _divergence(self, part: ReplicationState, known: Sequence[Epoch], timeline: Timeline) -> Divergence:
         """Compare the timeline of this cluster's data with that of a cluster that it is about to follow."""
         state, bookmark = self._raft.state, self._receiver.bookmark
         # A superseded primary still has the data of its own log, and may be sent another announcement.
         leads = part.role is Role.PRIMARY or (part.superseded is not None and bookmark is None)
+        if not leads and bookmark is not None and state.revision(BOOKMARK_KEY) <= state.restored_at:
+            return Divergence(after=0)  # restored from a secondary's snapshot: all records have the restore's revision
         ours = timelines.own(state) if leads else timelines.received(state, bookmark)
         divergence = timelines.compare(ours, timeline, same_epoch=part.epoch.id == known[-1].id)
         if not leads and self._receiver.forked and not divergence.shared and part.epoch.id == known[-1].id:
@@ -191,33 +204,14 @@ class Transitions(Secondaries):
             return False
         return replication_state.upstream is not None or bool(replication_state.own_replicas())
 
-    async def _follow(
-        self,
-        site: Site,
-        known: Sequence[Epoch],
-        name: str,
-        taken_over: Batch,
-        mode: Mode,
-        upstream: ReplicationState | None,
-        shared: Timeline,
-    ) -> ReplicationState:
-        replication_state = ReplicationState(
-            role=Role.SECONDARY,
-            epochs=tuple(known),
-            primary=site,
-            secondary_id=name,
-            mode=mode,
-            requests_since_ms=self._raft.cluster_time_ms,
-            upstream=upstream,
-        )
+    async def _follow(self, wanted: ReplicationState, taken_over: Batch, shared: Timeline) -> ReplicationState:
+        """Store the secondary's state `wanted`, and a bookmark that starts a full copy."""
+        replication_state = replace(wanted, requests_since_ms=self._raft.cluster_time_ms)
         before, following = self._state_tracker.current, self._state_tracker.following
         if following is not None:  # until the new primary reports its own setting
             replication_state = replace(replication_state, stop_writes_after_s=following.stop_writes_after_s)
-        if before is not None and self._keeps_replicas(mode):
-            replication_state = ReplicationState(
-                role=Role.PRIMARY, epochs=before.epochs, secondaries=before.own_replicas(), upstream=replication_state
-            )
-            replication_state = self._with_fence(replication_state, before.stop_writes_after_s)
+        if before is not None and self._keeps_replicas(wanted.mode):
+            replication_state = self._with_fence(_with_replicas(replication_state, before), before.stop_writes_after_s)
         fence = self._fence()
         puts = {put.key: put for put in (*fence.puts, *taken_over.puts)}
         restored_at = self._raft.state.restored_at
@@ -336,7 +330,10 @@ class Transitions(Secondaries):
         former = () if part.primary is None else (_old_primary_as_secondary(part.primary, now_ms, mode),)
         since_ms = held.requests_since_ms
         siblings = [entry for entry in part.siblings if mode is Mode.DR or entry.mode is mode]
-        secondaries = {entry.id: entry for entry in (*siblings, *replication_state.secondaries, *former)}
+        # A demoted primary that then enabled dr/primary has its earlier secondaries in `part`.
+        listed = {entry.site.cluster_id for entry in replication_state.secondaries}
+        kept = [entry for entry in part.secondaries if entry.site.cluster_id not in listed]
+        secondaries = {entry.id: entry for entry in (*siblings, *kept, *replication_state.secondaries, *former)}
         informed = {entry.id for entry in replication_state.secondaries if secondaries[entry.id] is entry}
         informed.difference_update(replication_state.announce_to)
         own = (
@@ -424,12 +421,20 @@ class Transitions(Secondaries):
     # Superseded
 
     async def superseded(
-        self, site: Site, theirs: Sequence[Epoch], name: str, mode: Mode = Mode.DR, timeline: Timeline = ()
+        self,
+        site: Site,
+        theirs: Sequence[Epoch],
+        name: str,
+        mode: Mode = Mode.DR,
+        timeline: Timeline = (),
+        siblings: tuple[Secondary, ...] = (),
     ) -> None:
         """Stop accepting writes because another cluster was promoted in place of this one.
 
         This cluster saves its unreplicated changes, and then becomes that cluster's secondary. Raise FailedPrecondition
         if the two were promoted independently.
+
+        siblings: that cluster's other secondaries.
         """
         replication_state = self._state_tracker.current
         if replication_state is None:
@@ -452,6 +457,8 @@ class Transitions(Secondaries):
                 site=site, secondary_id=name, epochs=tuple(theirs), after=after, mode=mode, divergence=divergence
             ),
             secondaries=part.own_replicas() if mode is Mode.PERFORMANCE else (),
+            announce_to=part.announce_to if mode is Mode.PERFORMANCE else (),
+            siblings=siblings,
             stop_writes_after_s=part.stop_writes_after_s,
             upstream=part.upstream,
         )
@@ -471,22 +478,42 @@ class Transitions(Secondaries):
         if part is None or (pending := part.superseded) is None:
             return
         await self._roll_back()
-        await self._retain_before_following(part, pending.epochs, pending.mode, pending.divergence)
-        name, shared = pending.secondary_id, pending.divergence.shared
-        await self._follow(pending.site, pending.epochs, name, Batch(), pending.mode, part.upstream, shared)
+        wanted = ReplicationState(
+            role=Role.SECONDARY,
+            epochs=pending.epochs,
+            primary=pending.site,
+            secondary_id=pending.secondary_id,
+            mode=pending.mode,
+            siblings=part.siblings,
+            upstream=part.upstream,
+        )
+        await self._retain_before_following(part, wanted, pending.divergence)
+        await self._follow(wanted, Batch(), pending.divergence.shared)
 
     async def _retain_before_following(
-        self, part: ReplicationState, theirs: Sequence[Epoch], mode: Mode, divergence: Divergence
+        self, part: ReplicationState, wanted: ReplicationState, divergence: Divergence
     ) -> None:
-        end = None if part.upstream is None else FIRST_KEYS[Mode.PERFORMANCE]  # the shared data is with its primary
-        fork = epochs.with_divergence(epochs.find_fork(part.epochs, theirs, mode), divergence, theirs)
-        await self._retain(part.epoch, fork, FIRST_KEYS[mode], end)
+        """Save the data that the primary of `wanted` lacks."""
+        theirs, end = wanted.epochs, None
+        fork = epochs.with_divergence(epochs.find_fork(part.epochs, theirs, wanted.mode), divergence, theirs)
+        if part.upstream is not None:  # the shared data has the top primary's revisions, not those of the fork
+            same_source = wanted.upstream is not None and wanted.upstream.epoch.id == part.upstream.epoch.id
+            became_top = any(epoch.id == part.upstream.epoch.id for epoch in theirs)
+            if same_source and (fork is None or (part.superseded is not None and not became_top)):
+                end = FIRST_KEYS[Mode.PERFORMANCE]  # the top primary has it
+            else:
+                fork = replace(fork or Fork(wanted.epoch.id, self._raft.state.last_revision), gaps=epochs.ALL_SHARED)
+        await self._retain(part.epoch, fork, FIRST_KEYS[wanted.mode], end)
 
     async def _retain(self, epoch: Epoch, fork: Fork | None, first: bytes, end: bytes | None) -> None:
         """Save the data between two keys that the promoted cluster never received, so that an operator
         can re-apply it.
+
+        Nothing is saved during a first copy. The records are then a part of the primary's data, mixed with remains of
+        the replaced data whose keys this cluster no longer has.
         """
-        if fork is None:
+        bookmark = self._receiver.bookmark
+        if fork is None or (bookmark is not None and not bookmark.usable):
             return
 
         async def write(puts: Sequence[Put]) -> None:
@@ -553,6 +580,28 @@ def _not_usable() -> FailedPrecondition:
         "this secondary never had a complete copy of its primary's data: see `holdfast operator replication"
         " status`. If the primary is lost, this cluster has no data to serve: give it another primary with"
         " `update-primary`, or empty the nodes' data directories and restore a snapshot"
+    )
+
+
+def _with_replicas(following: ReplicationState, before: ReplicationState) -> ReplicationState:
+    """Return the state of a performance secondary that remains the primary of the DR secondaries in `before`.
+
+    Its new primary cannot be one of them. Those that have not been told of its own promotion are kept only if the new
+    primary continues that promotion. Otherwise an announcement would take them away from the primary that they have.
+    """
+    assert following.primary is not None
+    continued = before.upstream is not None or any(epoch.id == before.epoch.id for epoch in following.epochs)
+    replicas = tuple(
+        entry
+        for entry in before.own_replicas()
+        if entry.site.cluster_id != following.primary.cluster_id and (continued or entry.id not in before.announce_to)
+    )
+    return ReplicationState(
+        role=Role.PRIMARY,
+        epochs=before.epochs,
+        secondaries=replicas,
+        announce_to=tuple(entry.id for entry in replicas if entry.id in before.announce_to),
+        upstream=following,
     )
 
 

@@ -266,6 +266,8 @@ class Supersede(msgspec.Struct, frozen=True):
     secondary: str
     mode: Mode = Mode.DR
     timeline: Timeline = ()
+    siblings: tuple[Secondary, ...] = ()
+    """The other secondaries of `site`, in case the receiver is promoted before its first report."""
 
 
 class Accepted(msgspec.Struct, frozen=True):

@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 
 from holdfast.cluster.peer.tls import certificates
-from holdfast.cluster.replication.records import Epoch, Mode, ReplicationState, Site, Timeline
+from holdfast.cluster.replication.records import Epoch, Mode, ReplicationState, Secondary, Site, Timeline
 from holdfast.cluster.seal.key_transfer import KeyRequest
 from holdfast.common import http
 from holdfast.common.tls import client_context
@@ -70,6 +70,8 @@ class ActivationResponse(msgspec.Struct, frozen=True):
     upstream: ReplicationState | None = None
     exported_keys: bytes = b""
     timeline: Timeline = ()
+    siblings: tuple[Secondary, ...] = ()
+    """The primary's other secondaries, in case the new one is promoted before its first report."""
 
     def __repr__(self) -> str:
         return f"<ActivationResponse to {self.secondary_id}>"

@@ -124,6 +124,7 @@ class Enrolment:
             replication_state.upstream,
             exported,
             timelines.own(self._raft.state),
+            replication_state.siblings_of(secondary.id),
         )
         return secondary, activation.pack(response)
 
@@ -196,6 +197,7 @@ class Enrolment:
                 response.upstream,
                 response.timeline,
                 check_data,
+                response.siblings,
             )
         except (OutcomeUnknown, Fatal):
             raise
