@@ -355,6 +355,11 @@ class Cluster:
         return self.node is not None and not self.node._replication.state_tracker.whole
 
     @property
+    def restoring(self) -> bool:
+        """Whether a snapshot restore is in progress."""
+        return self.node is not None and self.node._restorer._lock.locked()
+
+    @property
     def data_epoch(self) -> str:
         """The epoch of the shared data that this cluster serves or would serve when promoted; empty if unknown."""
         if self.following is None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import enum
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -12,11 +13,12 @@ from support.replication_sim.cluster import Cluster
 from holdfast.client.cli.operator.keys import decode_token
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.common.snapshots import FORCE_PATH, SNAPSHOT_PATH
-from holdfast.proto.errors import FailedPrecondition, PermissionDenied, Unauthenticated
+from holdfast.proto.errors import FailedPrecondition, Overloaded, PermissionDenied, Unauthenticated
 
 REPLICATION = "sys/replication"
 COMMAND_S = 30.0
 
+_RATE_LIMIT_S = 61.0
 _ROOT_CEREMONY = "sys/generate-root"
 _OPERATION_CEREMONY = f"{REPLICATION}/dr/secondary/generate-operation-token"
 
@@ -124,15 +126,28 @@ async def _read(snapshot: Snapshot) -> AsyncIterator[bytes]:
         yield part
 
 
+async def _request_patiently(
+    cluster: Cluster, operation: str, path: str, data: dict[str, Any] | None = None
+) -> Response:
+    """Send a request of a key ceremony. If it exceeds their rate limit, wait for the next minute and repeat it."""
+    try:
+        return await cluster.request(operation, path, data)
+    except Overloaded:
+        await asyncio.sleep(_RATE_LIMIT_S)
+    return await cluster.request(operation, path, data)
+
+
 async def _hold_ceremony(cluster: Cluster, path: str) -> str:
     """Generate a token from the unseal keys."""
     rejection = FailedPrecondition(f"{cluster} has no unseal keys")
     for share in cluster.shares:
-        if (await cluster.request("read", f"{path}/attempt")).data["started"]:
-            await cluster.request("delete", f"{path}/attempt")
-        began = (await cluster.request("update", f"{path}/attempt")).data
+        if (await _request_patiently(cluster, "read", f"{path}/attempt")).data["started"]:
+            await _request_patiently(cluster, "delete", f"{path}/attempt")
+        began = (await _request_patiently(cluster, "update", f"{path}/attempt")).data
         try:
-            ended = await cluster.request("update", f"{path}/update", {"nonce": began["nonce"], "key": share})
+            ended = await _request_patiently(
+                cluster, "update", f"{path}/update", {"nonce": began["nonce"], "key": share}
+            )
         except FailedPrecondition as error:
             rejection = error
         else:

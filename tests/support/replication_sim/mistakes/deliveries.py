@@ -26,6 +26,7 @@ async def send_once(world: MistakesWorld, command: Command) -> None:
 
 
 async def send_twice(world: MistakesWorld, command: Command) -> None:
+    world.counts["repeated command"] += 1
     await send_once(world, command)
     await asyncio.sleep(world.rng.choice([0, 0.02, 0.5]))
     world.check_writes()
@@ -60,7 +61,10 @@ async def send_racing(world: MistakesWorld, first: Command, second: Command) -> 
     await world.console.prepare(second)
     sending = asyncio.create_task(world.attempt(first))
     await _pause_briefly(world)
-    world.counts["racing commands"] += not sending.done()
+    if not sending.done():
+        world.counts["racing commands"] += 1
+        for name in ("secondary/enable", "update-primary", "promote"):
+            world.counts[f"racing: {name}"] += first.path.endswith(name) or second.path.endswith(name)
     await asyncio.gather(sending, world.attempt(second))
 
 

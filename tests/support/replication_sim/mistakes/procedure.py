@@ -11,12 +11,13 @@ from support.replication_sim.cluster import Cluster
 from support.replication_sim.environment import Violation
 from support.replication_sim.faults import isolate_cluster, start_cluster
 from support.replication_sim.mistakes import commands
-from support.replication_sim.mistakes.commands import UNSENT, mode_of, on_primary, on_secondary
+from support.replication_sim.mistakes.commands import UNSENT, mode_of, on_primary, on_secondary, with_unseal_keys
 from support.replication_sim.mistakes.console import REPLICATION, Command
 from support.replication_sim.mistakes.world import MistakesWorld, known_epochs
 from support.replication_sim.world import api_path, describe
 
 from holdfast.cluster.drill import in_drill
+from holdfast.cluster.replication import unsent
 from holdfast.cluster.replication.records import Mode
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotFound, Unavailable
 
@@ -38,6 +39,7 @@ async def recover(world: MistakesWorld) -> None:
     primary = await _reach_one_primary(world)
     await world.write(primary, "secret/recovered")
     await _wait_for_secondaries(world, primary)  # they accept the new root token only then
+    await _revoke_departed_secondaries(world, primary)
     await _reapply_unsent(world)
     clusters = world.inventory.scan_all().values()
     # Unsent changes cannot be re-applied at an unrelated primary. The operator confirmed that, and has a safety copy.
@@ -68,8 +70,20 @@ def _find_superseded(world: MistakesWorld) -> list[tuple[Cluster, Cluster]]:
         (old, new)
         for old in primaries
         for new in primaries
-        if old.epoch != new.epoch and old.epoch in known_epochs(new)
+        if old.epoch != new.epoch and old.epoch in known_epochs(new) and _can_be_told(world, old, new)
     ]
+
+
+def _can_be_told(world: MistakesWorld, old: Cluster, new: Cluster) -> bool:
+    """Return False for the two documented limits, both of which need a second promotion while `old` is away.
+
+    It rejects a cluster that it never heard of. And a promoted performance secondary leaves it to the primary in
+    between, which may have been lost or given another role.
+    """
+    [between] = (cluster for cluster in world.clusters if cluster not in (old, new))
+    replicas = between.replication_state.own_replicas() if between.replicates and between.serves else ()
+    abandoned = (new, between) in world.performance_links and all(old.name not in one.site.nodes for one in replicas)
+    return (old, new) in world.acquainted and not abandoned
 
 
 async def _check_announcements(world: MistakesWorld) -> None:
@@ -227,9 +241,22 @@ async def _leave_own_secondaries(world: MistakesWorld, cluster: Cluster) -> None
         await world.execute(on_secondary(cluster, "disable"))
 
 
+async def _revoke_departed_secondaries(world: MistakesWorld, primary: Cluster) -> None:
+    """Revoke the DR secondaries that a performance secondary still lists. They follow the primary now, so their silence
+    would fence it."""
+    for cluster in world.clusters:
+        if cluster is not primary and cluster.replication_state.stop_writes_after_s:
+            for entry in cluster.replication_state.own_replicas():
+                await world.execute(
+                    with_unseal_keys(cluster, Mode.DR, "revoke-secondary", id=entry.id, no_secondary_promoted=True)
+                )
+
+
 async def _reapply_unsent(world: MistakesWorld) -> None:
     for cluster, holdings in world.inventory.scan_all().items():
         if holdings.unsent:
+            forks = {(part.epoch, part.fork, part.digest) for part in unsent.kept(cluster.state)}
+            world.counts["several forks re-applied"] += len(forks) > 1
             for data in ({}, {"path": "secret", "force": True}):
                 result = (await world.execute(Command(cluster, UNSENT, data))).data
                 skipped = [f"{change['path']}: {change['reason']}" for change in result["skipped"]]

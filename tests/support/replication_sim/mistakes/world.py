@@ -8,7 +8,7 @@ from pathlib import Path
 
 from support.replication_sim.cluster import Cluster
 from support.replication_sim.environment import Trace, Violation
-from support.replication_sim.mistakes.commands import on_primary
+from support.replication_sim.mistakes.commands import mode_of, on_primary
 from support.replication_sim.mistakes.console import Command, Console, Effect, Snapshot
 from support.replication_sim.mistakes.inventory import WRITE_PREFIX, Holdings, Inventory
 from support.replication_sim.mistakes.ledger import Ledger
@@ -41,11 +41,16 @@ class MistakesWorld(BaseWorld):
         self.focus = self.london
         self.last_drawn: object = None
         self.estranged: set[Cluster] = set()
+        self.acquainted: set[tuple[Cluster, Cluster]] = set()
+        """The pairs in which the first cluster has ever listed the second in its replication state."""
+        self.performance_links: set[tuple[Cluster, Cluster]] = set()
+        """The pairs in which the first cluster has ever been a performance secondary of the second."""
         self._cluster_ids: dict[Cluster, str] = {}
 
     def check_writes(self) -> None:
         self.raise_violations()
         self._note_identities()
+        self._note_relations()
         self.ledger.check(self.inventory.scan_all().values())
 
     def _note_identities(self) -> None:
@@ -57,10 +62,18 @@ class MistakesWorld(BaseWorld):
                     self._cluster_ids[cluster] = cluster_id
                     self.estranged.update(one for one, other in self._cluster_ids.items() if other == cluster_id)
 
+    def _note_relations(self) -> None:
+        for cluster in self.clusters:
+            for site in cluster.replication_state.known_sites() if cluster.replicates else ():
+                self.acquainted.add((cluster, self.network.clusters[next(iter(site.nodes))]))
+            if (primary := cluster.upstream) is not None and mode_of(cluster) is Mode.PERFORMANCE:
+                self.performance_links.add((cluster, primary))
+
     async def execute(self, command: Command) -> Response:
         """Send a command, and record what the operator agreed to unless it is rejected. Raises the command's error."""
         cluster = command.cluster
         self.trace.add(f"  {command}")
+        self._note_relations()
         before = Holdings() if command.effect is Effect.NONE else self.inventory.scan(cluster)
         if command.upload is not None:
             cluster.shares += [share for share in command.upload.shares if share not in cluster.shares]
@@ -113,6 +126,8 @@ class MistakesWorld(BaseWorld):
         value = self.unique(WRITE_PREFIX)
         await self.execute(Command(cluster, api_path(secret), {"data": {"value": value}}))
         self.ledger.paths[value] = secret
+        if any(one is not None and one.restoring for one in (cluster, cluster.upstream)):
+            self.ledger.replaced.add(value)  # the operator asked for that restore, and Ctrl-C does not stop it
         self.counts["acknowledged write"] += 1
 
     async def invite(self, primary: Cluster, mode: Mode, secondary_id: str) -> str:

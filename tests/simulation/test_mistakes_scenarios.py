@@ -1,0 +1,193 @@
+"""Sequences of commands that random seeds have found faults with, on the simulation's nodes. Virtual time."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+import pytest
+from support.replication_sim.checks import find_lag
+from support.replication_sim.cluster import Cluster
+from support.replication_sim.faults import crash_cluster, isolate_cluster, start_cluster
+from support.replication_sim.mistakes import commands
+from support.replication_sim.mistakes.commands import UNSENT, on_primary, on_secondary
+from support.replication_sim.mistakes.console import Command
+from support.replication_sim.mistakes.world import MistakesWorld
+from support.replication_sim.operators import FENCE_S
+from support.replication_sim.runner import simulate
+
+from holdfast.cluster.replication.records import Mode
+from holdfast.cluster.seal.rotation import key_term
+
+Scenario = Callable[[MistakesWorld], Awaitable[None]]
+
+
+def run(scenario: Scenario) -> None:
+    """Run a scenario after london has become a primary and has written a secret."""
+
+    async def set_up_and_run(world: MistakesWorld) -> None:
+        for cluster in world.clusters:
+            world.console.root_tokens.append(await cluster.initialize())
+        await world.execute(on_primary(world.london, Mode.DR, "enable"))
+        await world.write(world.london, "secret/first")
+        await scenario(world)
+        world.check_writes()
+
+    result = simulate(0, MistakesWorld, set_up_and_run, "simulate-mistakes")
+    assert not result.violation, "\n".join((*result.trace, result.violation))
+
+
+async def follow(world: MistakesWorld, cluster: Cluster, primary: Cluster, mode: Mode = Mode.DR) -> None:
+    """Run `secondary/enable` or `update-primary`, without waiting for the copy."""
+    token = await world.invite(primary, mode, world.unique(f"{cluster}-"))
+    if cluster.replicates:
+        await world.execute(commands.update_primary(cluster, token, confirm=False))
+    else:
+        await world.execute(commands.enable_secondary(cluster, mode, token, confirm=True))
+
+
+async def replicate(world: MistakesWorld, cluster: Cluster, primary: Cluster, mode: Mode = Mode.DR) -> None:
+    await follow(world, cluster, primary, mode)
+    await asyncio.sleep(2.5)  # the secondaries learn of each other
+    assert not find_lag(cluster)
+
+
+async def promote(world: MistakesWorld, cluster: Cluster) -> None:
+    await world.execute(on_secondary(cluster, "promote", force=True, drill=False))
+    assert await world.wait_until(lambda: cluster.is_primary, 60)
+
+
+async def check_london_is_told(world: MistakesWorld, by: Cluster) -> None:
+    world.network.cut.clear()
+    await start_cluster(world, world.london)
+    assert await world.wait_until(lambda: world.london.upstream is by, 15)
+
+
+def test_cluster_rebuilt_from_a_promoted_primary_rotates_its_data_key_once() -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, berlin = world.clusters
+        await replicate(world, paris, london)
+        crash_cluster(world, london)
+        await promote(world, paris)
+        await world.execute(on_primary(paris, Mode.DR, "demote"))
+        await promote(world, paris)
+        await world.save_snapshot(paris)
+        saved_term = key_term(paris.running_node()._seal).term
+        await world.execute(commands.restore(berlin, world.snapshots[0], force=True))
+        await start_cluster(world, berlin)
+        await asyncio.sleep(10)
+        assert key_term(berlin.running_node()._seal).term == saved_term + 1
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("joins_by", ["announcement", "update-primary"])
+def test_secondary_promoted_before_its_first_report_tells_the_former_primary(joins_by: str) -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, berlin = world.clusters
+        await replicate(world, paris, london)
+        await replicate(world, berlin, london)
+        crash_cluster(world, london)
+        await promote(world, paris)
+        while berlin.following.superseded is None:  # noqa: ASYNC110 - virtual time
+            await asyncio.sleep(0.001)
+        if joins_by == "update-primary":
+            await follow(world, berlin, paris)
+        crash_cluster(world, paris)
+        assert await world.wait_until(lambda: berlin.upstream is paris, 5)
+        await promote(world, berlin)
+        await check_london_is_told(world, berlin)
+
+    run(scenario)
+
+
+def test_demoted_primary_that_enables_dr_and_is_promoted_tells_the_former_primary() -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, _ = world.clusters
+        await replicate(world, paris, london)
+        crash_cluster(world, london)
+        await promote(world, paris)
+        await world.execute(on_primary(paris, Mode.PERFORMANCE, "demote"))
+        await world.execute(on_primary(paris, Mode.DR, "enable"))
+        await promote(world, paris)
+        await check_london_is_told(world, paris)
+
+    run(scenario)
+
+
+def test_demoted_primary_that_returns_to_the_former_primary_supersedes_nobody() -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, berlin = world.clusters
+        await replicate(world, paris, london)
+        await replicate(world, berlin, london)
+        isolate_cluster(world, paris)
+        await promote(world, paris)
+        await world.execute(on_primary(paris, Mode.DR, "config", stop_writes_after=FENCE_S))
+        await world.execute(on_primary(paris, Mode.PERFORMANCE, "demote"))
+        world.network.cut.clear()
+        await follow(world, paris, london, Mode.PERFORMANCE)
+        await asyncio.sleep(2 * FENCE_S)
+        assert [cluster.upstream for cluster in world.clusters] == [None, london, london]
+        await world.write(paris, "secret/not-fenced")
+
+    run(scenario)
+
+
+def test_update_primary_during_a_first_copy_retains_no_undecryptable_records() -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, berlin = world.clusters
+        await replicate(world, paris, london)
+        while berlin.state.last_revision < london.state.last_revision + 10:  # so that they seem to be after the fork
+            await world.write(berlin, world.unique("secret/"))
+        await follow(world, berlin, london)
+        crash_cluster(world, london)
+        assert not berlin.bookmark.usable
+        await promote(world, paris)
+        await replicate(world, berlin, paris)
+        assert not (await world.execute(Command(berlin, UNSENT))).data["applied"]
+
+    run(scenario)
+
+
+def test_cluster_rebuilt_from_a_secondary_retains_its_data_for_an_older_primary() -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, _ = world.clusters
+        await replicate(world, paris, london)
+        await world.save_snapshot(london)
+        await world.write(london, "secret/newer")
+        await asyncio.sleep(0.5)
+        await world.save_snapshot(paris)
+        for cluster, snapshot in zip((london, paris), world.snapshots, strict=True):
+            isolate_cluster(world, cluster)
+            world.destroy_disks(cluster)
+            world.console.root_tokens.append(await cluster.initialize())
+            await world.execute(commands.restore(cluster, snapshot, force=True))
+            await start_cluster(world, cluster)
+        await world.execute(commands.update_primary(paris, "", confirm=False))
+        world.network.cut.clear()
+        await replicate(world, paris, london)
+        applied = (await world.execute(Command(paris, UNSENT))).data["applied"]
+        assert "secret/newer" in [change["path"] for change in applied]
+
+    run(scenario)
+
+
+def test_dr_secondary_of_a_performance_secondary_retains_shared_data_for_another_primary() -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, berlin = world.clusters
+        await world.save_snapshot(london)
+        await replicate(world, paris, london)
+        await replicate(world, berlin, london, Mode.PERFORMANCE)
+        await promote(world, berlin)
+        assert await world.wait_until(lambda: london.upstream is berlin, 10)
+        await world.write(berlin, "secret/last-copy")
+        await asyncio.sleep(5)
+        for cluster in (london, berlin):
+            world.destroy_disks(cluster)
+        assert "secret/last-copy" in world.ledger.paths.values()
+        world.console.root_tokens.append(await london.initialize())
+        await world.execute(commands.restore(london, world.snapshots[0], force=True))
+        await start_cluster(world, london)
+        await replicate(world, paris, london)
+        applied = (await world.execute(Command(paris, UNSENT))).data["applied"]
+        assert "secret/last-copy" in [change["path"] for change in applied]
+
+    run(scenario)
