@@ -25,7 +25,9 @@ REVERTED_FIXES: dict[str, tuple[Patch, ...]] = {
     ),
     # `update-primary` replaces the data with an unrelated primary's, without asking.
     "unrelated_primary_needs_no_confirmation": (
-        Patch("server/replication/following.py", "tuple(epoch.id for epoch in following.epochs)", "()"),
+        Patch(
+            "server/replication/following.py", "self._check_no_secrets if usable and not confirmed else None", "None"
+        ),
     ),
     # A cluster that restores its former primary's snapshot becomes a second cluster with that ID.
     "snapshot_replaces_the_identity": (
