@@ -82,6 +82,7 @@ test-long: dev ## run the slow tests: repeated kills, memory scans, chaos, full 
 	@$(call beside_simulations,100,-m "slow and not exhaustive")
 
 test-exhaustive: dev ## run what CI omits: more property examples, 300 simulations, self-checks of the chaos and benchmark tools
+	@! command -v cargo > /dev/null || cargo build -q --locked --manifest-path tests/clients/rust/Cargo.toml --target-dir $(VENV)/rust
 	@$(call beside_simulations,300,-m "exhaustive or hypothesis" --hypothesis-profile=many)
 
 test-all: test test-long test-exhaustive ## run test, test-long and test-exhaustive; do this before a release

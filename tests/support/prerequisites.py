@@ -29,6 +29,8 @@ _FILES = {
     "node-modules": [ROOT / "tests/clients/node/node_modules"],
     "axe-core": [ROOT / "ui/node_modules/axe-core/axe.min.js"],
     "vault-client-go": [_VENV / "vault-client-go"],
+    "vault-client-rust": [_VENV / "rust/debug/vault-client-rust"],  # built by `make test-exhaustive`
+    "java-libraries": [_VENV / "java-libraries"],
     "terraform-provider-vault": [_VENV / "terraform/plugins"],
 }
 """Prerequisites that are not found by a search of PATH, with their possible locations."""
