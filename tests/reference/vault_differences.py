@@ -6,10 +6,10 @@ from reference.markdown import literal, page, table
 
 INTRODUCTION = """\
 The tests in `tests/integration/differential` send the same requests to Holdfast in [Vault mode](vault-mode.md) and to
-Vault 1.21, and compare the
-statuses and whole responses. These tables are the only differences that the tests accept, and a row that no longer
-differs fails them. The tests also allow fields that Holdfast adds, other warnings, another order in lists, and other
-wording after the phrase that clients match in an error. Random and measured values are compared by type.
+Vault 1.21, and compare the statuses and whole responses. These tables are the only differences that the tests accept,
+and a row that no longer differs fails them. The tests also allow added fields that are not null, other warnings,
+another order in lists, and other wording after the phrase that clients match in an error. Random and measured values
+are compared by type.
 
 [Vault API compatibility](vault-api.md#differences-from-vault) lists the differences in operation, and
 [Vault parameters](vault-parameters.md) the parameters that are not implemented."""

@@ -11,6 +11,7 @@ from support.differential.known import KnownDifference, find_problems
     ("holdfast", "vault", "control", "fields"),
     [
         ({"a": 1, "added": 2}, {"a": 1}, {"a": 1}, []),
+        ({"a": 1, "added": None}, {"a": 1}, {"a": 1}, ["added"]),
         ({}, {"a": 1}, {"a": 1}, ["a"]),
         ({"a": {"b": 2}}, {"a": {"b": 1}}, {"a": {"b": 1}}, ["a.b"]),
         ({"a": 1}, {"a": True}, {"a": True}, ["a"]),

@@ -8,8 +8,8 @@ The cases are in tests/integration/differential, one test for each area:
             accessor = api.get("sys/mounts/kv")["data.accessor"]  # each server gets its own value back
             api.get("kv/absent", error="")
 
-Holdfast may add fields. Any other difference fails the test unless it is listed, and so does a listed difference that
-no longer occurs. docs/reference/vault-differences.md is generated from the lists.
+Holdfast may add fields that are not null. Any other difference fails the test unless it is listed, and so does a listed
+difference that no longer occurs. docs/reference/vault-differences.md is generated from the lists.
 
 The audit entries of each request are compared too (audit_logs.py).
 """

@@ -87,6 +87,9 @@ def _compare(ours: Any, theirs: Any, control: Any, field: str) -> Iterator[Diffe
                 yield from _compare(ours[key], theirs[key], control[key], child)
             else:
                 yield Difference(child, f"Vault {theirs[key]!r:.200}; missing in Holdfast")
+        for key in ours.keys() - theirs.keys():
+            if ours[key] is None:  # clients with static types fail on it
+                yield Difference(f"{field}.{key}" if field else key, "missing in Vault; null in Holdfast")
         generated = [[value for key, value in side.items() if key not in stable] for side in (ours, theirs, control)]
         yield from _compare_items(*generated, field)
     elif isinstance(theirs, list):
