@@ -12,7 +12,7 @@ MUTANTS = (
         "logins_secret_id_outlives_its_last_use",
         "a secret id for one login lets in whoever finds it later",
         "auth/approle/engine.py",
-        "        await remove(view, role.uuid, hashed, secret)\n",
+        "        await remove(view, role, hashed, secret)\n",
         "        pass\n",
         _approle("of_many_logins_at_once_exactly_as_many_succeed_as_there_are_uses"),
     ),

@@ -66,7 +66,8 @@ def test_a_secondary_destroys_local_secret_ids_and_counts_their_uses_without_its
         (accessor,) = listed.data["keys"]
         await paris.write(f"{ROLE}/secret-id-accessor/destroy", secret_id_accessor=accessor)
         assert not await accepts(paris, destroyed)
-        limited = await generate(paris, num_uses=2)
+        limited = await generate(paris, num_uses=3)
+        assert await accepts(paris, limited)  # the first login stores the role's entity at the primary
         london.cluster.crash()
         assert [await accepts(paris, limited) for _ in range(3)] == [True, True, False]
 
