@@ -39,7 +39,7 @@ REVIEWED = {
         sys/why-denied:remote_address totp:url seal/age:recipient audit/syslog:tag
     """,
     "an identifier that is looked up in a table": """
-        database:plugin_name sys/audit-search:device sys/storage:holder sys/storage:sha256
+        database:plugin_name sys/audit-search:device sys/plugins:plugin sys/storage:holder sys/storage:sha256
     """,
     "an HTTP URL": """
         auth/aws:endpoint auth/aws:iam_endpoint auth/aws:sts_endpoint auth/azure:jwks_url

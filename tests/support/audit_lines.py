@@ -10,13 +10,13 @@ from holdfast.gateways.common.call import address_of
 
 
 def entry_of(line: bytes) -> AuditEntry:
-    """The entry that a line was made of."""
+    """Decode a line of either form. In Vault mode, empty fields are omitted."""
     said = json.loads(line)
     if said["type"] == "event":
         return AuditEntry(
             type="event", time=said["time"], node_id=said["node_id"], operation=said["event"], data=said["data"]
         )
-    request, auth, response = said["request"], said["auth"], said.get("response", {})
+    request, auth, response = said["request"], said.get("auth", {}), said.get("response", {})
     return AuditEntry(
         type=said["type"],
         time=said["time"],
@@ -24,23 +24,23 @@ def entry_of(line: bytes) -> AuditEntry:
         operation=request["operation"],
         path=request["path"],
         namespace_id=request["namespace"]["id"],
-        namespace_path=request["namespace"]["path"],
+        namespace_path=request["namespace"].get("path", ""),
         node_id=said["node_id"],
         remote_address=address_of((request["remote_address"], request["remote_port"]))
         if "remote_port" in request
-        else request["remote_address"],
+        else request.get("remote_address", ""),
         headers=request.get("headers"),
-        forwarded_by=request["forwarded_from"],
+        forwarded_by=request.get("forwarded_from", ""),
         certificate=request.get("client_certificate_serial_number", ""),
         caller=audit_caller(
-            token=auth["client_token"],
-            accessor=auth["accessor"],
-            display_name=auth["display_name"],
-            policies=tuple(auth["policies"]),
-            entity_id=auth["entity_id"],
-            identity_policies=tuple(auth["identity_policies"]),
+            token=auth.get("client_token", ""),
+            accessor=auth.get("accessor", ""),
+            display_name=auth.get("display_name", ""),
+            policies=tuple(auth.get("policies", ())),
+            entity_id=auth.get("entity_id", ""),
+            identity_policies=tuple(auth.get("identity_policies", ())),
         ),
-        data=request["data"],
+        data=request.get("data"),
         error=said.get("error", ""),
         response=response.get("data"),
         lease_id=response.get("secret", {}).get("lease_id", ""),
