@@ -44,7 +44,8 @@ def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
     vault.write("sys/policies/password/system", policy=PASSWORD_POLICY)
     exempt = {"rate_limit_exempt_paths": ["system-kv/a"], "absolute_rate_limit_exempt_paths": ["system-kv/slow/free"]}
     vault.write("sys/quotas/config", enable_rate_limit_response_headers=True, **exempt)
-    vault.write("sys/storage/raft/autopilot/configuration", min_quorum=3, server_stabilization_time="90s")
+    autopilot = {"cleanup_dead_servers": True, "min_quorum": 3, "server_stabilization_time": "90s"}
+    vault.write("sys/storage/raft/autopilot/configuration", **autopilot)
     vault.write("sys/config/ui/headers/X-Environment", values=["a, b", "c"])
     vault.write("sys/activation-flags/force-identity-deduplication/activate")
     vault.write("sys/quotas/rate-limit/system-path", path="system-kv/slow", rate=2, interval="1h", block_interval="1m")

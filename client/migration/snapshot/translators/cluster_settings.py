@@ -28,6 +28,8 @@ def _translate_autopilot(scope: Scope) -> Iterator[Step]:
     with scope.translating(kind, ""):
         stored = Fields(scope.records.optional_json("core/raft/autopilot/configuration") or {})
         data = stored.copy_if_set("cleanup_dead_servers", "min_quorum", "max_trailing_logs").parameters
+        if stored.take("cleanup_dead_servers_value") == 1:  # 0 is unset, and 2 is false
+            data["cleanup_dead_servers"] = True
         data |= {
             name: _to_duration(value) for name in _AUTOPILOT_DURATIONS if (value := stored.take(name)) and value != "0s"
         }
