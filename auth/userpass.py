@@ -63,6 +63,7 @@ _GIVEN = Text("The user's password.", required=True, bytes_max=PASSWORD_BYTES_MA
 _HASH = Text(
     "bcrypt hash of the user's password, instead of password.",
     secret=True,
+    instead_of="password",
     pattern=bcrypt_hashes.PATTERN,
     rule="a bcrypt hash with a cost of 4 to 14",
 )

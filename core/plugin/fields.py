@@ -62,6 +62,7 @@ class Field(ABC):
     default: the value for an omitted parameter. It must not be modified.
     secret: the value is sensitive. Help and the OpenAPI document say so.
     deprecated: the name of the replacement; empty if the parameter is not deprecated.
+    instead_of: the parameter that this one sets in another form. A policy that denies that one denies this one.
     hints: for the web UI. `declared.parameters` derives them.
     """
 
@@ -70,6 +71,7 @@ class Field(ABC):
     default: Any = None
     secret: bool = False
     deprecated: str = ""
+    instead_of: str = ""
     hints: FormHints | None = None
 
     kind: ClassVar[str] = "any"

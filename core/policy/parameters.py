@@ -5,7 +5,7 @@ literal. As in Vault 1.21, lists are compared item by item: every item must be a
 list. An engine may read a comma-separated string as a list or as a string, so it must be allowed as both.
 
 A denied value is denied in every spelling that the parameter's declaration reads as the same value ("Admin" for the
-policy "admin", "true" for true, 3600 for "1h"), and under the parameter's deprecated names.
+policy "admin", "true" for true, 3600 for "1h"), and under the parameter's deprecated names and other forms.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ def implied_denial(
 
 def _is_denied(name: str, value: object, denied: Allowed, fields: Mapping[str, Field]) -> bool:
     field = fields.get(name)
-    names = (name,) if field is None else (name, *field.deprecated.split(" or "))
+    names = (name,) if field is None else (name, field.instead_of, *field.deprecated.split(" or "))
     return any(
         _any_listed(value, denied[listed])
         or (field is not None and _any_listed(_parse(value, field), _parse_all(denied[listed], field)))

@@ -251,6 +251,19 @@ async def test_a_denied_value_is_denied_in_every_spelling(
         await node.ask("update", "auth/approle/role/x", sent, token=app)
 
 
+@pytest.mark.parametrize("path", ["users/admin", "users/admin/password"])
+async def test_a_denied_password_cannot_be_set_as_a_hash(path: str) -> None:
+    node = await start()
+    await node.ask("update", "sys/auth/userpass")
+    await node.ask("update", "auth/userpass/users/admin")
+    limits = 'denied_parameters = {"password" = []}'
+    app = await token(node, rule("auth/userpass/users/*", ALL), rule("auth/userpass/users/admin", ALL, limits))
+    hashed = {"password_hash": "$2b$10$" + "." * 53}
+    await node.ask("update", "auth/userpass/users/other", hashed, token=app)
+    with pytest.raises(PermissionDenied):
+        await node.ask("update", f"auth/userpass/{path}", hashed, token=app)
+
+
 async def test_a_parameter_rule_of_the_canonical_route_is_checked_for_each_request() -> None:
     node = await start()
     limits = 'denied_parameters = {"associated_data" = []}'
