@@ -74,7 +74,7 @@ class Agent:
     """The agent. `config` says how to reach the cluster; its token is used if no auth method is configured.
 
     like_vault: the connection settings as Vault Agent would read them. They replace `config` if the cluster that they
-    lead to is in Vault mode.
+    lead to is in Vault mode, unless `config` leads to one that is not.
 
     Raises one LocalError that lists `settings.problems` and every unusable template, auth method and TLS file, before
     any secret is read or any file is written.
@@ -343,12 +343,20 @@ class Agent:
 
         return ask_vault_mode(config, self._environment, verify=not self._settings.skip_verify)
 
+    def _is_without_vault_mode(self, config: ClientConfig) -> bool:
+        from holdfast.client.agent.vault_mode import is_without_vault_mode
+
+        return is_without_vault_mode(config, self._environment, verify=not self._settings.skip_verify)
+
     def _select_cluster(self) -> None:
         """Switch to Vault Agent's reading of the connection settings, if it leads to a cluster in Vault mode."""
         if self._like_vault is None or (is_on := self._ask_vault_mode(self._like_vault)) is None:
             return
         config, self._like_vault = self._like_vault, None
         if not is_on:
+            return
+        if config.targets != self._config.targets and self._is_without_vault_mode(self._config):
+            log.info("staying with %s, which is not in Vault mode", ", ".join(self._config.targets))
             return
         log.info("using %s, which is in Vault mode, as Vault Agent would", ", ".join(config.targets))
         self._vault_mode = True
@@ -566,6 +574,7 @@ class Agent:
             mode=spec.mode,
             user=spec.user,
             group=spec.group,
+            keeps_owner=True,
             backup=spec.backup,
             makes_folders=spec.makes_folders,
         )

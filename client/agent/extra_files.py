@@ -32,7 +32,13 @@ class ExtraFiles:
                 return False
             existing = _read(Path(last.path))
         changed = files.write(
-            Path(last.path), existing + content, mode=last.mode, user=last.user, group=last.group, makes_folders=True
+            Path(last.path),
+            existing + content,
+            mode=last.mode,
+            user=last.user,
+            group=last.group,
+            keeps_owner=True,
+            makes_folders=True,
         )
         self._appended[last.path] = content
         return changed

@@ -23,24 +23,34 @@ def write(
     mode: int | None = None,
     user: str = "",
     group: str = "",
+    keeps_owner: bool = False,
     backup: bool = False,
     makes_folders: bool = False,
 ) -> bool:
     """Make the file contain `text`, and return whether it changed. Raises LocalError.
 
     mode: the file mode. If None, an existing file keeps its mode.
-    user, group: the owner. Where empty, an existing file keeps its own, as far as this process may set it.
+    user, group: the owner. keeps_owner: where they are empty, an existing file keeps its own, if this process may set
+        it. Not for a token, which whoever created the file first could then read.
     backup: keep a copy of the previous content.
     makes_folders: create missing parent directories.
     """
     try:
-        return _write(path, to_bytes(text), mode, owner(user, group), backup=backup, makes_folders=makes_folders)
+        content, owned = to_bytes(text), owner(user, group)
+        return _write(path, content, mode, owned, keeps_owner=keeps_owner, backup=backup, makes_folders=makes_folders)
     except OSError as problem:
         raise LocalError(f"cannot write {path}: {problem.strerror}.", field="destination") from None
 
 
 def _write(
-    path: Path, content: bytes, mode: int | None, owned: tuple[int, int], *, backup: bool, makes_folders: bool
+    path: Path,
+    content: bytes,
+    mode: int | None,
+    owned: tuple[int, int],
+    *,
+    keeps_owner: bool,
+    backup: bool,
+    makes_folders: bool,
 ) -> bool:
     if makes_folders:
         path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
@@ -59,9 +69,10 @@ def _write(
         and owned[1] in (-1, existing.st_gid)
     ):
         return False
+    inherited = existing if keeps_owner else None
     if backup and existing is not None and before is not None:
-        _put(path.with_name(f"{path.name}.bak"), before, stat.S_IMODE(existing.st_mode) & mode, owned, existing)
-    _put(path, content, mode, owned, existing)
+        _put(path.with_name(f"{path.name}.bak"), before, stat.S_IMODE(existing.st_mode) & mode, owned, inherited)
+    _put(path, content, mode, owned, inherited)
     return True
 
 

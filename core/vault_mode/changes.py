@@ -18,7 +18,7 @@ CHANGES: Sequence[Change] = (
     Change(
         "agent's address",
         "The `vault` block overrides environment variables, and the default port is 8200.",
-        "Variables override the block, and a URL has its scheme's port. The cluster at that address decides.",
+        "Variables override the block, and a URL has its scheme's port. A cluster without the mode keeps its agents.",
     ),
     Change(
         "agent's templates",

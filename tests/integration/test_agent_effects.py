@@ -105,6 +105,17 @@ def owners(agent: Agent) -> Any:
     return {name: f"{stat.st_uid}:{stat.st_gid} {stat.st_mode & 0o777:o}" for name, stat in stats.items()}
 
 
+def sink_owner(agent: Agent) -> Any:
+    """Whoever created the sink's file in a shared directory does not get the token."""
+    require("root")
+    sink = agent.home / "sink"
+    sink.touch()
+    os.chown(sink, 33, 33)
+    agent.method += '\nsink "file" { config = { path = "sink" } }'
+    agent.once("")
+    return sink.stat().st_uid, sink.stat().st_gid == os.getegid(), agent.read("sink") == agent.cluster.token
+
+
 def wait(agent: Agent) -> Any:
     path = f"secret/wait-{next(NUMBERS)}"
     agent.holdfast(f"kv put {path} a=old")
@@ -123,7 +134,8 @@ def wait(agent: Agent) -> Any:
 def variable_overrides_address(agent: Agent) -> Any:
     asked: list[Any] = []
     with answering(lambda request: (asked.append(request), (503, b""))[1]) as old:
-        return agent.once(template(), address=old, VAULT_ADDR=agent.address), agent.read(), asked
+        code = agent.once(template(), address=old, VAULT_ADDR=agent.address)
+    return code, agent.read(), [one for one in asked if "/sys/health" not in one.path or "X-Vault-Token" in one.headers]
 
 
 def missing_key(agent: Agent) -> Any:
@@ -209,6 +221,7 @@ def generated_config(agent: Agent) -> Any:
 
 EXPECTED: dict[Callable[[Agent], Any], Any] = {
     owners: {"kept": "33:33 640", "perms": "33:33 600", "user": "34:33 640", "group": "33:34 640"},
+    sink_owner: (0, True, True),
     wait: (True, 0),
     variable_overrides_address: (0, "1", []),
     missing_key: (1, ""),
@@ -245,3 +258,16 @@ def test_without_vault_mode_the_file_wins_and_wait_and_a_failed_command_have_no_
         assert "template.wait is ignored" in agent.read("stderr")
     finally:
         agent.holdfast("write sys/config/vault-mode enabled=true")
+
+
+def test_an_agent_does_not_leave_a_cluster_without_vault_mode_for_one_with_it(cluster: Running, tmp_path: Path) -> None:
+    agent = Agent(HOLDFAST, cluster, tmp_path)
+    health = json.dumps({"version": "1.16.0+holdfast.0.3.0"}).encode()
+    with (
+        answering(lambda _: (200, health)) as own,
+        agent.start(template(), address=own, VAULT_ADDR=agent.address) as process,
+    ):
+        eventually(lambda: "Vault mode" in agent.read("stderr"), "the agent selects a cluster")
+        assert f"staying with {own.removeprefix('http://')}" in agent.read("stderr")
+        process.terminate()
+    assert agent.read() == ""
