@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote
 
@@ -31,11 +32,12 @@ from holdfast.core.plugin import (
     Integer,
     Login,
     PathSpec,
+    Response,
     StorageView,
     Text,
+    Texts,
 )
 from holdfast.core.plugin.diagnostics import Finding
-from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.imported import imported_groups
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
@@ -48,7 +50,19 @@ _WHO = "GitHub"
 _DEPRECATED_NAMES = {"token_ttl": "ttl", "token_max_ttl": "max_ttl"}
 _ACCOUNT_ID = ":account_id"
 """The key under which a login stores the numeric GitHub account ID (in `Login.known`)."""
-_VALUE: Mapping[str, Field] = {"value": Policies("Policies to attach to tokens.")}
+_PUBLIC_API = "https://api.github.com"
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Joined(Texts):
+    """A comma-separated string as it was written, or a list that is joined to one; () if omitted."""
+
+    def read(self, value: Any, name: str) -> Any:
+        items = super().read(value, name)
+        return value if isinstance(value, str) else ",".join(items)
+
+
+_VALUE: Mapping[str, Field] = {"value": _Joined("Policies to attach to tokens.")}
 
 _CONFIG: Mapping[str, Field] = {
     "organization": Text(
@@ -58,7 +72,7 @@ _CONFIG: Mapping[str, Field] = {
         rule="a GitHub organization name",
     ),
     "organization_id": Integer("Numeric ID of the organization. If omitted, it is looked up on GitHub."),
-    "base_url": Text("URL of the GitHub API: https://api.github.com, or that of GitHub Enterprise.", required=True),
+    "base_url": Text(f"URL of the API of GitHub Enterprise. Defaults to {_PUBLIC_API}."),
     **TOKEN_FIELDS,
     **deprecated_fields(_DEPRECATED_NAMES),
 }
@@ -81,6 +95,19 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     organization_id: int
     base_url: str
     params: TokenParams = TokenParams()
+    has_default_url: bool = False
+
+    @property
+    def written_url(self) -> str:
+        """base_url as a read returns it."""
+        return "" if self.has_default_url else f"{self.base_url}/"
+
+
+class _Mappings(Entries):
+    async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
+        if ctx.like_vault and await self.load(view, self.named(ctx)) is None:
+            return Response(status=200)
+        return await super()._read(ctx, view)
 
 
 class Member(msgspec.Struct, frozen=True):
@@ -108,8 +135,8 @@ class GithubMethod:
     def paths(self) -> Sequence[PathSpec]:
         return (
             _SETTINGS.spec(),
-            *Entries("teams", _VALUE, "Assign policies to a GitHub team.", path="map/teams").paths(),
-            *Entries(
+            *_Mappings("teams", _VALUE, "Assign policies to a GitHub team.", path="map/teams").paths(),
+            *_Mappings(
                 "users",
                 _VALUE,
                 "Assign policies to a GitHub user, in addition to those of the user's teams.",
@@ -233,19 +260,25 @@ def organization_id(base_url: str, name: str) -> int:
 
 
 async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
-    base_url = check_http_url(ctx.data["base_url"], "base_url").rstrip("/")
+    base_url = check_http_url(ctx.data["base_url"] or _PUBLIC_API, "base_url").rstrip("/")
     name = ctx.data["organization"]
     org_id = ctx.data["organization_id"]
     if not org_id and before is not None and (before.organization, before.base_url) == (name, base_url):
         org_id = before.organization_id
     org_id = org_id or await ctx.compute(organization_id, base_url, name)
     params = (TokenParams() if before is None else before.params).changed(ctx.data, aliases=_DEPRECATED_NAMES)
-    return Config(organization=name, organization_id=org_id, base_url=base_url, params=params)
+    return Config(
+        organization=name,
+        organization_id=org_id,
+        base_url=base_url,
+        params=params,
+        has_default_url=not ctx.data["base_url"],
+    )
 
 
 def _config_response(config: Config) -> dict[str, Any]:
     presented = {"organization": config.organization, "organization_id": config.organization_id}
-    return {**presented, "base_url": f"{config.base_url}/", **config.params.to_response()}
+    return {**presented, "base_url": config.written_url, **config.params.to_response()}
 
 
 _SETTINGS = Settings(
@@ -256,5 +289,5 @@ _SETTINGS = Settings(
     help="Configure the GitHub organization and API URL.",
     asks_outside=True,
     risks=lambda config: url_risks("base_url", config.base_url),
-    stays=lambda config: {"organization": config.organization, "base_url": config.base_url},
+    stays=lambda config: {"organization": config.organization, "base_url": config.written_url},
 )

@@ -12,6 +12,7 @@ MIT Kerberos parses the client's token in a separate process: see `common/gssapi
 from __future__ import annotations
 
 import base64
+import dataclasses
 import json
 import subprocess
 import sys
@@ -26,11 +27,11 @@ from holdfast.auth.common.ldap_config import (
     diagnose_directory,
     directory_from_request,
     directory_response,
-    retained_parameters,
 )
+from holdfast.auth.common.ldap_mappings import LdapEntries
 from holdfast.auth.common.ldap_renewal import account_facts, check_active, current_groups, record_groups
 from holdfast.auth.common.ldap_search import Directory, Person, look_up
-from holdfast.auth.common.policy_mappings import POLICIES, Entries, is_normalized, policies_of
+from holdfast.auth.common.policy_mappings import POLICIES, is_normalized, policies_of
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
 from holdfast.auth.common.settings import Settings
 from holdfast.common import gssapi
@@ -41,14 +42,18 @@ from holdfast.core.plugin import (
     Field,
     HandlerContext,
     Login,
+    Operation,
+    OperationSpec,
     PathSpec,
     Redacted,
+    Response,
     StorageView,
     Text,
 )
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.request import RawBody
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 TIMEOUT_S = 5.0
@@ -91,6 +96,8 @@ class Config(Redacted, frozen=True, kw_only=True):
     add_group_aliases: bool = False
     remove_instance_name: bool = False
     params: TokenParams = TokenParams()
+    written_account: str = ""
+    """service_account as it was written, which may be without the realm."""
 
 
 class Groups(msgspec.Struct, frozen=True, kw_only=True):
@@ -124,14 +131,18 @@ class KerberosMethod:
     work_folders = ("used",)
 
     type = "kerberos"
-    sole_routes = ("config", "config/ldap", "groups", "groups/{name}")
+    sole_routes = ("config", "config/ldap", "groups", "groups/{name...}")
 
     def paths(self) -> Sequence[PathSpec]:
+        login = login_path(_REFUSED, _login, _LOGIN, "Log in with a Kerberos ticket.")
+        challenge = OperationSpec(_challenge, "Respond with status 401, which starts an HTTP client's negotiation.")
         return (
             _SETTINGS.spec(),
             _GROUPS.spec(),
-            *Entries("groups", POLICIES, "Assign policies to LDAP groups.").paths(),
-            login_path(_REFUSED, _login, _LOGIN, "Log in with a Kerberos ticket."),
+            *LdapEntries(
+                "groups", POLICIES, "Assign policies to LDAP groups.", _is_case_sensitive, flattens=False
+            ).paths(),
+            dataclasses.replace(login, operations={**login.operations, Operation.READ: challenge}),
         )
 
     async def login_of_holder(
@@ -162,6 +173,20 @@ class KerberosMethod:
 _PAGE = 1000
 
 
+async def _challenge(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
+    body = b'{"errors":["authentication required"]}'
+    return Response(
+        raw=RawBody(
+            status=401, content_type="application/json", body=body, headers=(("WWW-Authenticate", "Negotiate"),)
+        )
+    )
+
+
+async def _is_case_sensitive(view: StorageView) -> bool:
+    known = await _GROUPS.find(view)
+    return known is not None and known.directory.case_sensitive_names
+
+
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     config = await _SETTINGS.load(view)
     check_network(ctx, config.params)
@@ -184,7 +209,8 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     await _use_up(ctx, view, said.known_by)
     person = await _look_up_user(ctx, view, name)
     check_active(ctx, person)
-    login = await _login_of(view, config, name, await record_groups(view, name, person))
+    groups = await record_groups(view, name, person, case_sensitive=await _is_case_sensitive(view))
+    login = await _login_of(view, config, name, groups)
     # The principal is canonical, unless the directory says that it is a second name of another principal.
     alias = person.alias.lower() if person.alias.lower() in person.names else name
     others = tuple(other_name for other_name in person.names if other_name != alias)
@@ -288,6 +314,7 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
     return Config(
         keytab=ctx.data["keytab"],
         service_account=held[0],
+        written_account=account,
         realm=held[0].rpartition("@")[2],
         params=params,
         add_group_aliases=bool(ctx.data["add_group_aliases"]),
@@ -296,12 +323,12 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
 
 
 def _config_response(config: Config) -> dict[str, Any]:
-    names = ("service_account", "add_group_aliases", "remove_instance_name")
-    return {**{name: getattr(config, name) for name in names}, **config.params.to_response()}
+    flags = {name: getattr(config, name) for name in ("add_group_aliases", "remove_instance_name")}
+    return {"service_account": config.written_account or config.service_account, **flags, **config.params.to_response()}
 
 
 async def _directory(ctx: HandlerContext, view: StorageView, before: Groups | None) -> Groups:
-    directory = await directory_from_request(view, ctx.data, None if before is None else before.directory)
+    directory = await directory_from_request(ctx, view, None if before is None else before.directory)
     config = await _SETTINGS.find(view)
     current = config or before
     params = (TokenParams() if current is None else current.params).changed(ctx.data)
@@ -327,5 +354,5 @@ _GROUPS = _LdapSettings(
     help="Configure the LDAP server for group lookups, and the token parameters.",
     path="config/ldap",
     risks=lambda groups: groups.directory.risks(),
-    stays=lambda groups: retained_parameters(groups.directory),
+    merges=True,
 )

@@ -20,7 +20,6 @@ import msgspec
 from holdfast.auth.common.http_client import check_http_url, fetch_json, is_http_url, trust_of
 from holdfast.auth.common.jwt_claims import verify_jwt
 from holdfast.auth.common.jwt_keys import read_public_key
-from holdfast.auth.common.kubernetes_pod import read_pod_credentials
 from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import AnyRole, Constraints, Roles, never_matches
 from holdfast.auth.common.settings import Settings
@@ -41,6 +40,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.declared import Stored, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import matches
+from holdfast.core.plugin.helpers.kubernetes_pod import read_pod_credentials
 from holdfast.core.plugin.helpers.label_selectors import Selector, matches_selector
 from holdfast.proto.errors import InvalidArgument, Unavailable
 

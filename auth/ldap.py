@@ -12,7 +12,7 @@ The entity alias and the lockout use the entry's canonical name, whichever of it
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 
@@ -21,15 +21,14 @@ from holdfast.auth.common.ldap_config import (
     diagnose_directory,
     directory_from_request,
     directory_response,
-    retained_parameters,
 )
+from holdfast.auth.common.ldap_mappings import LdapEntries
 from holdfast.auth.common.ldap_renewal import account_facts, check_active, current_groups, record_groups
-from holdfast.auth.common.ldap_search import Directory, Person, authenticate_user, canonical_name
+from holdfast.auth.common.ldap_search import Directory, Person, authenticate_user, canonical_name, set_bind_password
 from holdfast.auth.common.policy_mappings import (
     NAME,
     POLICIES,
     WITH_GROUPS,
-    Entries,
     Entry,
     is_normalized,
     load,
@@ -38,19 +37,29 @@ from holdfast.auth.common.policy_mappings import (
 )
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler
 from holdfast.auth.common.settings import Settings
+from holdfast.common import insecure
+from holdfast.common.random_text import random_text
 from holdfast.core.plugin import (
-    Field,
+    Act,
+    FeatureLevel,
     HandlerContext,
     Login,
     Operation,
     OperationSpec,
     PathSpec,
+    Response,
     StorageView,
     Text,
 )
-from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.declared import parameters, response, updated
+from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.forms import contained
+from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, DisableRotation
+from holdfast.core.plugin.helpers.ldap import VAULT_DEFAULTS
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.records import save
+from holdfast.core.plugin.side_effects import ActContext, Threads
+from holdfast.proto.errors import FailedPrecondition
 
 _REFUSED = "invalid username or password, or login is not allowed from this address"
 
@@ -60,7 +69,8 @@ _USER_ENTRY = "ldap_user_entry"
 The `users/` policy mapping of that name then applies too, even if the user logged in under another name.
 """
 
-_CONFIG: Mapping[str, Field] = {**DIRECTORY, **TOKEN_FIELDS}
+_PASSWORD_LENGTH = 64
+
 _LOGIN = {"password": Text("The user's password.", bytes_max=1024, required=True, secret=True)}
 
 
@@ -70,6 +80,19 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     format: int = 1
     directory: Directory
     params: TokenParams = TokenParams()
+    password_policy: Annotated[str, Text("Password policy for the password that config/rotate-root generates.")] = ""
+    rotation_url: Annotated[str, Text("LDAP server URL for config/rotate-root, if it differs from url.")] = ""
+    disable_automated_rotation: DisableRotation = False
+
+    @property
+    def rotation_directory(self) -> Directory:
+        """The server at which the password of binddn is changed."""
+        return msgspec.structs.replace(self.directory, url=self.rotation_url or self.directory.url)
+
+    def risks(self) -> list[insecure.Risk]:
+        """Return the insecure settings."""
+        of_rotation = self.rotation_directory.risks() if self.directory.has_account else ()
+        return list(dict.fromkeys((*self.directory.risks(), *of_rotation)))
 
 
 class LdapMethod:
@@ -80,20 +103,38 @@ class LdapMethod:
     kind = "auth"
 
     type = "ldap"
-    sole_routes = ("config", "groups", "groups/{name}", "users", "users/{name}")
+    sole_routes = ("config", "config/rotate-root", "groups", "groups/{name...}", "users", "users/{name...}")
+
+    def __init__(self) -> None:
+        self._threads = Threads("ldap-auth")
 
     def paths(self) -> Sequence[PathSpec]:
         return (
             _SETTINGS.spec(),
-            *Entries(
-                "users", WITH_GROUPS, "Assign policies and groups to a user, in addition to the user's LDAP groups."
+            PathSpec(
+                "config/rotate-root",
+                {
+                    Operation.UPDATE: OperationSpec(
+                        self._rotate_root, "Replace bindpass. The new one is never returned."
+                    )
+                },
+                "Rotate the password of binddn.",
+            ),
+            *LdapEntries(
+                "users",
+                WITH_GROUPS,
+                "Assign policies and groups to a user, in addition to the user's LDAP groups.",
+                _is_case_sensitive,
+                flattens=True,
             ).paths(),
-            *Entries("groups", POLICIES, "Assign policies to LDAP groups.").paths(),
+            *LdapEntries(
+                "groups", POLICIES, "Assign policies to LDAP groups.", _is_case_sensitive, flattens=True
+            ).paths(),
             PathSpec(
                 "login/{name}",
                 {
                     Operation.UPDATE: OperationSpec(
-                        login_handler(_REFUSED, _login),
+                        _log_in,
                         "Log in and receive a token.",
                         _LOGIN,
                         alias=requested_name,
@@ -112,18 +153,59 @@ class LdapMethod:
     ) -> Login | None:
         """Re-evaluate a login for token renewal, with the user's current LDAP groups if the server can be searched."""
         name, config = metadata.get("username", ""), await _SETTINGS.find(view)
-        groups = await current_groups(ctx, view, name, None if config is None else config.directory, metadata)
+        groups = await current_groups(ctx, view, name.lower(), None if config is None else config.directory, metadata)
         if config is None or groups is None:
             return None
         login = await _login_of(view, config, name, groups, metadata)
-        are_groups_inferred = await load(view, f"seen/{name}") is None  # see `imported_groups`
+        are_groups_inferred = await load(view, f"seen/{name.lower()}") is None  # see `imported_groups`
         return msgspec.structs.replace(login, groups=None) if are_groups_inferred else login
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report problems of the stored configuration."""
         if (config := await _SETTINGS.find(view)) is not None:
-            for finding in diagnose_directory("config", config.directory):
+            of_rotation = [risk for risk in config.risks() if risk not in config.directory.risks()]
+            for finding in (*diagnose_directory("config", config.directory), *risk_findings("config", of_rotation)):
                 yield finding
+
+    async def _rotate_root(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Store a new password beside the current one, and set it. Searches try both until it is confirmed.
+
+        A rotation that finds an unconfirmed password sets that one again, because it may already be in effect.
+        """
+        config = await _SETTINGS.load(view)
+        if not config.directory.has_account:
+            raise FailedPrecondition("there is no password to rotate: write binddn and bindpass to config")
+        (await view.feature_level()).require(FeatureLevel.V0_4, "rotating bindpass")
+        password = config.directory.next_bindpass or (
+            await ctx.make_password(config.password_policy)
+            if config.password_policy
+            else random_text(_PASSWORD_LENGTH, ctx.random_bytes)
+        )
+        pending = _with_passwords(config, next_bindpass=password)
+        save(view, "config", pending)
+
+        async def do(context: ActContext) -> None:
+            await self._threads(set_bind_password, pending.rotation_directory, context.until)
+
+        async def record(view: StorageView) -> None:
+            stored = await _SETTINGS.find(view)
+            if stored is not None and stored.directory.next_bindpass == password:
+                save(view, "config", _with_passwords(stored, bindpass=password, next_bindpass=""))
+
+        async def forget(view: StorageView) -> None:
+            if await _SETTINGS.find(view) == pending:
+                save(view, "config", config)
+
+        return Response(act=Act(do=do, record=record, forget=forget))
+
+
+def _with_passwords(config: Config, **passwords: str) -> Config:
+    return msgspec.structs.replace(config, directory=msgspec.structs.replace(config.directory, **passwords))
+
+
+async def _is_case_sensitive(view: StorageView) -> bool:
+    config = await _SETTINGS.find(view)
+    return config is not None and config.directory.case_sensitive_names
 
 
 async def _canonical_alias(ctx: HandlerContext, view: StorageView) -> str:
@@ -137,6 +219,11 @@ async def _canonical_alias(ctx: HandlerContext, view: StorageView) -> str:
     if not contained(ctx.remote_address, config.params.token_bound_cidrs):
         return ""
     return await ctx.compute(canonical_name, config.directory, name)
+
+
+async def _log_in(ctx: HandlerContext, view: StorageView) -> Response:
+    result = await login_handler(_REFUSED, _login)(ctx, view)
+    return msgspec.structs.replace(result, data={}) if ctx.like_vault else result
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
@@ -153,14 +240,19 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         raise LoginRejected(person.problem)
     check_active(ctx, person)
     alias, known = person.alias.lower() or name, account_facts(person)
+    case_sensitive = config.directory.case_sensitive_names
     if alias in person.names:
-        known[_USER_ENTRY] = alias
+        known[_USER_ENTRY] = (case_sensitive and person.alias) or alias
     if config.directory.aliases_by_username:
         alias = name
     others = tuple(
         other_name for other_name in dict.fromkeys((person.alias, *person.names)) if other_name and other_name != alias
     )
-    login = await _login_of(view, config, name, await record_groups(view, name, person), known)
+    groups = await record_groups(view, name, person, case_sensitive=case_sensitive)
+    login = await _login_of(view, config, ctx.fields["name"] if case_sensitive else name, groups, known)
+    if ctx.like_vault:
+        names = {"name": login.alias, "rawUsername": ctx.fields["name"], "effectiveUsername": alias}
+        login = msgspec.structs.replace(login, alias_metadata=names)
     return msgspec.structs.replace(login, alias=alias, other_aliases=others, known=known)
 
 
@@ -177,20 +269,26 @@ async def _login_of(
 
 
 def _config_response(config: Config) -> dict[str, Any]:
-    return {**directory_response(config.directory), **config.params.to_response()}
+    data = {**NO_SCHEDULED_ROTATION, **response(config), **directory_response(config.directory)}
+    return data | config.params.to_response()
 
 
 async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
-    directory = await directory_from_request(view, ctx.data, None if before is None else before.directory)
-    return Config(directory=directory, params=(TokenParams() if before is None else before.params).changed(ctx.data))
+    adds_server = before is not None and ctx.data["rotation_url"] not in (None, "", before.rotation_url)
+    directory = await directory_from_request(ctx, view, before.directory if before else None, adds_server=adds_server)
+    params = (TokenParams() if before is None else before.params).changed(ctx.data)
+    config = updated(before or Config, ctx.data, directory=directory, params=params)
+    config.rotation_directory.check()
+    return config
 
 
 _SETTINGS = Settings(
     Config,
-    _CONFIG,
+    {**DIRECTORY, **parameters(Config), **TOKEN_FIELDS},
     _config_from_request,
     _config_response,
-    risks=lambda config: config.directory.risks(),
+    risks=Config.risks,
     help="Configure the LDAP server and the searches for users and groups.",
-    stays=lambda config: retained_parameters(config.directory),
+    merges=True,
+    vault_default=lambda: Config(directory=Directory(dereference_aliases="never", **VAULT_DEFAULTS)),
 )

@@ -18,7 +18,7 @@ from support.examples import USUALLY, depend_on_the_test_alone
 from holdfast.client import local_node
 from holdfast.core.audit.broker import AuditBroker
 
-pytest_plugins = ["support.prerequisites"]
+pytest_plugins = ["support.prerequisites", "support.no_clouds"]
 
 # The same examples each time, so that a change fails by its own doing. `make test-all` tries many, and
 # --hypothesis-profile=explore others each time.
@@ -48,6 +48,9 @@ local_node.PORTS = range(12_000, local_node.PORTS.start)[
 AuditBroker.__init__.__kwdefaults__["deadline_s"] = 60.0
 
 hash_quickly()
+
+# Without credentials, the AWS SDK in this process and in its nodes would ask the machine's metadata service for some.
+os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 
 
 @pytest.hookimpl(wrapper=True)

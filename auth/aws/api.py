@@ -1,6 +1,6 @@
 """Looks up instances and principals with botocore. These functions block.
 
-Only the configured endpoints and credentials are used, never the SDK's default chain.
+Without an endpoint or a key, the SDK's default endpoint or credential chain is used.
 """
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from __future__ import annotations
 import functools
 import re
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any, TypeVar
 
 import msgspec
@@ -16,7 +17,8 @@ from holdfast.auth.aws import principals
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.common import insecure
 from holdfast.common.tls import describe_failure
-from holdfast.proto.errors import Unavailable
+from holdfast.core.plugin.side_effects import Deadline, NothingDone
+from holdfast.proto.errors import FailedPrecondition, Unavailable
 
 T = TypeVar("T")
 
@@ -114,6 +116,37 @@ def principal(access: Access, who: principals.Name) -> tuple[str, str]:
     return arn, unique_id
 
 
+def create_access_key(access: Access, until: Deadline) -> tuple[str, str]:
+    """Create an access key for the calling user, and return its ID and secret. Raises NothingDone or Unavailable."""
+
+    def create(client: Any) -> tuple[str, str]:
+        until.remaining_s()
+        try:
+            key = client.create_access_key()["AccessKey"]
+        except client.exceptions.LimitExceededException:
+            raise NothingDone(FailedPrecondition("the IAM user has two access keys: delete the unused one")) from None
+        return key["AccessKeyId"], key["SecretAccessKey"]
+
+    try:
+        return _call_aws(access, create, "")
+    except LoginRejected:
+        raise NothingDone(FailedPrecondition("IAM rejected the request: access_key must be an IAM user's")) from None
+
+
+def delete_access_key(access: Access, key_id: str, until: Deadline) -> None:
+    """Delete an access key of the calling user, if it exists. Raises Unavailable."""
+
+    def delete(client: Any) -> None:
+        until.remaining_s()
+        with suppress(client.exceptions.NoSuchEntityException):
+            client.delete_access_key(AccessKeyId=key_id)
+
+    try:
+        _call_aws(access, delete, "")
+    except LoginRejected:
+        raise Unavailable("IAM rejected the deletion of the previous access key") from None
+
+
 def _call_aws(access: Access, find: Callable[[Any], T], unknown: str) -> T:
     client, errors = _client(access)
     try:
@@ -148,7 +181,13 @@ def _client(access: Access) -> tuple[Any, Any]:
         parameter_validation=False,
     )
     insecure.enforce(insecure.url_risks("the AWS endpoint", access.endpoint or ""))
-    session, key = Session(), Credentials(access.access_key, access.secret_key)
+    session = Session()
+    try:
+        key = Credentials(access.access_key, access.secret_key) if access.access_key else session.get_credentials()
+    except exceptions.BotoCoreError:
+        key = None
+    if key is None:
+        raise Unavailable("the node has no AWS credentials: write access_key and secret_key to config/client")
     create = functools.partial(session.create_client, region_name=access.region, config=settings)
     if access.assumed is not None:
         role, external_id, endpoint, region = access.assumed
@@ -158,4 +197,4 @@ def _client(access: Access) -> tuple[Any, Any]:
         )
         key = DeferredRefreshableCredentials(fetcher.fetch_credentials, "assume-role")
     session._credentials = key  # noqa: SLF001  (botocore's own way for keys that end; none is looked for elsewhere)
-    return create(access.service, endpoint_url=access.endpoint), exceptions
+    return create(access.service, endpoint_url=access.endpoint or None), exceptions

@@ -6,123 +6,154 @@ from __future__ import annotations
 
 import base64
 import re
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Annotated, Any
 
 import msgspec
 from cryptography import x509
 
+from holdfast.auth.aws import api
 from holdfast.auth.aws.api import Access
+from holdfast.auth.common.alias_fields import AliasFields
 from holdfast.auth.common.http_client import check_http_url
 from holdfast.auth.common.records import Records, RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.settings import Settings
-from holdfast.common.aws_regions import iam_region
+from holdfast.common import insecure
+from holdfast.common.aws_regions import iam_region, sts_host
 from holdfast.common.insecure import Risk, url_risks
 from holdfast.core.plugin import (
     Boolean,
-    Field,
+    FeatureLevel,
     HandlerContext,
+    Integer,
     PathSpec,
     Redacted,
     StorageView,
     Text,
     Texts,
 )
+from holdfast.core.plugin.declared import Stored, Written, no_effect, parameters, response, updated
+from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
+from holdfast.core.plugin.forms import Defaulted
+from holdfast.core.plugin.helpers.credentials.key_rotation import KeyRotation
+from holdfast.core.plugin.helpers.credentials.root_settings import (
+    NO_SCHEDULED_ROTATION,
+    NO_WORKLOAD_IDENTITY,
+    DisableRotation,
+    FederatedIdentity,
+    IdentityTokenTtl,
+)
+from holdfast.core.plugin.side_effects import Deadline
 from holdfast.proto.errors import InvalidArgument
 
 RECORDS_MAX = 100
 
-_CLIENT: Mapping[str, Field] = {
-    "sts_endpoint": Text(
-        "URL of the STS endpoint that verifies signed requests, such as https://sts.eu-west-1.amazonaws.com.",
-        default=None,
-    ),
-    "sts_region": Text("Region of sts_endpoint.", default=None),
-    "iam_server_id_header_value": Text(
-        "Value that clients must sign in the X-Vault-AWS-IAM-Server-ID header.", default=None
-    ),
-    "allowed_sts_header_values": Texts("Additional headers that are allowed in signed STS requests.", default=None),
-    "access_key": Text("AWS access key ID for looking up instances and principals.", default=None),
-    "secret_key": Text("AWS secret access key that belongs to access_key.", default=None, secret=True),
-    "endpoint": Text("URL of the EC2 endpoint in the instances' region.", default=None),
-    "iam_endpoint": Text("URL of the IAM endpoint, for looking up users, roles and instance profiles.", default=None),
-    "use_sts_region_from_client": Boolean(
-        "Must be false: nodes contact only the configured sts_endpoint.", default=False
-    ),
-}
 _KEPT = ("account_id", "auth_type")
+_INFERRED = ("inferred_aws_region", "inferred_entity_id", "inferred_entity_type")
 
-_IDENTITY: Mapping[str, Field] = {
-    "iam_alias": Text(
-        "Source of the entity alias for IAM logins.",
-        default="role_id",
-        choices=("role_id", "unique_id", "canonical_arn", "full_arn"),
-    ),
-    "ec2_alias": Text(
-        "Source of the entity alias for EC2 logins.", default="role_id", choices=("role_id", "instance_id", "image_id")
-    ),
-    "iam_metadata": Texts(
-        "Fields to copy to the entity alias metadata in IAM logins, for use in policy templates.",
-        default=_KEPT,
-        choices=(
-            "default",
-            *_KEPT,
-            "canonical_arn",
-            "client_arn",
-            "client_user_id",
-            "inferred_aws_region",
-            "inferred_entity_id",
-            "inferred_entity_type",
-        ),
-    ),
-    "ec2_metadata": Texts(
-        "Fields to copy to the entity alias metadata in EC2 logins, for use in policy templates.",
-        default=_KEPT,
-        choices=("default", *_KEPT, "ami_id", "instance_id", "region"),
-    ),
-}
+
+@dataclass(frozen=True, kw_only=True)
+class _HeaderNames(Texts):
+    """HTTP header names. They apply in lower case, and a read has them capitalized, as in Vault."""
+
+    def read(self, value: Any, name: str) -> Any:
+        return tuple("-".join(map(str.capitalize, header.split("-"))) for header in super().read(value, name))
+
+    def effective(self, value: Any) -> Any:
+        return tuple(header.lower() for header in value)
 
 
 class Client(Redacted, frozen=True, kw_only=True):
-    """The record at config/client. `_CLIENT` describes the fields."""
+    """The record at config/client."""
 
     format: int = 1
-    sts_endpoint: str = ""
-    sts_region: str = ""
-    iam_server_id_header_value: str = ""
-    allowed_sts_header_values: tuple[str, ...] = ()
-    access_key: str = ""
-    secret_key: str = ""
-    endpoint: str = ""
-    iam_endpoint: str = ""
+    sts_endpoint: Annotated[
+        str, Text("URL of the STS endpoint that verifies signed requests. Defaults to that of sts_region.")
+    ] = ""
+    sts_region: Annotated[str, Text("Region of STS. Without it and sts_endpoint, the global endpoint is used.")] = ""
+    use_sts_region_from_client: Annotated[
+        bool,
+        Boolean("Send each signed request to STS in the region that it is signed for, instead of to sts_endpoint."),
+        Stored(level=FeatureLevel.V0_4),
+    ] = False
+    iam_server_id_header_value: Annotated[
+        str, Text("Value that clients must sign in the X-Vault-AWS-IAM-Server-ID header.")
+    ] = ""
+    allowed_sts_header_values: Annotated[
+        tuple[str, ...], _HeaderNames("Additional headers that are allowed in signed STS requests.")
+    ] = ()
+    access_key: Annotated[
+        str,
+        Text(
+            "AWS access key ID for looking up instances and principals. In Vault mode, it defaults to the node's AWS"
+            " credential chain."
+        ),
+    ] = ""
+    secret_key: Annotated[str, Text("AWS secret access key that belongs to access_key.", secret=True)] = ""
+    endpoint: Annotated[str, Text("URL of the EC2 endpoint. Defaults to that of the instance's region.")] = ""
+    iam_endpoint: Annotated[str, Text("URL of the IAM endpoint. Defaults to AWS's.")] = ""
+    max_retries: Annotated[int, Integer(no_effect("the client retries a failed login"), minimum=-1)] = -1
+    disable_automated_rotation: DisableRotation = False
+    identity_token_ttl: IdentityTokenTtl = 0
+    role_arn: FederatedIdentity = ""
+    written: Written = ()
+
+    @property
+    def sts_url(self) -> str:
+        """The URL of STS."""
+        return self.sts_endpoint or f"https://{sts_host(self.sts_region)}"
 
     def access(self, service: str, region: str = "") -> Access:
-        """Return the endpoint and credentials for EC2 or IAM. Raises LoginRejected if they are not configured."""
-        name = "endpoint" if service == "ec2" else "iam_endpoint"
-        where = getattr(self, name)
-        if not (where and self.access_key and self.secret_key):
-            raise LoginRejected(
-                f"access to {service.upper()} is not configured: write {name}, access_key and secret_key to"
-                " config/client"
-            )
+        """Return the endpoint and credentials for EC2 or IAM."""
         region = iam_region(self.signing_region()) if service == "iam" else region
-        return Access(service, where, self.access_key, self.secret_key, region)
+        url = self.endpoint if service == "ec2" else self.iam_endpoint
+        return Access(service, url, self.access_key, self.secret_key, region)
 
     def signing_region(self, default: str = "us-east-1") -> str:
         """Return the region of STS: sts_region, or else the region in the host name of sts_endpoint."""
-        host = re.search(r"\bsts(?:-fips)?\.(?:([a-z0-9-]+)\.)?(?:vpce\.)?amazonaws\.com", self.sts_endpoint)
+        host = re.search(r"\bsts(?:-fips)?\.(?:([a-z0-9-]+)\.)?(?:vpce\.)?amazonaws\.com", self.sts_url)
         return self.sts_region or (default if host is None else host[1] or "us-east-1")
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True):
-    """The record at config/identity. `_IDENTITY` describes the fields."""
+    """The record at config/identity."""
 
     format: int = 1
-    iam_alias: str = "role_id"
-    ec2_alias: str = "role_id"
-    iam_metadata: tuple[str, ...] = _KEPT
-    ec2_metadata: tuple[str, ...] = _KEPT
+    iam_alias: Annotated[
+        str,
+        Defaulted(
+            "Source of the entity alias for IAM logins.",
+            choices=("role_id", "unique_id", "canonical_arn", "full_arn"),
+            fallback="role_id",
+        ),
+    ] = "role_id"
+    ec2_alias: Annotated[
+        str,
+        Defaulted(
+            "Source of the entity alias for EC2 logins.",
+            choices=("role_id", "instance_id", "image_id"),
+            fallback="role_id",
+        ),
+    ] = "role_id"
+    iam_metadata: Annotated[
+        tuple[str, ...],
+        AliasFields(
+            "Fields to copy to the entity alias metadata in IAM logins, for use in policy templates.",
+            choices=("default", *_KEPT, "canonical_arn", "client_arn", "client_user_id", *_INFERRED),
+            usual=_KEPT,
+        ),
+    ] = _KEPT
+    ec2_metadata: Annotated[
+        tuple[str, ...],
+        AliasFields(
+            "Fields to copy to the entity alias metadata in EC2 logins, for use in policy templates.",
+            choices=("default", *_KEPT, "ami_id", "instance_id", "region"),
+            usual=_KEPT,
+        ),
+    ] = _KEPT
 
 
 class Certificate(msgspec.Struct, frozen=True, kw_only=True):
@@ -139,8 +170,16 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
     """The role to assume for lookups in another account."""
 
     format: int = 1
-    sts_role: str
-    external_id: str = ""
+    sts_role: Annotated[
+        str, Text("ARN of a role in the account that the credentials in config/client can assume.", required=True)
+    ]
+    external_id: Annotated[str, Text("External ID to send when assuming the role.")] = ""
+
+    def risks(self, account: str) -> list[Risk]:
+        """Return a risk if the role is not in the account."""
+        if f"::{account}:role/" in self.sts_role:
+            return []
+        return [Risk("sts_role", "sts_role is not a role of this account, so lookups fail", "set it to such an ARN")]
 
 
 _ENDPOINTS = ("sts_endpoint", "endpoint", "iam_endpoint")
@@ -151,16 +190,9 @@ def _client_risks(client: Client) -> list[Risk]:
 
 
 async def _client(ctx: HandlerContext, view: StorageView, before: Client | None) -> Client:  # noqa: ARG001
-    if ctx.data["use_sts_region_from_client"]:
-        raise InvalidArgument(
-            "use_sts_region_from_client must be false: set sts_endpoint to a regional endpoint instead",
-            field="sts_endpoint",
-        )
-    updates = {name: ctx.data[name] for name in _CLIENT if ctx.data[name] is not None}
-    del updates["use_sts_region_from_client"]
-    if "allowed_sts_header_values" in updates:
-        updates["allowed_sts_header_values"] = tuple(name.lower() for name in updates["allowed_sts_header_values"])
-    client = msgspec.structs.replace(before or Client(), **updates)
+    client = updated(before or Client, ctx.data)
+    if not re.fullmatch(r"[\w-]*", client.sts_region):
+        raise InvalidArgument("sts_region must be the name of a region", field="sts_region")
     for name in _ENDPOINTS:
         if getattr(client, name):
             check_http_url(getattr(client, name), name)
@@ -168,46 +200,41 @@ async def _client(ctx: HandlerContext, view: StorageView, before: Client | None)
 
 
 async def _identity(ctx: HandlerContext, view: StorageView, before: Identity | None) -> Identity:  # noqa: ARG001
-    def kept(member: str) -> tuple[str, ...]:
-        return tuple(
-            dict.fromkeys(field for name in ctx.data[member] for field in (_KEPT if name == "default" else [name]))
-        )
-
-    return Identity(
-        iam_alias=ctx.data["iam_alias"] or "role_id",
-        ec2_alias=ctx.data["ec2_alias"] or "role_id",
-        iam_metadata=kept("iam_metadata"),
-        ec2_metadata=kept("ec2_metadata"),
-    )
+    return updated(before or Identity, ctx.data)
 
 
-def _config_response(config: Any) -> dict[str, Any]:
-    return {
-        name: list(value) if isinstance(value := getattr(config, name), tuple) else value
-        for name in config.__struct_fields__
-        if name not in ("format", "secret_key")
-    }
+def _create_key(config: Client, now: datetime, until: Deadline) -> Client:  # noqa: ARG001
+    access_key, secret_key = api.create_access_key(config.access("iam"), until)
+    return msgspec.structs.replace(config, access_key=access_key, secret_key=secret_key)
 
 
+def _delete_key(config: Client, key_id: str, now: datetime, until: Deadline) -> None:  # noqa: ARG001
+    api.delete_access_key(config.access("iam"), key_id, until)
+
+
+ROTATION = KeyRotation(
+    "config/client", Client, lambda config: config.access_key, _create_key, _delete_key, "access_key"
+)
 CLIENT = Settings(
     Client,
-    _CLIENT,
+    parameters(Client),
     _client,
-    _config_response,
+    lambda client: {**NO_SCHEDULED_ROTATION, **NO_WORKLOAD_IDENTITY, **response(client)},
     help="Configure the AWS endpoints and credentials.",
     path="config/client",
     risks=_client_risks,
     deletes=True,
+    merges=True,
 )
 IDENTITY = Settings(
     Identity,
-    _IDENTITY,
+    parameters(Identity),
     _identity,
-    _config_response,
+    response,
     help="Configure the entity aliases and their metadata.",
     path="config/identity",
     default=Identity(),
-    stays=_config_response,
+    merges=True,
 )
 
 
@@ -216,6 +243,7 @@ def paths() -> Sequence[PathSpec]:
     return (
         CLIENT.spec(),
         IDENTITY.spec(),
+        ROTATION.spec("config/rotate-root"),
         *_CERTIFICATES.paths(),
         *_ACCOUNTS.paths(),
     )
@@ -227,16 +255,34 @@ async def certificates(view: StorageView) -> Sequence[str]:
     return [record.pem for record in records if record is not None]
 
 
-async def access(view: StorageView, service: str, account: str, region: str = "") -> Access:
+async def load_client(view: StorageView) -> Client:
+    """Return config/client, or the defaults if it has not been written. Raises FailedPrecondition."""
+    return Client() if await view.get("config/client") is None else await CLIENT.load(view)
+
+
+async def diagnose(view: StorageView) -> AsyncIterator[Finding]:
+    """Report unwise settings."""
+    for finding in await CLIENT.diagnose(view):
+        yield finding
+    async for name, account in stored_records(view, _ACCOUNTS.folder, Account):
+        for finding in risk_findings(f"config/sts/{name}", account.risks(name)):
+            yield finding
+
+
+async def access(ctx: HandlerContext, view: StorageView, service: str, account: str, region: str = "") -> Access:
     """Return the endpoint and credentials for EC2 or IAM in an account. Raises LoginRejected if not configured."""
     config = await CLIENT.find(view) or Client()
+    if not (config.secret_key if config.access_key else ctx.vault_mode):
+        raise LoginRejected(
+            f"access to {service.upper()} is not configured: write access_key and secret_key to config/client"
+        )
     own, other = config.access(service, region), await _ACCOUNTS.load(view, account)
     if other is None:
         return own
-    if not config.sts_endpoint:
-        raise LoginRejected("the account's role in config/sts cannot be assumed: write sts_endpoint to config/client")
+    if risks := other.risks(account):  # a name would be looked up in the wrong account
+        raise LoginRejected(str(risks[0]))
     return msgspec.structs.replace(
-        own, assumed=(other.sts_role, other.external_id, config.sts_endpoint, config.signing_region(own.region))
+        own, assumed=(other.sts_role, other.external_id, config.sts_url, config.signing_region(own.region))
     )
 
 
@@ -245,7 +291,7 @@ class _Certificates(Records[Certificate]):
         self,
         ctx: HandlerContext,
         view: StorageView,  # noqa: ARG002
-        before: Certificate | None,  # noqa: ARG002
+        before: Certificate | None,
     ) -> RecordWithWarnings[Certificate]:
         pem = ctx.data["aws_public_cert"]
         try:
@@ -256,7 +302,7 @@ class _Certificates(Records[Certificate]):
             raise InvalidArgument(
                 "aws_public_cert contains no PEM-encoded certificate", field="aws_public_cert"
             ) from None
-        return Certificate(pem=pem, type=ctx.data["type"] or "pkcs7"), ()
+        return Certificate(pem=pem, type=ctx.data["type"] or (before.type if before else "pkcs7")), ()
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: Certificate) -> dict[str, Any]:  # noqa: ARG002
         return {"aws_public_cert": record.pem, "type": record.type}
@@ -267,14 +313,13 @@ class _Accounts(Records[Account]):
         self,
         ctx: HandlerContext,
         view: StorageView,  # noqa: ARG002
-        before: Account | None,  # noqa: ARG002
+        before: Account | None,
     ) -> RecordWithWarnings[Account]:
-        if f"::{ctx.fields['name']}:role/" not in ctx.data["sts_role"]:
-            raise InvalidArgument("sts_role must be the ARN of a role in this account", field="sts_role")
-        return Account(**ctx.data), ()
+        account = updated(before or Account, ctx.data)
+        return account, insecure.accept(account.risks(self.named(ctx)))
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: Account) -> dict[str, Any]:  # noqa: ARG002
-        return {"sts_role": record.sts_role, "external_id": record.external_id}
+        return response(record)
 
 
 _CERTIFICATES = _Certificates(
@@ -285,7 +330,7 @@ _CERTIFICATES = _Certificates(
             "AWS public certificate, in PEM or base64-encoded PEM.", required=True, bytes_max=16 * 1024
         ),
         "type": Text(
-            "Type of signature that the certificate verifies.", choices=("pkcs7", "identity"), default="pkcs7"
+            "Type of signature that the certificate verifies. Defaults to pkcs7.", choices=("pkcs7", "identity")
         ),
     },
     at="config/certificate",
@@ -299,12 +344,7 @@ _CERTIFICATES = _Certificates(
 _ACCOUNTS = _Accounts(
     Account,
     "accounts",
-    {
-        "sts_role": Text(
-            "ARN of a role in the account that the credentials in config/client can assume.", required=True
-        ),
-        "external_id": Text("External ID to send when assuming the role."),
-    },
+    parameters(Account),
     at="config/sts",
     one="account",
     many="accounts",

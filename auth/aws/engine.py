@@ -10,14 +10,26 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
+from typing import Any
 
 import msgspec
 
-from holdfast.auth.aws import api, configuration, documents, imports, instances, principals, role_tags, signed_request
-from holdfast.auth.aws.configuration import CLIENT, IDENTITY
+from holdfast.auth.aws import (
+    api,
+    configuration,
+    documents,
+    imports,
+    instances,
+    principals,
+    role_tags,
+    signed_request,
+    tidy,
+)
+from holdfast.auth.aws.configuration import IDENTITY, ROTATION
 from holdfast.auth.aws.role import ROLE, Role, check_role, exact_arns
 from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import Roles
+from holdfast.common import insecure
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
@@ -31,7 +43,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
+from holdfast.core.plugin.diagnostics import Finding, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -39,6 +51,7 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailab
 
 _REFUSED = "the AWS identity could not be verified, or the role does not accept it"
 _BYTES_MAX = 16 * 1024
+_SWEEP_PERIOD_S = 3600
 
 
 _LOGIN: Mapping[str, Field] = {
@@ -85,6 +98,13 @@ _EFFECTS = (
             ("denied_tag.read", "read roletag-denylist/{role_tag...}"),
             ("denied_tag.write", "update roletag-denylist/{role_tag...}"),
             ("denied_tag.delete", "delete roletag-denylist/{role_tag...}"),
+            ("instance.tidy", "update tidy/identity-accesslist"),
+            ("denied_tag.tidy", "update tidy/roletag-denylist"),
+            *(
+                (f"{kind}_tidy.{action}", f"{verb} config/tidy/{path}")
+                for kind, path in (("instance", "identity-accesslist"), ("denied_tag", "roletag-denylist"))
+                for action, verb in (("read", "read"), ("write", "update"), ("delete", "delete"))
+            ),
         )
     ),
 )
@@ -97,10 +117,10 @@ class AwsMethod:
 
     kind = "auth"
 
-    period_s = 3600.0
+    period_s = 60.0
 
     def __init__(self) -> None:
-        self._swept = ""
+        self._swept, self._next_sweep = "", 0.0
 
     type = "aws"
     sole_routes = (
@@ -108,6 +128,7 @@ class AwsMethod:
         "config/certificates",
         "config/client",
         "config/identity",
+        "config/rotate-root",
         "config/sts",
         "config/sts/{name}",
         "role",
@@ -116,7 +137,7 @@ class AwsMethod:
     )
 
     def paths(self) -> Sequence[PathSpec]:
-        lists = (*instances.paths(), *role_tags.paths(_ROLES))
+        lists = (*instances.paths(), *role_tags.paths(_ROLES), *tidy.paths())
         paths = (
             *configuration.paths(),
             *_ROLES.paths(),
@@ -146,6 +167,7 @@ class AwsMethod:
         role = await _ROLES.load(view, metadata.get("role", ""))
         if role is None or role.auth_type != metadata.get("auth_type"):
             return None
+        insecure.enforce(role.risks())
         try:
             if role.auth_type == "iam":
                 _check_principal(role, metadata["client_arn"], metadata["client_user_id"])
@@ -168,11 +190,11 @@ class AwsMethod:
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report stored roles that would now fail validation, or that let a caller choose the inferred EC2 instance."""
-        for finding in await CLIENT.diagnose(view):
+        async for finding in configuration.diagnose(view):
+            yield finding
+        async for finding in _ROLES.diagnose(view):
             yield finding
         async for name, role in stored_records(view, "roles", Role):
-            for finding in revalidate(f"role/{name}", check_role, role):
-                yield finding
             if role.inferred_entity_type and not role.bound_iam_principal_arn:
                 yield Finding(
                     f"role/{name}",
@@ -181,8 +203,11 @@ class AwsMethod:
                 )
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """Remove one page of expired entries from the identity access list."""
-        self._swept = await instances.sweep(context, view, self._swept)
+        """Delete the key that a root rotation has replaced, and tidy one page of the identity access list."""
+        await ROTATION.delete_retired(context, view)
+        if self._swept or context.now.timestamp() >= self._next_sweep:
+            self._next_sweep = context.now.timestamp() + _SWEEP_PERIOD_S
+            self._swept = await tidy.sweep(context, view, self._swept)
         return bool(self._swept)
 
 
@@ -208,19 +233,16 @@ async def _role(ctx: HandlerContext, view: StorageView, name: str, kind: str) ->
 
 
 async def _principal(ctx: HandlerContext, view: StorageView) -> Login:
-    config, name = await CLIENT.load(view), ctx.data["role"].lower()
-    if not config.sts_endpoint:
-        raise FailedPrecondition(
-            "no STS endpoint is configured: write sts_endpoint to config/client, such as"
-            " https://sts.us-east-1.amazonaws.com"
-        )
+    config, name = await configuration.load_client(view), ctx.data["role"].lower()
     if name:  # reject an unusable role before contacting STS
         await _role(ctx, view, name, "iam")
     allowed = config.allowed_sts_header_values
-    request = signed_request.read(ctx.data, config.sts_endpoint, config.iam_server_id_header_value, allowed, ctx.now)
-    principal: signed_request.Principal | None = await ctx.compute(
-        signed_request.caller_identity, config.sts_endpoint, request
-    )
+    request = signed_request.read(ctx.data, config.sts_url, config.iam_server_id_header_value, allowed, ctx.now)
+    url = signed_request.regional_endpoint(request) if config.use_sts_region_from_client else config.sts_url
+    try:
+        principal: signed_request.Principal | None = await ctx.compute(signed_request.caller_identity, url, request)
+    except Unavailable as error:
+        raise (FailedPrecondition(error.message) if ctx.like_vault else error) from None
     if principal is None:
         raise LoginRejected("STS rejected the signature")
     who = principals.parse(principal.arn)
@@ -229,7 +251,7 @@ async def _principal(ctx: HandlerContext, view: StorageView) -> Login:
     if who.kind == "assumed-role":
         arn = who.canonical
         if principals.needs_path(who, role.bound_iam_principal_arn) and principal.user_id not in role.bound_ids:
-            arn, _ = await ctx.compute(api.principal, await configuration.access(view, "iam", who.account), who)
+            arn, _ = await ctx.compute(api.principal, await configuration.access(ctx, view, "iam", who.account), who)
     _check_principal(role, arn, principal.user_id)
     attributes = {
         "role": name,
@@ -333,7 +355,7 @@ async def _fetch_running_instance(
     """Look up a running instance in EC2 and check it against the account and the role. Raises LoginRejected."""
     if not instance_id.startswith("i-"):
         raise LoginRejected("the identity is not an EC2 instance")
-    ec2 = await configuration.access(view, "ec2", account, region)
+    ec2 = await configuration.access(ctx, view, "ec2", account, region)
     instance: api.Instance = await ctx.compute(api.instance, ec2, instance_id)
     if instance.account != account:  # the caller chooses the session name when it assumes a role
         raise LoginRejected(f"the instance belongs to account {instance.account}, but the caller to account {account}")
@@ -349,7 +371,7 @@ async def _fetch_running_instance(
     ):
         raise LoginRejected("the instance does not match bound_iam_instance_profile_arn")
     if role.bound_iam_role_arn:
-        iam = await configuration.access(view, "iam", account)
+        iam = await configuration.access(ctx, view, "iam", account)
         arn = await ctx.compute(api.role_of, iam, instance.profile) if instance.profile else ""
         if not principals.matches_any_pattern(arn, role.bound_iam_role_arn):
             raise LoginRejected("the instance does not match bound_iam_role_arn")
@@ -372,7 +394,7 @@ def _check_principal(role: Role, arn: str, user_id: str) -> None:
 def _check_bound(role: Role, attributes: Mapping[str, str], members: Sequence[str]) -> None:
     for member in members:
         allowed, value = getattr(role, member), attributes.get(_SAID_AS.get(member, member.removeprefix("bound_")))
-        if allowed and value not in allowed:
+        if allowed and not (value and value in allowed):
             raise LoginRejected(f"the identity does not match {member}")
 
 
@@ -383,10 +405,10 @@ async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:
     """Generate the role's ID and tag key, and resolve its ARNs to unique IDs."""
     resolved = []
     if role.auth_type == "iam" and role.resolve_aws_unique_ids:
-        for arn in exact_arns(role.bound_iam_principal_arn):
+        for arn in filter(principals.is_principal, exact_arns(role.bound_iam_principal_arn)):
             who = principals.parse(arn)
             try:
-                access = await configuration.access(view, "iam", who.account)
+                access = await configuration.access(ctx, view, "iam", who.account)
                 resolved.append((await ctx.compute(api.principal, access, who))[1])
             except LoginRejected as refused:
                 raise InvalidArgument(
@@ -400,10 +422,13 @@ async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:
         role_id=role.role_id or ctx.random_bytes(16).hex(),
         bound_ids=tuple(resolved),
         tag_key=role.tag_key or ctx.random_bytes(32).hex(),
-        bound_account_id=tuple(
-            value.replace("-", "") for value in role.bound_account_id
-        ),  # the AWS console shows hyphens
     )
 
 
-_ROLES = Roles(Role, ROLE, check_role, plural="roles", finish=_finish)
+class _Roles(Roles[Role]):
+    async def to_response(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:
+        """Return the response fields, with the unique IDs of the bound principals."""
+        return {**await super().to_response(ctx, view, record), "bound_iam_principal_id": list(record.bound_ids)}
+
+
+_ROLES = _Roles(Role, ROLE, check_role, plural="roles", finish=_finish)

@@ -30,6 +30,11 @@ class Name(msgspec.Struct, frozen=True):
         return f"arn:{self.partition}:iam::{self.account}:{kind}/{self.name}"
 
 
+def is_principal(arn: str) -> bool:
+    """Return whether an ARN is a user's or a role's."""
+    return _FORM.fullmatch(arn) is not None
+
+
 def parse(arn: str) -> Name:
     """Parse an ARN. Raises LoginRejected unless it is a user's or a role's; an account root is rejected."""
     match = _FORM.fullmatch(arn)

@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Annotated, Any
 
 from holdfast.auth.aws import principals
-from holdfast.auth.common.rejections import LoginRejected
-from holdfast.auth.common.roles import AnyRole
+from holdfast.auth.common.roles import AnyRole, Constraints, never_matches
+from holdfast.common.insecure import Risk
 from holdfast.core.plugin import Boolean, Field, Text, Texts
+from holdfast.core.plugin.declared import Written
 from holdfast.proto.errors import InvalidArgument
 
 
 def _one_of(what: str) -> Texts:
-    return Texts(f"Allow login only for these {what}.", default=None)
+    return Constraints(f"Allow login only for these {what}.", default=None)
 
 
 ROLE: Mapping[str, Field] = {
@@ -28,7 +31,6 @@ ROLE: Mapping[str, Field] = {
         "Bind each ARN to the unique ID of its current principal, so that a later principal with the same name is"
         " rejected."
     ),
-    "bound_account_id": _one_of("AWS account IDs"),
     "bound_region": _one_of("regions of the EC2 instance"),
     "bound_ami_id": _one_of("AMI IDs of the EC2 instance"),
     "bound_vpc_id": _one_of("VPC IDs of the EC2 instance"),
@@ -55,6 +57,15 @@ _OF_INSTANCES = (
     "bound_iam_role_arn",
     "bound_ec2_instance_id",
 )
+_BINDINGS = ("bound_account_id", "bound_iam_principal_arn", *_OF_INSTANCES)
+
+
+@dataclass(frozen=True, kw_only=True)
+class _AccountIds(Constraints):
+    """AWS account IDs, which the AWS console shows with hyphens."""
+
+    def effective(self, value: Any) -> Any:
+        return tuple(account.replace("-", "") for account in value)
 
 
 class Role(AnyRole, frozen=True, kw_only=True):
@@ -68,7 +79,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
     bound_iam_principal_arn: tuple[str, ...] = ()
     bound_ids: tuple[str, ...] = ()
     resolve_aws_unique_ids: bool = True
-    bound_account_id: tuple[str, ...] = ()
+    bound_account_id: Annotated[tuple[str, ...], _AccountIds("Allow login only for these AWS account IDs.")] = ()
     bound_region: tuple[str, ...] = ()
     bound_ami_id: tuple[str, ...] = ()
     bound_vpc_id: tuple[str, ...] = ()
@@ -82,6 +93,32 @@ class Role(AnyRole, frozen=True, kw_only=True):
     allow_instance_migration: bool = False
     role_tag: str = ""
     tag_key: str = ""
+    written: Written = ()
+
+    def risks(self) -> Sequence[Risk]:
+        """Return the bindings that no identity can satisfy, or that one of any account can."""
+        risks = [
+            never_matches(name, "the wildcard * works only at the end of an ARN", "list the exact values")
+            for name in _BINDINGS
+            if any(_has_literal_wildcard(name, value) for value in getattr(self, name))
+        ]
+        if self.inferred_aws_region and self.bound_region and self.inferred_aws_region not in self.bound_region:
+            risks.append(never_matches("bound_region", "it is not inferred_aws_region", "add that region"))
+        name = "bound_iam_principal_arn"
+        if not all(map(principals.is_principal, exact_arns(self.bound_iam_principal_arn))):
+            remedy = "use ARNs such as arn:aws:iam::123456789012:role/web"
+            risks.append(never_matches(name, "it is not the ARN of a user or role", remedy))
+        if any(map(principals.in_any_account, self.bound_iam_principal_arn)) and not any(
+            getattr(self, other) for other in _BINDINGS if other != name
+        ):
+            risks.append(Risk(name, "the role accepts identities of any AWS account", "name the account in the ARN"))
+        return risks
+
+
+def _has_literal_wildcard(name: str, value: str) -> bool:
+    """Return whether a binding has a * that is no wildcard, where the bound value cannot contain one."""
+    before_path, _, path = value.removesuffix("*").partition("/")
+    return "*" in (before_path + path.rpartition("/")[2] if name.endswith("_arn") else value)
 
 
 def exact_arns(patterns: Sequence[str]) -> Sequence[str]:
@@ -90,7 +127,7 @@ def exact_arns(patterns: Sequence[str]) -> Sequence[str]:
 
 
 def check_role(role: Role) -> Sequence[str]:
-    """Raise InvalidArgument for a role that is inconsistent or would accept any AWS account."""
+    """Raise InvalidArgument for a role that is inconsistent or has no binding."""
     inferred = bool(role.inferred_entity_type)
     if inferred != bool(role.inferred_aws_region) or (inferred and role.auth_type != "iam"):
         raise InvalidArgument(
@@ -108,34 +145,9 @@ def check_role(role: Role) -> Sequence[str]:
         raise InvalidArgument("role_tag applies only to instances: set auth_type=ec2", field="role_tag")
     if role.auth_type == "ec2" and role.bound_iam_principal_arn:
         raise InvalidArgument("bound_iam_principal_arn requires auth_type=iam", field="bound_iam_principal_arn")
-    _check_can_match(role)
-    arns = role.bound_iam_principal_arn
-    anybody = not arns or any(principals.in_any_account(pattern) for pattern in arns)
-    if anybody and not any(getattr(role, name) for name in ROLE if name in _OF_INSTANCES or name == "bound_account_id"):
+    if not any(getattr(role, name) for name in _BINDINGS):
         raise InvalidArgument(
             "the role would accept any AWS identity: bind it to principals, an account or an AMI",
             field="bound_iam_principal_arn" if role.auth_type == "iam" else "bound_account_id",
         )
-    for arn in exact_arns(role.bound_iam_principal_arn):
-        try:
-            principals.parse(arn)
-        except LoginRejected:
-            raise InvalidArgument(
-                "bound_iam_principal_arn must contain ARNs of users or roles, such as"
-                " arn:aws:iam::123456789012:role/web",
-                field="bound_iam_principal_arn",
-            ) from None
     return ()
-
-
-def _check_can_match(role: Role) -> None:
-    """Raise InvalidArgument for a binding that no identity can satisfy."""
-    for name in ("bound_account_id", "bound_iam_principal_arn", *_OF_INSTANCES):
-        for value in getattr(role, name):
-            if not name.endswith("_arn") and "*" in value:
-                raise InvalidArgument(f"{name} does not support wildcards: list the exact values", field=name)
-            before_path, _, path = value.removesuffix("*").partition("/")
-            if "*" in before_path + path.rpartition("/")[2]:  # only the path of an ARN can contain a literal *
-                raise InvalidArgument(f"{name} supports the wildcard * only at the end of an ARN", field=name)
-    if role.inferred_aws_region and role.bound_region and role.inferred_aws_region not in role.bound_region:
-        raise InvalidArgument("bound_region must include inferred_aws_region", field="bound_region")

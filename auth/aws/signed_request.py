@@ -1,7 +1,8 @@
 """Validates a client's signed sts:GetCallerIdentity request and forwards it to STS, whose response identifies the
 signer.
 
-The request must ask for nothing else and must be signed for this server. It is sent only to the configured endpoint.
+The request must ask for nothing else and must be signed for this server. It is sent only to the configured endpoint,
+or to the STS endpoint of a region.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ import msgspec
 
 from holdfast.auth.common.http_client import fetch
 from holdfast.auth.common.rejections import LoginRejected
+from holdfast.common.aws_regions import sts_host
 from holdfast.core.plugin import Redacted
 
 SERVER_ID = "x-vault-aws-iam-server-id"
@@ -48,6 +50,8 @@ _SIGNED = re.compile(
     r"AWS4-HMAC-SHA256 +Credential=[\w/+=.@-]+/[0-9]{8}/[a-z0-9-]+/sts/aws4_request, *"
     r"SignedHeaders=([a-z0-9;_-]+), *Signature=[0-9a-f]{64}"
 )
+_REGION = re.compile(r"/([a-z]{2}(?:-gov)?-[a-z]+-[0-9]{1,2})/sts/aws4_request,")
+"""It must be strict: other names below amazonaws.com, such as sts.s3.amazonaws.com, belong to AWS's customers."""
 _SAID = re.compile(r"<(Arn|UserId|Account)>([^<]{1,2048})</")
 
 
@@ -101,6 +105,15 @@ def read(data: Mapping[str, Any], endpoint: str, server_id: str, allowed: Collec
     _check_time(headers.get("x-amz-date", ""), now)
     sent = [(name, headers[name]) for name in signed if name in headers and name != "host"]
     return Signed(host, body, (*sent, ("authorization", headers["authorization"])))
+
+
+def regional_endpoint(request: Signed) -> str:
+    """Return the URL of STS in the region that a request is signed for. Raises LoginRejected."""
+    region = _REGION.search(dict(request.headers)["authorization"])
+    if region is None:
+        raise LoginRejected("the request is not signed for an AWS region")
+    is_global = region[1] == "us-east-1" and request.host == sts_host("")
+    return f"https://{sts_host('' if is_global else region[1])}"
 
 
 def caller_identity(endpoint: str, request: Signed) -> Principal | None:

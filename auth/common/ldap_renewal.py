@@ -39,11 +39,13 @@ def _is_active(ctx: HandlerContext, person: Person) -> bool:
     return not person.disabled and (person.expires is None or ctx.now.timestamp() < person.expires)
 
 
-async def record_groups(view: StorageView, name: str, found: Person) -> tuple[str, ...]:
+async def record_groups(
+    view: StorageView, name: str, found: Person, *, case_sensitive: bool = False
+) -> tuple[str, ...]:
     """Store a user's groups for renewals and return them, both in lower case (for `groups/`) and in the directory's
-    spelling (for identity group aliases).
+    spelling (for identity group aliases). case_sensitive: only in the latter.
     """
-    spellings = {spelling for group in found.groups for spelling in (group.lower(), group)}
+    spellings = {spelling for group in found.groups for spelling in (group if case_sensitive else group.lower(), group)}
     groups = tuple(sorted(spellings))
     if await load(view, f"seen/{name}") != (seen := Entry(groups=groups)):
         view.put(f"seen/{name}", msgspec.msgpack.encode(seen))
@@ -71,4 +73,4 @@ async def current_groups(
     facts = account_facts(person)
     if any(fact in known and known[fact] != facts.get(fact) for fact in (_ACCOUNT, _HAS_PASSWORD)):
         return None
-    return await record_groups(view, name, person)
+    return await record_groups(view, name, person, case_sensitive=directory.case_sensitive_names)

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
-from typing import Any, NamedTuple
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from typing import Annotated, Any, NamedTuple
 
 import msgspec
 
@@ -16,8 +16,12 @@ from holdfast.common.gotemplate.limits import Budget
 from holdfast.common.gotemplate.render import Template
 from holdfast.common.insecure import Risk
 from holdfast.common.tls import describe_failure
-from holdfast.core.plugin.helpers.ldap import LdapEndpoint, open_connection
-from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.core.plugin import Boolean, FeatureLevel, Integer, Text
+from holdfast.core.plugin.declared import Stored, no_effect
+from holdfast.core.plugin.forms import Defaulted
+from holdfast.core.plugin.helpers.ldap import GROUPS, USERS, LdapEndpoint, open_connection
+from holdfast.core.plugin.side_effects import Deadline, NothingDone
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
 NAMES_MAX = 64
 """How many of an entry's user names are considered: each takes two searches."""
@@ -38,30 +42,56 @@ _NO = (
 )
 """The bind results that mean rejection. A locked or passwordless account must look like an unknown user."""
 
-USERS = "({{.UserAttr}}={{.Username}})"
-GROUPS = "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN}}))"
-"""The default user and group filters."""
+
+def _attribute(help_: str) -> Defaulted:
+    return Defaulted(help_, pattern="[A-Za-z][A-Za-z0-9-]*", rule="an LDAP attribute name", fallback="cn")
 
 
 class Directory(LdapEndpoint, frozen=True, kw_only=True):
-    """The LDAP configuration. `ldap_config.DIRECTORY` describes the fields."""
+    """The LDAP configuration. next_bindpass: the password of an unfinished rotation, which may be in effect."""
 
-    binddn: str = ""
-    bindpass: str = ""
-    userdn: str = ""
-    userattr: str = "cn"
-    userfilter: str = ""
-    discoverdn: bool = False
-    upndomain: str = ""
-    groupdn: str = ""
-    groupfilter: str = ""
-    groupattr: str = "cn"
-    max_page_size: int = 0
-    use_token_groups: bool = False
-    anonymous_group_search: bool = False
-    use_pre111_group_cn_behavior: bool = False
-    enable_samaccountname_login: bool = False
-    username_as_alias: bool = False
+    binddn: Annotated[
+        str, Text("DN of the account that searches for users and groups. If empty, searches for users are anonymous.")
+    ] = ""
+    bindpass: Annotated[str, Text("Password of the binddn account.", secret=True)] = ""
+    next_bindpass: str = ""
+    userdn: Annotated[str, Text("Base DN under which to search for users.")] = ""
+    userattr: Annotated[
+        str, _attribute("Attribute that holds the username and becomes the entity alias. Its values must be unique.")
+    ] = "cn"
+    userfilter: Annotated[
+        str, Text("Go template of the user search filter. It can use {{.UserAttr}} and {{.Username}}.", bytes_max=4096)
+    ] = ""
+    discoverdn: Annotated[bool, Boolean("Find the user's DN with an anonymous search if binddn is not set.")] = False
+    upndomain: Annotated[str, Text("Active Directory UPN domain. Users bind as NAME@DOMAIN.")] = ""
+    groupdn: Annotated[str, Text("Base DN under which to search for groups. If empty, users have no LDAP groups.")] = ""
+    groupfilter: Annotated[
+        str, Text("Go template of the group search filter. It can use {{.UserDN}} and {{.Username}}.", bytes_max=4096)
+    ] = ""
+    groupattr: Annotated[
+        str, _attribute("Attribute that holds a group's name, or its DN as memberOf does. A DN's first CN is the name.")
+    ] = "cn"
+    max_page_size: Annotated[int, Integer(no_effect("group searches are not paged"), minimum=-1)] = 0
+    use_token_groups: Annotated[
+        bool,
+        Boolean(
+            "Read the user's security groups, including nested ones, from Active Directory's tokenGroups attribute."
+            " groupdn, groupfilter and groupattr are then not used."
+        ),
+    ] = False
+    anonymous_group_search: Annotated[bool, Boolean("Bind anonymously to search for groups.")] = False
+    use_pre111_group_cn_behavior: Annotated[
+        bool, Boolean("Name a group by the CN of its DN only if the DN spells the attribute CN in upper case.")
+    ] = False
+    enable_samaccountname_login: Annotated[
+        bool, Boolean("With upndomain and binddn, also find users by sAMAccountName.")
+    ] = False
+    username_as_alias: Annotated[bool, Boolean("Use the username as the entity alias.")] = False
+    case_sensitive_names: Annotated[
+        bool,
+        Boolean("Match the names under users/ and groups/ in their exact letter case."),
+        Stored(level=FeatureLevel.V0_4),
+    ] = False
 
     def __repr__(self) -> str:
         return "<Directory>"
@@ -69,7 +99,17 @@ class Directory(LdapEndpoint, frozen=True, kw_only=True):
     @property
     def searches(self) -> bool:
         """Whether the configuration allows searching for a user's entry without that user's password."""
-        return bool(self.binddn or self.discoverdn)
+        return self.has_account or self.discoverdn
+
+    @property
+    def has_account(self) -> bool:
+        """Whether there is an account for searches."""
+        return bool(self.binddn and self.bindpass)
+
+    @property
+    def has_custom_filter(self) -> bool:
+        """Whether userfilter differs from the default."""
+        return self.userfilter not in ("", USERS)
 
     @property
     def alias_attribute(self) -> str:
@@ -84,29 +124,29 @@ class Directory(LdapEndpoint, frozen=True, kw_only=True):
     @property
     def aliases_by_username(self) -> bool:
         """Whether the entity alias is the name that the user logged in with, although it may differ from `userattr`."""
-        return self.username_as_alias and bool(self.upndomain) and self.userattr.lower() != "cn"
+        return self.username_as_alias and (
+            self.has_custom_filter or (bool(self.upndomain) and self.userattr.lower() != "cn")
+        )
 
     def risks(self) -> list[Risk]:
         """Return the insecure settings."""
-        if not self.aliases_by_username:
-            return super().risks()
-        problem = "with username_as_alias and upndomain, a user with two login names can get two entities"
-        remedy = "enforce MFA by auth method instead of by entity, or set username_as_alias=false"
-        return [*super().risks(), Risk("username_as_alias", problem, remedy)]
+        if not self.urls():  # nobody can log in
+            return []
+        risks = super().risks()
+        if self.aliases_by_username:
+            problem = "with username_as_alias and upndomain or userfilter, a user with two names can get two entities"
+            remedy = "enforce MFA by auth method instead of by entity, or set username_as_alias=false"
+            risks.append(Risk("username_as_alias", problem, remedy))
+        if not self.userdn and (self.use_token_groups or not self.upndomain):
+            risks.append(Risk("userdn", "without userdn, most servers find no user", "set it to the users' base DN"))
+        if self.case_sensitive_names and not self.searches:
+            problem = "with case_sensitive_names and no search, a user can avoid a mapping by typing another case"
+            risks.append(Risk("case_sensitive_names", problem, "set binddn and bindpass"))
+        return risks
 
     def check(self) -> None:
         """Raise InvalidArgument for an invalid configuration."""
         super().check()
-        if not self.userdn and not self.upndomain:
-            raise InvalidArgument("userdn is missing: set it to the base DN of the users", field="userdn")
-        if self.use_token_groups and not self.userdn:
-            raise InvalidArgument("userdn is missing: use_token_groups reads the user's entry", field="userdn")
-        if self.username_as_alias and self.userfilter not in ("", USERS):
-            raise InvalidArgument(
-                "username_as_alias cannot be combined with userfilter, because a user"
-                " with several names would become several entities: set userattr to the attribute for the alias",
-                field="username_as_alias",
-            )
         _render("userfilter", self.userfilter, {"UserAttr": self.userattr, "Username": "user"})
         _render("groupfilter", self.groupfilter, {"UserDN": "cn=user", "Username": "user"})
 
@@ -158,21 +198,15 @@ def _query_with_failover(
     directory: Directory, name: str, password: str | None, *, alias_only: bool = False
 ) -> Person | None:
     """Query the servers in order until one responds. password: None to skip the user's bind."""
-    try:
-        import ldap3
-        from ldap3.core import exceptions
-    except ImportError:
-        raise Unavailable(
-            "LDAP logins need an optional library: pip install 'holdfast-secrets[ldap]' on every node"
-        ) from None
+    ldap3 = _import_ldap3()
     insecure.enforce(directory.risks())
-    reason = ""
+    reason = "url is empty"
     for url in directory.urls():
         try:
             return _query_server(ldap3, directory, url, name, password, alias_only=alias_only)
         except _Refused:
             raise Unavailable("the LDAP server rejected binddn and bindpass: update the configuration") from None
-        except (exceptions.LDAPException, OSError) as error:
+        except (ldap3.core.exceptions.LDAPException, OSError) as error:
             reason = describe_failure(error)
     raise Unavailable(f"the LDAP server cannot be reached: {reason}")
 
@@ -180,19 +214,7 @@ def _query_with_failover(
 def _query_server(
     ldap3: Any, directory: Directory, url: str, name: str, password: str | None, *, alias_only: bool
 ) -> Person | None:
-    timeout_s = min(directory.request_timeout or WAITS_S, WAITS_S)
-    server = ldap3.Server(url, get_info=ldap3.NONE, connect_timeout=timeout_s)
-    options = {
-        "receive_timeout": timeout_s,
-        "raise_exceptions": True,
-        "read_only": True,
-        "auto_referrals": False,
-        "auto_range": False,
-        "check_names": False,
-    }
-    connection = ldap3.Connection(server, **options)
-    try:
-        open_connection(connection, directory)
+    with _connected(ldap3, directory, url) as connection:
         entry = None
         if directory.searches:
             _search_as(ldap3, connection, directory)
@@ -211,7 +233,7 @@ def _query_server(
                 _bind(ldap3, connection, dn, password)
         except tuple(getattr(ldap3.core.exceptions, f"LDAP{name}Result") for name in _NO):
             return None
-        if directory.binddn:  # the user may lack permission to search for groups
+        if directory.has_account:  # the user may lack permission to search for groups
             _search_as(ldap3, connection, directory)
         if entry is None and directory.upndomain and directory.userdn:
             entry = _find(ldap3, connection, directory, name)
@@ -220,12 +242,70 @@ def _query_server(
         if entry is None:  # the name is part of the DN, so no other name leads to this entry
             return Person(dn, _groups(ldap3, connection, directory, [name], dn))
         return _describe(ldap3, connection, directory, name, entry)
+
+
+@contextmanager
+def _connected(ldap3: Any, directory: Directory, url: str, *, read_only: bool = True) -> Iterator[Any]:
+    timeout_s = min(directory.request_timeout or WAITS_S, WAITS_S)
+    server = ldap3.Server(url, get_info=ldap3.NONE, connect_timeout=directory.connect_timeout_s(timeout_s))
+    connection = ldap3.Connection(
+        server,
+        receive_timeout=timeout_s,
+        raise_exceptions=True,
+        read_only=read_only,
+        auto_referrals=False,
+        auto_range=False,
+        check_names=False,
+    )
+    try:
+        open_connection(connection, directory)
+        yield connection
     finally:
         sock = connection.socket
         with suppress(ldap3.core.exceptions.LDAPException, OSError):
             connection.unbind()
         if sock is not None:  # ldap3 leaves the socket open after a failed connection attempt
             sock.close()
+
+
+def set_bind_password(directory: Directory, until: Deadline) -> None:
+    """Change the search account's password to `next_bindpass`, and verify it. Raises NothingDone or Unavailable."""
+    ldap3, reason = _import_ldap3(), "url is empty"
+    errors = ldap3.core.exceptions
+    for url in directory.urls():
+        is_sent = False
+        try:
+            with _connected(ldap3, directory, url, read_only=False) as connection:
+                if _search_as(ldap3, connection, directory) == directory.next_bindpass:
+                    return  # an earlier attempt has set it
+                until.remaining_s()
+                is_sent, change = True, [(ldap3.MODIFY_REPLACE, [directory.next_bindpass.encode()])]
+                try:
+                    connection.modify(directory.binddn, {"userPassword": change})
+                except (errors.LDAPInsufficientAccessRightsResult, errors.LDAPConstraintViolationResult):
+                    message = "the LDAP server rejected the change: check password_policy and the rights of binddn"
+                    raise NothingDone(FailedPrecondition(message)) from None
+                # Active Directory may store userPassword as an ordinary attribute, and keep the old password.
+                _bind(ldap3, connection, directory.binddn, directory.next_bindpass)
+                return
+        except _Refused:
+            raise NothingDone(FailedPrecondition("the LDAP server rejected binddn and bindpass")) from None
+        except (errors.LDAPException, OSError) as error:
+            reason = describe_failure(error)
+            if is_sent:
+                raise Unavailable(f"the new password is not confirmed ({reason}), so both are kept: retry") from None
+    raise NothingDone(Unavailable(f"the LDAP server cannot be reached: {reason}"))
+
+
+def _import_ldap3() -> Any:
+    try:
+        import ldap3
+        import ldap3.core.exceptions
+    except ImportError:
+        raise Unavailable(
+            "LDAP logins need an optional library: pip install 'holdfast-secrets[ldap]' on every node"
+        ) from None
+    return ldap3
 
 
 class _Refused(Exception):
@@ -238,12 +318,14 @@ def _bind(ldap3: Any, connection: Any, dn: str, password: str) -> None:
     connection.rebind(authentication=ldap3.SIMPLE if dn else ldap3.ANONYMOUS)
 
 
-def _search_as(ldap3: Any, connection: Any, directory: Directory) -> None:
-    """Bind as the search account, or anonymously if there is none."""
-    try:
-        _bind(ldap3, connection, directory.binddn, directory.bindpass)
-    except ldap3.core.exceptions.LDAPInvalidCredentialsResult:
-        raise _Refused from None
+def _search_as(ldap3: Any, connection: Any, directory: Directory) -> str:
+    """Bind as the search account, or anonymously if there is none, and return the password that worked."""
+    dn = directory.binddn if directory.has_account else ""
+    for password in filter(None, (directory.bindpass, directory.next_bindpass)) if dn else ("",):
+        with suppress(ldap3.core.exceptions.LDAPInvalidCredentialsResult):
+            _bind(ldap3, connection, dn, password)
+            return password
+    raise _Refused
 
 
 def _search(
@@ -273,7 +355,7 @@ def _user_filters(directory: Directory) -> list[tuple[str, str]]:
     filters = [(directory.userfilter or USERS, f"@{directory.upndomain}" if directory.upndomain else "")]
     if (
         directory.upndomain
-        and not directory.userfilter
+        and not directory.has_custom_filter
         and (directory.enable_samaccountname_login or not directory.searches)
     ):
         filters.append((f"({_SAM}={{{{.Username}}}})", ""))  # Active Directory also binds SAMACCOUNTNAME@DOMAIN
@@ -318,7 +400,7 @@ def _identify(ldap3: Any, connection: Any, directory: Directory, name: str, entr
     alias = ldap_account.canonical_value(entry.dn, directory.alias_attribute, entry.attributes)
     if (suffix := _alias_suffix(directory)) and alias.lower().endswith(suffix):
         alias = alias[: -len(suffix)]
-    if not alias and directory.userfilter:
+    if not alias and directory.has_custom_filter:
         return Person(entry.dn, (), problem="the entry has no readable value of userattr")
     if alias and alias.lower() != name and _belongs_to_another(ldap3, connection, directory, alias, entry.dn):
         return Person(entry.dn, (), problem="another entry has the same value of userattr: choose a unique attribute")
@@ -343,7 +425,7 @@ def _describe(ldap3: Any, connection: Any, directory: Directory, name: str, entr
     candidates = dict.fromkeys((name, *ldap_account.candidate_names(entry.attributes, _name_patterns(directory))))
     names = tuple(filter(is_own, list(candidates)[:NAMES_MAX]))
     # Without binddn a login searches as the user and a renewal anonymously, so their results cannot be compared.
-    with_password = directory.binddn and _search(
+    with_password = directory.has_account and _search(
         connection, directory, entry.dn, "(userPassword=*)", ldap3.BASE, [ldap3.NO_ATTRIBUTES]
     )
     return msgspec.structs.replace(

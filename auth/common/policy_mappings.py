@@ -33,6 +33,8 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     format: int = 1
     policies: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
+    value: str | None = None
+    """The policies as a client wrote them in the parameter `value`."""
 
 
 def requested_name(ctx: HandlerContext) -> str:
@@ -66,7 +68,11 @@ async def policies_of(view: StorageView, groups: Sequence[str], kind: str = "gro
     async for group in paced(groups):
         path = f"{kind}/{group}"
         with view.listings(checked=False), suppress(InvalidArgument):  # no mapping can have such a name
-            if "/" not in group and await view.probe(path) and (mapping := await load(view, path)) is not None:
+            if (
+                "" not in group.split("/")
+                and await view.probe(path)
+                and (mapping := await load(view, path)) is not None
+            ):
                 policies.update(mapping.policies)
     return policies
 
@@ -87,19 +93,19 @@ class Entries(Records[Entry]):
         view: StorageView,  # noqa: ARG002
         before: Entry | None,  # noqa: ARG002
     ) -> RecordWithWarnings[Entry]:
-        fields = {_MEMBER.get(name, name): ctx.data[name] for name in self.members}
-        return Entry(policies=fields["policies"], groups=tuple(group.lower() for group in fields.get("groups", ()))), ()
+        value = text if isinstance(text := ctx.data.get("value"), str) else None
+        policies = POLICIES["policies"].read(value or "", "value") if "value" in self.members else ctx.data["policies"]
+        groups = tuple(group.lower() for group in ctx.data.get("groups", ()))
+        return Entry(policies=policies, groups=groups, value=value), ()
 
     def grant_risks(self, record: Entry) -> Sequence[Risk]:
         return root_risks(next(iter(self.members)), record.policies)
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: Entry) -> dict[str, Any]:  # noqa: ARG002
         if "value" in self.members:
-            return {"key": ctx.fields["name"], "value": ",".join(record.policies)}
+            value = (",".join(record.policies) or None) if record.value is None else record.value
+            return {"key": ctx.fields["name"]} | ({} if value is None else {"value": value})
         groups = (
             {"groups": ",".join(record.groups)} if "groups" in self.members else {}
         )  # a comma-separated string, as in Vault
         return {"policies": list(record.policies), **groups}
-
-
-_MEMBER = {"value": "policies"}

@@ -1,9 +1,9 @@
 """The `gcp` auth method: a service account or Compute Engine instance logs in with a signed JWT. The API is Vault's.
 
-The JWT itself identifies an instance. Google's API is contacted for keys, and for labels and instance groups if a role
-requires them (`instances.py`).
+The JWT itself identifies an instance. Google's API is contacted for keys, and for whatever else a role
+requires (`instances.py`).
 
-config           the API endpoints, credentials and alias settings
+config           the API endpoints, credentials and alias settings (`configuration.py`)
 google           Google's fetched JWKS
 accounts/<id>    a service account's fetched JWKS
 ids/<email>      a service account's unique ID, learned from a JWT that Google signed
@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any
+from typing import Annotated, Any
 from urllib.parse import quote
 
 import jwt
@@ -22,30 +22,33 @@ import msgspec
 
 from holdfast.auth.common import jwt_claims as claims
 from holdfast.auth.common import jwt_keys as key_source
-from holdfast.auth.common.http_client import check_http_url
+from holdfast.auth.common.http_client import ThrottledCall
 from holdfast.auth.common.records import RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, login_path
-from holdfast.auth.common.roles import AnyRole, Roles
-from holdfast.auth.common.settings import Settings
+from holdfast.auth.common.roles import AnyRole, Constraints, Roles, never_matches
 from holdfast.auth.gcp import instances as gcp_instances
-from holdfast.auth.gcp.instances import Credentials
-from holdfast.common.insecure import url_risks
+from holdfast.auth.gcp.configuration import ROTATION, SETTINGS, Config, load_config
+from holdfast.common.insecure import Risk
 from holdfast.core.plugin import (
     Boolean,
     Duration,
+    FeatureLevel,
     Field,
     HandlerContext,
     Login,
-    Object,
+    Operation,
+    OperationSpec,
     PathSpec,
+    Response,
     StorageView,
     Text,
     Texts,
 )
-from holdfast.core.plugin.diagnostics import Finding, revalidate, stored_records
+from holdfast.core.plugin.declared import Stored
+from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
-from holdfast.core.plugin.forms import JsonText
-from holdfast.core.plugin.names import scan
+from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
+from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 _REFUSED = "the JWT is invalid or expired, or the role does not accept its service account or instance"
@@ -56,42 +59,27 @@ ISSUERS = ("https://accounts.google.com", "accounts.google.com")
 MAX_EXP_S = 15 * 60
 """The default of max_jwt_exp, in seconds."""
 
-_CONFIG: Mapping[str, Field] = {
-    "custom_endpoint": Object(
-        "Google API endpoints. api serves the signing keys, such as https://www.googleapis.com. compute is"
-        " the Compute Engine API, such as https://compute.googleapis.com.",
-        members={
-            "api": Text("Base URL of the Google API that serves the JWT signing keys. Required for logins."),
-            "compute": Text("Base URL of the Compute Engine API, for checking bound_labels and bound_instance_groups."),
-        },
-    ),
-    "credentials": JsonText(
-        "JSON key file of a service account that can read Compute Engine instances.", secret=True, default=None
-    ),
-    "iam_alias": Text("Source of the entity alias for iam roles.", choices=("role_id", "unique_id"), default="role_id"),
-    "gce_alias": Text(
-        "Source of the entity alias for gce roles.", choices=("role_id", "instance_id"), default="role_id"
-    ),
-}
 _ROLE: Mapping[str, Field] = {
     "type": Text(
         "Type of role: iam for service accounts, or gce for Compute Engine instances.",
         choices=("iam", "gce"),
         default=None,
     ),
-    "bound_service_accounts": Texts(
+    "bound_service_accounts": Constraints(
         "Email addresses or IDs of the service accounts that can log in, or * for all.", default=None
     ),
-    "bound_projects": Texts(
+    "bound_projects": Constraints(
         "Project IDs. The service account or instance must belong to one of the projects.", default=None
     ),
-    "bound_zones": Texts("GCE zones in which the instance is allowed to run.", default=None),
-    "bound_regions": Texts("GCE regions in which the instance is allowed to run.", default=None),
+    "bound_zones": Constraints("GCE zones in which the instance is allowed to run.", default=None),
+    "bound_regions": Constraints("GCE regions in which the instance is allowed to run.", default=None),
     "max_jwt_exp": Duration(
         "Maximum remaining validity of a JWT that a service account signed itself, at most one hour.", maximum=3600
     ),
     "allow_gce_inference": Boolean("Allow an instance to log in to an iam role as its service account."),
-    "bound_instance_groups": Texts("Instance groups. The instance must be in at least one of them.", default=None),
+    "bound_instance_groups": Constraints(
+        "Instance groups. The instance must be in at least one of them.", default=None
+    ),
     "bound_labels": Texts("Labels, as KEY:VALUE. The instance must have all of them.", default=None),
 }
 _OLDER_NAMES = {
@@ -109,17 +97,6 @@ _LOGIN: Mapping[str, Field] = {
 }
 
 
-class Config(msgspec.Struct, frozen=True, kw_only=True):
-    """The mount's configuration. `_CONFIG` describes the fields."""
-
-    format: int = 1
-    api: str
-    compute: str = ""
-    credentials: Credentials | None = None
-    iam_alias: str = "role_id"
-    gce_alias: str = "role_id"
-
-
 class Role(AnyRole, frozen=True, kw_only=True):
     """A role. `_ROLE` describes the fields. role_id: the default entity alias."""
 
@@ -133,6 +110,28 @@ class Role(AnyRole, frozen=True, kw_only=True):
     allow_gce_inference: bool = True
     bound_instance_groups: tuple[str, ...] = ()
     bound_labels: tuple[str, ...] = ()
+    add_group_aliases: Annotated[
+        bool,
+        Boolean("Use project-ID, folder-ID and organization-ID as aliases of external identity groups."),
+        Stored(level=FeatureLevel.V0_4),
+    ] = False
+
+    @property
+    def is_unbound(self) -> bool:
+        """Whether the role names neither service accounts nor projects."""
+        return not self.bound_projects and (not self.bound_service_accounts or "*" in self.bound_service_accounts)
+
+    def risks(self) -> Sequence[Risk]:
+        """Return the role's unwise settings."""
+        risks = [
+            never_matches(name, "patterns are not supported", "list the exact values")
+            for name in _OLDER_NAMES.values()
+            if any("*" in value and (name, value) != ("bound_service_accounts", "*") for value in getattr(self, name))
+        ]
+        if self.is_unbound:
+            problem = "the role accepts every identity that the credentials in config can read, in any project"
+            risks.append(Risk("bound_projects", problem, "set bound_projects"))
+        return risks
 
 
 class GcpMethod:
@@ -142,25 +141,40 @@ class GcpMethod:
 
     kind = "auth"
 
+    period_s = 60.0
+    work_folders = (RETIRED_KEY,)
+
     type = "gcp"
-    sole_routes = ("config", "role", "role/{role}")
+    sole_routes = (
+        "config",
+        "config/rotate-root",
+        "role",
+        "role/{role}",
+        "role/{role}/labels",
+        "role/{role}/service-accounts",
+    )
 
     def paths(self) -> Sequence[PathSpec]:
         paths = (
-            _SETTINGS.spec(),
+            SETTINGS.spec(),
+            ROTATION.spec("config/rotate-root"),
             *_ROLES.paths(),
             _ROLES.import_path({"role_id": Text("ID of the role, which is the default entity alias.", required=True)}),
             login_path(_REFUSED, _login, _LOGIN, "Log in with the JWT of a service account or instance."),
         )
         return with_effects(paths, [Effect("role.list", "list role", vault_routes("list roles", "read roles"))])
 
+    async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
+        """Delete the key that a root rotation has replaced."""
+        await ROTATION.delete_retired(context, view)
+        return False
+
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report insecure settings, and stored roles that would fail validation if they were written now."""
-        for finding in await _SETTINGS.diagnose(view):
+        for finding in await SETTINGS.diagnose(view):
             yield finding
-        async for name, role in stored_records(view, "roles", Role):
-            for finding in revalidate(f"role/{name}", _check_role, role):
-                yield finding
+        async for finding in _ROLES.diagnose(view):
+            yield finding
 
     async def login_of_holder(
         self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView
@@ -171,7 +185,7 @@ class GcpMethod:
         login, role = await _ROLES.login_now(metadata, view, _check), await _ROLES.load(view, metadata.get("role", ""))
         try:
             if login is not None and role is not None:
-                await _check_instance(ctx, view, await _SETTINGS.load(view), role, metadata)
+                await _check_instance(ctx, view, await load_config(view), role, metadata)
         except LoginRejected:
             return None
         except Unavailable:
@@ -180,20 +194,45 @@ class GcpMethod:
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
-    name, config = ctx.data["role"].lower(), await _SETTINGS.load(view)
+    name, config = ctx.data["role"].lower(), await load_config(view)
     role = await _ROLES.admitting(ctx, view, name)
     said, metadata = await _verify_claims(ctx, view, config, role, ctx.data["jwt"].strip())
     claims.check(claims.Role(bound_audiences=_audiences(said, name), user_claim="sub"), said, "", ctx.now)
     metadata = {"role": name, "role_id": role.role_id, **metadata}
     _check(role, metadata)
     await _check_instance(ctx, view, config, role, metadata)
+    email, others = metadata["service_account_email"], tuple[str, ...]()
     if role.type == "gce":
         alias = role.role_id if config.gce_alias == "role_id" else metadata["instance_id"]
-        return role.params.login(alias, display_name=metadata["instance_name"], metadata=metadata)
-    email = metadata["service_account_email"]
-    alias = role.role_id if config.iam_alias == "role_id" else await _unique_id(view, metadata)
-    login = role.params.login(alias, display_name=email or alias, metadata=metadata)
-    return msgspec.structs.replace(login, other_aliases=() if alias in (role.role_id, email) or not email else (email,))
+    else:
+        alias = role.role_id if config.iam_alias == "role_id" else await _unique_id(view, metadata)
+        others = () if alias in (role.role_id, email) or not email else (email,)
+    login = role.params.login(
+        alias,
+        display_name=metadata["instance_name"] if role.type == "gce" else email or alias,
+        metadata=metadata,
+        alias_metadata=config.alias_metadata(role.type, metadata),
+    )
+    groups = await _groups(ctx, view, config, metadata["project_id"]) if role.add_group_aliases else None
+    return msgspec.structs.replace(login, other_aliases=others, groups=groups)
+
+
+async def _groups(ctx: HandlerContext, view: StorageView, config: Config, project: str) -> tuple[str, ...]:
+    if not project:
+        raise LoginRejected("add_group_aliases needs the project, which the JWT does not name")
+    token = await _access_token(ctx, view, config, gcp_instances.CLOUD_SCOPE)
+    return tuple(await ctx.compute(gcp_instances.ancestry, config.endpoint("crm"), token, project))
+
+
+def _token_requests(record: bytes | None) -> Mapping[str, ThrottledCall]:  # noqa: ARG001
+    return {scope: ThrottledCall() for scope in (gcp_instances.COMPUTE_SCOPE, gcp_instances.CLOUD_SCOPE)}
+
+
+async def _access_token(ctx: HandlerContext, view: StorageView, config: Config, scope: str) -> str:
+    if config.credentials is None:
+        raise LoginRejected("the role needs Google's API: write credentials to config")
+    request = (await view.parsed("config", _token_requests))[scope]
+    return str(await request(ctx, gcp_instances.access_token, config.credentials, ctx.now, scope))
 
 
 async def _unique_id(view: StorageView, metadata: Mapping[str, str]) -> str:
@@ -225,7 +264,7 @@ async def _verify_claims(
     except jwt.PyJWTError:
         raise LoginRejected("the JWT is malformed") from None
     if presented.get("iss") in ISSUERS:
-        keys = key_source.Config(jwks_url=f"{config.api}/oauth2/v3/certs", algorithms=("RS256", "ES256"))
+        keys = key_source.Config(jwks_url=f"{config.endpoint('api')}/oauth2/v3/certs", algorithms=("RS256", "ES256"))
         said = await key_source.verified_claims(ctx, view, keys, token, kept="google")
         return said, _of_google(said)
     account = next(
@@ -238,7 +277,7 @@ async def _verify_claims(
     )
     if role.type != "iam" or not account:
         raise LoginRejected("the JWT is self-signed, and bound_service_accounts does not name its service account")
-    url = f"{config.api}/service_accounts/v1/jwk/{quote(account, safe='@')}"
+    url = f"{config.endpoint('api')}/service_accounts/v1/jwk/{quote(account, safe='@')}"
     said = await key_source.verified_claims(
         ctx, view, key_source.Config(jwks_url=url, algorithms=("RS256",)), token, kept=f"accounts/{account}"
     )
@@ -261,7 +300,8 @@ def _of_google(claims: Mapping[str, Any]) -> Mapping[str, str]:
     instance = google.get("compute_engine") if isinstance(google, dict) else None
     if isinstance(instance, dict) and instance.get("instance_id"):
         names = ("instance_id", "instance_name", "project_id", "project_number", "zone")
-        return metadata | {name: str(instance.get(name, "")) for name in names}
+        created = {name: str(instance[name]) for name in ("instance_creation_timestamp",) if name in instance}
+        return metadata | created | {name: str(instance.get(name, "")) for name in names}
     return metadata | {"project_id": _project(email)}
 
 
@@ -289,32 +329,35 @@ def _check(role: Role, metadata: Mapping[str, str]) -> None:
     if role.type == "iam" and inferred and not role.allow_gce_inference:
         raise LoginRejected("the JWT identifies an instance, and allow_gce_inference is false")
     accounts = role.bound_service_accounts
-    if accounts and not {metadata["service_account_id"], metadata["service_account_email"], "*"} & set(accounts):
+    if accounts and not {metadata["service_account_id"], metadata["service_account_email"], "*"} & (
+        set(accounts) - {""}
+    ):
         raise LoginRejected("the service account does not match bound_service_accounts")
     zone = metadata.get("zone", "")
     for member, value in (("projects", metadata["project_id"]), ("zones", zone), ("regions", zone.rpartition("-")[0])):
         allowed = getattr(role, f"bound_{member}")
-        if allowed and value not in allowed:
+        if allowed and not (value and value in allowed):
             raise LoginRejected(f"the JWT does not match bound_{member}")
 
 
 async def _check_instance(
     ctx: HandlerContext, view: StorageView, config: Config, role: Role, metadata: Mapping[str, str]
 ) -> None:
-    """Raise LoginRejected unless the instance has the role's labels and instance groups. Raises Unavailable."""
-    if not (role.bound_labels or role.bound_instance_groups):
+    """Raise LoginRejected unless the instance has the role's labels and instance groups. Raises Unavailable.
+
+    Anyone can obtain a JWT from Google, so an unbound role accepts only what the credentials can read, as in Vault.
+    """
+    if role.is_unbound and role.type == "iam":
+        token = await _access_token(ctx, view, config, gcp_instances.CLOUD_SCOPE)
+        await ctx.compute(gcp_instances.check_account, config.endpoint("iam"), token, metadata["service_account_id"])
+    if role.type == "iam" or not (role.is_unbound or role.bound_labels or role.bound_instance_groups):
         return
-    if config.credentials is None or not config.compute:
-        raise LoginRejected(
-            "the role needs the Compute Engine API: write credentials and custom_endpoint's compute to config"
-        )
-    asking = await view.parsed("config", key_source.ProviderThrottles)
-    token = await asking.provider(ctx, gcp_instances.access_token, config.credentials, ctx.now)
+    token = await _access_token(ctx, view, config, gcp_instances.COMPUTE_SCOPE)
     presented = gcp_instances.InstanceRef(
         *(metadata.get(name, "") for name in ("project_id", "zone", "instance_name", "instance_id"))
     )
     wanted = role.bound_labels, role.bound_instance_groups
-    await ctx.compute(gcp_instances.check, config.compute, token, presented, *wanted)
+    await ctx.compute(gcp_instances.check, config.endpoint("compute"), token, presented, *wanted)
 
 
 def _check_role(role: Role) -> Sequence[str]:
@@ -328,78 +371,13 @@ def _check_role(role: Role) -> Sequence[str]:
         for member in ("bound_zones", "bound_regions", "bound_labels", "bound_instance_groups"):
             if getattr(role, member):
                 raise InvalidArgument(f"{member} applies only to instances: set type=gce", field=member)
-    for name in _OLDER_NAMES.values():
-        if any("*" in value and (name, value) != ("bound_service_accounts", "*") for value in getattr(role, name)):
-            raise InvalidArgument(f"{name} does not support patterns: list the exact values", field=name)
-    anybody = not role.bound_service_accounts or "*" in role.bound_service_accounts
-    if anybody and not role.bound_projects:
-        raise InvalidArgument(
-            "the role would accept any Google Cloud identity: set bound_projects", field="bound_projects"
-        )
     return ()
 
 
-async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:  # noqa: ARG001
+async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:
+    if role.is_unbound:  # earlier releases would accept every identity
+        (await view.feature_level()).require(FeatureLevel.V0_4, "a role without bound_projects or service accounts")
     return msgspec.structs.replace(role, role_id=role.role_id or ctx.random_bytes(16).hex())
-
-
-async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
-    custom_endpoint = ctx.data["custom_endpoint"] or {}
-    places = {
-        name: check_http_url(custom_endpoint[name], "custom_endpoint").rstrip("/")
-        for name in custom_endpoint
-        if custom_endpoint[name]
-    }
-    if not places and before is not None:  # Terraform sends an empty object when the resource has no endpoints
-        places = {"api": before.api, "compute": before.compute}
-    credentials = None if before is None else before.credentials
-    if ctx.data["credentials"] is not None:
-        credentials = gcp_instances.read_credentials(ctx.data["credentials"]) if ctx.data["credentials"] else None
-    elif before is not None and credentials is not None and places.get("compute", "") != before.compute:
-        raise InvalidArgument(
-            "credentials is missing: send it whenever the compute endpoint changes", field="credentials"
-        )
-    aliases = {name: ctx.data[name] or "role_id" for name in ("iam_alias", "gce_alias")}
-    view.delete("google")
-    async for name in scan(view, "accounts"):
-        view.delete(f"accounts/{name}")
-    return Config(
-        api=places.get("api", ""),
-        compute=places.get("compute", ""),
-        credentials=credentials,
-        iam_alias=aliases["iam_alias"],
-        gce_alias=aliases["gce_alias"],
-    )
-
-
-def _stays(config: Config) -> dict[str, Any]:
-    places = {"api": config.api, **({"compute": config.compute} if config.compute else {})}
-    return {"custom_endpoint": places, "iam_alias": config.iam_alias, "gce_alias": config.gce_alias}
-
-
-def _config_response(config: Config) -> dict[str, Any]:
-    return {**_stays(config), **({"client_email": config.credentials.client_email} if config.credentials else {})}
-
-
-def _missing_endpoint(config: Config) -> str:
-    if config.api:
-        return ""
-    return (
-        "logins fail until custom_endpoint is set, because Holdfast has no default endpoint: write"
-        ' {"custom_endpoint": {"api": "https://www.googleapis.com"}} to the method\'s config'
-    )
-
-
-_SETTINGS = Settings(
-    Config,
-    _CONFIG,
-    _config_from_request,
-    _config_response,
-    help="Configure the Google API endpoints, the credentials and the entity aliases.",
-    stays=_stays,
-    missing=_missing_endpoint,
-    risks=lambda config: url_risks("custom_endpoint", config.api, config.compute),
-)
 
 
 class _Roles(Roles[Role]):
@@ -408,12 +386,67 @@ class _Roles(Roles[Role]):
         older = {old: dataclasses.replace(_ROLE[new], deprecated=new) for old, new in _OLDER_NAMES.items()}
         self.members = {**self.members, **older}
 
+    def paths(self) -> Sequence[PathSpec]:
+        """Return the paths of roles, and those that edit one of a role's lists."""
+        edits = {
+            "labels": (self._edit_labels, "labels of a gce role", "Labels to add, as KEY:VALUE.", "Keys to remove."),
+            "service-accounts": (
+                self._edit_accounts,
+                "service accounts of an iam role",
+                "Service accounts to add.",
+                "Service accounts to remove.",
+            ),
+        }
+        specs = [
+            PathSpec(
+                f"role/{{role}}/{name}",
+                {
+                    Operation.UPDATE: OperationSpec(
+                        edit, f"Edit the {what}.", {"add": Texts(add), "remove": Texts(drop)}
+                    )
+                },
+                f"Add or remove {what}.",
+                captures=self.captures,
+                caseless=True,
+            )
+            for name, (edit, what, add, drop) in edits.items()
+        ]
+        return (*super().paths(), *specs)
+
+    async def _edit_labels(self, ctx: HandlerContext, view: StorageView) -> Response:
+        role = await self._role_to_edit(ctx, view, "gce")
+        labels = {label.partition(":")[0]: label for label in (*role.bound_labels, *ctx.data["add"])}
+        kept = tuple(label for key, label in labels.items() if key not in ctx.data["remove"])
+        return await self._write_list(ctx, view, bound_labels=kept)
+
+    async def _edit_accounts(self, ctx: HandlerContext, view: StorageView) -> Response:
+        role = await self._role_to_edit(ctx, view, "iam")
+        accounts = dict.fromkeys((*role.bound_service_accounts, *ctx.data["add"]))
+        kept = tuple(account for account in accounts if account not in ctx.data["remove"])
+        return await self._write_list(ctx, view, bound_service_accounts=kept)
+
+    async def _role_to_edit(self, ctx: HandlerContext, view: StorageView, kind: str) -> Role:
+        role = await self.known(ctx, view)
+        if not (ctx.data["add"] or ctx.data["remove"]):
+            raise InvalidArgument("must provide at least one value to add or remove", field="add")
+        if role.type != kind:
+            raise InvalidArgument(f"role is type '{role.type}', but this path edits only {kind} roles", field="role")
+        return role
+
+    async def _write_list(self, ctx: HandlerContext, view: StorageView, **lists: tuple[str, ...]) -> Response:
+        data = dict.fromkeys(self.members) | {name: self.members[name].read(lists[name], name) for name in lists}
+        return await self._write(msgspec.structs.replace(ctx, data=data), view)
+
+    async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
+        return msgspec.structs.replace(await super()._write(ctx, view), status=200 if ctx.like_vault else 0)
+
     async def build_record(
         self, ctx: HandlerContext, view: StorageView, before: Role | None
     ) -> RecordWithWarnings[Role]:
         """Build the role, accepting the deprecated names of its bindings."""
         data = dict(ctx.data)
         for old, new in _OLDER_NAMES.items():
+            data[old] = data[old] if any(data[old] or ()) else None
             if data[old] and data[new]:
                 raise InvalidArgument(f"{old} is the deprecated name of {new}: send only {new}", field=old)
             data[new] = data[old] or data[new]

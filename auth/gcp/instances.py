@@ -1,4 +1,4 @@
-"""Looks up an instance's labels and instance groups in the Compute Engine API. These functions block."""
+"""Looks up instances, service accounts and projects in Google's APIs. These functions block."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ from holdfast.proto.errors import InvalidArgument, Unavailable
 
 _WHO = "Google Cloud"
 _GRANT = "urn:ietf:params:oauth:grant-type:jwt-bearer"
-_SCOPE = "https://www.googleapis.com/auth/compute.readonly"
+COMPUTE_SCOPE = "https://www.googleapis.com/auth/compute.readonly"
+CLOUD_SCOPE = "https://www.googleapis.com/auth/cloud-platform"
 _TOKEN_S = 3600
 
 
@@ -26,8 +27,10 @@ class Credentials(Redacted, frozen=True, kw_only=True):
 
     client_email: str
     private_key: str
-    token_uri: str
+    token_uri: str = "https://oauth2.googleapis.com/token"  # noqa: S105
     private_key_id: str = ""
+    client_id: str = ""
+    project_id: str = ""
 
 
 def read_credentials(text: str) -> Credentials:
@@ -38,19 +41,19 @@ def read_credentials(text: str) -> Credentials:
     except (msgspec.DecodeError, ValueError, TypeError, jwt.PyJWTError):
         # Not chained: the cause may quote the key.
         raise InvalidArgument(
-            "credentials must be the JSON of a service account's key, with client_email, private_key and token_uri",
+            "credentials must be the JSON of a service account's key, with client_email and private_key",
             field="credentials",
         ) from None
     check_url(credentials.token_uri, "credentials")
     return credentials
 
 
-def assertion(credentials: Credentials, now: datetime) -> str:
+def assertion(credentials: Credentials, now: datetime, scope: str = COMPUTE_SCOPE) -> str:
     """Sign the JWT assertion that is exchanged for an access token (RFC 7523)."""
     at = int(now.timestamp())
     claims = {
         "iss": credentials.client_email,
-        "scope": _SCOPE,
+        "scope": scope,
         "aud": credentials.token_uri,
         "iat": at,
         "exp": at + _TOKEN_S,
@@ -58,9 +61,9 @@ def assertion(credentials: Credentials, now: datetime) -> str:
     return jwt.encode(claims, credentials.private_key, "RS256", headers={"kid": credentials.private_key_id})
 
 
-def access_token(credentials: Credentials, now: datetime) -> str:
+def access_token(credentials: Credentials, now: datetime, scope: str = COMPUTE_SCOPE) -> str:
     """Obtain an access token. Raises Unavailable."""
-    body = urlencode({"grant_type": _GRANT, "assertion": assertion(credentials, now)})
+    body = urlencode({"grant_type": _GRANT, "assertion": assertion(credentials, now, scope)})
     form = (("Content-Type", "application/x-www-form-urlencoded"),)
     token = fetch_json(_WHO, credentials.token_uri, "", body, form).get("access_token")
     if not isinstance(token, str):
@@ -94,7 +97,7 @@ def check(compute: str, token: str, presented: InstanceRef, labels: Sequence[str
     own = str(description.get("selfLink", ""))
     places = (f"zones/{zone}", f"regions/{zone.rpartition('-')[0]}")
     if groups and not any(
-        own in _members(f"{project}/{url}", group, own, headers) for group in groups for url in places
+        own in _members(f"{project}/{url}", group, own, headers) for group in filter(None, groups) for url in places
     ):
         raise LoginRejected("the instance is in none of bound_instance_groups")
 
@@ -105,3 +108,21 @@ def _members(place: str, group: str, instance: str, headers: Sequence[tuple[str,
     url = f"{place}/instanceGroups/{quote(group, safe='')}/listInstances?{only}"
     items = fetch_json(_WHO, url, "", "{}", headers, (404,)).get("items")
     return [item.get("instance") for item in items or () if isinstance(item, dict)]
+
+
+def check_account(iam: str, token: str, account: str) -> None:
+    """Raise LoginRejected unless the token can read the service account. iam: the API's URL. Raises Unavailable."""
+    url = f"{iam}/v1/projects/-/serviceAccounts/{quote(account, safe='@')}"
+    if not fetch_json(_WHO, url, "", "", (("Authorization", f"Bearer {token}"),), (403, 404)):
+        raise LoginRejected("the credentials in config cannot read the service account")
+
+
+def ancestry(crm: str, token: str, project: str) -> tuple[str, ...]:
+    """Return the group aliases of a project, its folders and its organization. Raises Unavailable."""
+    url = f"{crm}/v1/projects/{quote(project, safe=':')}:getAncestry"
+    document = fetch_json(_WHO, url, "", "{}", (("Authorization", f"Bearer {token}"),))
+    try:
+        names = [f"{item['resourceId']['type']}-{item['resourceId']['id']}" for item in document["ancestor"]]
+    except (KeyError, TypeError):
+        raise Unavailable("Google Cloud returned an unexpected ancestry: check custom_endpoint") from None
+    return tuple(dict.fromkeys((f"project-{project}", *names)))

@@ -53,16 +53,10 @@ class Rejected(Classification):
 _MANAGED_KEYS = Rejected("managed_key_id managed_key_name", "managed keys are not available")
 _SNAPSHOT_READ = Rejected("read_snapshot_id", "snapshots cannot be loaded for reading")
 _SNAPSHOT_RECOVERY = Rejected("recover_snapshot_id", "single objects cannot be recovered from a snapshot")
-_ROOT_ROTATION = (
-    Rejected("rotation_period rotation_schedule rotation_window", "root credentials are not rotated on a schedule"),
-    Harmless("disable_automated_rotation", "root credentials are not rotated on a schedule"),
+_ROOT_ROTATION = Rejected(
+    "rotation_period rotation_schedule rotation_window", "root credentials are not rotated on a schedule"
 )
-_WORKLOAD_IDENTITY = (
-    Rejected("identity_token_audience", "workload identity federation is not available"),
-    Harmless("identity_token_ttl", "it applies only with identity_token_audience"),
-)
-_NULL_BIND = Harmless("deny_null_bind", "an empty password is always rejected")
-_LDAP_LOGIN = (_NULL_BIND, Harmless("connection_timeout", "request_timeout also limits connecting"))
+_WORKLOAD_IDENTITY = Rejected("identity_token_audience", "workload identity federation is not available")
 
 CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
     "sys": (
@@ -82,72 +76,33 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
         Harmless("token", "the path applies to the calling token", paths="lookup-self renew-self"),
     ),
     "auth/approle": (),
-    "auth/aws": (
-        *_ROOT_ROTATION,
-        *_WORKLOAD_IDENTITY,
-        Rejected("role_arn", "workload identity federation is not available", paths="config/client"),
-        Harmless("max_retries", "the client retries a failed login"),
-    ),
-    "auth/azure": (
-        *_ROOT_ROTATION,
-        *_WORKLOAD_IDENTITY,
-        Rejected("environment", "set the cloud's endpoints explicitly", accepts=("AzurePublicCloud",)),
-        Harmless("max_retries max_retry_delay retry_delay", "the client retries a failed login"),
-        Harmless("root_password_ttl", "no root password is generated"),
-    ),
+    "auth/aws": (_ROOT_ROTATION, _WORKLOAD_IDENTITY),
+    "auth/azure": (_ROOT_ROTATION, _WORKLOAD_IDENTITY),
     "auth/cert": (),
-    "auth/gcp": (
-        *_ROOT_ROTATION,
-        *_WORKLOAD_IDENTITY,
-        Rejected("service_account_email", "workload identity federation is not available"),
-        Rejected("add_group_aliases", "projects, folders and organizations are not mapped to groups"),
-        Rejected("gce_metadata iam_metadata", "the alias metadata is not configurable", accepts=("default",)),
-        Harmless("google_certs_endpoint", "Vault ignores it too"),
-    ),
+    "auth/gcp": (_ROOT_ROTATION, _WORKLOAD_IDENTITY),
     "auth/github": (),
     "auth/jwt": (),
-    "auth/kerberos": _LDAP_LOGIN,
+    "auth/kerberos": (),
     "auth/kubernetes": (),
-    "auth/ldap": (
-        *_LDAP_LOGIN,
-        *_ROOT_ROTATION,
-        Harmless("password_policy rotation_url", "the bind password is not rotated"),
-    ),
+    "auth/ldap": (_ROOT_ROTATION,),
     "auth/oidc": (),
     "auth/radius": (),
     "auth/userpass": (),
-    "aws": (
-        *_ROOT_ROTATION,
-        *_WORKLOAD_IDENTITY,
-        Rejected("role_arn", "workload identity federation is not available", paths="config/root"),
-    ),
+    "aws": (_ROOT_ROTATION, _WORKLOAD_IDENTITY),
     "database": (
-        *_ROOT_ROTATION,
+        _ROOT_ROTATION,
         _SNAPSHOT_READ,
         _SNAPSHOT_RECOVERY,
-        Rejected("credential_config", "set password_policy on the connection"),
         Rejected("self_managed_password", "static roles are rotated with the connection's account"),
         Harmless("plugin_version", "a node has one version of each plug-in"),
     ),
-    "gcp": (
-        *_ROOT_ROTATION,
-        *_WORKLOAD_IDENTITY,
-        Rejected("service_account_email", "workload identity federation is not available", paths="config"),
-    ),
+    "gcp": (_ROOT_ROTATION, _WORKLOAD_IDENTITY),
     "kv": (
         _SNAPSHOT_READ,
         Harmless("exclude_deleted", "it applies only to lists"),
         Harmless("version", "it applies only to reads", paths="data/*"),
     ),
-    "ldap": (
-        _NULL_BIND,
-        *_ROOT_ROTATION,
-        Harmless("groupattr groupdn groupfilter anonymous_group_search", "the engine does not look up groups"),
-        Harmless("use_token_groups use_pre111_group_cn_behavior max_page_size", "the engine does not look up groups"),
-        Harmless("case_sensitive_names discoverdn enable_samaccountname_login", "it applies only to logins"),
-        Harmless("userfilter username_as_alias", "it applies only to logins"),
-        Harmless("dn username", "the role determines the account", paths="rotate-role/*"),
-    ),
+    "ldap": (_ROOT_ROTATION, Harmless("dn username", "the role determines the account", paths="rotate-role/*")),
     "pki": (
         _MANAGED_KEYS,
         Rejected("cert_metadata", "certificates are stored without metadata"),

@@ -52,7 +52,16 @@ VAULT_RIGHTS: Mapping[str, Mapping[str, Rights]] = {
         _CREATE, *(f"oidc/{kind}/+" for kind in ("assignment", "client", "key", "provider", "role", "scope"))
     ),
     "auth/token": _all(_NO_SUDO, "create-orphan", "tidy"),
-    "auth/aws": _all(_CREATE, "config/certificate/+", "config/client", "config/sts/+"),
+    "auth/aws": _all(
+        _CREATE,
+        "config/certificate/+",
+        "config/client",
+        "config/sts/+",
+        "config/tidy/identity-accesslist",
+        "config/tidy/identity-whitelist",
+        "config/tidy/roletag-blacklist",
+        "config/tidy/roletag-denylist",
+    ),
     "auth/azure": _all(_CREATE, "config"),
     "auth/cert": _all(_UPDATE, "certs/+"),
     "auth/github": _all(_CREATE, "map/teams/+", "map/users/+"),
@@ -107,7 +116,7 @@ async def _is_found(spec: PathSpec, ctx: HandlerContext, view: StorageView) -> b
     fields = dict(zip(names, ctx.fields.values(), strict=True))
     try:
         ctx = msgspec.structs.replace(ctx, operation=Operation.READ, fields=fields, data=parse({}, read.fields))
-        await read.handler(ctx, view)
+        response = await read.handler(ctx, view)
     except NotFound:
         return False
-    return True
+    return response.data is not None or not response.status  # Vault reads some absent objects as 200 without data

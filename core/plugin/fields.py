@@ -76,6 +76,8 @@ class Field(ABC):
 
     kind: ClassVar[str] = "any"
     """The type's name in help."""
+    null_is_empty: ClassVar[bool] = False
+    """Whether null is read as "" instead of as an omitted parameter."""
 
     @abstractmethod
     def read(self, value: Any, name: str) -> Any:
@@ -373,6 +375,8 @@ def parse(
     parsed: dict[str, Any] = dict(data) if free_form else {}
     for name, spec in declared.items():
         value = data.get(name)
+        if value is None and spec.null_is_empty and name in data:
+            value = ""
         if value is None:
             if spec.required:
                 raise missing(spec, name, within)

@@ -217,6 +217,16 @@ class Options(Object):
 
 
 @dataclass(frozen=True, kw_only=True)
+class Defaulted(Text):
+    """A string for which "" means `fallback`, while a read still returns "" (`declared.py`)."""
+
+    fallback: str
+
+    def effective(self, value: Any) -> Any:
+        return value or self.fallback
+
+
+@dataclass(frozen=True, kw_only=True)
 class JsonText(Text):
     """A JSON object, sent as an object or as a string and parsed to compact JSON; "" if omitted."""
 

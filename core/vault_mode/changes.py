@@ -177,4 +177,27 @@ CHANGES: Sequence[Change] = (
         " role without a type accepts JWT logins.",
         "The last two are reset, and `role_type` is `oidc` if the write has `allowed_redirect_uris`.",
     ),
+    Change(
+        "LDAP defaults",
+        "A new configuration has `request_timeout=10`, `tls_max_version=tls13` and empty filters, and an alias has the"
+        " metadata `username`.",
+        "It has `90`, `tls12` and the default filters, and an alias has `name`, `rawUsername` and `effectiveUsername`.",
+    ),
+    Change(
+        "Omitted configuration parameters",
+        "A write keeps the `aws` engine's `username_template`, the `ldap` engine's `length` and"
+        " `credential_type`, and the retry settings and `root_password_ttl` of `azure`.",
+        "It resets them.",
+    ),
+    Change(
+        "Responses of cloud and directory plug-ins",
+        "An unwritten `gcp` or `ldap` login configuration or `github` mapping returns 404, a write of a `gcp` login"
+        " role 204, and a write to a missing roleset 400. The `gcp` engine's `service_account_email` is its key's.",
+        "The statuses are 200, 200 and 405. `service_account_email` is returned as written.",
+    ),
+    Change(
+        "AWS logins",
+        "Lookups in EC2 and IAM need `access_key` and `secret_key`, and an unreachable STS causes status 503.",
+        "Without a key, the node's default AWS credential chain is used. The status is 400.",
+    ),
 )

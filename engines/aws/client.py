@@ -156,6 +156,13 @@ class AwsClient:
             arguments |= {"SerialNumber": role.mfa_serial_number, "TokenCode": request.mfa_code}
         return _call_sts(root, "get_session_token", until, arguments)
 
+    def user_id(self, root: RootConfig, name: str, until: Deadline) -> str:
+        """Return the unique ID of an IAM user, or "" if it cannot be read. Rotations do not need that permission."""
+        try:
+            return str(_call(_client("iam", root, until), "get_user", UserName=name)["User"]["UserId"])
+        except (NothingDone, Unavailable):
+            return ""
+
     def change_key(self, root: RootConfig, name: str, current: str, until: Deadline) -> AccessKey:
         """Create a new access key for the user `name`, or for the calling identity if `name` is empty.
 

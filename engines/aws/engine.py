@@ -17,7 +17,6 @@ from holdfast.core.plugin import (
     FeatureLevel,
     Field,
     HandlerContext,
-    Integer,
     NewLease,
     Operation,
     OperationSpec,
@@ -25,9 +24,9 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
     Text,
-    Texts,
 )
-from holdfast.core.plugin.diagnostics import Finding, risk_findings
+from holdfast.core.plugin.declared import parameters, response, updated
+from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, NO_WORKLOAD_IDENTITY
@@ -55,7 +54,7 @@ from holdfast.engines.aws.records import (
     Role,
     RootConfig,
 )
-from holdfast.engines.aws.roles import Roles
+from holdfast.engines.aws.roles import Roles, role_risks
 from holdfast.engines.aws.rotate_root import RootKey
 from holdfast.engines.aws.static_creds import StaticRoles
 from holdfast.proto.errors import InvalidArgument, NotFound
@@ -75,25 +74,6 @@ _TOKEN_S_MAX = {ASSUMED: 12 * 3600, FEDERATED: 36 * 3600, SESSION: 36 * 3600}
 _SETTLED_S = 600
 """The age in seconds after which a user that IAM does not find is assumed not to exist."""
 
-_ROOT: Mapping[str, Field] = {
-    "access_key": Text(
-        "The access key id that the engine uses. If omitted, the node's default AWS credential chain is used.",
-        default=None,
-    ),
-    "secret_key": Text("The secret access key. It is never returned.", secret=True, default=None),
-    "region": Text("The AWS region.", default=None),
-    "iam_endpoint": Text("A custom URL for the IAM endpoint.", default=None),
-    "sts_endpoint": Text("A custom URL for the STS endpoint.", default=None),
-    "sts_region": Text("A custom region for STS.", default=None),
-    "sts_fallback_endpoints": Texts("STS endpoints to try in order if sts_endpoint cannot be reached.", default=None),
-    "sts_fallback_regions": Texts(
-        "The regions of sts_fallback_endpoints, in the same order.", default=None, distinct=False
-    ),
-    "username_template": Text("The template for the names of users and sessions.", bytes_max=2048, default=None),
-    "max_retries": Integer(
-        "Accepted for compatibility with Vault: failed requests are not retried.", minimum=-1, default=None
-    ),
-}
 _LEASE: Mapping[str, Field] = {
     "lease": Duration("The initial TTL of an IAM user's lease.", required=True),
     "lease_max": Duration("The maximum TTL of the lease, including renewals.", required=True),
@@ -158,7 +138,7 @@ class AwsEngine:
                     Operation.UPDATE: OperationSpec(
                         self.write_root,
                         "Create or update the configuration. Omitted parameters keep their values.",
-                        _ROOT,
+                        parameters(RootConfig),
                     ),
                 },
                 "The credentials and endpoints that the engine uses to call AWS.",
@@ -199,39 +179,35 @@ class AwsEngine:
         root = await find(view, f"{CONFIG}/{ROOT}", RootConfig)
         if root is None:
             raise NotFound("the engine is not configured")
-        data = {name: getattr(root, name) for name in _ROOT if name != "secret_key"}
-        data["username_template"] = root.username_template or TEMPLATE
-        data |= {**NO_SCHEDULED_ROTATION, **NO_WORKLOAD_IDENTITY, "role_arn": ""}
-        return Response(data={key: list(value) if isinstance(value, tuple) else value for key, value in data.items()})
+        data = {**NO_SCHEDULED_ROTATION, **NO_WORKLOAD_IDENTITY, **response(root)}
+        return Response(data=data | {"username_template": root.username_template or TEMPLATE})
 
     async def write_root(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or update the root configuration. Omitted parameters keep their values."""
-        parameters = {key: value for key, value in ctx.data.items() if value is not None}
         before = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
-        root = msgspec.structs.replace(before, **parameters)
+        if ctx.like_vault:
+            before = msgspec.structs.replace(before, username_template="")
+        root = updated(before, ctx.data)
         if before.access_key != root.access_key:
-            if "secret_key" not in parameters:
-                root = msgspec.structs.replace(root, secret_key="")
-            root = msgspec.structs.replace(root, changing=0, retired="", retired_secret="")
-        if bool(root.access_key) != bool(root.secret_key):
-            raise InvalidArgument("send both access_key and secret_key, or neither", field="secret_key")
-        warnings = insecure.accept(_endpoint_risks(root))
+            secret_key = ctx.data["secret_key"] or ""
+            root = msgspec.structs.replace(root, secret_key=secret_key, changing=0, retired="", retired_secret="")
+        warnings = insecure.accept(_root_risks(root))
         if len(root.sts_fallback_endpoints) != len(root.sts_fallback_regions):
             raise InvalidArgument(
                 "sts_fallback_regions must have one region for each of sts_fallback_endpoints",
                 field="sts_fallback_regions",
             )
-        if root.username_template:
-            for kind in (USER, SESSION):
-                usernames.check(root.username_template, _template_variables("role", kind))
         save(view, f"{CONFIG}/{ROOT}", root)
         return Response(warnings=warnings)
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report insecure settings."""
         root = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
-        for finding in risk_findings("config/root", _endpoint_risks(root)):
+        for finding in risk_findings("config/root", _root_risks(root)):
             yield finding
+        async for name, role in stored_records(view, ROLES, Role):
+            for finding in risk_findings(f"{ROLES}/{name}", role_risks(role)):
+                yield finding
 
     async def read_lease(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         """Return the lease configuration in Vault's format."""
@@ -242,8 +218,6 @@ class AwsEngine:
 
     async def write_lease(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Write the lease configuration, which applies to all roles."""
-        if ctx.data["lease"] > ctx.data["lease_max"]:
-            raise InvalidArgument("lease must not be longer than lease_max", field="lease")
         save(view, f"{CONFIG}/{LEASE}", LeaseConfig(**ctx.data))
         return Response()
 
@@ -253,6 +227,7 @@ class AwsEngine:
         """Generate credentials for a role: an IAM user with an access key, or STS credentials."""
         name = ctx.fields["name"]
         role = await self._roles.load(ctx, view)
+        insecure.enforce(role_risks(role))
         root = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
         kinds = role.credential_types
         kind = kinds[-1] if ctx.path.startswith("sts/") else kinds[0]
@@ -276,7 +251,7 @@ class AwsEngine:
         ttl_s, max_ttl_s = (lease.lease, lease.lease_max) if lease else (0, 0)
         return Response(
             data={},
-            lease=NewLease(ttl_s=ttl_s, max_ttl_s=max_ttl_s, private={"username": user}),
+            lease=NewLease(ttl_s=min(ttl_s, max_ttl_s or ttl_s), max_ttl_s=max_ttl_s, private={"username": user}),
             act=Act(do=make),
         )
 
@@ -297,7 +272,7 @@ class AwsEngine:
             raise InvalidArgument(
                 "role_arn must be one of the role's role_arns: send the ARN of the IAM role to assume", field="role_arn"
             )
-        if role.mfa_serial_number and not ctx.data["mfa_code"]:
+        if kind == SESSION and role.mfa_serial_number and not ctx.data["mfa_code"]:
             raise InvalidArgument("mfa_code is missing: send the current code of the MFA device", field="mfa_code")
         if kind == ASSUMED:  # a federated user's name is its identity in resource policies, so callers cannot choose it
             session = ctx.data["role_session_name"] or session
@@ -358,6 +333,17 @@ class AwsEngine:
         root = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
         removal = self._threads(self._cloud.remove_user, root, name, Deadline(ACT_S / 2))
         await succeeds(removal, context, view, USERS, name, failure="removal_failed")
+
+
+def _root_risks(root: RootConfig) -> list[insecure.Risk]:
+    """Return the configuration's unwise settings. Raises InvalidArgument for an invalid URL or template."""
+    risks = _endpoint_risks(root)
+    for kind in (USER, SESSION):
+        risks += usernames.risks(root.username_template, _template_variables("role", kind))
+    if bool(root.access_key) != bool(root.secret_key):
+        problem = "only one of access_key and secret_key is set, so every request to AWS fails"
+        risks.append(insecure.Risk("secret_key", problem, "send both, or neither"))
+    return list(dict.fromkeys(risks))
 
 
 def _endpoint_risks(root: RootConfig) -> list[insecure.Risk]:

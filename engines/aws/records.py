@@ -9,10 +9,14 @@ due/<slot>/<what>    see `core/plugin/helpers/due_index.py`
 
 from __future__ import annotations
 
-from typing import Self
+from typing import Annotated, Self
 
 import msgspec
 
+from holdfast.core.plugin import Duration, Integer, Text, Texts
+from holdfast.core.plugin.declared import Stored, no_effect
+from holdfast.core.plugin.forms import JsonText, Metadata
+from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation, FederatedIdentity, IdentityTokenTtl
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 
 CONFIG, ROOT, LEASE, ROLES, STATIC = "config", "root", "lease", "roles", "static-roles"
@@ -32,16 +36,26 @@ class RootConfig(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     format: int = 1
-    access_key: str = ""
-    secret_key: str = ""
-    region: str = ""
-    iam_endpoint: str = ""
-    sts_endpoint: str = ""
-    sts_region: str = ""
-    sts_fallback_endpoints: tuple[str, ...] = ()
-    sts_fallback_regions: tuple[str, ...] = ()
-    max_retries: int = -1
-    username_template: str = ""
+    access_key: Annotated[
+        str,
+        Text("The access key id that the engine uses. If omitted, the node's default AWS credential chain is used."),
+    ] = ""
+    secret_key: Annotated[str, Text("The secret access key. It is never returned.", secret=True)] = ""
+    region: Annotated[str, Text("The AWS region.")] = ""
+    iam_endpoint: Annotated[str, Text("A custom URL for the IAM endpoint.")] = ""
+    sts_endpoint: Annotated[str, Text("A custom URL for the STS endpoint.")] = ""
+    sts_region: Annotated[str, Text("A custom region for STS.")] = ""
+    sts_fallback_endpoints: Annotated[
+        tuple[str, ...], Texts("STS endpoints to try in order if sts_endpoint cannot be reached.")
+    ] = ()
+    sts_fallback_regions: Annotated[
+        tuple[str, ...], Texts("The regions of sts_fallback_endpoints, in the same order.", distinct=False)
+    ] = ()
+    max_retries: Annotated[int, Integer(no_effect("failed requests are not retried"), minimum=-1)] = -1
+    username_template: Annotated[str, Text("The template for the names of users and sessions.", bytes_max=2048)] = ""
+    disable_automated_rotation: DisableRotation = False
+    identity_token_ttl: IdentityTokenTtl = 0
+    role_arn: FederatedIdentity = ""
     changing: float = 0
     retired: str = ""
     retired_secret: str = ""
@@ -62,19 +76,38 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
     """A dynamic role, with Vault's fields. Durations are in seconds."""
 
     format: int = 1
-    credential_types: tuple[str, ...]
-    policy_document: str = ""
-    policy_arns: tuple[str, ...] = ()
-    role_arns: tuple[str, ...] = ()
-    iam_groups: tuple[str, ...] = ()
-    iam_tags: dict[str, str] = {}
-    session_tags: dict[str, str] = {}
-    default_sts_ttl: int = 0
-    max_sts_ttl: int = 0
-    user_path: str = ""
-    permissions_boundary_arn: str = ""
-    external_id: str = ""
-    mfa_serial_number: str = ""
+    credential_types: Annotated[
+        tuple[str, ...],
+        Texts(
+            "The type of credentials: iam_user, assumed_role, federation_token or session_token.",
+            choices=(USER, ASSUMED, FEDERATED, SESSION),
+            required=True,
+        ),
+        Stored(parameter="credential_type"),
+    ]
+    policy_document: Annotated[str, JsonText("An IAM policy for the credentials, in JSON.", bytes_max=10_240)] = ""
+    policy_arns: Annotated[tuple[str, ...], Texts("The ARNs of managed IAM policies for the credentials.")] = ()
+    role_arns: Annotated[tuple[str, ...], Texts("The ARNs of the IAM roles that may be assumed.")] = ()
+    iam_groups: Annotated[
+        tuple[str, ...], Texts("The IAM groups that users join, or whose policies apply to STS credentials.")
+    ] = ()
+    iam_tags: Annotated[
+        dict[str, str], Metadata("Tags for IAM users.", count_max=50, key_bytes_max=128, value_bytes_max=256)
+    ] = {}
+    session_tags: Annotated[
+        dict[str, str], Metadata("Tags for STS sessions.", count_max=50, key_bytes_max=128, value_bytes_max=256)
+    ] = {}
+    default_sts_ttl: Annotated[int, Duration("The default TTL of STS credentials. Defaults to one hour.")] = 0
+    max_sts_ttl: Annotated[int, Duration("The maximum TTL of STS credentials.")] = 0
+    user_path: Annotated[
+        str,
+        Text(
+            "The IAM path of new users.", pattern=r"/([\x21-\x7e]{0,510}/)?", rule="a path that begins and ends with /"
+        ),
+    ] = ""
+    permissions_boundary_arn: Annotated[str, Text("The ARN of the permissions boundary for IAM users.")] = ""
+    external_id: Annotated[str, Text("The external id for assuming a role.")] = ""
+    mfa_serial_number: Annotated[str, Text("The serial number or ARN of the MFA device for session_token.")] = ""
 
 
 class StaticRole(Rotated, frozen=True, kw_only=True):
@@ -82,10 +115,12 @@ class StaticRole(Rotated, frozen=True, kw_only=True):
 
     password: the access key id and the secret key, joined by ":".
     before: the id of the previous access key.
+    id: the user's unique ID; empty if the engine may not read it.
     """
 
     username: str
     before: str = ""
+    id: str = ""
 
     def __repr__(self) -> str:
         return "<StaticRole>"

@@ -26,7 +26,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.helpers.credentials import static_roles
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
-from holdfast.core.plugin.side_effects import ActContext, Deadline, Threads
+from holdfast.core.plugin.side_effects import ACT_S, ActContext, Deadline, Threads
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.aws.client import AwsClient
 from holdfast.engines.aws.records import CONFIG, ROOT, STATIC, RootConfig, StaticRole
@@ -52,7 +52,9 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
         """Return the routes for static roles."""
         return (
             *self.record_paths(
-                OperationSpec(self.write, "Create the static role, or update its rotation period.", _PARAMETERS),
+                OperationSpec(
+                    self.write, "Create the static role, or update its rotation period.", _PARAMETERS, asks_outside=True
+                ),
                 "A static role: an existing IAM user whose access key is rotated periodically.",
                 several="Static roles: existing IAM users whose access keys the engine rotates.",
                 deletion="Delete the static role and its access key, but not the IAM user.",
@@ -63,12 +65,18 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
                 "The credentials of a static role.",
                 captures=self.captures,
             ),
-            self.import_path(_PARAMETERS),
+            self.import_path({**_PARAMETERS, "id": Text("The unique ID of the IAM user.")}),
         )
 
     def to_response(self, name: str, record: StaticRole) -> dict[str, Any]:
         no_assumed_role = dict.fromkeys(("assume_role_arn", "assume_role_session_name", "external_id"), "")
-        return {"name": name, "username": record.username, "rotation_period": record.rotation_period, **no_assumed_role}
+        return {
+            "name": name,
+            "id": record.id,
+            "username": record.username,
+            "rotation_period": record.rotation_period,
+            **no_assumed_role,
+        }
 
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Return the role's current access key."""
@@ -84,6 +92,10 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
 
     async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create a static role and its first access key, or update the rotation period."""
+        if ctx.data["username"] and await self.find(ctx, view) is None:
+            root = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
+            user_id = await ctx.compute(self._cloud.user_id, root, ctx.data["username"], Deadline(ACT_S / 3))
+            ctx = msgspec.structs.replace(ctx, data={**ctx.data, "id": user_id})
         written = await super().write(ctx, view)
         return msgspec.structs.replace(written, data=(await self.read(ctx, view)).data)
 

@@ -30,7 +30,7 @@ async def diagnose_mount(connections: Connections, view: StorageView) -> AsyncIt
 
 async def _diagnose_connection(connections: Connections, path: str, config: Config) -> list[Finding]:
     try:
-        return risk_findings(path, await connections.risks(config))
+        return risk_findings(path, await connections.all_risks(config))
     except InvalidArgument as error:
         return [Finding(path, error.message, f"write it again with a valid {error.field}", invalid=True)]
     except FailedPrecondition as error:

@@ -10,6 +10,7 @@ from weakref import WeakValueDictionary
 
 from holdfast.common import insecure
 from holdfast.core.plugin.forms import matches
+from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database.driver import Driver, Revocation, Target
@@ -72,6 +73,10 @@ class Connections:
         problem = "the database server's certificate is not verified, so a man-in-the-middle could read passwords"
         remedy = "set tls_ca, even if you did so before: Holdfast 0.2 and earlier did not store that parameter"
         return [insecure.Risk("tls_ca", problem, remedy)]
+
+    async def all_risks(self, config: Config) -> list[insecure.Risk]:
+        """Like `risks`, with those that affect only new users."""
+        return [*await self.risks(config), *usernames.risks(config.username_template)]
 
     async def encode_password(self, config: Config, password: str) -> str:
         """Return the value of {{password}} in statements. Raises InvalidArgument."""

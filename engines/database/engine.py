@@ -22,6 +22,7 @@ from holdfast.core.plugin import (
     HandlerContext,
     Integer,
     NewLease,
+    Object,
     Operation,
     OperationSpec,
     PathSpec,
@@ -30,6 +31,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.declared import no_effect, parameters
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.fields import INTEGER_MAX
 from holdfast.core.plugin.folder import Folder
@@ -48,6 +50,8 @@ from holdfast.engines.database.drivers import Connections, check_allowed, is_all
 from holdfast.engines.database.passwords import new_password
 from holdfast.engines.database.records import (
     CONFIG,
+    CREDENTIAL_CONFIG,
+    DELETED_ROLES,
     ROLES,
     SCRAM,
     STATIC,
@@ -55,8 +59,12 @@ from holdfast.engines.database.records import (
     Role,
     Statements,
     connection,
+    credential_config,
     find,
+    fits_in_lease,
+    for_role,
     save,
+    with_credential_config,
 )
 from holdfast.engines.database.rotate_root import RootPassword
 from holdfast.engines.database.statements import decode_statements, find_account_hosts, is_sql_safe, render_statements
@@ -142,7 +150,24 @@ _CONFIG: Mapping[str, Field] = {
         default=None,
     ),
     "tls_skip_verify": Boolean("For MySQL: do not verify the server's certificate against tls_ca.", default=None),
+    "disable_escaping": Boolean(no_effect("the username and the password are never inserted into the URL")),
+    "use_private_ip": Boolean(no_effect("it applies only to cloud IAM authentication")),
+    **parameters(Config),
 }
+_UNUSED_DETAILS = ("auth_type", "self_managed", "disable_escaping", "use_private_ip")
+_DETAILS = (
+    "username_template",
+    "max_open_connections",
+    "max_idle_connections",
+    "max_connection_lifetime",
+    "password_authentication",
+    "tls_ca",
+    "tls_certificate",
+    "tls_server_name",
+    "tls_skip_verify",
+)
+"""The parameters that a read returns in `connection_details` if they have been written."""
+
 _ROLE: Mapping[str, Field] = {
     "db_name": Text("The name of the connection under config/.", default=None),
     "creation_statements": Statements(
@@ -156,10 +181,12 @@ _ROLE: Mapping[str, Field] = {
     "default_ttl": Duration("The default TTL of a user's lease."),
     "max_ttl": Duration("The maximum TTL of a user's lease, including renewals."),
     "credential_type": Text("The type of credential. Only password is supported.", choices=("password",), default=None),
+    "credential_config": CREDENTIAL_CONFIG,
 }
 _IMPORTED_CONFIG: Mapping[str, Field] = {
     **_CONFIG,
     "next_password": Text("The password of an unfinished root rotation, if any.", secret=True),
+    "details": Object("The connection details that no database plug-in uses."),
 }
 _IMPORTED_LEASE: Mapping[str, Field] = {
     "username": Text("The name of the dynamic user.", required=True),
@@ -178,24 +205,13 @@ class _Connections(Folder[Config]):
         """Read a connection, with a warning for each insecure setting."""
         config, warnings = await self.existing(ctx, view), tuple[str, ...]()
         with contextlib.suppress(FailedPrecondition, InvalidArgument):  # an unusable connection remains readable
-            warnings = tuple(map(str, await self._connections.risks(config)))
+            warnings = tuple(map(str, await self._connections.all_risks(config)))
         return Response(data=self.to_response(ctx.fields["name"], config), warnings=warnings)
 
     def to_response(self, name: str, record: Config) -> dict[str, Any]:  # noqa: ARG002
         """Describe a connection in Vault's format, without the password."""
-        details: dict[str, Any] = {"connection_url": redact_url(record.connection_url), "username": record.username}
-        for setting in (
-            "username_template",
-            "max_open_connections",
-            "max_idle_connections",
-            "max_connection_lifetime",
-            "password_authentication",
-            "tls_ca",
-            "tls_server_name",
-            "tls_skip_verify",
-        ):
-            if value := getattr(record, setting):
-                details[setting] = value
+        details = {**record.details, "connection_url": redact_url(record.connection_url), "username": record.username}
+        details |= {name: value for name in _DETAILS if (value := getattr(record, name))}
         return {
             "plugin_name": record.plugin_name,
             "plugin_version": "",
@@ -206,10 +222,26 @@ class _Connections(Folder[Config]):
             "password_policy": record.password_policy,
             "skip_static_role_import_rotation": record.skip_static_role_import_rotation,
             **NO_SCHEDULED_ROTATION,
+            "disable_automated_rotation": record.disable_automated_rotation,
         }
 
 
-_ROLES = Folder(ROLES, Role)
+class _Roles(Folder[Role]):
+    def to_response(self, name: str, record: Role) -> dict[str, Any]:
+        """Describe a role in Vault's format."""
+        data = super().to_response(name, record)
+        del data["password_policy"]
+        return data | credential_config(record)
+
+    async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Delete a role, but keep revocation statements that its leases do not have."""
+        role = await self.find(ctx, view)
+        if role is not None and not fits_in_lease(role.revocation_statements):
+            save(view, DELETED_ROLES, ctx.fields["name"], role)
+        return await super().delete(ctx, view)
+
+
+_ROLES = _Roles(ROLES, Role)
 
 
 class DatabaseEngine:
@@ -315,17 +347,19 @@ class DatabaseEngine:
 
     async def _build_config(self, ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
         """Apply the request's parameters to a stored connection, if any, and validate the result."""
-        parameters = {key: value for key, value in ctx.data.items() if value is not None}
-        parameters.pop("auth_type", None)
-        if parameters.pop("self_managed", False):
+        sent = {key: value for key, value in ctx.data.items() if value is not None}
+        details = {**(before.details if before else {}), **sent.get("details", {})}
+        details |= {name: sent.pop(name) for name in _UNUSED_DETAILS if name in sent}
+        sent["details"] = details | {name: type(sent[name])() for name in _DETAILS if name in sent}
+        if details.get("self_managed"):
             raise InvalidArgument(
                 "self_managed is not supported: send the username and password of an administrator",
                 field="self_managed",
             )
         for required in ("plugin_name", "connection_url"):
-            if not parameters.get(required, before is not None and required not in parameters):
+            if not sent.get(required, before is not None and required not in sent):
                 raise InvalidArgument(f"{required} is missing", field=required)
-        after = Config(**parameters) if before is None else msgspec.structs.replace(before, **parameters)
+        after = Config(**sent) if before is None else msgspec.structs.replace(before, **sent)
         if before and (before.connection_url, before.username) != (after.connection_url, after.username):
             after = msgspec.structs.replace(
                 after, next_password=""
@@ -340,10 +374,8 @@ class DatabaseEngine:
             (await view.feature_level()).require(FeatureLevel.V0_3, "skip_static_role_import_rotation")
         if after.max_open_connections < 0:
             (await view.feature_level()).require(FeatureLevel.V0_3, "a negative max_open_connections")
-        if after.username_template:
-            usernames.check(after.username_template)
         # A warning in the response would turn 204 into 200, for which clients such as hvac return another type.
-        for warning in insecure.accept(await self._connections.risks(after)):
+        for warning in insecure.accept(await self._connections.all_risks(after)):
             log.warning("insecure_database_connection", connection=ctx.fields["name"], message=warning)
         return after
 
@@ -380,10 +412,13 @@ class DatabaseEngine:
         """Create or update a role."""
         name = ctx.fields["name"]
         before = await find(view, ROLES, name, Role)
-        parameters = {key: value for key, value in ctx.data.items() if value is not None}
-        if not parameters.get("db_name", before is not None and "db_name" not in parameters):
+        ctx = await with_credential_config(ctx, view)
+        sent = {key: value for key, value in ctx.data.items() if value is not None}
+        if not sent.get("db_name", before is not None and "db_name" not in sent):
             raise InvalidArgument("db_name is missing: send the name of a connection under config/", field="db_name")
-        save(view, ROLES, name, Role(**parameters) if before is None else msgspec.structs.replace(before, **parameters))
+        if not fits_in_lease(sent.get("revocation_statements", ())):
+            (await view.feature_level()).require(FeatureLevel.V0_4, "revocation_statements of over 8 KiB")
+        save(view, ROLES, name, Role(**sent) if before is None else msgspec.structs.replace(before, **sent))
         return Response()
 
     # --- users
@@ -398,7 +433,7 @@ class DatabaseEngine:
             raise FailedPrecondition("the role has no creation_statements: write them to roles/<name>")
         template = config.username_template or (await self._connections.driver(config.plugin_name)).username_template
         template_data = usernames.TemplateData(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
-        name, password = usernames.generate(template, template_data), await new_password(ctx, config)
+        name, password = usernames.generate(template, template_data), await new_password(ctx, for_role(config, role))
 
         async def make(context: ActContext) -> None:
             expires = context.lease_ends or ctx.now
@@ -423,7 +458,7 @@ class DatabaseEngine:
             lease=NewLease(
                 ttl_s=min(role.default_ttl, role.max_ttl or role.default_ttl),
                 max_ttl_s=role.max_ttl,
-                private={**private, "revocation_statements": role.revocation_statements, "hosts": hosts},
+                private={**private, **_lease_statements(role.revocation_statements), "hosts": hosts},
             ),
             act=Act(do=make),
         )
@@ -433,7 +468,12 @@ class DatabaseEngine:
         if not is_sql_safe(lease.data["username"]):  # it would fail the revocation of a whole batch of users
             raise InvalidArgument("username contains a character that would need quoting in SQL", field="username")
         role = await find(view, ROLES, lease.data["role"], Role)
-        return {**lease.data, "hosts": find_account_hosts(role.creation_statements if role else ())}
+        statements = lease.data["revocation_statements"]
+        if role is None and not fits_in_lease(statements):
+            deleted = Role(db_name=lease.data["db_name"], revocation_statements=statements)
+            save(view, DELETED_ROLES, lease.data["role"], deleted)
+        hosts = find_account_hosts(role.creation_statements if role else ())
+        return {**lease.data, **_lease_statements(statements), "hosts": hosts}
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Drop the lease's user, if it exists."""
@@ -452,6 +492,8 @@ class DatabaseEngine:
         for context in contexts:
             private, name = context.private, context.private["username"]
             role = await find(view, ROLES, private["role"], Role)
+            if role is None and private.get("has_long_statements"):
+                role = await find(view, DELETED_ROLES, private["role"], Role)
             revocation = role.revocation_statements if role is not None else private["revocation_statements"]
             config = await find(view, CONFIG, private["db_name"], Config)
             if config is None:
@@ -516,6 +558,13 @@ class DatabaseEngine:
             await self._connections.run(config, texts, Deadline(ACT_S))
         except NothingDone as nothing:
             raise nothing.error from None
+
+
+def _lease_statements(statements: Sequence[str]) -> dict[str, Any]:
+    """Return the private data from which a lease finds its revocation statements once its role is deleted."""
+    if fits_in_lease(statements):
+        return {"revocation_statements": statements}
+    return {"revocation_statements": (), "has_long_statements": True}
 
 
 def _expiration(ends: datetime) -> str:

@@ -3,27 +3,32 @@
 config/<name>        a connection (`Config`)
 roles/<name>         a dynamic role (`Role`)
 static-roles/<name>  a static role (`StaticRole`)
+deleted-roles/<name> a deleted role whose revocation statements are too long to be stored with its leases (`Role`)
 due/<slot>/<what>    see `core/plugin/helpers/due_index.py`
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, TypeVar
 
 import msgspec
 
-from holdfast.core.plugin import Field, StorageView, records
+from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, Object, StorageView, Text, records
+from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 from holdfast.engines.database.driver import Target, Tls
 from holdfast.proto.errors import InvalidArgument
 
-CONFIG, ROLES, STATIC = "config", "roles", "static-roles"
+CONFIG, ROLES, STATIC, DELETED_ROLES = "config", "roles", "static-roles", "deleted-roles"
 
 SCRAM = "scram-sha-256"
 
-STATEMENTS_BYTES_MAX = 8 * 1024
-"""The maximum total size of one statements parameter. Revocation statements are also stored with every lease."""
+STATEMENTS_BYTES_MAX = 128 * 1024
+"""The maximum total size of one statements parameter."""
+
+_LEASE_STATEMENTS_BYTES_MAX = 8 * 1024
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):
@@ -51,6 +56,9 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     tls_server_name: str = ""
     tls_skip_verify: bool = False
     skip_static_role_import_rotation: bool = False
+    disable_automated_rotation: DisableRotation = False
+    details: dict[str, Any] = {}
+    """The connection details that a read returns although they are empty or have no effect."""
 
     @property
     def target(self) -> Target:
@@ -79,6 +87,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
     default_ttl: int = 0
     max_ttl: int = 0
     credential_type: str = "password"
+    password_policy: str = ""
 
 
 class StaticRole(Rotated, frozen=True, kw_only=True):
@@ -88,6 +97,7 @@ class StaticRole(Rotated, frozen=True, kw_only=True):
     db_name: str
     rotation_statements: tuple[str, ...] = ()
     credential_type: str = "password"
+    password_policy: str = ""
     skip_import_rotation: bool = False
 
     def __repr__(self) -> str:
@@ -117,6 +127,36 @@ class Statements(Field):
 
     def schema(self) -> dict[str, Any]:
         return {"type": ["array", "string"], "items": {"type": "string"}}
+
+
+CREDENTIAL_CONFIG = Object(
+    "Options for the generated credentials.",
+    members={"password_policy": Text("The password policy for this role, instead of the connection's.", default=None)},
+)
+
+
+async def with_credential_config(ctx: HandlerContext, view: StorageView) -> HandlerContext:
+    """Return the context of a role's write with `credential_config` replaced by the role's `password_policy`."""
+    data = dict(ctx.data)
+    data["password_policy"] = (data.pop("credential_config") or {}).get("password_policy")
+    if data["password_policy"]:
+        (await view.feature_level()).require(FeatureLevel.V0_4, "credential_config")
+    return msgspec.structs.replace(ctx, data=data)
+
+
+def credential_config(role: Role | StaticRole) -> dict[str, Any]:
+    """Return a role's `credential_config` as response fields. Vault omits an empty one."""
+    return {"credential_config": {"password_policy": role.password_policy}} if role.password_policy else {}
+
+
+def fits_in_lease(statements: Sequence[str]) -> bool:
+    """Return whether revocation statements are short enough to be stored with every lease."""
+    return sum(len(text.encode()) for text in statements) <= _LEASE_STATEMENTS_BYTES_MAX
+
+
+def for_role(config: Config, role: Role | StaticRole) -> Config:
+    """Return a connection with the password policy that applies to a role."""
+    return msgspec.structs.replace(config, password_policy=role.password_policy or config.password_policy)
 
 
 async def find(view: StorageView, folder: str, name: str, kind: type[Stored]) -> Stored | None:

@@ -31,12 +31,16 @@ from holdfast.engines.database.drivers import Connections, check_allowed
 from holdfast.engines.database.passwords import new_password
 from holdfast.engines.database.records import (
     CONFIG,
+    CREDENTIAL_CONFIG,
     STATIC,
     Config,
     Statements,
     StaticRole,
     connection,
+    credential_config,
     find,
+    for_role,
+    with_credential_config,
 )
 from holdfast.engines.database.statements import SQL_QUOTE_CHARACTERS, is_sql_safe
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -56,6 +60,7 @@ _PARAMETERS: Mapping[str, Field] = {
         " are used."
     ),
     "credential_type": Text("The type of credential. Only password is supported.", choices=("password",), default=None),
+    "credential_config": CREDENTIAL_CONFIG,
     "skip_import_rotation": Boolean(
         "Do not rotate the password when the role is created, but only when it is first due.", default=None
     ),
@@ -95,6 +100,13 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
             self.import_path(_PARAMETERS),
         )
 
+    async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Create or update a static role."""
+        return await super().write(await with_credential_config(ctx, view), view)
+
+    async def _import(self, ctx: HandlerContext, view: StorageView) -> Response:
+        return await super()._import(await with_credential_config(ctx, view), view)
+
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Return the user's current credentials, if the connection still allows the role."""
         await self._allowed_connection(ctx.fields["name"], view, await self.load(ctx, view))
@@ -131,6 +143,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
             "rotation_statements": list(record.rotation_statements),
             "skip_import_rotation": record.skip_import_rotation,
             "last_vault_rotation": rfc3339_of(record.rotated or None),
+            **credential_config(record),
             **_schedule_fields(record),
         }
 
@@ -170,7 +183,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
         config = await find(view, CONFIG, role.db_name, Config)
         if config is None:
             raise FailedPrecondition("the role's connection no longer exists")
-        return config
+        return for_role(config, role)
 
     async def _new(self, context: HandlerContext | PeriodicContext, system: Config) -> str:
         return await new_password(context, system)

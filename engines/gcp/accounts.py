@@ -51,7 +51,7 @@ from holdfast.engines.gcp.records import (
     load_config,
     schedule_deletion,
 )
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable, Unimplemented
 
 _TOKEN_KEY_LIFETIME = timedelta(days=3650)
 
@@ -167,6 +167,13 @@ class Accounts(Folder[Account]):
             "project": project,
             "service_account_project": project,
         }
+
+    async def load(self, ctx: HandlerContext, view: StorageView) -> Account:
+        """Return the account that the request depends on. Vault treats a write to a missing one as a creation."""
+        creates = ctx.operation is not Operation.READ and (self.path == ROLESETS or ctx.path.endswith("/rotate-key"))
+        if ctx.like_vault and creates and await self.find(ctx, view) is None:
+            raise Unimplemented(f"the account does not exist: create it at {self.path}/<name>")
+        return await super().load(ctx, view)
 
     async def token(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Generate an access token."""

@@ -26,6 +26,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.declared import parameters, response
 from holdfast.core.plugin.effects import Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
@@ -66,11 +67,7 @@ _NO_CREDENTIALS = "the engine cannot issue secrets until credentials is set: the
 
 _CONFIG: Mapping[str, Field] = {
     "credentials": JsonText("The JSON key file of the engine's service account.", secret=True, default=None),
-    "ttl": Duration("The default TTL of service account keys."),
-    "max_ttl": Duration("The maximum TTL of service account keys, including renewals."),
-    "endpoint": Text(
-        "A private endpoint for Google's APIs, such as https://{service}-mine.p.googleapis.com.", default=None
-    ),
+    **parameters(PendingConfig),
 }
 _IMPERSONATED: Mapping[str, Field] = {
     "service_account_email": Text(
@@ -174,42 +171,36 @@ class GcpEngine:
 
     # --- configuration
 
-    async def read_config(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
+    async def read_config(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Return the configuration, without the private key."""
         complete, pending = await find(view, CONFIG, Config), await find(view, PENDING_CONFIG, PendingConfig)
         config = complete or pending
         if config is None:
             raise NotFound("the engine is not configured")
-        return Response(
-            data={
-                "ttl": config.ttl,
-                "max_ttl": config.max_ttl,
-                "service_account_email": "" if complete is None else complete.credentials.client_email,
-                "endpoint": config.endpoint,
-                **NO_SCHEDULED_ROTATION,
-                **NO_WORKLOAD_IDENTITY,
-            }
-        )
+        data = {**NO_SCHEDULED_ROTATION, **NO_WORKLOAD_IDENTITY, **response(config)}
+        if complete is not None and not ctx.like_vault:
+            data["service_account_email"] = config.service_account_email or complete.credentials.client_email
+        return Response(data=data)
 
     async def write_config(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or update the configuration. Omitted parameters keep their values."""
-        parameters = {key: value for key, value in ctx.data.items() if value is not None}
+        sent = {key: value for key, value in ctx.data.items() if value is not None}
         before = await find(view, CONFIG, Config)
-        if text := parameters.pop("credentials", ""):
-            parameters |= {"credentials": read_credentials(text, "credentials"), "previous": None}
-            if not await ctx.compute(is_rsa_key, parameters["credentials"].private_key):
+        if text := sent.pop("credentials", ""):
+            sent |= {"credentials": read_credentials(text, "credentials"), "previous": None}
+            if not await ctx.compute(is_rsa_key, sent["credentials"].private_key):
                 raise InvalidArgument(
                     "credentials contains no RSA key: send the unmodified JSON key file", field="credentials"
                 )
         if before is None:
             pending = await find(view, PENDING_CONFIG, PendingConfig) or PendingConfig()
-            parameters = msgspec.structs.asdict(pending) | parameters
-            if "credentials" not in parameters:
-                check_url(parameters["endpoint"].replace("{service}", "iam"), "endpoint")
-                save(view, PENDING_CONFIG, PendingConfig(**parameters))
+            sent = msgspec.structs.asdict(pending) | sent
+            if "credentials" not in sent:
+                check_url(sent["endpoint"].replace("{service}", "iam"), "endpoint")
+                save(view, PENDING_CONFIG, PendingConfig(**sent))
                 return Response(warnings=(_NO_CREDENTIALS,))
             view.delete(PENDING_CONFIG)
-        after = Config(**parameters) if before is None else msgspec.structs.replace(before, **parameters)
+        after = Config(**sent) if before is None else msgspec.structs.replace(before, **sent)
         check_url(after.endpoint.replace("{service}", "iam"), "endpoint")
         check_url(after.credentials.token_uri, "credentials")
         save(view, CONFIG, after)
@@ -264,16 +255,16 @@ class GcpEngine:
 
     async def write_impersonated(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or update an impersonated account. Omitted parameters keep their values."""
-        parameters = {key: value for key, value in ctx.data.items() if value}
+        sent = {key: value for key, value in ctx.data.items() if value}
         before = await _IMPERSONATED_ACCOUNTS.find(ctx, view)
-        email = before.service_account_email if before else parameters.get("service_account_email")
-        if not email or parameters.get("service_account_email", email) != email:
+        email = before.service_account_email if before else sent.get("service_account_email")
+        if not email or sent.get("service_account_email", email) != email:
             raise InvalidArgument(
                 "service_account_email is required at creation and cannot be changed", field="service_account_email"
             )
         if before is None:
             before = Impersonated(service_account_email=email)
-        _IMPERSONATED_ACCOUNTS.save(ctx, view, msgspec.structs.replace(before, **parameters))
+        _IMPERSONATED_ACCOUNTS.save(ctx, view, msgspec.structs.replace(before, **sent))
         return Response()
 
     async def impersonated_token(self, ctx: HandlerContext, view: StorageView) -> Response:

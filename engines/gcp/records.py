@@ -12,10 +12,12 @@ due/<slot>/<what>             see `core/plugin/helpers/due_index.py`
 from __future__ import annotations
 
 from datetime import datetime
+from typing import Annotated
 
 import msgspec
 
-from holdfast.core.plugin import StorageView
+from holdfast.core.plugin import Duration, StorageView, Text
+from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation, FederatedIdentity, IdentityTokenTtl
 from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.gcp.client import DEFAULT_SCOPES, ENDPOINT, ApiContext
@@ -42,18 +44,32 @@ SETTLED_S = 600
 propagation delays of a minute or more."""
 
 
-class Config(msgspec.Struct, frozen=True, kw_only=True):
+PENDING_CONFIG = "pending-config"
+"""The storage path of `PendingConfig`."""
+
+
+class PendingConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """The settings besides the credentials. They are a record of their own until credentials are written."""
+
+    format: int = 1
+    endpoint: Annotated[
+        str, Text("A private endpoint for Google's APIs, such as https://{service}-mine.p.googleapis.com.")
+    ] = ENDPOINT
+    ttl: Annotated[int, Duration("The default TTL of service account keys.")] = 0
+    max_ttl: Annotated[int, Duration("The maximum TTL of service account keys, including renewals.")] = 0
+    disable_automated_rotation: DisableRotation = False
+    identity_token_ttl: IdentityTokenTtl = 0
+    service_account_email: FederatedIdentity = ""
+
+
+class Config(PendingConfig, frozen=True, kw_only=True):
     """The configuration, with Vault's fields.
 
     previous: the credentials before the last rotation.
     known: the Unix time until which `previous` is used, while the new key propagates.
     """
 
-    format: int = 1
     credentials: Credentials
-    endpoint: str = ENDPOINT
-    ttl: int = 0
-    max_ttl: int = 0
     previous: Credentials | None = None
     known: float = 0
 
@@ -61,19 +77,6 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
         """Return the credentials and endpoint to use at this time."""
         credentials = self.previous if self.previous is not None and now.timestamp() < self.known else self.credentials
         return ApiContext(credentials=credentials, endpoint=self.endpoint, now=now)
-
-
-PENDING_CONFIG = "pending-config"
-"""The storage path of `PendingConfig`."""
-
-
-class PendingConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """The settings that were written before any credentials. They become part of `Config` with the credentials."""
-
-    format: int = 1
-    endpoint: str = ENDPOINT
-    ttl: int = 0
-    max_ttl: int = 0
 
 
 class Account(msgspec.Struct, frozen=True, kw_only=True):

@@ -7,11 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 
+from holdfast.core.plugin import Boolean, Text
 from holdfast.core.plugin.helpers.http_json import Server, quoted
+from holdfast.core.plugin.helpers.kubernetes_pod import own_api_server, read_pod_credentials
 from holdfast.core.plugin.helpers.label_selectors import matches_selector
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, in_order
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
@@ -27,9 +29,23 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     """The connection to the API server, with Vault's fields."""
 
     format: int = 1
-    kubernetes_host: str
-    kubernetes_ca_cert: str = ""
-    service_account_jwt: str = ""
+    kubernetes_host: Annotated[
+        str, Text("The API server's URL, such as https://10.0.0.1:6443. Defaults to that of the node's own pod.")
+    ] = ""
+    kubernetes_ca_cert: Annotated[str, Text("The CA certificate of the API server, in PEM.", bytes_max=64 * 1024)] = ""
+    service_account_jwt: Annotated[
+        str,
+        Text(
+            "The token that the engine uses. It must be allowed to create service account tokens. Defaults to the"
+            " token of the node's own pod.",
+            bytes_max=64 * 1024,
+            secret=True,
+            pattern=r"\s*[\x21-\x7e]+\s*",
+            rule="a token",
+        ),
+    ] = ""
+    disable_local_ca_jwt: Annotated[bool, Boolean("Do not use the CA and the token of the node's own pod.")] = True
+    """True in a record of an earlier release, which never used them. A new configuration starts with false."""
 
     def __repr__(self) -> str:
         return "<Config>"
@@ -135,5 +151,15 @@ def _objects(account: Account) -> list[tuple[str, dict[str, Any]]]:
 
 
 def _server(config: Config) -> Server:
-    headers = {"Authorization": f"Bearer {config.service_account_jwt}"}
-    return Server("the Kubernetes API server", config.kubernetes_host, config.kubernetes_ca_cert, headers)
+    url, ca_pem, token = config.kubernetes_host or own_api_server(), config.kubernetes_ca_cert, ""
+    if not config.disable_local_ca_jwt:
+        ca_pem, token = read_pod_credentials(url, ca_pem)
+    token = config.service_account_jwt or token
+    if not url or not token:
+        raise NothingDone(
+            FailedPrecondition(
+                "the engine has no API server or no token: write kubernetes_host and service_account_jwt to config."
+                " The token of the node's own pod is used only for that pod's API server"
+            )
+        )
+    return Server("the Kubernetes API server", url, ca_pem, {"Authorization": f"Bearer {token}"})

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 
@@ -17,6 +17,7 @@ from holdfast.core.plugin import (
     Act,
     Boolean,
     Duration,
+    FeatureLevel,
     Field,
     HandlerContext,
     NewLease,
@@ -28,13 +29,13 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.diagnostics import Finding, risk_findings
+from holdfast.core.plugin.declared import parameters, response, updated
+from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.helpers.label_selectors import Selector
-from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import ActContext, Threads
@@ -55,38 +56,8 @@ _TOKEN_S_MIN = 600
 
 _SOURCES = ("service_account_name", "kubernetes_role_name", "generated_role_rules")
 
-_CONFIG: Mapping[str, Field] = {
-    "kubernetes_host": Text("The API server's URL, such as https://10.0.0.1:6443.", required=True),
-    "kubernetes_ca_cert": Text("The CA certificate of the API server, in PEM.", bytes_max=64 * 1024),
-    "service_account_jwt": Text(
-        "The token that the engine uses. It must be allowed to create service account tokens.",
-        bytes_max=64 * 1024,
-        secret=True,
-        pattern=r"\s*[\x21-\x7e]+\s*",
-        rule="a token",
-    ),
-    "disable_local_ca_jwt": Boolean(
-        "Accepted for compatibility: the credentials of the node's own pod are never used."
-    ),
-}
 _NAMESPACE = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
 
-_ROLE: Mapping[str, Field] = {
-    "allowed_kubernetes_namespaces": Texts("The namespaces in which tokens may be created. * allows all."),
-    "allowed_kubernetes_namespace_selector": Selector(
-        "A label selector for further namespaces in which tokens may be created."
-    ),
-    "service_account_name": Text("An existing service account to create tokens for."),
-    "kubernetes_role_name": Text("An existing Role or ClusterRole to bind to generated service accounts."),
-    "generated_role_rules": Rules("The rules of a generated role to bind to generated service accounts."),
-    "kubernetes_role_type": Text("The kind of the role: Role or ClusterRole."),
-    "name_template": Text("The template for the names of generated service accounts and roles.", bytes_max=2048),
-    "token_default_ttl": Duration("The default TTL of tokens: at least ten minutes.", default=0),
-    "token_max_ttl": Duration("The maximum TTL of tokens.", default=0),
-    "token_default_audiences": Texts("The default audiences of tokens. If empty, the cluster's own audience."),
-    "extra_labels": Metadata("Labels for the generated Kubernetes objects.", default=None),
-    "extra_annotations": Metadata("Annotations for the generated Kubernetes objects.", default=None),
-}
 _CREDS: Mapping[str, Field] = {
     "kubernetes_namespace": Text(
         "The namespace of the token. Optional if the role allows only one.",
@@ -111,18 +82,39 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
     """A role, with Vault's fields. Durations are in seconds."""
 
     format: int = 1
-    allowed_kubernetes_namespaces: tuple[str, ...] = ()
-    allowed_kubernetes_namespace_selector: str = ""
-    service_account_name: str = ""
-    kubernetes_role_name: str = ""
-    generated_role_rules: str = ""
-    kubernetes_role_type: str = ROLE
-    name_template: str = ""
-    token_default_ttl: int = 0
-    token_max_ttl: int = 0
-    token_default_audiences: tuple[str, ...] = ()
-    extra_labels: dict[str, str] = {}
-    extra_annotations: dict[str, str] = {}
+    allowed_kubernetes_namespaces: Annotated[
+        tuple[str, ...], Texts("The namespaces in which tokens may be created. * allows all.")
+    ] = ()
+    allowed_kubernetes_namespace_selector: Annotated[
+        str, Selector("A label selector for further namespaces in which tokens may be created.")
+    ] = ""
+    service_account_name: Annotated[str, Text("An existing service account to create tokens for.")] = ""
+    kubernetes_role_name: Annotated[
+        str, Text("An existing Role or ClusterRole to bind to generated service accounts.")
+    ] = ""
+    generated_role_rules: Annotated[
+        str, Rules("The rules of a generated role to bind to generated service accounts.")
+    ] = ""
+    kubernetes_role_type: Annotated[str, Text("The kind of the role: Role or ClusterRole.")] = ROLE
+    name_template: Annotated[
+        str, Text("The template for the names of generated service accounts and roles.", bytes_max=2048)
+    ] = ""
+    token_default_ttl: Annotated[int, Duration("The default TTL of tokens: at least ten minutes.")] = 0
+    token_max_ttl: Annotated[int, Duration("The maximum TTL of tokens.")] = 0
+    token_default_audiences: Annotated[
+        tuple[str, ...], Texts("The default audiences of tokens. If empty, the cluster's own audience.")
+    ] = ()
+    extra_labels: Annotated[dict[str, str], Metadata("Labels for the generated Kubernetes objects.")] = {}
+    extra_annotations: Annotated[dict[str, str], Metadata("Annotations for the generated Kubernetes objects.")] = {}
+
+    def risks(self) -> list[insecure.Risk]:
+        """Return the role's unwise settings. Raises InvalidArgument for an invalid template."""
+        risks = usernames.risks(self.name_template, name="name_template")
+        if not all(name == "*" or re.fullmatch(_NAMESPACE, name) for name in self.allowed_kubernetes_namespaces):
+            problem = "an entry of allowed_kubernetes_namespaces can never match, because it is neither a name nor *"
+            remedy = "list the names, or select namespaces by label with allowed_kubernetes_namespace_selector"
+            risks.append(insecure.Risk("allowed_kubernetes_namespaces", problem, remedy))
+        return risks
 
 
 class _Roles(Folder[Role]):
@@ -154,7 +146,7 @@ class KubernetesEngine:
                     Operation.UPDATE: OperationSpec(
                         self.write_config,
                         "Create or update the configuration. Omitted parameters keep their values.",
-                        changes(_CONFIG),
+                        parameters(Config),
                     ),
                     Operation.DELETE: OperationSpec(
                         self.delete_config, "Delete the connection to the Kubernetes API server."
@@ -169,7 +161,9 @@ class KubernetesEngine:
             ),
             *_ROLES.record_paths(
                 OperationSpec(
-                    self.write_role, "Create or update the role. Omitted parameters keep their values.", changes(_ROLE)
+                    self.write_role,
+                    "Create or update the role. Omitted parameters keep their values.",
+                    parameters(Role),
                 ),
                 "A role: the service accounts for which tokens are created.",
             ),
@@ -190,39 +184,36 @@ class KubernetesEngine:
         config = await find(view, CONFIG, Config)
         if config is None:
             raise NotFound("the engine is not configured")
-        data = {name: getattr(config, name) for name in ("kubernetes_host", "kubernetes_ca_cert")}
-        return Response(data={**data, "disable_local_ca_jwt": True})
+        return Response(data=response(config))
 
     async def write_config(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or update the configuration. Changing the host requires a token, so the stored one is never sent
         elsewhere.
         """
-        names = ("kubernetes_host", "kubernetes_ca_cert")
-        before = await find(view, CONFIG, Config)
-        ctx = completed(ctx, _CONFIG, {name: getattr(before, name) for name in names} if before else None)
-        host = check_http_url(ctx.data["kubernetes_host"].strip(), "kubernetes_host")
-        trust_of(ctx.data["kubernetes_ca_cert"], "kubernetes_ca_cert")
-        token = ctx.data["service_account_jwt"]
-        if not token and before is not None:
-            if before.kubernetes_host != host:
-                raise InvalidArgument(
-                    "service_account_jwt is missing: send it whenever kubernetes_host changes",
-                    field="service_account_jwt",
-                )
-            token = before.service_account_jwt
-        if not token:
+        before = await find(view, CONFIG, Config) or Config(disable_local_ca_jwt=False)
+        token = (ctx.data["service_account_jwt"] or "").strip()
+        config = updated(before, ctx.data, service_account_jwt=token or before.service_account_jwt)
+        config = msgspec.structs.replace(config, kubernetes_host=config.kubernetes_host.strip())
+        if config.kubernetes_host:
+            check_http_url(config.kubernetes_host, "kubernetes_host")
+        trust_of(config.kubernetes_ca_cert, "kubernetes_ca_cert")
+        if before.service_account_jwt and not token and before.kubernetes_host != config.kubernetes_host:
             raise InvalidArgument(
-                "service_account_jwt is missing: the credentials of the node's own pod are never used",
-                field="service_account_jwt",
+                "service_account_jwt is missing: send it whenever kubernetes_host changes", field="service_account_jwt"
             )
-        ca_pem, warnings = ctx.data["kubernetes_ca_cert"], insecure.accept(insecure.url_risks("kubernetes_host", host))
-        save(view, CONFIG, Config(kubernetes_host=host, kubernetes_ca_cert=ca_pem, service_account_jwt=token.strip()))
+        if not (config.kubernetes_host and config.service_account_jwt):
+            (await view.feature_level()).require(FeatureLevel.V0_4, "using the credentials of the node's own pod")
+        warnings = insecure.accept(_config_risks(config))
+        save(view, CONFIG, config)
         return Response(warnings=warnings)
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report insecure settings."""
         if (config := await find(view, CONFIG, Config)) is not None:
-            for finding in risk_findings("config", insecure.url_risks("kubernetes_host", config.kubernetes_host)):
+            for finding in risk_findings("config", _config_risks(config)):
+                yield finding
+        async for name, role in stored_records(view, _ROLES.path, Role):
+            for finding in risk_findings(f"{_ROLES.path}/{name}", role.risks()):
                 yield finding
 
     async def delete_config(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
@@ -241,45 +232,41 @@ class KubernetesEngine:
 
     async def write_role(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or update a role. Omitted parameters keep their values."""
-        before = await _ROLES.find(ctx, view)
-        ctx = completed(ctx, _ROLE, before)
-        parameters = {key: value for key, value in ctx.data.items() if value}
-        if not parameters.keys() & {"allowed_kubernetes_namespaces", "allowed_kubernetes_namespace_selector"}:
+        role = updated(await _ROLES.find(ctx, view) or Role, ctx.data)
+        if not (role.allowed_kubernetes_namespaces or role.allowed_kubernetes_namespace_selector):
             raise InvalidArgument(
-                "allowed_kubernetes_namespaces is missing: list namespaces, or use * for all",
+                "one (at least) of allowed_kubernetes_namespaces or allowed_kubernetes_namespace_selector must be set:"
+                " list namespaces, or use * for all",
                 field="allowed_kubernetes_namespaces",
             )
-        if not all(
-            namespace == "*" or re.fullmatch(_NAMESPACE, namespace)
-            for namespace in parameters.get("allowed_kubernetes_namespaces", ())
-        ):
+        if sum(bool(getattr(role, name)) for name in _SOURCES) != 1:
             raise InvalidArgument(
-                "allowed_kubernetes_namespaces must contain namespace names or *; to select namespaces by"
-                " label, use allowed_kubernetes_namespace_selector",
-                field="allowed_kubernetes_namespaces",
+                "one (and only one) of service_account_name, kubernetes_role_name or generated_role_rules must be set",
+                field=_SOURCES[0],
             )
-        if len(parameters.keys() & set(_SOURCES)) != 1:
-            raise InvalidArgument(f"send exactly one of {', '.join(_SOURCES)}", field=_SOURCES[0])
-        kinds = {kind.lower(): kind for kind in (ROLE, CLUSTER_ROLE)}
-        kind = kinds.get(parameters.pop("kubernetes_role_type", ROLE).lower())
-        if kind is None:
-            raise InvalidArgument("kubernetes_role_type must be Role or ClusterRole", field="kubernetes_role_type")
-        role = Role(kubernetes_role_type=kind, **parameters)
+        kinds = {"": ROLE} | {kind.lower(): kind for kind in (ROLE, CLUSTER_ROLE)}
+        if (kind := kinds.get(role.kubernetes_role_type.lower())) is None:
+            raise InvalidArgument(
+                "kubernetes_role_type must be either 'Role' or 'ClusterRole'", field="kubernetes_role_type"
+            )
         if role.token_max_ttl and role.token_default_ttl > role.token_max_ttl:
-            raise InvalidArgument("token_default_ttl must not be longer than token_max_ttl", field="token_default_ttl")
-        if role.name_template:
-            usernames.check(role.name_template)
+            raise InvalidArgument("token_default_ttl cannot be greater than token_max_ttl", field="token_default_ttl")
+        namespaces = tuple(sorted({name.lower() for name in role.allowed_kubernetes_namespaces}))
+        role = msgspec.structs.replace(role, kubernetes_role_type=kind, allowed_kubernetes_namespaces=namespaces)
+        warnings = insecure.accept(role.risks())
         _ROLES.save(ctx, view, role)
-        return Response()
+        return Response(warnings=warnings)
 
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Generate a service account token for a role."""
         role = await _ROLES.load(ctx, view)
+        if insecure.is_forbidden():
+            insecure.enforce(role.risks())
         config = await _config(view)
         allowed = role.allowed_kubernetes_namespaces
         namespace = ctx.data["kubernetes_namespace"] or (allowed[0] if len(allowed) == 1 and allowed[0] != "*" else "")
         by_name = namespace in allowed or "*" in allowed
-        if not namespace or not (by_name or role.allowed_kubernetes_namespace_selector):
+        if not re.fullmatch(_NAMESPACE, namespace) or not (by_name or role.allowed_kubernetes_namespace_selector):
             raise InvalidArgument(
                 "kubernetes_namespace must be a namespace that the role allows", field="kubernetes_namespace"
             )
@@ -367,8 +354,17 @@ class KubernetesEngine:
         await self._threads.undo(self._cluster.remove, await _config(view), account)
 
 
+def _config_risks(config: Config) -> list[insecure.Risk]:
+    risks = insecure.url_risks("kubernetes_host", config.kubernetes_host)
+    if not config.service_account_jwt and not config.disable_local_ca_jwt:
+        problem = "the engine uses the token of the node's own pod, whose rights every writer of a role can then use"
+        risks.append(insecure.Risk("service_account_jwt", problem, "set service_account_jwt"))
+    return risks
+
+
 async def _config(view: StorageView) -> Config:
     config = await find(view, CONFIG, Config)
     if config is None:
         raise FailedPrecondition("no API server is configured: write kubernetes_host and service_account_jwt to config")
+    insecure.enforce(_config_risks(config))
     return config

@@ -19,8 +19,6 @@ from holdfast.engines.ldap.ldif import Step
 from holdfast.engines.ldap.records import Config
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
 
-SCHEMAS = ("openldap", "ad", "racf")
-
 _TIMEOUT_S = 10
 """The maximum timeout for one server, which leaves time to try the next URL."""
 
@@ -186,7 +184,7 @@ def _connected(config: Config, until: Deadline) -> Iterator[Any]:
     for url in config.urls():
         for password in config.passwords:
             timeout_s = max(1, int(min(config.request_timeout or _TIMEOUT_S, _TIMEOUT_S, until.remaining_s())))
-            server = ldap3.Server(url, get_info=ldap3.NONE, connect_timeout=timeout_s)
+            server = ldap3.Server(url, get_info=ldap3.NONE, connect_timeout=config.connect_timeout_s(timeout_s))
             connection = ldap3.Connection(
                 server,
                 config.bind_name,

@@ -15,11 +15,9 @@ import msgspec
 from holdfast.common import insecure
 from holdfast.core.plugin import (
     Act,
-    Boolean,
     Duration,
     Field,
     HandlerContext,
-    Integer,
     NewLease,
     Object,
     Operation,
@@ -29,14 +27,16 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.diagnostics import Finding, risk_findings
+from holdfast.core.plugin.declared import parameters, response
+from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION
 from holdfast.core.plugin.helpers.credentials.rotation import RootRotation
 from holdfast.core.plugin.helpers.due_index import DUE, do_first_due
-from holdfast.core.plugin.helpers.http_json import trust_of
-from holdfast.core.plugin.helpers.ldap import CONNECTION_FIELDS, check_feature_level, connection_settings
+from holdfast.core.plugin.helpers.ldap import (
+    updated_endpoint,
+)
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -44,7 +44,7 @@ from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import ActContext, Deadline, NothingDone, Threads
 from holdfast.core.plugin.usage import combine_reports
 from holdfast.engines.ldap import ldif
-from holdfast.engines.ldap.client import SCHEMAS, LdapClient
+from holdfast.engines.ldap.client import LdapClient
 from holdfast.engines.ldap.library import Libraries
 from holdfast.engines.ldap.records import CONFIG, ROLES, ROOT, STATIC, Config, Role, load_config, new_password
 from holdfast.engines.ldap.static_creds import StaticRoles
@@ -59,45 +59,6 @@ _UNDELETED_ENTRIES_WARNING = (
 
 _NAME = "The name of the role. It may contain slashes."
 
-_SINCE_0_3: Mapping[str, Field] = {
-    **CONNECTION_FIELDS,
-    "ttl": Duration("The default TTL of dynamic accounts whose role has no default_ttl.", default=0),
-    "max_ttl": Duration("The maximum TTL of all dynamic accounts and check-outs.", default=0),
-    "credential_type": Text(
-        "For the racf schema: phrase always stores new passwords in racfPassPhrase; password does so only for"
-        " passwords longer than 8 characters.",
-        choices=("password", "phrase"),
-        default="password",
-    ),
-}
-"""The parameters of `config` that can be set only once every node runs release 0.3 or later."""
-
-_CONFIG: Mapping[str, Field] = {
-    "url": Text("ldaps://HOST, or ldap://HOST with starttls. Several comma-separated URLs are tried in order."),
-    "binddn": Text("The DN that the engine binds as, or with upndomain its account name."),
-    "bindpass": Text("The password of binddn. It is never returned.", secret=True),
-    "userdn": Text("The base DN for account searches."),
-    "userattr": Text(
-        "The attribute that holds an account's name: cn, or userPrincipalName in Active Directory.",
-        pattern="[A-Za-z][A-Za-z0-9-]*",
-        rule="an attribute",
-    ),
-    "upndomain": Text("The domain of user principal names, as in NAME@DOMAIN."),
-    "schema": Text("The LDAP schema of the directory.", choices=SCHEMAS),
-    "starttls": Boolean("Encrypt ldap:// connections with StartTLS.", default=False),
-    "certificate": Text(
-        "The CA certificates to trust, in PEM. If empty, the system's CAs are used.", bytes_max=64 * 1024
-    ),
-    "request_timeout": Duration("The timeout of a request to the directory: at most 10 seconds.", default=10),
-    "connection_timeout": Duration("Accepted for compatibility with Vault: request_timeout applies instead."),
-    "password_policy": Text("The password policy for generated passwords."),
-    "length": Integer("The length of generated passwords.", maximum=256, deprecated="password_policy", default=0),
-    "skip_static_role_import_rotation": Boolean(
-        "By default, do not rotate the password when a static role is created, but only when it is first due.",
-        default=False,
-    ),
-    **_SINCE_0_3,
-}
 _ROLE: Mapping[str, Field] = {
     "creation_ldif": Text(
         "The LDIF template that creates the account {{.Username}} with {{.Password}}.",
@@ -166,7 +127,7 @@ class LdapEngine:
                     Operation.UPDATE: OperationSpec(
                         self.write_config,
                         "Create or update the configuration. Omitted parameters keep their values.",
-                        changes(_CONFIG),
+                        parameters(Config),
                     ),
                     Operation.DELETE: OperationSpec(self.delete_config, "Delete the connection to the directory."),
                 },
@@ -204,32 +165,30 @@ class LdapEngine:
         config = await find(view, f"{CONFIG}/{ROOT}", Config)
         if config is None:
             raise NotFound("the engine is not configured")
-        data = {name: getattr(config, name) for name in _CONFIG if hasattr(config, name) and name != "client_tls_key"}
-        data.setdefault("insecure_tls", False)
-        return Response(data={**data, "userattr": config.attribute, **NO_SCHEDULED_ROTATION})
+        userattr = "" if config.is_userattr_cleared else config.attribute
+        return Response(data={**NO_SCHEDULED_ROTATION, **response(config), "userattr": userattr})
 
     async def write_config(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or update the configuration. Changing `url` or `binddn` requires `bindpass`, so that the stored
         password is never sent to another server.
         """
         before = await find(view, f"{CONFIG}/{ROOT}", Config)
-        ctx = completed(ctx, _CONFIG, before)
-        parameters = {name: value for name, value in ctx.data.items() if name in Config.__struct_fields__}
-        parameters["credential_type"] = parameters["credential_type"] or "password"
-        parameters |= await connection_settings(view, ctx.data, before)
-        same_login = before is not None and (before.url, before.binddn) == (ctx.data["url"], ctx.data["binddn"])
+        if ctx.like_vault and before is not None:
+            before = msgspec.structs.replace(before, length=0, credential_type="password")
+        config = await updated_endpoint(ctx, view, before or Config, ("ttl", "max_ttl", "credential_type"))
+        same_login = before is not None and (before.url, before.binddn) == (config.url, config.binddn)
         password = ctx.data["bindpass"] or (before.password if before is not None and same_login else "")
-        if before is not None and not password:
+        if not password:
             raise InvalidArgument("bindpass is missing: send it whenever url or binddn changes", field="bindpass")
-        for required, value in (("url", ctx.data["url"]), ("binddn", ctx.data["binddn"]), ("bindpass", password)):
-            if not value:
-                raise InvalidArgument(f"{required} is missing", field=required)
-        config = Config(**{**parameters, "schema": parameters["schema"] or SCHEMAS[0]}, password=password)
-        if before is not None and same_login:  # the pending password may already be in effect
-            config = msgspec.structs.replace(config, next_password=before.next_password)
-        config.check()
-        trust_of(config.certificate, "certificate")
-        await check_feature_level(view, config, _SINCE_0_3)
+        if not config.url:
+            raise InvalidArgument("url is missing", field="url")
+        config = msgspec.structs.replace(
+            config,
+            password=password,
+            next_password=config.next_password if same_login else "",  # it may already be in effect
+        )
+        if ctx.like_vault and ctx.data["userattr"] is not None:
+            config = msgspec.structs.replace(config, is_userattr_cleared=not config.userattr)
         warnings = insecure.accept(config.risks())
         save(view, f"{CONFIG}/{ROOT}", config)
         return Response(warnings=warnings)
@@ -239,6 +198,9 @@ class LdapEngine:
         config = await find(view, f"{CONFIG}/{ROOT}", Config)
         for finding in risk_findings("config", config.risks() if config else ()):
             yield finding
+        async for name, role in stored_records(view, ROLES, Role):
+            for finding in risk_findings(f"{ROLES}/{name}", usernames.risks(role.username_template)):
+                yield finding
 
     async def delete_config(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         """Delete the configuration. Leases cannot be revoked until the engine is configured again."""
@@ -259,18 +221,17 @@ class LdapEngine:
         """Create or update a role. Omitted parameters keep their values."""
         before = await self._roles.find(ctx, view)
         ctx = completed(ctx, _ROLE, before)
-        parameters, dns = dict(ctx.data), dict[str, set[str]]()
+        values, dns = dict(ctx.data), dict[str, set[str]]()
         for parameter in ("creation_ldif", "deletion_ldif", "rollback_ldif"):
-            parameters[parameter] = ldif.decode_if_base64(parameters[parameter])
-            if parameters[parameter]:
-                entries = ldif.parse(parameters[parameter], parameter)
+            values[parameter] = ldif.decode_if_base64(values[parameter])
+            if values[parameter]:
+                entries = ldif.parse(values[parameter], parameter)
                 steps = ldif.render(entries, _template_data(ctx, "role", "user", "password", ctx.now), parameter)
                 dns[parameter] = {ldif.normalize_dn(step.dn) for step in steps if step.how in ("add", "delete")}
-        if parameters["username_template"]:
-            usernames.check(parameters["username_template"])
-        self._roles.save(ctx, view, Role(**parameters))
+        warnings = insecure.accept(usernames.risks(values["username_template"]))
+        self._roles.save(ctx, view, Role(**values))
         undeleted = dns.get("creation_ldif", set()) - dns.get("deletion_ldif", set())
-        return Response(warnings=(_UNDELETED_ENTRIES_WARNING,) if undeleted else ())
+        return Response(warnings=warnings + ((_UNDELETED_ENTRIES_WARNING,) if undeleted else ()))
 
     # --- accounts
 

@@ -12,12 +12,15 @@ due/<slot>/<what>    see `core/plugin/helpers/due_index.py`
 from __future__ import annotations
 
 import hashlib
-from typing import Self
+from typing import Annotated, Self
 
 import msgspec
 
 from holdfast.common.random_text import random_text
-from holdfast.core.plugin import HandlerContext, StorageView
+from holdfast.core.plugin import Boolean, Duration, HandlerContext, Integer, StorageView, Text
+from holdfast.core.plugin.declared import Stored, no_effect
+from holdfast.core.plugin.forms import Defaulted
+from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 from holdfast.core.plugin.helpers.ldap import LdapEndpoint
 from holdfast.core.plugin.leasing import LeaseContext
@@ -36,24 +39,67 @@ CONFIG, ROOT, ROLES, STATIC, LIBRARY, LENT = (
 
 PASSWORD_LENGTH = 64
 
+SCHEMAS = ("openldap", "ad", "racf")
+
+_LOGINS_ONLY = no_effect("it applies only to the LDAP auth method")
+_LoginFlag = Annotated[bool, Boolean(_LOGINS_ONLY)]
+_LoginText = Annotated[str, Text(_LOGINS_ONLY, bytes_max=4096)]
+
 
 class Config(LdapEndpoint, frozen=True, kw_only=True):
     """The configuration, with Vault's fields. `password` is bindpass; `next_password` is pending during a rotation."""
 
     format: int = 1
-    binddn: str
-    password: str = ""
-    userdn: str = ""
-    userattr: str = ""
-    upndomain: str = ""
-    schema: str = "openldap"
-    password_policy: str = ""
-    length: int = 0
-    skip_static_role_import_rotation: bool = False
+    binddn: Annotated[str, Text("The DN that the engine binds as, or with upndomain its account name.", required=True)]
+    password: Annotated[
+        str, Text("The password of binddn. It is never returned.", secret=True), Stored(parameter="bindpass")
+    ] = ""
+    userdn: Annotated[str, Text("The base DN for account searches.")] = ""
+    userattr: Annotated[
+        str,
+        Text(
+            "The attribute that holds an account's name: cn, or userPrincipalName in Active Directory.",
+            pattern="[A-Za-z][A-Za-z0-9-]*",
+            rule="an attribute",
+        ),
+    ] = ""
+    upndomain: Annotated[str, Text("The domain of user principal names, as in NAME@DOMAIN.")] = ""
+    schema: Annotated[str, Defaulted("The LDAP schema of the directory.", choices=SCHEMAS, fallback="openldap")] = (
+        "openldap"
+    )
+    password_policy: Annotated[str, Text("The password policy for generated passwords.")] = ""
+    length: Annotated[int, Integer("The length of generated passwords.", maximum=256, deprecated="password_policy")] = 0
+    skip_static_role_import_rotation: Annotated[
+        bool,
+        Boolean("By default, do not rotate the password when a static role is created, but only when it is first due."),
+    ] = False
     next_password: str = ""
-    ttl: int = 0
-    max_ttl: int = 0
-    credential_type: str = "password"
+    ttl: Annotated[int, Duration("The default TTL of dynamic accounts whose role has no default_ttl.")] = 0
+    max_ttl: Annotated[int, Duration("The maximum TTL of all dynamic accounts and check-outs.")] = 0
+    credential_type: Annotated[
+        str,
+        Defaulted(
+            "For the racf schema: phrase always stores new passwords in racfPassPhrase; password does so only for"
+            " passwords longer than 8 characters.",
+            choices=("password", "phrase"),
+            fallback="password",
+        ),
+    ] = "password"
+    disable_automated_rotation: DisableRotation = False
+    anonymous_group_search: _LoginFlag = False
+    case_sensitive_names: _LoginFlag = False
+    discoverdn: _LoginFlag = False
+    enable_samaccountname_login: _LoginFlag = False
+    use_pre111_group_cn_behavior: _LoginFlag = False
+    use_token_groups: _LoginFlag = False
+    username_as_alias: _LoginFlag = False
+    groupattr: _LoginText = "cn"
+    groupdn: _LoginText = ""
+    groupfilter: _LoginText = ""
+    userfilter: _LoginText = ""
+    max_page_size: Annotated[int, Integer(_LOGINS_ONLY, minimum=-1)] = 0
+    is_userattr_cleared: bool = False
+    """Whether a read returns an empty userattr instead of the schema's default."""
 
     def __repr__(self) -> str:
         return "<Config>"

@@ -159,10 +159,8 @@ class RabbitmqEngine:
         verify = parameters.pop("verify_connection")
         connection = Connection(**parameters)
         check_http_url(connection.connection_uri, "connection_uri")
-        warnings = insecure.accept(insecure.url_risks("connection_uri", connection.connection_uri))
+        warnings = insecure.accept(_risks(connection))
         trust_of(connection.certificate, "certificate")
-        if connection.username_template:
-            usernames.check(connection.username_template)
         if not verify:
             save(view, CONNECTION, connection)
             return Response(warnings=warnings)
@@ -178,8 +176,7 @@ class RabbitmqEngine:
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report insecure settings."""
         if (connection := await find(view, CONNECTION, Connection)) is not None:
-            risks = insecure.url_risks("connection_uri", connection.connection_uri)
-            for finding in risk_findings("config/connection", risks):
+            for finding in risk_findings("config/connection", _risks(connection)):
                 yield finding
 
     async def read_lease(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
@@ -245,6 +242,13 @@ class RabbitmqEngine:
         """Delete the lease's user, if it exists."""
         connection = await _connection(view)
         await self._threads.undo(self._broker.remove_user, connection, context.private["username"])
+
+
+def _risks(connection: Connection) -> list[insecure.Risk]:
+    return [
+        *insecure.url_risks("connection_uri", connection.connection_uri),
+        *usernames.risks(connection.username_template),
+    ]
 
 
 async def _connection(view: StorageView) -> Connection:

@@ -45,7 +45,7 @@ def build_response(response: Response, operation: Operation, path: str, request_
         and response.stored_data is None
         and response.auth is None
         and response.wrap_info is None
-        and not (response.warnings or response.lease_id)
+        and not (response.warnings or response.lease_id or response.status)
     ):
         return NOT_FOUND if operation in (Operation.READ, Operation.LIST) else NO_CONTENT
     if operation is Operation.LIST and data is not None and not data.get("keys", True):

@@ -212,8 +212,10 @@ async def test_other_accounts_have_roles_of_the_same_names(amazon: Amazon) -> No
     with pytest.raises(InvalidArgument, match="account"):
         await bind(node, "theirs", bound_iam_principal_arn=theirs)
     account = {"sts_role": f"arn:aws:iam::{OTHERS}:role/shop/Look", "external_id": "x"}
-    with pytest.raises(InvalidArgument, match="in this account"):
-        await node.ask("update", f"auth/aws/config/sts/{ACCOUNT}", account)
+    await node.ask("update", f"auth/aws/config/sts/{ACCOUNT}", account)
+    with pytest.raises(InvalidArgument, match="not a role of this account"):
+        await bind(node, "ours", bound_iam_principal_arn=f"arn:aws:iam::{ACCOUNT}:role/Web")
+    await node.ask("delete", f"auth/aws/config/sts/{ACCOUNT}")
     await node.ask("update", f"auth/aws/config/sts/{OTHERS}", account)
     assert await node.ask("read", f"auth/aws/config/sts/{OTHERS}") == account
     await bind(node, "theirs", bound_iam_principal_arn=theirs)
@@ -304,15 +306,16 @@ async def test_what_cannot_work_is_refused_and_keys_are_not_shown(amazon: Amazon
     assert amazon.keys["holdfast"].secret_key not in repr(await node.ask("read", "auth/aws/config/client"))
     for role, field in (
         ({}, "bound_iam_principal_arn"),
-        ({"bound_iam_principal_arn": "arn:aws:iam::*"}, "bound_iam_principal_arn"),
         ({"bound_ami_id": "ami-1"}, "bound_ami_id"),
-        ({"bound_iam_principal_arn": "ada"}, "bound_iam_principal_arn"),
         ({"bound_iam_principal_arn": f"arn:aws:iam::{ACCOUNT}:user/nobody"}, "bound_iam_principal_arn"),
         ({"bound_account_id": ACCOUNT, "inferred_aws_region": REGION}, "inferred_entity_type"),
     ):
         with pytest.raises(InvalidArgument) as wrong:
             await bind(node, "other", **role)
         assert wrong.value.field == field
-    for config in ({"sts_endpoint": "ftp://sts.example.com"}, {"use_sts_region_from_client": True}):
+    for arn, problem in (("arn:aws:iam::*", "any AWS account"), ("ada", "can never match")):
+        await bind(node, "other", bound_iam_principal_arn=arn)
+        assert problem in str(await node.ask("read", "sys/diagnostics"))
+    for config in ({"sts_endpoint": "ftp://sts.example.com"}, {"sts_region": "example.com/"}):
         with pytest.raises(InvalidArgument):
             await node.ask("update", "auth/aws/config/client", config)

@@ -94,7 +94,7 @@ async def test_a_user_is_made_used_renewed_revoked_and_gone(server: Postgres) ->
         ({"connection_url": "postgresql://{{username}}:{{password}}@x/db?service=other"}, "must not contain service"),
         ({"connection_url": "nonsense:s3cr3t"}, "not a valid PostgreSQL URL"),
         ({"plugin_name": "oracle"}, "one of mysql"),
-        ({"username_template": "app"}, "no random part"),
+        ({"username_template": "{{"}, "username_template is invalid"),
         ({"username_template": "{{ nonesuch }}"}, 'function "nonesuch" is not supported'),
     ],
 )

@@ -36,7 +36,7 @@ REVIEWED = {
         auth/oidc:redirect_uri auth/kerberos:keytab gcp:credentials identity:redirect_uri pki:allowed_uri_sans
         pki:excluded_uri_domains pki:permitted_uri_domains pki:street_address pki:uri_sans secret:hosts
         ssh:critical_options ssh:public_key sys/audit-search:remote_address sys/join-token:hosts
-        sys/why-denied:remote_address totp:url seal/age:recipient audit/syslog:tag
+        sys/why-denied:remote_address totp:url seal/age:recipient audit/syslog:tag auth/gcp:google_certs_endpoint
     """,
     "an identifier that is looked up in a table": """
         database:plugin_name sys/audit-search:device sys/plugins:plugin sys/storage:holder sys/storage:sha256
@@ -47,11 +47,11 @@ REVIEWED = {
         auth/jwt:jwks_url auth/jwt:oidc_discovery_url auth/oidc:jwks_url auth/oidc:oidc_discovery_url
         auth/kubernetes:kubernetes_host aws:iam_endpoint aws:sts_endpoint aws:sts_fallback_endpoints gcp:endpoint
         kubernetes:kubernetes_host rabbitmq:connection_uri secret:url seal/transit:address seal/awskms:endpoint
-        seal/gcpckms:endpoint
+        seal/gcpckms:endpoint auth/azure:graph_url
     """,
     "a host and a port on the network": """
         auth/kerberos:url auth/ldap:url ldap:url auth/radius:host sys/join:api_address sys/join:cluster_address
-        sys/storage:api_address sys/storage:cluster_address
+        sys/storage:api_address sys/storage:cluster_address auth/ldap:rotation_url
     """,
     "a database URL": "database:connection_url secret:connection_url",
     "checked against the node's destinations": """

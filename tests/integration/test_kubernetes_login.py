@@ -10,9 +10,9 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.core_node import CoreNode
 from support.kube_server import ADMIN, KubeServer, kube_server
 
-from holdfast.auth.common import kubernetes_pod
 from holdfast.auth.jwt import JwtMethod
 from holdfast.auth.kubernetes import KubernetesMethod
+from holdfast.core.plugin.helpers import kubernetes_pod
 from holdfast.proto.errors import Unauthenticated, Unavailable
 
 pytestmark = pytest.mark.slow

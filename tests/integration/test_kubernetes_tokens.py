@@ -1,8 +1,10 @@
 """The Kubernetes engine with a real API server."""
 
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
+from urllib.parse import urlsplit
 
 import jwt
 import pytest
@@ -12,6 +14,7 @@ from support.kubernetes_samples import RULES
 from support.mounted_rig import MountedRig
 from support.running import eventually
 
+from holdfast.core.plugin.helpers import kubernetes_pod
 from holdfast.engines.kubernetes import KubernetesEngine
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
@@ -110,3 +113,19 @@ async def test_whatever_is_interrupted_leaves_nothing(kubernetes: KubeServer, mo
     ask = ("update", "creds/web", {"kubernetes_namespace": "shop"})
     made = written(kubernetes, web=MADE)
     assert await nothing_is_left(monkeypatch, KubernetesEngine, made, ask, lambda: objects(kubernetes)) >= 4
+
+
+async def test_the_pods_token_is_used_only_for_its_own_api_server(
+    kubernetes: KubeServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "ca.crt").write_text(kubernetes.ca_pem)
+    (tmp_path / "token").write_text(ADMIN)
+    monkeypatch.setattr(kubernetes_pod, "SERVICE_ACCOUNT", tmp_path)
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", str(urlsplit(kubernetes.url).hostname))
+    monkeypatch.setenv("KUBERNETES_SERVICE_PORT_HTTPS", str(urlsplit(kubernetes.url).port))
+    rig = await MountedRig(KubernetesEngine()).begin({"config": {}})
+    await rig.ask("read", "kubernetes/check")
+    for host, disabled in (("", True), ("https://127.0.0.2:1", False)):
+        await rig.ask("update", "kubernetes/config", {"kubernetes_host": host, "disable_local_ca_jwt": disabled})
+        with pytest.raises(FailedPrecondition, match="no token"):
+            await rig.ask("read", "kubernetes/check")

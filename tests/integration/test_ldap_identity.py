@@ -217,8 +217,7 @@ async def test_kerberos_principals_of_one_entry_are_one_entity(rig: Rig, monkeyp
         "update", "auth/kerberos/config", {"keytab": KEYTAB, "service_account": "HTTP/vault.example.com"}
     )
     await rig.node.ask("update", "auth/kerberos/config/ldap", rig.config)
-    realm = (await rig.node.ask("read", "auth/kerberos/config"))["service_account"].rpartition("@")[2]
-    tickets = iter([TicketVerification(f"{name}@{realm}", name) for name in ("lovelace", "ada")])
+    tickets = iter([TicketVerification(f"{name}@EXAMPLE.COM", name) for name in ("lovelace", "ada")])
     monkeypatch.setattr(kerberos, "verify_ticket", lambda *_: next(tickets))
     first, second = [
         await rig.node.auth("auth/kerberos/login", {"authorization": "Negotiate eA=="}, token="") for _ in range(2)

@@ -12,6 +12,7 @@ from support.core_node import CoreNode
 from support.feature_levels import set_level
 from support.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, self_signed, slapd
 
+from holdfast.auth.common import ldap_search
 from holdfast.auth.ldap import LdapMethod
 from holdfast.core.plugin import FeatureLevel
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
@@ -127,9 +128,8 @@ async def test_what_is_wrong_with_the_directory_is_said_without_a_password(direc
     assert (await login(await node_with({**other, "insecure_tls": True}), "ada"))["client_token"]
     shown = await node.ask("read", "auth/ldap/config")
     assert "not that" not in repr(shown)
-    for config in ({"url": "http://x"}, {"userdn": ""}):
-        with pytest.raises(InvalidArgument):
-            await node.ask("update", "auth/ldap/config", searching(directory, **config))
+    with pytest.raises(InvalidArgument):
+        await node.ask("update", "auth/ldap/config", searching(directory, url="http://x"))
 
 
 def add_person(directory: Slapd, name: str, **attributes: Any) -> None:
@@ -225,8 +225,6 @@ async def test_a_client_certificate_is_presented_and_its_key_is_not_returned(tmp
         {"tls_min_version": "tls10", "tls_max_version": "tls11"},
         {"client_tls_cert": "not PEM"},
         {"client_tls_key": "not PEM"},
-        {"username_as_alias": True, "userfilter": "(mail={{.Username}})"},
-        {"use_token_groups": True, "userdn": "", "upndomain": "example.com"},
     ],
 )
 async def test_settings_that_cannot_be_enforced_are_rejected(directory: Slapd, settings: dict[str, Any]) -> None:
@@ -252,3 +250,66 @@ async def test_diagnose_reports_a_method_that_cannot_check_accounts_at_renewal(d
 
     assert await paths() == []
     assert await paths(binddn="", bindpass="") == ["auth/ldap/config"]
+
+
+async def test_a_group_name_may_contain_a_slash(directory: Slapd) -> None:
+    node = await node_with(searching(directory))
+    await node.ask("update", "auth/ldap/groups/Dev/Ops", {"policies": "deploy"})
+    await node.ask("update", "auth/ldap/users/bob", {"groups": "dev/ops"})
+    assert (await node.ask("list", "auth/ldap/groups"))["keys"] == ["dev/ops", "extra", "ops"]
+    assert "deploy" in (await login(node, "bob"))["policies"]
+    await set_level(node, FeatureLevel.V0_3)
+    with pytest.raises(FailedPrecondition, match="feature level"):
+        await node.ask("update", "auth/ldap/groups/dev/other", {"policies": "deploy"})
+
+
+async def test_case_sensitive_names(directory: Slapd) -> None:
+    node = await node_with(searching(directory, case_sensitive_names=True))
+    await node.ask("update", "auth/ldap/groups/Extra", {"policies": "exact"})
+    await node.ask("update", "auth/ldap/groups/extra", {"policies": "lower"})
+    for name in ("bob", "BOB"):  # the mapping of the directory's spelling cannot be avoided
+        bob = await login(node, name)
+        assert (bob["policies"], bob["metadata"]) == (["default", "exact", "own", "staff"], {"username": name})
+        await node.core.handle(node.request("update", "auth/token/renew-self", token=bob["client_token"]))
+
+
+async def test_rotate_root_never_loses_the_bind_password(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def loses_the_response(*arguments: Any) -> None:
+        ldap_search.set_bind_password(*arguments)
+        raise Unavailable("no response")
+
+    with slapd(tmp_path) as directory:
+        node = await node_with(searching(directory, rotation_url="ldap://127.0.0.1:1"))
+        with pytest.raises(Unavailable, match="cannot be reached"):
+            await node.ask("update", "auth/ldap/config/rotate-root")
+        await login(node, "ada")
+        await node.ask("update", "auth/ldap/config", {"rotation_url": ""})
+        with monkeypatch.context() as patch:
+            patch.setattr("holdfast.auth.ldap.set_bind_password", loses_the_response)
+            with pytest.raises(Unavailable, match="no response"):
+                await node.ask("update", "auth/ldap/config/rotate-root")
+        for _ in range(2):
+            await login(node, "ada")
+            await node.ask("update", "auth/ldap/config/rotate-root")
+        await login(node, "ada")
+        await node.ask("update", "auth/ldap/config", {"bindpass": PASSWORDS["searcher"]})
+        with pytest.raises(Unavailable, match="rejected binddn"):
+            await login(node, "ada")
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"userdn": ""},
+        {"username_as_alias": True, "userfilter": "(mail={{.Username}})"},
+        {"case_sensitive_names": True, "binddn": ""},
+    ],
+)
+async def test_unwise_settings_are_diagnosed_or_forbidden(
+    directory: Slapd, monkeypatch: pytest.MonkeyPatch, settings: dict[str, Any]
+) -> None:
+    node, name = await node_with(searching(directory, **settings)), next(iter(settings))
+    assert name in str(await node.ask("read", "sys/diagnostics"))
+    monkeypatch.setenv("_HOLDFAST_FORBID_INSECURE", "1")
+    with pytest.raises(InvalidArgument, match=name):
+        await node.ask("update", "auth/ldap/config", settings)

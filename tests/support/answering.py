@@ -32,7 +32,7 @@ def answering(answer: Callable[[Asked], tuple[int, bytes]], content_type: str = 
             self.end_headers()
             self.wfile.write(said)
 
-        do_POST = do_GET  # noqa: N815
+        do_POST = do_DELETE = do_GET  # noqa: N815
 
         def log_message(self, *_: object) -> None:
             pass

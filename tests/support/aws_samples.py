@@ -37,6 +37,9 @@ class FakeAws(AwsClient):
         keys = {"AccessKeyId": key.key_id, "SecretAccessKey": key.secret, "SessionToken": "token"}
         return {"Credentials": keys, "AssumedRoleUser": {"Arn": request.role_arn}}
 
+    def user_id(self, root: RootConfig, name: str, until: Deadline) -> str:
+        return "AIDAEXAMPLE"
+
     def change_key(self, root: RootConfig, name: str, current: str, until: Deadline) -> AccessKey:
         if name and name not in self.users:
             raise NothingDone(FailedPrecondition("there is no such user"))
@@ -67,9 +70,8 @@ AWS = Conformance(
     [
         Sample("read", "config/root", refused=NotFound),
         Sample("update", "config/rotate-root", refused=FailedPrecondition),
-        Sample("update", "config/root", {"access_key": "AKIAEXAMPLE"}, refused=InvalidArgument),
         Sample("update", "config/root", {**_ROOT, "iam_endpoint": "ftp://iam.example"}, refused=InvalidArgument),
-        Sample("update", "config/root", {**_ROOT, "username_template": "always"}, refused=InvalidArgument),
+        Sample("update", "config/root", {**_ROOT, "username_template": "{{"}, refused=InvalidArgument),
         Sample("update", "config/root", _ROOT),
         Sample("read", "config/root", answers={"access_key": "AKIAEXAMPLE", "region": "us-west-2", "max_retries": -1}),
         Sample("read", "config/lease", refused=NotFound),

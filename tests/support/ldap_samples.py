@@ -65,7 +65,7 @@ LDAP_ACCOUNTS = Conformance(
         Sample("read", "role/web", refused=NotFound),
         Sample("update", "role/web", {"creation_ldif": CREATION}, refused=InvalidArgument),
         Sample("update", "role/web", {**_ROLE, "creation_ldif": "nonsense"}, refused=InvalidArgument),
-        Sample("update", "role/web", {**_ROLE, "username_template": "always"}, refused=InvalidArgument),
+        Sample("update", "role/web", {**_ROLE, "username_template": "{{"}, refused=InvalidArgument),
         Sample("update", "role/web", _ROLE),
         Sample("update", "role/team/db", _ROLE),
         Sample("read", "role/web", answers={"default_ttl": 3600, "deletion_ldif": DELETION}),

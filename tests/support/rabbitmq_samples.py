@@ -34,7 +34,7 @@ RABBITMQ = Conformance(
         Sample("update", "config/connection", {"username": "engine"}, refused=InvalidArgument),
         Sample("update", "config/connection", {**_CONNECTION, "username": "other"}, refused=FailedPrecondition),
         Sample("update", "config/connection", {**_CONNECTION, "connection_uri": "amqp://mq"}, refused=InvalidArgument),
-        Sample("update", "config/connection", {**_CONNECTION, "username_template": "x"}, refused=InvalidArgument),
+        Sample("update", "config/connection", {**_CONNECTION, "username_template": "{{"}, refused=InvalidArgument),
         Sample("update", "config/connection", _CONNECTION),
         Sample("update", "config/connection", {**_CONNECTION, "verify_connection": False}),
         Sample("read", "config/lease", refused=NotFound),

@@ -218,6 +218,17 @@ CERT = Conformance(  # test_certificate_login.py shows certificates
 AWS = Conformance(  # test_aws_login.py asks moto's server
     AwsMethod,
     [
+        Sample("update", "config/rotate-root", refused=FailedPrecondition),
+        *(
+            sample
+            for name in ("identity-accesslist", "identity-whitelist", "roletag-denylist", "roletag-blacklist")
+            for sample in (
+                Sample("update", f"config/tidy/{name}", {"safety_buffer": "1h"}),
+                Sample("read", f"config/tidy/{name}", answers={"safety_buffer": 3600}),
+                Sample("delete", f"config/tidy/{name}"),
+                Sample("update", f"tidy/{name}"),
+            )
+        ),
         Sample("read", "config/client", refused=NotFound),
         Sample("update", "config/client", {"sts_endpoint": "sts.example.com"}, refused=InvalidArgument),
         Sample("update", "config/client", {"sts_endpoint": "http://127.0.0.1:1", "secret_key": _PASSWORD}),
@@ -264,6 +275,7 @@ AWS = Conformance(  # test_aws_login.py asks moto's server
 AZURE = Conformance(  # test_auth_clouds.py has keys to fetch
     AzureMethod,
     [
+        Sample("update", "rotate-root", refused=FailedPrecondition),
         Sample("read", "config", refused=NotFound),
         Sample("update", "login", {"role": "web", "jwt": _SHOWN}, refused=FailedPrecondition),
         Sample(
@@ -284,14 +296,16 @@ AZURE = Conformance(  # test_auth_clouds.py has keys to fetch
 GCP = Conformance(  # as above
     GcpMethod,
     [
+        Sample("update", "config/rotate-root", refused=FailedPrecondition),
         Sample("read", "config", refused=NotFound),
-        Sample("update", "login", {"role": "web", "jwt": _SHOWN}, refused=FailedPrecondition),
         Sample("update", "config", {"custom_endpoint": {"api": "ftp://x"}}, refused=InvalidArgument),
         Sample("update", "config", {"custom_endpoint": {"api": "http://127.0.0.1:1"}, "iam_alias": "unique_id"}),
         Sample("read", "config", answers={"iam_alias": "unique_id"}),
-        Sample("update", "role/web", {"type": "gce"}, refused=InvalidArgument),
+        Sample("update", "role/web", {"type": "iam"}, refused=InvalidArgument),
         Sample("update", "role/web", {"type": "gce", "bound_projects": "shop"}),
-        Sample("read", "role/web", answers={"bound_projects": ["shop"]}),
+        Sample("update", "role/web/labels", {"add": "a:b,c:d", "remove": "c"}),
+        Sample("update", "role/web/service-accounts", {"add": "a@b"}, refused=InvalidArgument),
+        Sample("read", "role/web", answers={"bound_projects": ["shop"], "bound_labels": {"a": "b"}}),
         Sample("list", "role", answers={"keys": ["web"]}),
         Sample("list", "roles", answers={"keys": ["web"]}),
         Sample("delete", "role/web"),
@@ -342,11 +356,12 @@ KEYTAB = (  # of HTTP/vault.example.com in EXAMPLE.COM, without a key
 KERBEROS = Conformance(  # test_kerberos_login.py has tickets of a real server
     KerberosMethod,
     [
+        Sample("read", "login"),
         Sample("read", "config", refused=NotFound),
         Sample("update", "login", {"authorization": "Negotiate YQ=="}, refused=FailedPrecondition),
         Sample("update", "config", {"keytab": KEYTAB, "service_account": "HTTP/x"}, refused=InvalidArgument),
         Sample("update", "config", {"keytab": KEYTAB, "service_account": "HTTP/vault.example.com"}),
-        Sample("read", "config", answers={"service_account": "HTTP/vault.example.com@EXAMPLE.COM"}),
+        Sample("read", "config", answers={"service_account": "HTTP/vault.example.com"}),
         Sample("read", "config/ldap", refused=NotFound),
         Sample("update", "config/ldap", {"url": "ldaps://127.0.0.1:1", "userdn": "dc=example"}),
         Sample("read", "config/ldap", answers={"userdn": "dc=example"}),
@@ -361,6 +376,7 @@ KERBEROS = Conformance(  # test_kerberos_login.py has tickets of a real server
 LDAP = Conformance(  # test_ldap_login.py asks a real directory
     LdapMethod,
     [
+        Sample("update", "config/rotate-root", refused=FailedPrecondition),
         Sample("read", "config", refused=NotFound),
         Sample("update", "login/ada", {"password": _PASSWORD}, refused=FailedPrecondition),
         Sample("update", "config", {"url": "http://ldap.example.com", "userdn": "dc=example"}, refused=InvalidArgument),

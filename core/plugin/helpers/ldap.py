@@ -7,15 +7,17 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Annotated, Any, TypeVar
 
 import msgspec
 
 from holdfast.common.insecure import Risk, is_loopback
 from holdfast.common.tls import client_context, load_client_certificate
-from holdfast.core.plugin.contract import StorageView
-from holdfast.core.plugin.fields import Boolean, Field, Text
-from holdfast.core.plugin.helpers.http_json import split
+from holdfast.core.plugin.contract import HandlerContext, StorageView
+from holdfast.core.plugin.declared import Written, no_effect, updated
+from holdfast.core.plugin.fields import Boolean, Duration, Text
+from holdfast.core.plugin.forms import Defaulted
+from holdfast.core.plugin.helpers.http_json import split, trust_of
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.feature_level import FeatureLevel
 
@@ -24,43 +26,81 @@ _TLS_VERSIONS = ("tls10", "tls11", "tls12", "tls13")
 _DEREFERENCE = {"never": "NEVER", "searching": "SEARCH", "finding": "FINDING_BASE", "always": "ALWAYS"}
 """ldap3's name for each value of dereference_aliases."""
 
-CONNECTION_FIELDS: Mapping[str, Field] = {
-    "tls_min_version": Text(
-        "Minimum TLS version. Versions below TLS 1.2 are never used.", choices=_TLS_VERSIONS, default="tls12"
-    ),
-    "tls_max_version": Text("Maximum TLS version: tls12 or tls13.", choices=_TLS_VERSIONS, default="tls13"),
-    "client_tls_cert": Text("PEM-encoded client certificate to present to the LDAP server.", bytes_max=64 * 1024),
-    "client_tls_key": Text(
-        "PEM-encoded private key of client_tls_cert. It is never returned.", bytes_max=16 * 1024, secret=True
-    ),
-    "insecure_tls": Boolean("Do not verify the LDAP server's certificate (insecure).", default=False),
-    "dereference_aliases": Text(
-        "When searches follow LDAP alias entries. Defaults to never.", choices=tuple(_DEREFERENCE)
-    ),
+USERS = "({{.UserAttr}}={{.Username}})"
+GROUPS = "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN}}))"
+"""The default user and group filters."""
+
+VAULT_DEFAULTS: Mapping[str, Any] = {
+    "request_timeout": 90,
+    "tls_max_version": "tls12",
+    "userfilter": USERS,
+    "groupfilter": GROUPS,
 }
-"""The connection parameters of the LDAP secrets engine and auth methods. They need every node to run 0.3 or later."""
+"""The defaults of a new configuration that differ in Vault mode."""
+
+_SINCE_0_3 = (
+    "tls_min_version",
+    "tls_max_version",
+    "client_tls_cert",
+    "client_tls_key",
+    "insecure_tls",
+    "dereference_aliases",
+)
+
+E = TypeVar("E", bound="LdapEndpoint")
 
 
 class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
     """An LDAP endpoint.
 
-    url: one URL, or several separated by commas and tried in order.
-    certificate: the trusted CA certificates in PEM; empty for the system's.
-    request_timeout: in seconds.
-    `CONNECTION_FIELDS` describes the other fields. The defaults in this class apply to stored records that lack those
-    fields, and may differ from the defaults for a new configuration.
+    The defaults in this class apply to stored records that lack a field. `updated_endpoint` has those that differ for
+    a new configuration.
     """
 
-    url: str
-    starttls: bool = False
-    certificate: str = ""
-    request_timeout: int = 10
-    tls_min_version: str = "tls12"
-    tls_max_version: str = "tls13"
-    client_tls_cert: str = ""
-    client_tls_key: str = ""
-    dereference_aliases: str = "always"
-    insecure_tls: bool = False
+    url: Annotated[
+        str,
+        Text("LDAP server URL: ldaps://HOST, or ldap://HOST with starttls. Comma-separated URLs are tried in order."),
+    ] = "ldap://127.0.0.1"
+    starttls: Annotated[bool, Boolean("Upgrade ldap:// connections with StartTLS before sending any request.")] = False
+    certificate: Annotated[
+        str,
+        Text(
+            "PEM-encoded CA certificates that verify the LDAP server. Defaults to the system's CAs.",
+            bytes_max=64 * 1024,
+        ),
+    ] = ""
+    request_timeout: Annotated[
+        int, Duration("Timeout of an LDAP request. A login waits at most 20 seconds, and a secrets engine 10.")
+    ] = 10
+    connection_timeout: Annotated[int, Duration("Timeout for connecting, if shorter than request_timeout.")] = 30
+    tls_min_version: Annotated[
+        str,
+        Defaulted(
+            "Minimum TLS version. Versions below TLS 1.2 are never used.", choices=_TLS_VERSIONS, fallback="tls12"
+        ),
+    ] = "tls12"
+    tls_max_version: Annotated[
+        str, Defaulted("Maximum TLS version: tls12 or tls13.", choices=_TLS_VERSIONS, fallback="tls13")
+    ] = "tls13"
+    client_tls_cert: Annotated[
+        str, Text("PEM-encoded client certificate to present to the LDAP server.", bytes_max=64 * 1024)
+    ] = ""
+    client_tls_key: Annotated[
+        str, Text("PEM-encoded private key of client_tls_cert. It is never returned.", bytes_max=16 * 1024, secret=True)
+    ] = ""
+    dereference_aliases: Annotated[
+        str,
+        Defaulted(
+            "When searches follow LDAP alias entries. Defaults to never.", choices=tuple(_DEREFERENCE), fallback="never"
+        ),
+    ] = "always"
+    insecure_tls: Annotated[bool, Boolean("Do not verify the LDAP server's certificate (insecure).")] = False
+    deny_null_bind: Annotated[bool, Boolean(no_effect("an empty password is always rejected"))] = True
+    written: Written = ()
+
+    def connect_timeout_s(self, request_timeout_s: int) -> int:
+        """Return the timeout for connecting, given the effective timeout of a request."""
+        return min(self.connection_timeout or request_timeout_s, request_timeout_s)
 
     @property
     def alias_mode(self) -> str:
@@ -115,28 +155,29 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
         return [url.strip() for url in self.url.split(",") if url.strip()]
 
 
-async def connection_settings(
-    view: StorageView, data: Mapping[str, Any], before: LdapEndpoint | None
-) -> dict[str, Any]:
-    """Return the values of `CONNECTION_FIELDS` to store for a configuration write.
+async def updated_endpoint(ctx: HandlerContext, view: StorageView, before: E | type[E], gated: Iterable[str]) -> E:
+    """Return a configuration with a request's parameters applied. Raises InvalidArgument or FailedPrecondition.
 
-    before: the stored configuration, if any. If the request sends a client certificate but no key, the stored key is
-        retained. If it sends neither, the stored key is removed.
+    before: the stored configuration, or its class. gated: the subclass's settings that releases before 0.3.0 ignore.
+    The stored client key is retained as long as there is a client certificate.
     """
-    settings = {name: data[name] or field.default for name, field in CONNECTION_FIELDS.items()}
-    if before is not None and settings["client_tls_key"] in ("", before.client_tls_key):
-        settings["client_tls_key"] = before.client_tls_key if settings["client_tls_cert"] else ""
-    if not settings["dereference_aliases"]:
-        settings["dereference_aliases"] = "never" if await view.feature_level() >= FeatureLevel.V0_3 else "always"
-    return settings
-
-
-async def check_feature_level(view: StorageView, endpoint: LdapEndpoint, names: Iterable[str]) -> None:
-    """Raise FailedPrecondition if one of the named settings is in use while an older node could ignore it."""
-    defaults = {field.name: field.default for field in msgspec.structs.fields(endpoint)}
-    for name in names:
-        if getattr(endpoint, name) != defaults[name]:
-            (await view.feature_level()).require(FeatureLevel.V0_3, name)
+    sent, level = {name: value for name, value in ctx.data.items() if value is not None}, await view.feature_level()
+    if isinstance(before, type):
+        sent = {**(VAULT_DEFAULTS if ctx.like_vault else {}), **sent}
+        sent.setdefault("dereference_aliases", "never" if level >= FeatureLevel.V0_3 else None)
+    if not sent.get("dereference_aliases") and level < FeatureLevel.V0_3:
+        sent["dereference_aliases"] = None
+    key = sent.pop("client_tls_key", "")
+    after = updated(before, sent)
+    key = key or (after.client_tls_key if after.client_tls_cert else "")
+    after = msgspec.structs.replace(after, client_tls_key=key)
+    after.check()
+    trust_of(after.certificate, "certificate")
+    defaults = {field.name: field.default for field in msgspec.structs.fields(after)}
+    for name in (*_SINCE_0_3, *gated):
+        if getattr(after, name) != defaults[name]:
+            level.require(FeatureLevel.V0_3, name)
+    return after
 
 
 def open_connection(connection: Any, endpoint: LdapEndpoint) -> None:

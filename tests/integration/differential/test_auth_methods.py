@@ -109,6 +109,7 @@ def compare_clouds(api: Session) -> None:
     endpoints = dict.fromkeys(("endpoint", "sts_endpoint", "iam_endpoint"), NOWHERE)
     api.configure("auth/aws/config/client", access_key="test", secret_key="test", sts_region="us-east-1", **endpoints)
     api.configure("auth/aws/config/identity", iam_alias="role_id")
+    api.configure("auth/aws/config/identity", iam_metadata=None)
     principal = "arn:aws:iam::123456789012:user/web"
     role = {"auth_type": "iam", "bound_iam_principal_arn": principal, "resolve_aws_unique_ids": False}
     api.crud("auth/aws/role", role, TTL)

@@ -22,13 +22,10 @@ from support.samples import KEYTAB
 from support.slapd import BASE, PASSWORDS, SEARCHER, slapd
 from support.vault_snapshots import Api, RaftVault
 
-from holdfast.client.migration.snapshot.fields import Fields
-from holdfast.client.migration.snapshot.translators.auth import aws, azure, gcp
-
 UNREACHABLE = "http://127.0.0.1:1"
 PASSWORD = "first-pässword"
 TOKEN = {"token_policies": ["app"], "token_ttl": 1200, "token_max_ttl": 7200, "token_bound_cidrs": ["127.0.0.0/8"]}
-LOGINS = ("approle", "userpass", "jwt", "kubernetes", "ldap", "github", "aws iam", "aws ec2")
+LOGINS = ("approle", "userpass", "jwt", "kubernetes", "ldap", "nested ldap", "github", "aws iam", "aws ec2")
 COMPARED = (
     "approle/role/web",
     "approle/role/web/role-id",
@@ -43,6 +40,11 @@ COMPARED = (
     "ldap/config",
     "ldap/groups/ops",
     "ldap/users/ada",
+    "nested/config",
+    "nested/groups/Sales/contractors",
+    "aws/config/tidy/identity-accesslist",
+    "aws/config/tidy/roletag-denylist",
+    "azure/config",
     "cert/config",
     "cert/certs/web",
     "cert/certs/ocsp",
@@ -113,7 +115,7 @@ def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
     providers.url = stack.enter_context(answering(providers.respond))
     providers.aws_url = stack.enter_context(answering(providers.respond_as_aws, "text/xml"))
     for method in {path.partition("/")[0] for path in COMPARED}:
-        vault.write(f"sys/auth/old-{method}", type=method)
+        vault.write(f"sys/auth/old-{method}", type="ldap" if method == "nested" else method)
     held: dict[str, Any] = {"logins": {}, "providers": providers}
     for fill_methods in (_fill_stored, _fill_jwt, _fill_directories, _fill_cert, _fill_aws, _fill_other_providers):
         fill_methods(vault, stack, held)
@@ -199,10 +201,11 @@ def _fill_directories(vault: RaftVault, stack: ExitStack, held: dict[str, Any]) 
     for method in ("ldap", "kerberos"):
         _write(vault, f"{method}/groups/ops", policies="ops")
     held["logins"]["ldap"] = "ldap/login/ada", {"password": PASSWORDS["ada"]}
-    vault.write("sys/auth/old-nested", type="ldap")
-    _write(vault, "nested/config", **config)
-    _write(vault, "nested/groups/sales/contractors", policies="denies")
-    held["logins"]["withheld ldap"] = "nested/login/bob", {"password": PASSWORDS["bob"]}
+    _write(vault, "nested/config", **config, case_sensitive_names=True, connection_timeout=7, password_policy="strong")
+    _write(vault, "nested/groups/Sales/contractors", policies="denies")
+    _write(vault, "nested/groups/sales/contractors", policies="other")
+    _write(vault, "nested/users/bob", groups="Sales/contractors")
+    held["logins"]["nested ldap"] = "nested/login/bob", {"password": PASSWORDS["bob"]}
     server = {"host": "127.0.0.1", "port": 1, "secret": "shared", "nas_identifier": "vault"}
     _write(vault, "radius/config", **server, unregistered_user_policies="guest", **TOKEN)
     _write(vault, "radius/users/ada", policies="own")
@@ -222,6 +225,10 @@ def _fill_aws(vault: RaftVault, stack: ExitStack, held: dict[str, Any]) -> None:
     providers, signer = held["providers"], Vouching()
     endpoints = dict.fromkeys(("endpoint", "iam_endpoint", "sts_endpoint"), providers.aws_url)
     _write(vault, "aws/config/client", **endpoints, access_key="fake", secret_key="fake", sts_region="us-east-1")
+    unused = {"max_retries": 0, "identity_token_ttl": 60, "disable_automated_rotation": True}
+    _write(vault, "aws/config/client", allowed_sts_header_values=["x-trace"], **unused)
+    for name in ("identity-accesslist", "roletag-denylist"):
+        _write(vault, f"aws/config/tidy/{name}", safety_buffer=60, disable_periodic_tidy=True)
     _write(vault, "aws/config/identity", ec2_alias="instance_id", iam_metadata=["canonical_arn"])
     _write(vault, "aws/config/certificate/region", aws_public_cert=_base64(signer.pem), type="identity")
     other_account = f"2{ACCOUNT[1:]}"
@@ -256,7 +263,7 @@ def _fill_other_providers(vault: RaftVault, stack: ExitStack, held: dict[str, An
 
     # An import adds the cloud's endpoints to these two records, so they are kept out of the snapshot.
     _write(vault, "azure/config", tenant_id="tenant", resource=UNREACHABLE, client_id="id", client_secret="fake")
-    held["azure config"] = _take_config_record(vault, "azure")
+    _write(vault, "azure/config", environment="AzureChinaCloud", retry_delay=9, identity_token_ttl=60)
     _write(vault, "azure/role/web", bound_subscription_ids=["sub"], bound_resource_groups=["shop"], **TOKEN)
 
     key = rsa.generate_private_key(65537, 2048).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
@@ -264,18 +271,11 @@ def _fill_other_providers(vault: RaftVault, stack: ExitStack, held: dict[str, An
     credentials = {"client_email": account, "private_key": key.decode(), "private_key_id": "1", "project_id": "shop"}
     endpoints = dict.fromkeys(("api", "compute"), UNREACHABLE)
     _write(vault, "gcp/config", credentials=json.dumps(credentials), custom_endpoint=endpoints)
-    held["gcp config"] = _take_config_record(vault, "gcp")
-    _write(vault, "gcp/config", custom_endpoint=endpoints, gce_alias="instance_id")
+    _write(vault, "gcp/config", custom_endpoint=endpoints, gce_alias="instance_id", gce_metadata="zone")
     _write(vault, "gcp/role/iam", type="iam", bound_service_accounts=[account], max_jwt_exp=600, **TOKEN)
+    _write(vault, "gcp/config", service_account_email=account, identity_token_ttl=60)
+    _write(vault, "gcp/role/iam", add_group_aliases=True)
     _write(vault, "gcp/role/gce", type="gce", bound_projects=["shop"], bound_zones=["a-b"], bound_labels=["k:v"])
-
-
-def _take_config_record(vault: RaftVault, method: str) -> Any:
-    """Return the stored configuration of an auth method, and delete it from Vault."""
-    path = f"sys/raw/auth/{vault.read('sys/auth')[f'old-{method}/']['uuid']}/config"
-    record = json.loads(vault.read(path)["value"])
-    vault.call("DELETE", path)
-    return record
 
 
 def _base64(text: str) -> str:
@@ -329,7 +329,7 @@ class TestAuthMethods:
         response = _log_in(cluster, "approle/login", {**held["approle"]["local"], "secret_id": created["secret_id"]})
         assert response.json()["auth"]["lease_duration"] == 3600
 
-    @pytest.mark.parametrize("name", ["withheld approle", "withheld ldap"])
+    @pytest.mark.parametrize("name", ["withheld approle"])
     def test_a_lost_restriction_withholds_logins_and_tokens(self, cluster: Api, held: Any, name: str) -> None:
         assert not _log_in(cluster, *held["logins"][name]).ok
         token = held["issued"][name]["client_token"]
@@ -338,28 +338,12 @@ class TestAuthMethods:
     def test_the_report_names_what_is_withheld_and_nothing_else(self, imported: Any) -> None:
         findings = [item for item in imported.findings("auth/old-") if item["severity"] != "note"]
         assert sorted((item["severity"], item["kind"], item["name"].partition(" ")[0]) for item in findings) == [
-            ("withheld", "auth method", "auth/old-nested/"),
             ("withheld", "auth role", "auth/old-approle/labelled"),
-            ("withheld", "policy mapping", "auth/old-nested/groups/sales/contractors"),
             ("withheld", "token", "auth/old-approle/login"),
-            ("withheld", "token", "auth/old-nested/login/bob"),
         ]
 
-    def test_cloud_credentials_are_converted_with_vaults_default_endpoints(self, cluster: Api, held: Any) -> None:
-        fields = Fields(held["azure config"])
-        azure.convert_config(fields)
-        config = fields.finish()
-        assert config["jwks_url"] == "https://login.microsoftonline.com/tenant/discovery/keys"
-        assert config["client_secret"] == "fake"
-        endpoints = {name: UNREACHABLE for name in config if name.endswith("_url")}
-        assert not cluster.write("auth/old-azure/config", **config | endpoints).get("warnings")
-
-        config = gcp.convert_config(held["gcp config"])
-        assert config["credentials"]["token_uri"] == "https://oauth2.googleapis.com/token"
-        config["credentials"]["token_uri"] = UNREACHABLE
-        cluster.write("auth/old-gcp/config", **config)
+    def test_a_service_account_key_is_imported(self, cluster: Api) -> None:
         assert cluster.read("auth/old-gcp/config")["client_email"] == "vault@shop.iam.gserviceaccount.com"
-        assert aws.convert_client_config({})["sts_endpoint"] == "https://sts.amazonaws.com"
 
     def test_a_locked_user_stays_locked(self, cluster: Api) -> None:
         assert "locked" in _log_in(cluster, "userpass/login/locked", {"password": PASSWORD}).json()["errors"][0]

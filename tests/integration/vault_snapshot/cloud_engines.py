@@ -25,6 +25,7 @@ KUBERNETES_ROLES: dict[str, dict[str, Any]] = {
     "bound": {"kubernetes_role_name": "view", "kubernetes_role_type": "ClusterRole", "extra_labels": {"a": "b"}},
     "generated": {"generated_role_rules": RULES, "token_default_ttl": "1h", "token_max_ttl": "2h"},
 }
+UNUSED = {"identity_token_ttl": 60, "disable_automated_rotation": True}
 
 
 def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
@@ -42,7 +43,7 @@ def _fill_aws(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
     }  # fmt: skip
     for mount in (AWS, FEDERATED):
         vault.write(f"sys/mounts/{mount}", type="aws")
-        vault.write(f"{mount}/config/root", **root)
+        vault.write(f"{mount}/config/root", **root, **UNUSED)
         vault.write(
             f"{mount}/roles/user", credential_type="iam_user", policy_document=POLICY, user_path="/apps/",
             iam_tags={"team": "shop"},
@@ -98,7 +99,8 @@ def _fill_gcp(vault: RaftVault, stack: ExitStack, model_lease_id: str) -> dict[s
     cloud = stack.enter_context(google_cloud())
     vault.write(f"sys/mounts/{GCP}", type="gcp")
     credentials = {**json.loads(cloud.config()["credentials"]), "type": "service_account"}
-    vault.write(f"{GCP}/config", credentials=json.dumps(credentials), ttl="1h", max_ttl="3h")
+    vault.write(f"{GCP}/config", credentials=json.dumps(credentials), ttl="1h", max_ttl="3h", **UNUSED)
+    vault.write(f"{GCP}/config", service_account_email=ENGINE)
     storage, email = raw_prefix(vault, GCP), "shop@shop.iam.gserviceaccount.com"
     cloud.accounts[email] = dict.fromkeys(("tokens", "leased"), cloud.accounts[ENGINE]["first"])
     account, keys = {"Project": "shop", "EmailOrId": email}, f"projects/shop/serviceAccounts/{email}/keys"
@@ -139,8 +141,7 @@ class TestCloudEngines:
         ],
     )
     def test_the_configuration_and_the_roles_are_the_same(self, vault: Api, cluster: Api, path: str) -> None:
-        ignored = ["service_account_email"] if path == f"{GCP}/config" else []  # Vault reports it only for federation
-        assert not differences(vault, cluster, path, *ignored)
+        assert not differences(vault, cluster, path)
 
     def test_a_rabbitmq_role_is_the_same(self, vault: Api, cluster: Api) -> None:
         stored = read_raw(vault, f"{raw_prefix(vault, RABBITMQ)}/role/app")  # reading it fails in an audited Vault

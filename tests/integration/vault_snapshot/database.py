@@ -35,7 +35,7 @@ def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
     for name, settings in {
         "main": {"max_open_connections": 3, "username_template": "v-{{.RoleName}}-{{random 12}}"},
         "interrupted": {"root_rotation_statements": FAILING},
-        "unique-by-time": {"username_template": "v-{{unix_time}}"},
+        "unique-by-time": {"username_template": "v-{{unix_time}}", "disable_escaping": True, "ttl": "1h"},
     }.items():
         server.sql(f"""CREATE ROLE "{name}-admin" SUPERUSER LOGIN PASSWORD 'first'""")
         login = {"username": f"{name}-admin", "password": "first"}
@@ -140,7 +140,6 @@ class TestDatabase:
             (held["of_withheld"]["lease_id"], "note"),
             (f"{MOUNT}/keys", "withheld"),
             (f"{MOUNT}/mssql", "left_out"),
-            (f"{MOUNT}/unique-by-time", "left_out"),
         ]
 
 
@@ -149,8 +148,12 @@ class TestActivatedDatabase:
     def test_the_rotated_root_password_creates_users(self, cluster: Api, held: Any) -> None:
         assert can_log_in(held["server"], cluster.read(f"{MOUNT}/creds/reader"))
 
-    def test_a_connection_survives_the_rejection_of_its_username_template(self, cluster: Api) -> None:
+    def test_a_connection_keeps_its_template_and_unused_details(self, cluster: Api) -> None:
         cluster.write(f"{MOUNT}/reset/unique-by-time")
+        details = cluster.read(f"{MOUNT}/config/unique-by-time")["connection_details"]
+        assert (
+            details.items() >= {"username_template": "v-{{unix_time}}", "disable_escaping": True, "ttl": "1h"}.items()
+        )
 
     def test_a_renewal_extends_the_user_up_to_the_maximum_ttl(self, cluster: Api, held: Any) -> None:
         lease = held["renewed"]

@@ -9,10 +9,10 @@ import pytest
 from botocore import exceptions
 from support.core_node import CoreNode
 
-from holdfast.auth.aws import api, configuration, documents, role, signed_request
+from holdfast.auth.aws import api, configuration, documents, signed_request
 from holdfast.auth.aws.engine import AwsMethod
 from holdfast.auth.common.rejections import LoginRejected
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unauthenticated, Unavailable
 
 ACCOUNT, REGION = "123456789012", "eu-west-1"
 ARN = f"arn:aws:iam::{ACCOUNT}:"
@@ -65,8 +65,7 @@ async def renew(node: CoreNode, token: str) -> None:
 
 
 @pytest.mark.parametrize("iam", [False, True])
-async def test_every_binding_is_checked_at_login_and_renewal(monkeypatch: pytest.MonkeyPatch, iam: bool) -> None:
-    monkeypatch.setattr(role, "_check_can_match", lambda _: None)  # as in roles that are already stored
+async def test_every_binding_is_checked_at_login_and_renewal(iam: bool) -> None:
     node = await node_with((INFERRED if iam else EC2) | BINDINGS)
     for name, value in BINDINGS.items():
         await change(node, **BINDINGS)
@@ -152,18 +151,28 @@ async def test_a_mistyped_tag_is_not_accepted_into_the_deny_list(aws: SimpleName
         {"bound_region": "us-east-1"},
     ],
 )
-async def test_a_binding_that_cannot_match_is_rejected_and_diagnosed(
+async def test_a_binding_that_cannot_match_is_diagnosed_or_forbidden(
     monkeypatch: pytest.MonkeyPatch, binding: dict[str, str]
 ) -> None:
-    with monkeypatch.context() as released:
-        released.setattr(role, "_check_can_match", lambda _: None)
-        node = await node_with(INFERRED | binding)
+    node = await node_with(INFERRED | binding)
     findings = (await node.ask("read", "sys/diagnostics"))["findings"]
     assert sum(finding["path"] == "auth/aws/role/web" for finding in findings) == 2  # the binding and the inference
     with pytest.raises(Unauthenticated):
         await login(node, iam=True)
-    with pytest.raises(InvalidArgument):
+    monkeypatch.setenv("_HOLDFAST_FORBID_INSECURE", "1")
+    with pytest.raises(InvalidArgument, match="can never match"):
         await change(node, **binding)
+
+
+async def test_tidy_removes_only_entries_that_expired_before_the_safety_buffer() -> None:
+    node = await node_with(EC2, max_lease_ttl="1h")
+    await login(node)
+    node.time += 7200
+    await node.ask("update", "auth/aws/tidy/identity-accesslist")
+    await node.ask("read", "auth/aws/identity-accesslist/i-1")
+    await node.ask("update", "auth/aws/tidy/identity-whitelist", {"safety_buffer": 60})
+    with pytest.raises(NotFound):
+        await node.ask("read", "auth/aws/identity-accesslist/i-1")
 
 
 @pytest.mark.parametrize(

@@ -246,14 +246,8 @@ async def test_a_service_account_logs_in_with_a_token_that_it_has_signed(cloud: 
     [
         {},
         {"type": "iam"},
-        {"type": "gce"},
         {"type": "gce", "bound_projects": "a", "bound_labels": "a"},
         {"type": "iam", "bound_service_accounts": ACCOUNT, "bound_zones": "a"},
-        {"type": "iam", "bound_service_accounts": "*"},
-        {"type": "gce", "bound_service_accounts": "*"},
-        {"type": "gce", "bound_projects": "shop", "bound_zones": "europe-*"},
-        {"type": "iam", "bound_service_accounts": "*@shop.iam.gserviceaccount.com"},
-        {"type": "iam", "bound_service_accounts": f"*,{ACCOUNT}"},
     ],
 )
 async def test_a_role_of_google_that_cannot_work_is_refused(cloud: Cloud, role: dict[str, Any]) -> None:
@@ -276,3 +270,44 @@ async def test_a_binding_is_enforced_under_its_deprecated_name(cloud: Cloud, old
     await refused(node, "gcp", instance(node))
     with pytest.raises(InvalidArgument, match="deprecated name"):
         await node.ask("update", "auth/gcp/role/web", {old: "x", new: "y"})
+
+
+async def write_credentials(node: CoreNode, cloud: Cloud, **more: Any) -> None:
+    pem = KEYS["account"].private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
+    key = {"client_email": ACCOUNT, "private_key": pem, "token_uri": f"{cloud.url}/token"}
+    endpoints = dict.fromkeys(("compute", "iam", "crm"), cloud.url)
+    await node.ask("update", "auth/gcp/config", {"credentials": key, "custom_endpoint": endpoints, **more})
+
+
+@pytest.mark.parametrize(
+    ("role", "resource"),
+    [
+        ({"type": "gce"}, "/compute/v1/projects/shop/zones/europe-west3-a/instances/web-1"),
+        ({"type": "iam", "bound_service_accounts": f"*,{ACCOUNT}"}, "/v1/projects/-/serviceAccounts/1001"),
+    ],
+)
+async def test_an_unbound_gcp_role_accepts_only_what_the_credentials_can_read(
+    cloud: Cloud, role: dict[str, str], resource: str
+) -> None:
+    node = await gcp(cloud, **role)
+    assert "in any project" in str(await node.ask("read", "sys/diagnostics"))
+    assert "write credentials" in await refused(node, "gcp", instance(node))
+    await write_credentials(node, cloud)
+    await refused(node, "gcp", instance(node))
+    cloud.machines[resource] = {"id": "42"}
+    await login(node, "gcp", instance(node))
+
+
+async def test_gcp_group_aliases_and_alias_metadata(cloud: Cloud) -> None:
+    node = await gcp(cloud, type="gce", bound_projects="shop", add_group_aliases=True)
+    await write_credentials(node, cloud, gce_metadata="zone")
+    cloud.machines["/v1/projects/shop:getAncestry"] = {"ancestor": [{"resourceId": {"type": "folder", "id": "7"}}]}
+    accessor = (await node.ask("read", "sys/auth"))["gcp/"]["accessor"]
+    for name in ("folder-7", "folder-8", "project-shop"):
+        group = await node.ask("update", "identity/group", {"name": name, "type": "external", "policies": name})
+        alias = {"name": name, "mount_accessor": accessor, "canonical_id": group["id"]}
+        await node.ask("update", "identity/group-alias", alias)
+    found = await login(node, "gcp", instance(node))
+    assert found["identity_policies"] == ["folder-7", "project-shop"]
+    entity = await node.ask("read", f"identity/entity/id/{found['entity_id']}")
+    assert entity["aliases"][0]["metadata"] == {"zone": "europe-west3-a"}

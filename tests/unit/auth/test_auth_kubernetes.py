@@ -13,8 +13,8 @@ from support.feature_levels import set_level
 from support.issuer import Issuer
 from support.stored_state import findings
 
-from holdfast.auth.common import kubernetes_pod
 from holdfast.auth.kubernetes import KubernetesMethod
+from holdfast.core.plugin.helpers import kubernetes_pod
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
 from holdfast.storage.feature_level import FeatureLevel
 

@@ -6,8 +6,6 @@ import pytest
 from support.core_node import CoreNode
 from support.feature_levels import set_level
 
-from holdfast.auth.azure import AzureMethod
-from holdfast.auth.gcp import GcpMethod
 from holdfast.core.plugin import FeatureLevel
 from holdfast.proto.errors import (
     AlreadyExists,
@@ -129,18 +127,3 @@ async def test_the_openapi_document_has_the_tuning_paths_and_the_roots_of_lists(
     paths = (await node.ask("read", "sys/internal/specs/openapi"))["paths"]
     assert {"get", "post"} <= paths["/sys/mounts/{path}/tune"].keys() & paths["/sys/auth/{path}/tune"].keys()
     assert "get" in paths["/secret/metadata"]
-
-
-@pytest.mark.parametrize(
-    ("method", "config", "endpoint"),
-    [(AzureMethod(), {"tenant_id": "t", "resource": "r"}, "jwks_url"), (GcpMethod(), {}, "custom_endpoint")],
-)
-async def test_a_cloud_method_without_an_endpoint_is_stored_but_logins_name_what_is_missing(
-    method: AzureMethod | GcpMethod, config: dict[str, str], endpoint: str
-) -> None:
-    node = await CoreNode(methods=[method]).bootstrap()
-    await node.ask("update", "sys/auth/cloud", {"type": method.type})
-    (warning,) = (await node.core.handle(node.request("update", "auth/cloud/config", config))).warnings
-    assert endpoint in warning
-    with pytest.raises(FailedPrecondition, match=endpoint):
-        await node.ask("update", "auth/cloud/login", {"role": "web", "jwt": "a.b.c"}, token="")

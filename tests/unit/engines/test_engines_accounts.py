@@ -370,12 +370,16 @@ async def test_no_two_static_roles_change_the_key_of_one_user() -> None:
     await rig.ask("update", "aws/static-roles/second", role)
 
 
-async def test_a_star_among_names_that_stands_for_nothing_is_refused() -> None:
+async def test_a_star_among_names_that_stands_for_nothing_grants_nothing() -> None:
     rig = await MountedRig(KubernetesEngine(FakeCluster())).begin({})
-    for namespaces in ("team-*", "shop,*-dev", "Shop"):
+    for namespaces in ("team-*", "shop,*-dev"):
         role = {"allowed_kubernetes_namespaces": namespaces, "service_account_name": "reader"}
-        with pytest.raises(InvalidArgument, match="must contain namespace names"):
-            await rig.ask("update", "kubernetes/roles/web", role)
+        await rig.ask("update", "kubernetes/config", {"kubernetes_host": "https://127.0.0.1:1"})
+        await rig.ask("update", "kubernetes/roles/web", role)
+        assert "can never match" in str(await rig.ask("read", "sys/diagnostics"))
+        for namespace in ("", "team-dev"):
+            with pytest.raises(InvalidArgument, match="a namespace that the role allows"):
+                await rig.ask("update", "kubernetes/creds/web", {"kubernetes_namespace": namespace})
     for resource, given in (("projects/*", "roles/viewer"), ("projects/shop", "roles/storage.*")):
         with pytest.raises(InvalidArgument, match="not a wildcard"):
             bindings.BindingsText("").read(f'resource "{resource}" {{ roles = ["{given}"] }}', "bindings")

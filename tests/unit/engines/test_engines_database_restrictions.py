@@ -175,3 +175,30 @@ def test_statements_are_decoded_only_if_the_result_is_text(text: str, statements
 )
 def test_account_hosts_are_found_in_creation_statements(text: str, hosts: list[str]) -> None:
     assert find_account_hosts([text]) == hosts
+
+
+async def test_a_role_overrides_the_password_policy() -> None:
+    rig = await database()
+    policy = 'length = 9\nrule "charset" { charset = "ab" }'
+    await rig.ask("update", "sys/policies/password/short", {"policy": policy})
+    own = {"credential_config": {"password_policy": "short"}}
+    await rig.ask("update", "database/roles/web", own)
+    await rig.ask("update", "database/static-roles/app", STATIC | own)
+    for path in ("creds/web", "static-creds/app"):
+        assert len((await rig.ask("read", f"database/{path}"))["password"]) == 9
+
+
+async def test_long_revocation_statements_outlive_their_role() -> None:
+    statements, revoked = [f"revoke {index:0200}" for index in range(100)], list[str]()
+
+    class Recording(FakeDriver):
+        async def drop(self, target: Any, users: Any, until: Deadline) -> Any:
+            revoked.extend(text for revocation in users.values() for text in revocation.statements)
+            return dict.fromkeys(users)
+
+    rig = await database(Recording())
+    await rig.ask("update", "database/roles/web", {"revocation_statements": statements})
+    lease_id = (await rig.whole("read", "database/creds/web")).lease_id
+    await rig.ask("delete", "database/roles/web")
+    await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
+    assert revoked == statements

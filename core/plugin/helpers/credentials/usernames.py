@@ -18,6 +18,7 @@ from datetime import datetime
 from functools import partial
 from typing import NoReturn
 
+from holdfast.common import insecure
 from holdfast.common.gotemplate.functions import Function
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.gotemplate.limits import Budget, Expanding
@@ -41,17 +42,26 @@ class TemplateData:
     more: Mapping[str, str] = field(default_factory=dict)
 
 
-def check(template: str, more: Mapping[str, str] | None = None) -> None:
-    """Raise InvalidArgument unless the template generates valid names with a random part.
+def risks(
+    template: str, more: Mapping[str, str] | None = None, *, name: str = "username_template"
+) -> list[insecure.Risk]:
+    """Return a risk if a template has no random part. Raises InvalidArgument unless it generates valid names.
 
-    If two leases shared a name, revoking one would drop the other's user."""
+    template: empty for an engine's default. name: the parameter's name."""
     now = datetime.fromtimestamp(0).astimezone()
-    names = {
-        generate(template, TemplateData("display", "role", now, partial(_repeated, byte), more or {}))
-        for byte in (1, 2)
-    }
-    if len(names) == 1:
-        _refuse("has no random part, so two users could get the same name: add {{random 20}}")
+    samples = (TemplateData("display", "role", now, partial(_repeated, byte), more or {}) for byte in (1, 2))
+    if not template or len({_generate(template, facts, _LENGTH_MAX) for facts in samples}) > 1:
+        return []
+    problem = f"{name} has no random part, so two leases could share a user, which revoking either would drop"
+    return [insecure.Risk(name, problem, "add {{random 20}}")]
+
+
+def check(template: str, more: Mapping[str, str] | None = None) -> None:
+    """Raise InvalidArgument unless the template generates valid names with a random part."""
+    if not template:
+        _refuse("is empty")
+    for risk in risks(template, more):
+        raise InvalidArgument(str(risk), field=risk.field)
 
 
 def plain(text: str) -> str:
@@ -60,7 +70,13 @@ def plain(text: str) -> str:
 
 
 def generate(template: str, facts: TemplateData, *, length_max: int = _LENGTH_MAX) -> str:
-    """Generate a username that needs no quoting. Raises InvalidArgument."""
+    """Generate a username that needs no quoting. Raises InvalidArgument or FailedPrecondition."""
+    if insecure.is_forbidden():
+        insecure.enforce(risks(template, facts.more))
+    return _generate(template, facts, length_max)
+
+
+def _generate(template: str, facts: TemplateData, length_max: int) -> str:
     name = plain(filled(template, facts))
     if not 0 < len(name) <= length_max:
         _refuse(f"generates a name of {len(name)} characters: the length must be 1 to {length_max}")

@@ -11,7 +11,6 @@ from holdfast.client.migration.snapshot.fields import Fields
 from holdfast.client.migration.snapshot.scope import Scope, Step
 from holdfast.client.migration.snapshot.translators.auth.common import (
     CONFIG,
-    drop_setting,
     prerequisite,
     require_batches,
     translate_config,
@@ -23,39 +22,37 @@ _BOUND = (
     "ami_id account_id ec2_instance_id iam_principal_arn iam_role_arn iam_instance_profile_arn region subnet_id vpc_id"
 )
 
+_RECORDS = {
+    "config/certificate/": "aws_public_cert type",
+    "config/sts/": "sts_role external_id",
+    "config/tidy/": "safety_buffer disable_periodic_tidy",
+}
+"""The fields of the records in each folder."""
+
 
 def translate(scope: Scope) -> Iterator[Step]:
     """Yield the lists, the configuration and the roles."""
     yield from require_batches(scope, "EC2 instance", "import/identity-accesslist", "instances", _instances(scope))
     yield from require_batches(scope, "denied role tag", "import/roletag-denylist", "tags", _denied_tags(scope))
     yield from translate_config(scope, _identity_config, "config/identity")
-    for prefix, names in (("config/certificate/", "aws_public_cert type"), ("config/sts/", "sts_role external_id")):
+    for prefix, names in _RECORDS.items():
         for name in scope.records.names(prefix):
             with scope.translating(CONFIG, prefix + name):
-                data = Fields(scope.records.json(prefix + name)).copy_if_set(*names.split()).finish()
-                yield scope.step(CONFIG, prefix + name, prefix + name, data)
-    client: dict[str, Any] = {}
-    with prerequisite(scope, CONFIG, "config/client"):
-        stored = scope.records.optional_json("config/client") or {}
-        client = convert_client_config(stored)
-        yield scope.step(CONFIG, "config/client", "config/client", client, restriction=True)
-        if stored.get("use_sts_region_from_client"):
-            reason = "use_sts_region_from_client: clients must sign their requests for the region of sts_endpoint"
-            drop_setting(scope, "config/client", reason)
-    missing: set[str] = set()
-    yield from translate_roles(scope, partial(_role, client, missing), path="import/role/")
-    if missing:
-        reason = "some roles look up instances or principals, and Holdfast has no default credentials or EC2 endpoint"
-        drop_setting(scope, "config/client", f"{reason}: write {', '.join(sorted(missing))}")
-    scope.records.ignore("config/version", "config/tidy/")
+                data = Fields(scope.records.json(prefix + name)).copy(*names.split()).finish()
+                path = prefix + (name.replace("_", "-") if prefix == "config/tidy/" else name)
+                yield scope.step(CONFIG, prefix + name, path, data)
+    yield from translate_config(scope, _client_config, "config/client")
+    lookups: set[str] = set()
+    yield from translate_roles(scope, partial(_role, lookups), path="import/role/")
+    if lookups and not (scope.records.optional_json("config/client") or {}).get("access_key"):
+        scope.note(CONFIG, "config/client", "there is no access key: give the Holdfast nodes the IAM role of Vault's")
+    scope.records.ignore("config/version")
 
 
-def convert_client_config(stored: dict[str, Any]) -> dict[str, Any]:
-    """Return the parameters of config/client, with the endpoints that Vault uses by default made explicit."""
-    fields = Fields(stored).copy_if_set("access_key", "secret_key", "endpoint", "iam_endpoint")
-    fields.copy_if_set("sts_endpoint", "sts_region", "iam_server_id_header_value", "allowed_sts_header_values")
-    fields.ignore("max_retries", "use_sts_region_from_client", "identity_token_ttl")
-    return {"sts_endpoint": "https://sts.amazonaws.com", "iam_endpoint": "https://iam.amazonaws.com"} | fields.finish()
+def _client_config(fields: Fields) -> None:
+    fields.copy("access_key", "secret_key", "endpoint", "iam_endpoint", "sts_endpoint", "sts_region", "role_arn")
+    fields.copy("iam_server_id_header_value", "allowed_sts_header_values", "use_sts_region_from_client")
+    fields.copy("max_retries", "disable_automated_rotation").seconds("identity_token_ttl")
 
 
 def _identity_config(fields: Fields) -> None:
@@ -66,17 +63,17 @@ def _identity_config(fields: Fields) -> None:
     )
 
 
-def _role(client: dict[str, Any], missing: set[str], fields: Fields) -> None:
-    """Convert a role, and add the parameters that it needs in config/client, but that are not set, to `missing`."""
+def _role(lookups: set[str], fields: Fields) -> None:
+    """Convert a role, and add the AWS services that its logins call to `lookups`."""
     fields.copy_if_set(**{f"bound_{name}": f"bound_{name}_list" for name in _BOUND.split()})
     fields.copy_if_set("role_id", "auth_type", bound_ids="bound_iam_principal_id_list", tag_key="hmac_key")
     fields.copy_if_set("inferred_entity_type", "inferred_aws_region", "role_tag")
     fields.copy("resolve_aws_unique_ids", "allow_instance_migration", "disallow_reauthentication").ignore("version")
     role = fields.parameters
     if role.get("auth_type") == "ec2" or "inferred_entity_type" in role:
-        missing |= {"access_key", "secret_key", "endpoint"} - client.keys()
+        lookups.add("ec2")
     if any(arn.endswith("*") and arn.count("/") > 1 for arn in role.get("bound_iam_principal_arn", ())):
-        missing |= {"access_key", "secret_key"} - client.keys()
+        lookups.add("iam")
 
 
 def _instances(scope: Scope) -> Iterator[tuple[str, dict[str, Any]]]:

@@ -6,7 +6,7 @@ is therefore sent only after all mappings.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from holdfast.client.migration.snapshot.errors import Unsupported
 from holdfast.client.migration.snapshot.fields import Fields
@@ -26,14 +26,13 @@ _MAPPING = "policy mapping"
 
 def translate_ldap(scope: Scope) -> Iterator[Step]:
     """Yield the mappings and the configuration of an LDAP mount."""
-    yield from _translate_mappings(scope, "group/", "groups/")
-    yield from _translate_mappings(scope, "user/", "users/")
-    yield from translate_config(scope, _ldap_config)
+    yield from _translate_ldap_mappings(scope, "config", {"group/": "groups/", "user/": "users/"})
+    yield from translate_config(scope, _ldap_login_config)
 
 
 def translate_kerberos(scope: Scope) -> Iterator[Step]:
     """Yield the mappings, the LDAP configuration and the keytab of a Kerberos mount."""
-    yield from _translate_mappings(scope, "group/", "groups/")
+    yield from _translate_ldap_mappings(scope, "config/ldap", {"group/": "groups/"})
     yield from translate_config(scope, _ldap_config, "config/ldap")
     if "config/ldap" in scope.records:
         yield from translate_config(scope, _kerberos_config)
@@ -57,34 +56,52 @@ def translate_github(scope: Scope) -> Iterator[Step]:
     yield from translate_config(scope, _github_config)
 
 
-def _translate_mappings(scope: Scope, prefix: str, path: str) -> Iterator[Step]:
+def _translate_ldap_mappings(scope: Scope, record: str, paths: Mapping[str, str]) -> Iterator[Step]:
+    """Yield the mappings under each storage prefix. record: the LDAP configuration."""
+    stored = scope.records.peek.optional_json(record)
+    case_sensitive = stored is not None and stored.get("CaseSensitiveNames") is not False
+    if case_sensitive:  # it must apply to the mappings, and without a URL nobody can log in yet
+        with prerequisite(scope, _MAPPING, "case_sensitive_names"):
+            data = {"case_sensitive_names": True, "url": "", "binddn": ""}
+            yield scope.step(_MAPPING, "case_sensitive_names", record, data, restriction=True)
+    for prefix, path in paths.items():
+        yield from _translate_mappings(scope, prefix, path, case_sensitive=case_sensitive)
+
+
+def _translate_mappings(scope: Scope, prefix: str, path: str, *, case_sensitive: bool = False) -> Iterator[Step]:
     for name in scope.records.names(prefix):
         with prerequisite(scope, _MAPPING, path + name):
             fields = Fields(scope.records.json(prefix + name)).ignore("key")
-            if name != name.lower() and scope.mount.type == "ldap":
+            is_folded = not case_sensitive and name != name.lower()
+            if is_folded and scope.mount.type == "ldap":
                 scope.note(_MAPPING, path + name, "skipped, because names are looked up in lower case")
                 continue
-            if name != name.lower() and prefix + name.lower() in scope.records:
+            if is_folded and prefix + name.lower() in scope.records:
                 raise Unsupported("another mapping differs only in letter case, which Holdfast ignores")
-            fields.copy_if_set("value", policies="Policies", groups="Groups")
+            fields.copy("value").copy_if_set(policies="Policies", groups="Groups")
             yield scope.step(_MAPPING, path + name, path + name, fields.finish(), restriction=True)
 
 
 def _ldap_config(fields: Fields) -> None:
     copy_token_parameters(fields)
-    fields.copy_if_set("url", "starttls", "insecure_tls", "certificate", "tls_min_version", "tls_max_version")
-    fields.copy_if_set("binddn", "bindpass", "discoverdn", "upndomain", "dereference_aliases", "request_timeout")
-    fields.copy_if_set("userdn", "userattr", "userfilter", "username_as_alias", "max_page_size")
-    fields.copy_if_set("groupdn", "groupattr", "groupfilter", "use_token_groups", "anonymous_group_search")
-    fields.copy_if_set(
+    fields.copy("url", "starttls", "insecure_tls", "certificate", "tls_min_version", "tls_max_version")
+    fields.copy("binddn", "bindpass", "discoverdn", "upndomain", "dereference_aliases", "request_timeout")
+    fields.copy("userdn", "userattr", "userfilter", "username_as_alias", "max_page_size")
+    fields.copy("groupdn", "groupattr", "groupfilter", "use_token_groups", "anonymous_group_search")
+    fields.copy(
         client_tls_cert="ClientTLSCert",
         client_tls_key="ClientTLSKey",
         enable_samaccountname_login="EnableSamaccountnameLogin",
     )
-    # Vault treats these two as true in a record that lacks them. The cluster rejects case-sensitive names.
+    # Vault treats these two as true in a record that lacks them.
     fields.parameters["use_pre111_group_cn_behavior"] = fields.take("use_pre111_group_cn_behavior", default=True)
     fields.parameters["case_sensitive_names"] = fields.take("CaseSensitiveNames", default=True)
-    fields.ignore("deny_null_bind", "connection_timeout", "password_policy", "rotation_url")
+    fields.copy("deny_null_bind", "connection_timeout")
+
+
+def _ldap_login_config(fields: Fields) -> None:
+    _ldap_config(fields)
+    fields.copy("password_policy", "rotation_url", "disable_automated_rotation")
 
 
 def _kerberos_config(fields: Fields) -> None:
@@ -97,7 +114,7 @@ def _radius_config(fields: Fields) -> None:
 
 
 def _github_config(fields: Fields) -> None:
-    copy_token_parameters(fields).copy_if_set("organization", "organization_id")
+    copy_token_parameters(fields, ("ttl", "max_ttl")).copy_if_set("organization", "organization_id")
     if "organization_id" not in fields.parameters:  # the cluster would ask GitHub, and stop the import if that fails
         raise Unsupported("Vault has not looked up organization_id yet: log in to Vault once, or write it to config")
-    fields.parameters["base_url"] = fields.take("base_url") or "https://api.github.com"
+    fields.copy("base_url")

@@ -40,6 +40,7 @@ def translate(scope: Scope) -> Iterator[Step]:
 def _convert_root(scope: Scope, root: Fields) -> dict[str, Any]:
     report_root_rotation(scope, _ROOT, root)
     root.copy("access_key", "secret_key", "region", "iam_endpoint", "sts_endpoint", "sts_region", "max_retries")
+    root.copy_if_set("role_arn").seconds("identity_token_ttl")
     return root.copy("sts_fallback_endpoints", "sts_fallback_regions", "username_template").finish()
 
 
@@ -67,7 +68,7 @@ def _convert_static_role(scope: Scope, role: Fields) -> dict[str, Any]:
         "password": f"{key['access_key']}:{key['secret_key']}",
         "next_rotation": format_time(key.get("expiration")),
     }
-    return {**role.copy("username").seconds("rotation_period").ignore("id").finish(), **state}
+    return {**role.copy("username", "id").seconds("rotation_period").finish(), **state}
 
 
 def convert_lease(scope: Scope, secret: Mapping[str, Any]) -> dict[str, Any]:

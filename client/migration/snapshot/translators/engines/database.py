@@ -21,11 +21,12 @@ _DETAILS = """
     connection_url username password username_template password_authentication auth_type self_managed
     max_open_connections max_idle_connections max_connection_lifetime
     tls_ca tls_certificate_key tls_certificate private_key tls_server_name tls_skip_verify
+    disable_escaping use_private_ip
 """.split()  # noqa: SIM905
 """The connection details that Holdfast implements."""
 
-_UNUSED_DETAILS = ("backend", "name", "plugin_name", "disable_escaping")
-"""Vault stores every parameter that it does not know as a detail, such as those that Terraform and hvac repeat."""
+_HIDDEN_DETAILS = ("service_account_json",)
+"""The credentials of cloud IAM authentication, which `auth_type` selects and the cluster rejects."""
 
 
 def translate(scope: Scope) -> Iterator[Step]:
@@ -57,7 +58,10 @@ def _translate_connection(scope: Scope, name: str, log: rotations.LogEntries) ->
         scope.leave_out(_CONNECTION, name, f"Holdfast does not support the plug-in {config.take('plugin_name')}")
         return
     report_root_rotation(scope, name, config)
-    details = Fields(config.take("connection_details", {})).copy_if_set(*_DETAILS).ignore(*_UNUSED_DETAILS).finish()
+    stored = config.take("connection_details", {})
+    details = Fields(stored).copy(*_DETAILS).parameters
+    # Vault stores and returns every parameter that it does not know, such as those that Terraform and hvac repeat.
+    details["details"] = {key: value for key, value in stored.items() if key not in (*_DETAILS, *_HIDDEN_DETAILS)}
     config.copy("plugin_name", "allowed_roles", "password_policy", "verify_connection").ignore("plugin_version")
     config.copy("skip_static_role_import_rotation", root_rotation_statements="root_credentials_rotate_statements")
     parameters = {**config.finish(), **details, "next_password": _find_next_password(name, details, log)}
@@ -88,6 +92,7 @@ def _convert_statements(role: Fields, *kinds: str) -> dict[str, Any]:
     statements.finish()
     if role.take("credential_type"):
         raise Unsupported("Holdfast issues only passwords, not private keys or client certificates")
+    role.copy_if_set("credential_config")
     return parameters
 
 

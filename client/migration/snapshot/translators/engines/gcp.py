@@ -30,6 +30,7 @@ def translate(scope: Scope) -> Iterator[Step]:
 
 def _convert_config(scope: Scope, config: Fields) -> dict[str, Any]:
     report_root_rotation(scope, "config", config)
+    config.copy_if_set(service_account_email="ServiceAccountEmail").seconds("identity_token_ttl")
     return config.copy_if_set(credentials="CredentialsRaw").seconds(ttl="TTL", max_ttl="MaxTTL").finish()
 
 

@@ -19,16 +19,9 @@ _ROLE = """
 
 def translate(scope: Scope) -> Iterator[Step]:
     """Yield the steps for a Kubernetes mount."""
-    stored = scope.records.optional_json("config") or {}
-    if stored.get("kubernetes_host") and stored.get("service_account_jwt"):
-        yield from translate_config(scope, _CONFIG, "config", "config", _convert_config)
-    elif "config" in scope.records or any(scope.records.names("roles/")):
-        scope.leave_out(
-            _CONFIG,
-            "config",
-            "Vault used the credentials of its own pod, which Holdfast never does: write kubernetes_host,"
-            " kubernetes_ca_cert and service_account_jwt to this path",
-        )
+    yield from translate_config(scope, _CONFIG, "config", "config", _convert_config)
+    if "config" in scope.records and not (scope.records.optional_json("config") or {}).get("service_account_jwt"):
+        scope.note(_CONFIG, "config", "there is no token: give the Holdfast pods the Kubernetes role that Vault's have")
     yield from translate_roles(scope, "kubernetes role", "roles", "roles", _convert_role)
 
 

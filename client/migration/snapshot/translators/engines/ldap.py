@@ -19,15 +19,10 @@ _STATIC_ROLE = "ldap static role"
 
 _CONNECTION = """
     url binddn bindpass userdn userattr upndomain schema certificate insecure_tls starttls tls_min_version
-    tls_max_version request_timeout dereference_aliases
+    tls_max_version request_timeout connection_timeout dereference_aliases anonymous_group_search groupdn groupfilter
+    groupattr use_token_groups use_pre111_group_cn_behavior max_page_size username_as_alias userfilter discoverdn
+    deny_null_bind
 """.split()  # noqa: SIM905
-
-_UNUSED = """
-    anonymous_group_search groupdn groupfilter groupattr use_token_groups use_pre111_group_cn_behavior max_page_size
-    username_as_alias userfilter discoverdn deny_null_bind CaseSensitiveNames EnableSamaccountnameLogin
-    connection_timeout last_bind_password last_bind_password_rotation
-""".split()  # noqa: SIM905
-"""The settings that Vault shares with its LDAP auth method and uses only there, and the previous root password."""
 
 _CREDENTIAL_TYPES = {1: "password", 2: "phrase"}
 
@@ -49,8 +44,10 @@ def translate(scope: Scope) -> Iterator[Step]:
 
 def _convert_config(scope: Scope, config: Fields) -> dict[str, Any]:
     report_root_rotation(scope, "config", config)
-    connection = Fields(config.take("LDAP")).ignore(*_UNUSED).convert(_CREDENTIAL_TYPES.get, "credential_type")
-    connection.copy_if_set(*_CONNECTION, client_tls_cert="ClientTLSCert", client_tls_key="ClientTLSKey")
+    connection = Fields(config.take("LDAP")).convert(_CREDENTIAL_TYPES.get, "credential_type")
+    connection.copy(*_CONNECTION, client_tls_cert="ClientTLSCert", client_tls_key="ClientTLSKey")
+    connection.copy(case_sensitive_names="CaseSensitiveNames", enable_samaccountname_login="EnableSamaccountnameLogin")
+    connection.ignore("last_bind_password", "last_bind_password_rotation")
     config.copy_if_set("password_policy", "length", "skip_static_role_import_rotation")
     return {**config.finish(), **connection.finish()}
 

@@ -11,6 +11,12 @@ SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _SERVICE_NAMES = ("kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local")
 
 
+def own_api_server() -> str:
+    """Return the URL of the API server of the node's own pod, or "" if the node is not in a pod."""
+    host, port = os.environ.get("KUBERNETES_SERVICE_HOST", ""), os.environ.get("KUBERNETES_SERVICE_PORT_HTTPS", "443")
+    return host and f"https://{f'[{host}]' if ':' in host else host}:{port}"
+
+
 def read_pod_credentials(url: str, configured_ca: str) -> tuple[str, str]:
     """Return the CA (PEM) that verifies the API server at `url`, and the pod's token or an empty string. Blocks.
 

@@ -2,7 +2,7 @@
 
 The token itself identifies the resource. Azure Resource Manager is contacted only for roles with bound_locations.
 
-config         the tenant and its JWKS URL
+config         the tenant and its endpoints (`configuration.py`)
 keys           the fetched JWKS
 roles/<name>   the accepted identities and the token parameters
 """
@@ -12,27 +12,27 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
-from urllib.parse import quote, urlencode
+from urllib.parse import quote
 
 import msgspec
 
+from holdfast.auth.azure.configuration import ROTATION, SETTINGS, Config, access_token
 from holdfast.auth.common import jwt_claims as claims
 from holdfast.auth.common import jwt_keys as key_source
-from holdfast.auth.common.http_client import check_url, fetch_json, trust_of
+from holdfast.auth.common.http_client import fetch_json
 from holdfast.auth.common.rejections import LoginRejected, login_path
-from holdfast.auth.common.roles import AnyRole, Roles
-from holdfast.auth.common.settings import Settings
+from holdfast.auth.common.roles import AnyRole, Constraints, Roles
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
     Login,
     PathSpec,
-    Redacted,
     StorageView,
     Text,
-    Texts,
 )
-from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
+from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.proto.errors import InvalidArgument
 
 _REFUSED = "the Azure token is invalid or expired, or the role does not accept its identity"
 _PEM_BYTES_MAX = 64 * 1024
@@ -44,36 +44,19 @@ _RESOURCE = re.compile(
     r"/subscriptions/([^/]+)/resourcegroups/([^/]+)/providers/([^/]+/[^/]+)/([^/]+)(?:/.*)?", re.IGNORECASE
 )
 
-_CONFIG: Mapping[str, Field] = {
-    "tenant_id": Text("ID of the Microsoft Entra tenant.", required=True, pattern="[0-9A-Za-z.-]+", rule="a tenant ID"),
-    "resource": Text("Audience (aud) that tokens must have, such as https://vault.example.com.", required=True),
-    "jwks_url": Text(
-        "JWKS URL of the tenant, such as https://login.microsoftonline.com/TENANT/discovery/keys. Logins need it."
-    ),
-    "jwks_ca_pem": Text("PEM-encoded CA certificates that verify jwks_url.", bytes_max=_PEM_BYTES_MAX),
-    "client_id": Text("Client ID of an application that can read virtual machines. Needed for bound_locations."),
-    "client_secret": Text(
-        "Client secret of the application. An update may omit it unless client_id, token_url or"
-        " resource_manager_url changes.",
-        secret=True,
-    ),
-    "token_url": Text(
-        "OAuth token endpoint for the application, such as https://login.microsoftonline.com/TENANT/oauth2/v2.0/token."
-    ),
-    "resource_manager_url": Text("URL of Azure Resource Manager, such as https://management.azure.com."),
-}
-_LOCATES = ("client_id", "client_secret", "token_url", "resource_manager_url")
 _ROLE: Mapping[str, Field] = {
-    "bound_service_principal_ids": Texts(
+    "bound_service_principal_ids": Constraints(
         "Object IDs (oid) of the identities that can log in, or * for all.", default=None
     ),
-    "bound_group_ids": Texts("Group IDs. The identity must be in at least one of the groups.", default=None),
-    "bound_subscription_ids": Texts(
+    "bound_group_ids": Constraints("Group IDs. The identity must be in at least one of the groups.", default=None),
+    "bound_subscription_ids": Constraints(
         "Subscription IDs. The identity's resource must be in one of the subscriptions.", default=None
     ),
-    "bound_resource_groups": Texts("Resource groups. The identity's resource must be in one of them.", default=None),
-    "bound_scale_sets": Texts("Names of the virtual machine scale sets that can log in.", default=None),
-    "bound_locations": Texts(
+    "bound_resource_groups": Constraints(
+        "Resource groups. The identity's resource must be in one of them.", default=None
+    ),
+    "bound_scale_sets": Constraints("Names of the virtual machine scale sets that can log in.", default=None),
+    "bound_locations": Constraints(
         "Locations, such as westeurope. The virtual machine must run in one of them.", default=None
     ),
 }
@@ -94,24 +77,6 @@ _GROUPS = ":groups"
 """The key under which a login stores the role's bound groups that the identity was in, for checks at token renewal."""
 
 
-class Config(Redacted, frozen=True, kw_only=True):
-    """The mount's configuration. `_CONFIG` describes the fields."""
-
-    format: int = 1
-    tenant_id: str
-    resource: str
-    jwks_url: str
-    jwks_ca_pem: str = ""
-    client_id: str = ""
-    client_secret: str = ""
-    token_url: str = ""
-    resource_manager_url: str = ""
-
-    def keys(self) -> key_source.Config:
-        """Return the source of the tenant's signing keys."""
-        return key_source.Config(jwks_url=self.jwks_url, ca_pem=self.jwks_ca_pem, algorithms=("RS256",))
-
-
 class Role(AnyRole, frozen=True, kw_only=True):
     """A role of the `azure` auth method: the managed identities that may log in. `_ROLE` describes the fields."""
 
@@ -130,26 +95,35 @@ class AzureMethod:
 
     kind = "auth"
 
+    period_s = 60.0
+    work_folders = (RETIRED_KEY,)
+
     type = "azure"
-    sole_routes = ("config", "role", "role/{role}")
+    sole_routes = ("config", "role", "role/{role}", "rotate-root")
 
     def paths(self) -> Sequence[PathSpec]:
         return (
-            _SETTINGS.spec(),
+            SETTINGS.spec(),
+            ROTATION.spec("rotate-root"),
             *_ROLES.paths(),
             login_path(_REFUSED, _login, _LOGIN, "Log in with the access token of a managed identity."),
         )
 
+    async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
+        """Delete the key that a root rotation has replaced."""
+        await ROTATION.delete_retired(context, view)
+        return False
+
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal: check its recorded claims against the current role."""
-        config = await _SETTINGS.find(view)
+        config = await SETTINGS.find(view)
         if config is None or metadata.get(_TENANT, config.tenant_id.lower()) != config.tenant_id.lower():
             return None
         return await _ROLES.login_now(metadata, view, _check)
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
-    name, config = ctx.data["role"].lower(), await _SETTINGS.load(view)
+    name, config = ctx.data["role"].lower(), await SETTINGS.load(view)
     role = await _ROLES.admitting(ctx, view, name)
     jwt_claims = await key_source.verified_claims(ctx, view, config.keys(), ctx.data["jwt"].strip())
     wanted = claims.Role(bound_audiences=(config.resource,), user_claim="sub", groups_claim="groups")
@@ -191,9 +165,9 @@ def _resource(claims: Mapping[str, Any]) -> Mapping[str, str]:
 
 async def _located(ctx: HandlerContext, view: StorageView, config: Config, metadata: Mapping[str, str]) -> str:
     """Return the location of a virtual machine or scale set. Raises LoginRejected or Unavailable."""
-    if not all(getattr(config, name) for name in _LOCATES):
+    if not (config.client_id and config.client_secret):
         raise LoginRejected(
-            f"bound_locations needs access to Azure Resource Manager: write {', '.join(_LOCATES)} to config"
+            "bound_locations needs access to Azure Resource Manager: write client_id and client_secret to config"
         )
     kind = metadata.get("resource_type", "")
     if kind not in _MACHINES:
@@ -203,27 +177,10 @@ async def _located(ctx: HandlerContext, view: StorageView, config: Config, metad
     asking = await view.parsed("config", key_source.ProviderThrottles)
     token = await asking.provider(ctx, access_token, config)
     url = (
-        f"{config.resource_manager_url.rstrip('/')}/subscriptions/{quote(metadata['subscription_id'])}/resourceGroups/"
-        f"{quote(metadata['resource_group_name'])}/providers/{kind}/{quote(metadata['resource_name'])}"
+        f"{config.url('resource_manager_url').rstrip('/')}/subscriptions/{quote(metadata['subscription_id'])}"
+        f"/resourceGroups/{quote(metadata['resource_group_name'])}/providers/{kind}/{quote(metadata['resource_name'])}"
     )
     return str(await ctx.compute(location, url, token))
-
-
-def access_token(config: Config) -> str:
-    """Obtain an access token for the configured application. Blocks. Raises Unavailable."""
-    body = urlencode(
-        {
-            "grant_type": "client_credentials",
-            "client_id": config.client_id,
-            "client_secret": config.client_secret,
-            "scope": f"{config.resource_manager_url.rstrip('/')}/.default",
-        }
-    )
-    form = (("Content-Type", "application/x-www-form-urlencoded"),)
-    token = fetch_json("Azure", config.token_url, "", body, form).get("access_token")
-    if not isinstance(token, str):
-        raise Unavailable("Azure returned no access token for client_id")
-    return token
 
 
 def location(url: str, token: str) -> str:
@@ -242,7 +199,7 @@ def _plain(url: str) -> str:
 def _check(role: Role, metadata: Mapping[str, str]) -> None:
     """Raise LoginRejected unless the role accepts the identity."""
     principals = role.bound_service_principal_ids
-    if principals and metadata["oid"].lower() not in _lower(principals) and principals != ("*",):
+    if principals and metadata["oid"].lower() not in _lower(principals) - {""} and principals != ("*",):
         raise LoginRejected("the identity does not match bound_service_principal_ids")
     if (
         role.bound_group_ids
@@ -250,7 +207,7 @@ def _check(role: Role, metadata: Mapping[str, str]) -> None:
         and not _lower(role.bound_group_ids) & _lower(metadata[_GROUPS].split())
     ):
         raise LoginRejected("the identity's groups do not match bound_group_ids")
-    if role.bound_locations and metadata.get("location", "") not in map(_plain, role.bound_locations):
+    if role.bound_locations and metadata.get("location", "") not in {*map(_plain, role.bound_locations)} - {""}:
         raise LoginRejected("the resource does not match bound_locations")
     scale_set = metadata.get("resource_type") == "microsoft.compute/virtualmachinescalesets"
     for member, value in (
@@ -259,7 +216,7 @@ def _check(role: Role, metadata: Mapping[str, str]) -> None:
         ("bound_scale_sets", metadata.get("resource_name") if scale_set else None),
     ):
         allowed = _lower(getattr(role, member))
-        if allowed and value not in allowed:
+        if allowed and not (value and value in allowed):
             raise LoginRejected(f"the resource does not match {member}")
 
 
@@ -277,41 +234,4 @@ def _check_role(role: Role) -> Sequence[str]:
     return ()
 
 
-async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
-    config = Config(**{name: ctx.data[name] for name in _CONFIG})
-    places = ("client_id", "token_url", "resource_manager_url")
-    same = all(getattr(before, name, None) == getattr(config, name) for name in places)
-    if before is not None and same and not config.client_secret:
-        config = msgspec.structs.replace(config, client_secret=before.client_secret)
-    for name in ("jwks_url", "token_url", "resource_manager_url"):
-        if getattr(config, name):
-            check_url(getattr(config, name), name)
-    trust_of(config.jwks_ca_pem, "jwks_ca_pem")
-    view.delete("keys")
-    return config
-
-
-def _config_response(config: Config) -> dict[str, Any]:
-    return {name: getattr(config, name) for name in _CONFIG if name != "client_secret"}
-
-
-def _missing_endpoint(config: Config) -> str:
-    if config.jwks_url:
-        return ""
-    return (
-        "logins fail until jwks_url is set, because Holdfast has no default endpoint: write"
-        f" jwks_url=https://login.microsoftonline.com/{config.tenant_id}/discovery/keys to the method's config"
-    )
-
-
-_SETTINGS = Settings(
-    Config,
-    _CONFIG,
-    _config_from_request,
-    _config_response,
-    help="Configure the Azure tenant and its signing keys.",
-    deletes=True,
-    stays=_config_response,
-    missing=_missing_endpoint,
-)
 _ROLES = Roles(Role, _ROLE, _check_role)

@@ -1,0 +1,112 @@
+"""Root rotation for an auth method whose provider generates the key, and allows two keys at a time.
+
+The new key is created and stored first. The periodic task later deletes the previous key, using the new one, so the
+previous key remains until the new one is known to work. A rotation that is interrupted before the new key is stored
+changes nothing here, and leaves a key at the provider whose secret nobody has.
+
+retired-key/root   the previous key, until it is deleted (`_Retired`)
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, Generic, TypeVar
+
+import msgspec
+import structlog
+
+from holdfast.core.plugin.contract import HandlerContext, OperationSpec, PathSpec, StorageView
+from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.records import Record, find, save
+from holdfast.core.plugin.side_effects import ACT_S, Act, ActContext, Deadline, NothingDone, Threads
+from holdfast.core.request import Operation, Response
+from holdfast.proto.errors import Conflict, FailedPrecondition, Fatal, HoldfastError
+from holdfast.storage.feature_level import FeatureLevel
+
+log = structlog.stdlib.get_logger(__name__)
+
+C = TypeVar("C", bound=Record)
+
+RETIRED_KEY = "retired-key"
+"""The storage folder in which the periodic task has work."""
+
+PROPAGATION_S = 60
+"""The time that a provider is given to propagate a new key, in seconds."""
+
+_PATH = f"{RETIRED_KEY}/root"
+
+
+class _Retired(msgspec.Struct, frozen=True, kw_only=True):
+    """successor: the ID of the key that replaced it. due: the Unix time from which it is deleted."""
+
+    format: int = 1
+    key_id: str
+    successor: str
+    due: float
+
+
+@dataclass(frozen=True)
+class KeyRotation(Generic[C]):
+    """Rotates the key in the configuration record at `path`.
+
+    key_id: returns the ID of a configuration's key, or "" if it has none.
+    create: creates a key and returns the configuration that has it. Blocks.
+    delete: deletes the key with an ID if it exists, authenticated by the configuration. Blocks.
+    response_field: the name under which the response has the new key's ID, if it has.
+    """
+
+    path: str
+    kind: type[C]
+    key_id: Callable[[C], str]
+    create: Callable[[C, datetime, Deadline], C]
+    delete: Callable[[C, str, datetime, Deadline], None]
+    response_field: str = ""
+    _threads: Threads = field(default_factory=lambda: Threads("root-key"), init=False)
+
+    def spec(self, pattern: str) -> PathSpec:
+        """Return the API path."""
+        operation = OperationSpec(self._rotate, "Replace the auth method's own key. The new one is never returned.")
+        return PathSpec(pattern, {Operation.UPDATE: operation}, "Rotate the auth method's own key.")
+
+    async def _rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
+        config, retired = await find(view, self.path, self.kind), await find(view, _PATH, _Retired)
+        if config is None or not self.key_id(config):
+            raise FailedPrecondition(f"the auth method has no key to rotate: write its credentials to {self.path}")
+        if retired is not None and retired.successor == self.key_id(config):
+            raise FailedPrecondition(
+                "the previous key has not been deleted yet: retry in two minutes, or look for root_rotation_failed in"
+                " the leader's log"
+            )
+        (await view.feature_level()).require(FeatureLevel.V0_4, "rotating an auth method's key")
+        created: list[C] = []
+
+        async def do(context: ActContext) -> Mapping[str, Any] | None:
+            created.append(await self._threads(self.create, config, ctx.now, context.until))
+            return {self.response_field: self.key_id(created[-1])} if self.response_field else None
+
+        async def record(view: StorageView) -> None:
+            if await find(view, self.path, self.kind) != config:
+                raise Conflict("the configuration was changed during the rotation, and that change was kept")
+            due = ctx.now.timestamp() + PROPAGATION_S
+            save(view, self.path, created[-1])
+            save(view, _PATH, _Retired(key_id=self.key_id(config), successor=self.key_id(created[-1]), due=due))
+
+        return Response(data={} if self.response_field else None, act=Act(do=do, record=record))
+
+    async def delete_retired(self, context: PeriodicContext, view: StorageView) -> None:
+        """Delete the previous key if that is due, unless an operator has since written other credentials."""
+        retired = await find(view, _PATH, _Retired)
+        if retired is None or context.now.timestamp() < retired.due:
+            return
+        config = await find(view, self.path, self.kind)
+        try:
+            if config is not None and self.key_id(config) == retired.successor:
+                await self._threads(self.delete, config, retired.key_id, context.now, Deadline(ACT_S / 2))
+        except Fatal:
+            raise
+        except (HoldfastError, NothingDone) as error:
+            log.warning("root_rotation_failed", problem=str(error.error if isinstance(error, NothingDone) else error))
+        else:
+            view.delete(_PATH)

@@ -1,0 +1,22 @@
+mount: database
+objects:
+  config/sample:
+    base:
+      plugin_name: postgresql-database-plugin
+      connection_url: postgresql://{{username}}:{{password}}@127.0.0.1:1/app
+      username: admin
+      password: secret
+      verify_connection: false
+      # Connection details are not in Vault's OpenAPI document.
+      disable_escaping: true
+      max_idle_connections: 0
+      max_connection_lifetime: 5s
+      tls_ca: $CERTIFICATE
+      username_template: "{{.RoleName}}-{{unix_time}}"
+    values: {plugin_version: ""}
+    skip: {"rotation_[psw]*": Enterprise only}
+  roles/sample:
+    base: {db_name: sample}
+    values: {credential_config: {password_policy: strong}, credential_type: password}
+  static-roles/sample:
+    skip: {"*": "it needs a database; see test_dynamic_secrets.py"}

@@ -1,0 +1,134 @@
+"""`rotate-root` of the cloud auth methods, against a provider on loopback that accepts only the keys that it has."""
+
+import base64
+import json
+from collections.abc import Iterator
+from typing import Any
+from urllib.parse import parse_qs
+
+import jwt
+import pytest
+from cryptography.hazmat.primitives.asymmetric import rsa
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from support.answering import Asked, answering
+from support.core_node import CoreNode
+
+from holdfast.auth.aws import AwsMethod
+from holdfast.auth.azure import AzureMethod
+from holdfast.auth.gcp import GcpMethod
+from holdfast.core.plugin.helpers.credentials.key_rotation import PROPAGATION_S
+from holdfast.proto.errors import FailedPrecondition, HoldfastError
+
+PEM = rsa.generate_private_key(65537, 2048).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
+METHODS = {"aws": AwsMethod, "azure": AzureMethod, "gcp": GcpMethod}
+
+
+class Provider:
+    """IAM, Microsoft Graph and Google's IAM. A key's secret is its name followed by -secret."""
+
+    url: str
+
+    def __init__(self) -> None:
+        self.keys, self.unpropagated, self.is_read_only = {"old"}, set[str](), False
+
+    def answer(self, asked: Asked) -> tuple[int, bytes]:
+        form = {name: values[0] for name, values in parse_qs(asked.body.decode()).items()}
+        if "assertion" in form:
+            caller = jwt.get_unverified_header(form["assertion"])["kid"]
+        elif "client_secret" in form:
+            caller = form["client_secret"].removesuffix("-secret")
+        else:
+            caller = asked.headers["Authorization"].split()[1].removeprefix("Credential=").partition("/")[0]
+        if caller not in self.keys - self.unpropagated or (self.is_read_only and asked.path != "/token"):
+            return 403, b"<ErrorResponse><Error><Code>AccessDenied</Code></Error></ErrorResponse>"
+        result = self._serve(asked, form, caller)
+        return 200, (result if isinstance(result, str) else json.dumps(result)).encode()
+
+    def _serve(self, asked: Asked, form: dict[str, str], caller: str) -> Any:
+        last = asked.path.rpartition("/")[2]
+        if last == "token":
+            return {"access_token": caller}
+        if last.startswith("applications"):
+            return {"passwordCredentials": [{"keyId": f"id-{key}", "hint": key} for key in self.keys]}
+        if last in ("keys", "addPassword") or form.get("Action") == "CreateAccessKey":
+            self.keys.add("new")
+            key = "<AccessKey><AccessKeyId>new</AccessKeyId><SecretAccessKey>new-secret</SecretAccessKey></AccessKey>"
+            return {
+                "keys": {"privateKeyData": base64.b64encode(json.dumps(self.key_file("new")).encode()).decode()},
+                "addPassword": {"keyId": "id-new", "secretText": "new-secret"},
+            }.get(last, f"<R><CreateAccessKeyResult>{key}</CreateAccessKeyResult></R>")
+        if last == "removePassword":
+            last = json.loads(asked.body)["keyId"].removeprefix("id-")
+        self.keys.remove(form.get("AccessKeyId", last))
+        return "<R/>" if "Action" in form else {}
+
+    def key_file(self, key: str) -> dict[str, str]:
+        return {"client_email": "a@b", "private_key": PEM, "private_key_id": key, "token_uri": f"{self.url}/token"}
+
+    def config(self, kind: str, key: str = "old") -> tuple[str, dict[str, Any]]:
+        if kind == "aws":
+            return "auth/aws/config/client", {"iam_endpoint": self.url, "access_key": key, "secret_key": "s"}
+        if kind == "gcp":
+            return "auth/gcp/config", {"custom_endpoint": {"iam": self.url}, "credentials": self.key_file(key)}
+        urls = {"graph_url": self.url, "token_url": f"{self.url}/token"}
+        application = {"client_id": "app", "client_secret": f"{key}-secret"}
+        return "auth/azure/config", {"tenant_id": "t", "resource": "r", **application, **urls}
+
+
+@pytest.fixture
+def provider() -> Iterator[Provider]:
+    served = Provider()
+    with answering(served.answer) as served.url:
+        yield served
+
+
+async def configured(provider: Provider, kind: str) -> CoreNode:
+    node = await CoreNode(methods=[METHODS[kind]()]).bootstrap()
+    await node.ask("update", f"sys/auth/{kind}", {"type": kind})
+    await node.ask("update", *provider.config(kind))
+    return node
+
+
+async def rotate(node: CoreNode, kind: str) -> Any:
+    return await node.ask("update", f"auth/{kind}/{'' if kind == 'azure' else 'config/'}rotate-root")
+
+
+async def run_periodic(node: CoreNode, kind: str) -> None:
+    work = node.periodic_work(METHODS[kind]())
+    for _ in range(3):
+        node.time += PROPAGATION_S
+        while await work.step():
+            pass
+
+
+@pytest.mark.parametrize("kind", METHODS)
+async def test_the_previous_key_is_deleted_only_once_the_new_one_works(provider: Provider, kind: str) -> None:
+    node, provider.unpropagated = await configured(provider, kind), {"new"}
+    assert "new-secret" not in repr((await rotate(node, kind), await node.ask("read", provider.config(kind)[0])))
+    await run_periodic(node, kind)
+    assert provider.keys == {"old", "new"}
+    with pytest.raises(FailedPrecondition, match="previous key"):
+        await rotate(node, kind)
+    provider.unpropagated = set()
+    await run_periodic(node, kind)
+    assert provider.keys == {"new"}
+
+
+@pytest.mark.parametrize("kind", METHODS)
+async def test_a_rejected_rotation_keeps_the_key(provider: Provider, kind: str) -> None:
+    node, provider.is_read_only = await configured(provider, kind), True
+    with pytest.raises(HoldfastError):
+        await rotate(node, kind)
+    provider.is_read_only = False
+    await run_periodic(node, kind)
+    await rotate(node, kind)
+    assert provider.keys == {"old", "new"}
+
+
+@pytest.mark.parametrize("kind", METHODS)
+async def test_a_key_that_an_operator_has_written_again_is_not_deleted(provider: Provider, kind: str) -> None:
+    node = await configured(provider, kind)
+    await rotate(node, kind)
+    await node.ask("update", *provider.config(kind))
+    await run_periodic(node, kind)
+    assert "old" in provider.keys
