@@ -312,11 +312,14 @@ class _Accounts(Records[Account]):
     async def build_record(
         self,
         ctx: HandlerContext,
-        view: StorageView,  # noqa: ARG002
+        view: StorageView,
         before: Account | None,
     ) -> RecordWithWarnings[Account]:
         account = updated(before or Account, ctx.data)
-        return account, insecure.accept(account.risks(self.named(ctx)))
+        warnings = insecure.accept(account.risks(self.named(ctx)))
+        if warnings:  # earlier releases would look a name up in the wrong account
+            (await view.feature_level()).require(FeatureLevel.V0_4, "an sts_role of another account")
+        return account, warnings
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: Account) -> dict[str, Any]:  # noqa: ARG002
         return response(record)

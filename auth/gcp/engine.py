@@ -46,7 +46,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.declared import Stored
 from holdfast.core.plugin.diagnostics import Finding
-from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
+from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import InvalidArgument, Unavailable
@@ -95,6 +95,22 @@ _LOGIN: Mapping[str, Field] = {
     "role": Text("Name of the role to log in with.", required=True),
     "jwt": Text("JWT signed by Google or by the service account.", bytes_max=64 * 1024, required=True, secret=True),
 }
+
+_EDITED_LISTS = {"labels": "bound_labels", "service-accounts": "bound_service_accounts"}
+"""The role parameter that each path below a role edits."""
+
+_EFFECTS = (
+    Effect("role.list", "list role", vault_routes("list roles", "read roles")),
+    Effect(
+        "role.write",
+        "update role/{role}",
+        [
+            Via(f"update role/{{role}}/{path}", Check.NOT_EXCLUDED, renamed={edit: name})
+            for path, name in _EDITED_LISTS.items()
+            for edit in ("add", "remove")
+        ],
+    ),
+)
 
 
 class Role(AnyRole, frozen=True, kw_only=True):
@@ -150,8 +166,6 @@ class GcpMethod:
         "config/rotate-root",
         "role",
         "role/{role}",
-        "role/{role}/labels",
-        "role/{role}/service-accounts",
     )
 
     def paths(self) -> Sequence[PathSpec]:
@@ -162,7 +176,7 @@ class GcpMethod:
             _ROLES.import_path({"role_id": Text("ID of the role, which is the default entity alias.", required=True)}),
             login_path(_REFUSED, _login, _LOGIN, "Log in with the JWT of a service account or instance."),
         )
-        return with_effects(paths, [Effect("role.list", "list role", vault_routes("list roles", "read roles"))])
+        return with_effects(paths, _EFFECTS)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Delete the key that a root rotation has replaced."""
@@ -377,6 +391,8 @@ def _check_role(role: Role) -> Sequence[str]:
 async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:
     if role.is_unbound:  # earlier releases would accept every identity
         (await view.feature_level()).require(FeatureLevel.V0_4, "a role without bound_projects or service accounts")
+    if "" in (*role.bound_projects, *role.bound_service_accounts):  # there it would match a JWT without that claim
+        (await view.feature_level()).require(FeatureLevel.V0_4, "an empty project or service account")
     return msgspec.structs.replace(role, role_id=role.role_id or ctx.random_bytes(16).hex())
 
 
@@ -402,7 +418,12 @@ class _Roles(Roles[Role]):
                 f"role/{{role}}/{name}",
                 {
                     Operation.UPDATE: OperationSpec(
-                        edit, f"Edit the {what}.", {"add": Texts(add), "remove": Texts(drop)}
+                        edit,
+                        f"Edit the {what}.",
+                        {
+                            "add": Texts(add, instead_of=_EDITED_LISTS[name]),
+                            "remove": Texts(drop, instead_of=_EDITED_LISTS[name]),
+                        },
                     )
                 },
                 f"Add or remove {what}.",

@@ -1,0 +1,74 @@
+"""Restrictions of the cloud and directory auth methods that a second route or an older node must not bypass."""
+
+from typing import Any
+
+import pytest
+from support.core_node import CoreNode
+from support.feature_levels import set_level
+
+from holdfast.auth.aws import AwsMethod
+from holdfast.auth.gcp import GcpMethod
+from holdfast.auth.ldap import LdapMethod
+from holdfast.proto.errors import FailedPrecondition, PermissionDenied
+from holdfast.storage.feature_level import FeatureLevel
+
+ACCOUNT = "web@shop.iam.gserviceaccount.com"
+WRITES = 'capabilities = ["create", "update"]'
+DENIES_LISTS = "denied_parameters = { bound_service_accounts = [], bound_labels = [] }"
+
+
+async def mounted(method: Any) -> CoreNode:
+    node = await CoreNode(methods=[method]).bootstrap()
+    await node.ask("update", "sys/auth/cloud", {"type": method.type})
+    return node
+
+
+@pytest.mark.parametrize(
+    "restriction",
+    [
+        'path "auth/cloud/role/admin" { capabilities = ["deny"] }',
+        'path "auth/cloud/role/admin" { capabilities = ["read"] }',
+        f'path "auth/cloud/role/admin" {{ {WRITES}\n{DENIES_LISTS} }}',
+        f'path "auth/cloud/role/admin*" {{ {WRITES}\n{DENIES_LISTS} }}',
+    ],
+)
+@pytest.mark.parametrize(
+    ("role", "path", "edit"),
+    [
+        ({"type": "iam", "bound_service_accounts": ACCOUNT}, "service-accounts", {"add": f"other-{ACCOUNT}"}),
+        ({"type": "gce", "bound_projects": "shop", "bound_labels": "tier:web"}, "labels", {"remove": "tier"}),
+    ],
+)
+async def test_a_restriction_on_a_gcp_role_covers_the_paths_that_edit_its_lists(
+    restriction: str, role: dict[str, str], path: str, edit: dict[str, str]
+) -> None:
+    node = await mounted(GcpMethod())
+    for name in ("admin", "other"):
+        await node.ask("update", f"auth/cloud/role/{name}", role)
+    policy = f'path "auth/cloud/role/*" {{ {WRITES} }}\n{restriction}'
+    await node.ask("update", "sys/policies/acl/app", {"policy": policy})
+    app = await node.token_by("auth/token/create", {"policies": ["app"]})
+    await node.ask("update", f"auth/cloud/role/other/{path}", edit, token=app)
+    with pytest.raises(PermissionDenied):
+        await node.ask("update", f"auth/cloud/role/admin/{path}", edit, token=app)
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "data"),
+    [
+        (AwsMethod, "config/sts/222233334444", {"sts_role": "arn:aws:iam::111122223333:role/look"}),
+        (AwsMethod, "config/client", {"use_sts_region_from_client": True}),
+        (GcpMethod, "role/web", {"type": "iam", "bound_service_accounts": "*"}),
+        (GcpMethod, "role/web", {"type": "iam", "bound_service_accounts": "*", "bound_projects": [""]}),
+        (GcpMethod, "role/web", {"type": "iam", "bound_service_accounts": [""]}),
+        (LdapMethod, "config", {"url": "ldap://127.0.0.1:1", "case_sensitive_names": True}),
+        (LdapMethod, "groups/dev/ops", {"policies": "app"}),
+    ],
+)
+async def test_what_an_older_node_would_misread_needs_level_3(method: Any, path: str, data: dict[str, Any]) -> None:
+    node = await mounted(method())
+    await set_level(node, FeatureLevel.V0_3)
+    with pytest.raises(FailedPrecondition, match="feature level"):
+        await node.ask("update", f"auth/cloud/{path}", data)
+    await set_level(node, FeatureLevel.V0_4)
+    await node.ask("update", f"auth/cloud/{path}", data)
