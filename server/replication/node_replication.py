@@ -15,6 +15,7 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
+from holdfast.cluster.snapshot.copies import copy_id
 from holdfast.cluster.snapshot.safety_copies import SafetyCopies
 from holdfast.core import tokens
 from holdfast.core.background.mount_index import MountIndex, Tables
@@ -177,7 +178,14 @@ class NodeReplication(Replication):
         """Return the `sys/replication` and `sys/recovery` mounts."""
         event, runtime = auditing.event, self._runtime
         log = RecoveryLog(Path(self._config.data_dir), event, runtime)
-        tokens = OperationTokens(self._proposing, seal, log, lambda: self._raft.state.restored_at, runtime)
+        tokens = OperationTokens(
+            self._proposing,
+            seal,
+            log,
+            lambda: self._raft.state.restored_at,
+            lambda: copy_id(self._raft.state, self._raft.lineage),
+            runtime,
+        )
         recovery = RecoveryPaths(
             tokens,
             replication=self,

@@ -56,12 +56,15 @@ class StoredOperationToken(msgspec.Struct, frozen=True, array_like=True):
     """The revision of the cluster's last restore. A snapshot has this record too, and must not make the token valid in
     another cluster, or again after its revocation. Releases up to 0.3.0 omit the field and ignore it.
     """
+    copy_id: str | None = None
+    """The cluster's `copy_id`. Two new clusters often restore at the same revision, so `restored_at` is not enough."""
 
 
 class OperationTokens:
     """Issues operation tokens, and declares the actions that accept them. Only the latest token is valid.
 
     restored_at: returns the revision of the cluster's last restore.
+    copy_id: returns what distinguishes this cluster from others that were restored from its snapshots.
     """
 
     def __init__(
@@ -70,12 +73,14 @@ class OperationTokens:
         seal: SealManager,
         log: RecoveryLog,
         restored_at: Callable[[], int],
+        copy_id: Callable[[], str],
         runtime: Runtime,
     ) -> None:
         self._consensus = consensus
         self._seal = seal
         self._log = log
         self._restored_at = restored_at
+        self._copy_id = copy_id
         self._runtime = runtime
         self._ceremony = GenerateRoot(
             consensus,
@@ -141,7 +146,8 @@ class OperationTokens:
         """Generate a token and store its hash in the transaction."""
         chars = TOKEN_CHARS - len(PREFIX)
         token = PREFIX + base64.urlsafe_b64encode(self._runtime.random_bytes(chars)).decode()[:chars]
-        stored = StoredOperationToken(_hash(token), self._runtime.now_ms() + VALID_MS, self._restored_at())
+        expires_ms = self._runtime.now_ms() + VALID_MS
+        stored = StoredOperationToken(_hash(token), expires_ms, self._restored_at(), self._copy_id())
         txn.put(PATH, msgspec.msgpack.encode(stored))
         self._log.record("operation_token_generated", token_id=_id(token))
         return token
@@ -159,6 +165,7 @@ class OperationTokens:
             or not hmac.compare_digest(stored.hash, _hash(token))
             or stored.expires_ms < self._runtime.now_ms()
             or stored.restored_at not in (None, self._restored_at())
+            or stored.copy_id not in (None, self._copy_id())
         ):
             raise PermissionDenied(
                 "the operation token is invalid or expired: generate one from this cluster's unseal keys with"

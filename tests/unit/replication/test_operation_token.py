@@ -159,24 +159,32 @@ def test_a_token_is_valid_in_one_cluster_until_it_expires_or_is_replaced_or_revo
 
 
 def test_a_snapshot_does_not_make_a_token_valid_in_another_cluster() -> None:
-    async def test(london: Site, paris: Site) -> None:
-        token = await london.operation_token()
-
+    async def restore(source: Site, target: Site) -> int:
         def request(site: Site) -> Request:
             return Request(operation=Operation.READ, path="", token=site.token)
 
         async def snapshot() -> AsyncIterator[bytes]:
-            async for part in london.cluster.running_node().snapshots.save(request(london)):
+            async for part in source.cluster.running_node().snapshots.save(request(source)):
                 yield part.data
 
-        await paris.cluster.running_node().snapshots.restore(request(paris), snapshot(), force=True)
-        paris.cluster.shares = london.cluster.shares
-        await paris.cluster.unseal()
-        with pytest.raises(PermissionDenied):
-            await paris.recover("sys/recovery/revoke-token", dr_operation_token=token)
-        await paris.recover("sys/recovery/revoke-token")
+        restored = await target.cluster.running_node().snapshots.restore(request(target), snapshot(), force=True)
+        target.cluster.shares, target.token = source.cluster.shares, source.token
+        await target.cluster.unseal()
+        return restored.data["index"]
 
-    run_sites(test)
+    async def test(london: Site, paris: Site, berlin: Site) -> None:
+        indexes = set()
+        await asyncio.sleep(10)  # both new clusters finish their initial writes
+        for source, target in ((london, paris), (paris, berlin)):
+            token = await source.operation_token()
+            indexes.add(await restore(source, target))
+            with pytest.raises(PermissionDenied):
+                await target.recover("sys/recovery/revoke-token", dr_operation_token=token)
+            await source.recover("sys/recovery/revoke-token", dr_operation_token=token)
+        assert len(indexes) == 1, "both copies were restored at the same revision"
+        await berlin.recover("sys/recovery/revoke-token")
+
+    run_sites(test, 3)
 
 
 def test_a_performance_secondary_is_recovered_without_its_primary_and_its_audit_device() -> None:
