@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import Locator, Page, expect
+from playwright.sync_api import Locator, Page, Route, expect
 from support.browser import Api, Ui
 from support.fork_server import patient
 from support.running import Running, configured, eventually, running_cluster
@@ -127,6 +127,27 @@ def test_a_downloaded_snapshot_restores_the_cluster_after_confirmation(ui: Ui, t
         ui.click("Restore")
         ui.expect_text("Restored the snapshot")
         assert "later" not in (client.logical.list("sys/policies/acl").data or {})["keys"]
+
+
+@pytest.mark.usefixtures("running")
+def test_a_drill_and_a_skewed_clock_are_shown(ui: Ui, tmp_path: Path) -> None:
+    def skew_clocks(route: Route) -> None:
+        state = client.logical.read("sys/storage/raft/autopilot/state").data or {}
+        for server in state["servers"].values():
+            server["clock_skew_ms"] -= 120_000
+        route.fulfill(json={"data": state})
+
+    with running_cluster(1) as single, single.client() as client:
+        page = ui.open("/cluster", token=single.token, node=single.cluster.nodes[0])
+        expect(page.get_by_role("table", name="Members")).to_be_visible()
+        expect(page.get_by_text(re.compile("in a drill|The clocks differ"))).to_have_count(0)
+        client.snapshots.restore(client.snapshots.save(tmp_path / "now.hfsnap").path, drill=True)
+        page.route("**/v1/sys/storage/raft/autopilot/state", skew_clocks)
+        page.reload()
+        ui.expect_text("node-1 is 2m behind the leader")
+        page.unroute_all(behavior="wait")
+        ui.open("/secrets", token=single.token, node=single.cluster.nodes[0])
+        ui.expect_text("This cluster is in a drill")
 
 
 @pytest.mark.slow

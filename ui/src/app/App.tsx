@@ -118,6 +118,11 @@ function Banners() {
   const idle = useStore(idleWarning);
   return (
     <div class="banners stack">
+      {status?.drill && (
+        <Alert tone="warning" title="This cluster is in a drill">
+          It is a copy of production and changes no external system. What you write here does not reach production.
+        </Alert>
+      )}
       {idle && (
         <Alert tone="warning">You will be logged out in a minute. Press a key or click to stay logged in.</Alert>
       )}

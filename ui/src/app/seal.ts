@@ -13,6 +13,7 @@ export interface SealStatus {
   role: string;
   last_seal_reason: string;
   next_step: string;
+  drill?: boolean;
 }
 
 const SEALED_POLL_MS = 2000;

@@ -157,6 +157,22 @@ function Notices({ node }: { node: NodeStatus }) {
   return advice ? <Alert tone={hasQuorum(node) ? "info" : "danger"}>{advice}</Alert> : null;
 }
 
+/** As in the node's log and the alert rule. */
+const CLOCK_SKEW_WARN_MS = 1000;
+
+function ClockSkew({ members }: { members: Member[] }) {
+  const skewed = members.flatMap(({ id, clockSkewMs: ms = 0 }) =>
+    Math.abs(ms) > CLOCK_SKEW_WARN_MS
+      ? [`${id} is ${formatDuration(Math.round(Math.abs(ms) / 1000))} ${ms < 0 ? "behind" : "ahead of"} the leader.`]
+      : [],
+  );
+  return skewed.length ? (
+    <Alert tone="warning" title="The clocks differ">
+      {skewed.join(" ")} The leader's clock decides what has expired. Repair the time synchronization.
+    </Alert>
+  ) : null;
+}
+
 function Members({ node }: { node: NodeStatus }) {
   const session = useSession();
   const { view, denied, reload } = useLeaderView(node);
@@ -168,13 +184,14 @@ function Members({ node }: { node: NodeStatus }) {
   const limitation = !session
     ? "Log in to see the seal state and the lag of each member."
     : denied
-      ? "More details need read on sys/ha-status, and read and sudo on sys/storage/raft/configuration."
+      ? "More details need read on sys/ha-status, and read and sudo on configuration and autopilot/state in sys/storage/raft."
       : session.limitedUses
         ? "More details need a token without a use limit."
         : "";
   return (
     <>
       <Notices node={node} />
+      <ClockSkew members={members} />
       <div class="stats">
         <Stat
           label="Quorum"

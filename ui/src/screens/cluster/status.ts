@@ -37,10 +37,15 @@ interface RaftConfiguration {
   config: { servers: { node_id: string; connected: boolean; match_index: number; last_contact_ms: number }[] };
 }
 
+interface AutopilotState {
+  servers: Record<string, { clock_skew_ms?: number | null }>;
+}
+
 /** What the leader reports. A part is missing if the token may not read it. */
 export interface LeaderView {
   nodes?: HaNode[];
   raft?: RaftConfiguration;
+  autopilot?: AutopilotState;
 }
 
 export interface Member {
@@ -56,6 +61,8 @@ export interface Member {
   version?: string;
   lag?: number;
   lastContactMs?: number;
+  /** How far the member's clock is ahead of the leader's. */
+  clockSkewMs?: number;
 }
 
 /** As on the server, quorum contact counts as lost after this long. */
@@ -96,11 +103,12 @@ export function useLeaderView(node: NodeStatus): { view?: LeaderView; denied: bo
           deniedPaths.add(path);
         }
       };
-      const [ha, raft] = await Promise.all([
+      const [ha, raft, autopilot] = await Promise.all([
         read<{ nodes: HaNode[] }>("sys/ha-status"),
         read<RaftConfiguration>("sys/storage/raft/configuration"),
+        read<AutopilotState>("sys/storage/raft/autopilot/state"),
       ]);
-      return { nodes: ha?.nodes, raft };
+      return { nodes: ha?.nodes, raft, autopilot };
     },
     [available, node.leader_id],
     { refreshMs: LEADER_REFRESH_MS },
@@ -127,6 +135,7 @@ export function membersOf(node: NodeStatus, view: LeaderView = {}): Member[] {
         version: ha?.version,
         lag: progress && view.raft && Math.max(0, view.raft.commit_index - progress.match_index),
         lastContactMs: progress?.last_contact_ms,
+        clockSkewMs: view.autopilot?.servers[id]?.clock_skew_ms ?? undefined,
       };
     })
     .sort((a, b) => a.id.localeCompare(b.id, "en", { numeric: true }));
