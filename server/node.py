@@ -28,7 +28,7 @@ from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
-from holdfast.cluster.snapshot.copies import copy_id
+from holdfast.cluster.snapshot.copies import copy_id, reason_for_sealing
 from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.cluster.snapshot.restore import Restorer
 from holdfast.cluster.snapshot.safety_copies import SafetyCopies
@@ -573,7 +573,7 @@ class Node:
         self._core.forget()
         self._watches.disturbed()
         if keys_replaced:
-            self._seal.seal("a snapshot with other keys was restored: unseal with the shares that belong to it")
+            self._seal.seal(reason_for_sealing(self._raft.state))
 
     def _wire_gateways(self) -> None:
         """Create the client gateways, with their health checks and metrics."""

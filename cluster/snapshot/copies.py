@@ -6,7 +6,7 @@ import hashlib
 
 import msgspec
 
-from holdfast.cluster.drill import DRILL_KEY, DRILL_LEVEL, Origin, begin_drill, read_drill
+from holdfast.cluster.drill import DRILL_KEY, DRILL_LEVEL, Origin, begin_drill, in_drill, read_drill
 from holdfast.cluster.raft.restore import FORMAT_WITH_OVERRIDES, Restoration
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.seal.records import SEAL_KEY, decode_config
@@ -27,6 +27,17 @@ def copy_id(state: StateMachine, lineage: bytes) -> str:
     """
     identity = _initial_id(state) + lineage
     return hashlib.sha256(identity).hexdigest()[:8] if identity else ""
+
+
+def reason_for_sealing(state: StateMachine) -> str:
+    """Return why a restore with other keys sealed the node. Whoever unseals it sees this, whichever client restored."""
+    reason = "a snapshot with other keys was restored: unseal with the shares that belong to it"
+    if in_drill(state) or not _initial_id(state):
+        return reason
+    return (
+        f"{reason}. If another cluster saved it, that one may still be running: stop it first, or both will revoke"
+        " leases and rotate passwords in the same external systems"
+    )
 
 
 def check_drill_supported(level: FeatureLevel) -> None:

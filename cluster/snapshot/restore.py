@@ -44,6 +44,12 @@ BARRIER_TIMEOUT_S = 10.0
 APPLY_TIMEOUT_S = 120.0
 """How long the leader waits for its RESTORE entry to be applied."""
 
+_UNSEAL_FIRST = "unseal the nodes, then use a token from the snapshot to "
+_WITHOUT_KEYS = (
+    " Without the snapshot's unseal keys, move that file out of the data directory, and restore it into a new cluster."
+    " Either way, the previous unseal keys open it."
+)
+
 _log = structlog.stdlib.get_logger(__name__)
 
 
@@ -174,7 +180,9 @@ class Restorer:
             self._check_writes()
             _log.warning("restore_begins", snapshot_index=head.metadata.index, keys_replaced=restoration.replace_keys)
             index = await self._raft.restore(restoration, timeout_s=APPLY_TIMEOUT_S)
-        return index, "" if copy is None else copy.describe()
+        if copy is None:
+            return index, ""
+        return index, copy.describe(_UNSEAL_FIRST, _WITHOUT_KEYS) if restoration.replace_keys else copy.describe()
 
     def _key_revisions(self) -> tuple[int, int]:
         return self._raft.state.revision(KEYRING_KEY), self._raft.state.revision(MARKER_KEY)

@@ -46,6 +46,8 @@ TIMEOUT_S = 10.0
 COUNT_EVERY_S = 60.0
 """How often a node asks the other members for their copies, so that its status can mention them."""
 
+_SECRETS = ("shared/mount", "local/mount", "shared/ns", "local/ns")
+_ACCESS_CONTROL = ("shared/core/policy", "shared/core/identity")
 _NOTHING_CHANGED = (FailedPrecondition, InvalidArgument, PermissionDenied, Conflict)
 _T = TypeVar("_T")
 
@@ -62,12 +64,16 @@ class SafetyCopy(msgspec.Struct, frozen=True):
     created: float
     """Unix time."""
 
-    def describe(self, first_step: str = "") -> str:
-        """Return where the copy is and how to return to it. first_step: what must precede the restore."""
+    def describe(self, first_step: str = "", note: str = "") -> str:
+        """Return where the copy is and how to return to it.
+
+        first_step: what must precede the restore.
+        note: sentences that follow the command, each with a leading space.
+        """
         return (
             f"The previous data is in the safety copy {self.id} on {self.node_id}. To return to it, {first_step}run"
-            f" `holdfast operator raft snapshot restore -force {self.path}` on that node. When you no longer need it,"
-            f" run `holdfast operator raft snapshot safety-copy delete {self.id}`."
+            f" `holdfast operator raft snapshot restore -force {self.path}` on that node.{note} When you no longer need"
+            f" the copy, run `holdfast operator raft snapshot safety-copy delete {self.id}`."
         )
 
 
@@ -80,9 +86,17 @@ class Listing(msgspec.Struct, frozen=True):
 
 
 def holds_secrets(state: StateMachine, barrier: Barrier) -> bool:
-    """Return whether a cluster has data in any secrets engine or auth method, or unsent changes."""
-    prefixes = (barrier.physical(path) for path in ("shared/mount", "local/mount"))
-    return unsent.exists(state) or any(next(state.stored_between(key, successor(key)), None) for key in prefixes)
+    """Return whether a cluster has data in any secrets engine or auth method, a namespace, or unsent changes."""
+    return unsent.exists(state) or _has_records(state, barrier, _SECRETS)
+
+
+def holds_data(state: StateMachine, barrier: Barrier) -> bool:
+    """Return whether a cluster needs a safety copy: it has secrets, policies or identities."""
+    return holds_secrets(state, barrier) or _has_records(state, barrier, _ACCESS_CONTROL)
+
+
+def _has_records(state: StateMachine, barrier: Barrier, prefixes: tuple[str, ...]) -> bool:
+    return any(next(state.stored_between(key, successor(key)), None) for key in map(barrier.physical, prefixes))
 
 
 class SafetyCopies:
@@ -119,7 +133,7 @@ class SafetyCopies:
 
     @asynccontextmanager
     async def protect(self, *, skip: bool, pause_writes: bool = True) -> AsyncIterator[SafetyCopy | None]:
-        """On the leader, save a copy for a block that replaces the data. Yield None if there are no secrets to keep.
+        """On the leader, save a copy for a block that replaces the data. Yield None if there is no data to keep.
 
         The copy is removed again if the block is rejected. Raises FailedPrecondition if it cannot be saved.
 
@@ -131,7 +145,7 @@ class SafetyCopies:
         async with self._lock, AsyncExitStack() as stack:
             if pause_writes and not skip:
                 await stack.enter_async_context(self._raft.exclusive(timeout_s=TIMEOUT_S))
-            copy = await self._save() if not skip and holds_secrets(self._raft.state, self._barrier()) else None
+            copy = await self._save() if not skip and holds_data(self._raft.state, self._barrier()) else None
             try:
                 yield copy
             except _NOTHING_CHANGED:

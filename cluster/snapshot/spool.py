@@ -86,7 +86,11 @@ class Spool:
         return True
 
     def begin(self) -> Incoming:
-        """Create a temporary file, to be written and then kept or dropped."""
+        """Create a temporary file, to be written and then kept or dropped. Raises Unavailable."""
+        try:
+            self._folder.mkdir(mode=0o700, exist_ok=True)  # an operator may have removed it to free space
+        except OSError as error:
+            raise _failed(self._folder, error) from error
         self._made += 1
         return Incoming(self, self._folder / f"{self._made}{_PARTIAL}")
 

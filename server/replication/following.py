@@ -6,13 +6,17 @@ from collections.abc import Callable
 
 from holdfast.cluster.replication.records import Mode, ReplicationState
 from holdfast.cluster.replication.replication import Replication
-from holdfast.cluster.snapshot.safety_copies import SafetyCopies, holds_secrets
+from holdfast.cluster.snapshot.safety_copies import SafetyCopies, holds_data, holds_secrets
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable
 from holdfast.server.replication.enrolment import Enrolment
 from holdfast.server.replication.secondary_token import SecondaryToken
 from holdfast.storage.barrier import Barrier
 
-_DISABLE_FIRST = "run `holdfast operator replication disable` here, then "
+_DISABLE_FIRST = {
+    Mode.DR: "run `holdfast operator replication disable` here with an operation token, then use a token of the"
+    " primary to ",
+    Mode.PERFORMANCE: "run `holdfast operator replication disable` here, then ",
+}
 
 
 class Follower:
@@ -55,7 +59,8 @@ class Follower:
         following, confirmed = replication.state_tracker.following, confirm == replication.site().name
         if following is None and not confirmed:
             await self._check_no_secrets()  # before the token is used, and again when the data is replaced
-            return await self._enrolment.follow(token, mode, address, check_data=self._check_no_secrets), ()
+            if not holds_data(replication.receiver.state, self._barrier()):
+                return await self._enrolment.follow(token, mode, address, check_data=self._check_no_secrets), ()
         required_epochs: tuple[str, ...] = ()
         check_data = self._check_no_secrets if usable and not confirmed else None  # one may arrive in the meantime
         if following is not None and check_data is not None and self._holds_secrets():
@@ -64,7 +69,7 @@ class Follower:
             replication_state = await self._enrolment.follow(
                 token, mode, address, required_epochs=required_epochs, check_data=check_data
             )
-        return replication_state, () if copy is None else (copy.describe(_DISABLE_FIRST),)
+        return replication_state, () if copy is None else (copy.describe(_DISABLE_FIRST[mode]),)
 
     def _holds_secrets(self) -> bool:
         return holds_secrets(self._replication.receiver.state, self._barrier())

@@ -329,7 +329,7 @@ class SealPaths:
                 for peer in self._consensus.status().peers
             ],
             "seal_providers": [provider_health(provider, message=False) for provider in providers],
-            "next_step": step or (DRILL_ADVICE if drill else "") or advise(phase) or self._reminder(),
+            "next_step": step or f"{DRILL_ADVICE if drill else advise(phase)} {self._reminder()}".strip(),
             **({"drill": True} if drill else {}),
             **({} if phase is Phase.NONE else {"import_state": phase.value}),
         }

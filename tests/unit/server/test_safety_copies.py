@@ -2,8 +2,11 @@
 
 import asyncio
 import errno
+import re
+import shutil
 from collections.abc import AsyncIterator
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -11,6 +14,7 @@ from unittest import mock
 import pytest
 from support.simulated_sites import DR, Site, run_sites
 
+from holdfast.cluster.snapshot.safety_copies import FOLDER
 from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotFound
 
@@ -156,6 +160,85 @@ def test_documented_steps_undo_following_an_unrelated_primary(was_secondary: boo
         assert await paris.get() == "only copy"
 
     run_sites(test, 3)
+
+
+@pytest.mark.parametrize("command", ["restore", "enable", "update-primary"])
+def test_secrets_in_a_namespace_need_confirmation_and_get_a_copy(command: str) -> None:
+    async def test(london: Site, paris: Site, berlin: Site) -> None:
+        owner = london if command == "update-primary" else paris
+        await owner.write("sys/namespaces/team")
+        await owner.write("team/sys/mounts/kv", type="kv")
+        await owner.write("team/kv/data/x", data={"value": "only copy"})
+        if command == "restore":
+            file = await save(berlin)
+            paris.cluster.shares = berlin.cluster.shares
+            await restore(paris, file)
+        else:
+            follow = partial(paris.write, f"{DR}/secondary/enable")
+            if command == "update-primary":
+                await paris.follow(london)
+                follow = partial(paris.recover, f"{DR}/secondary/update-primary")
+            token = await invite(berlin, "paris")
+            with pytest.raises(FailedPrecondition, match="set confirm"):
+                await follow(token=token)
+            await follow(token=token, confirm="paris")
+        assert "1 safety copy" in await reminder(paris)
+
+    run_sites(test, 3)
+
+
+@pytest.mark.parametrize(
+    ("path", "data"),
+    [
+        ("sys/policies/acl/app", {"policy": 'path "x" { capabilities = ["read"] }'}),
+        ("identity/entity", {"name": "ann"}),
+    ],
+)
+def test_policies_and_identities_get_a_copy_without_confirmation(path: str, data: dict[str, str]) -> None:
+    async def test(london: Site, paris: Site) -> None:
+        await paris.write(path, **data)
+        await paris.follow(london)
+        assert len(await copies(paris)) == 1
+
+    run_sites(test)
+
+
+def test_restore_with_other_keys_says_how_to_return_without_them() -> None:
+    async def test(london: Site, paris: Site, berlin: Site) -> None:
+        await london.put("production")
+        shares, london.cluster.shares = london.cluster.shares, paris.cluster.shares
+        message = (await restore(london, await save(paris)))["safety_copy"]
+        assert "Without the snapshot's unseal keys" in message
+        [path] = re.findall(r"-force (\S+)`", message)
+        berlin.cluster.shares = shares
+        await restore(berlin, Path(path).read_bytes())
+        berlin.token = london.token
+        assert await berlin.get() == "production"
+
+    run_sites(test, 3)
+
+
+@pytest.mark.parametrize("drill", [False, True])
+def test_status_mentions_the_copy_and_that_the_original_may_be_running(drill: bool) -> None:
+    async def test(london: Site, paris: Site) -> None:
+        await paris.put("replaced")
+        paris.cluster.shares = london.cluster.shares
+        await restore(paris, await save(london), drill=drill)
+        status = (await paris.cluster.request("read", "sys/seal-status")).data
+        assert ("may still be running" in status["last_seal_reason"]) is not drill
+        assert "1 safety copy" in status["next_step"]
+
+    run_sites(test)
+
+
+def test_copy_is_saved_after_its_directory_was_removed() -> None:
+    async def test(london: Site) -> None:
+        await london.put("night")
+        shutil.rmtree(london.cluster.running_node()._data_dir / FOLDER)
+        await restore(london, await save(london))
+        assert len(await copies(london)) == 1
+
+    run_sites(test, 1)
 
 
 def test_rejected_update_primary_during_a_copy_keeps_the_primary() -> None:
