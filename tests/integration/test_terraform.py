@@ -50,6 +50,7 @@ def terraform(running: Running, tmp_path: Path) -> Callable[..., str]:
     return run
 
 
+@pytest.mark.exhaustive
 def test_managed_resources_are_applied_changed_and_destroyed(running: Running, terraform, tmp_path: Path) -> None:
     shutil.copy(ROOT / "tests/clients/terraform/main.tf", tmp_path)
     terraform("init", "-no-color", "-input=false")

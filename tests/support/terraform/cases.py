@@ -1,0 +1,148 @@
+"""Generates the arguments of each resource type from the provider's schema and the table of overrides."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from fnmatch import fnmatchcase
+from typing import Any
+
+import msgspec
+import yaml
+from support.prerequisites import ROOT
+
+BATCHES = ("required", "all", "other", "separate")
+"""The cases with only the required attributes, with all, with alternatives, and those that would disturb the others."""
+
+_GENERATE = "generated"
+_DEFAULTS = {"bool": True, "number": 5}
+
+
+class Overrides(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """What the schema does not say about a resource type. Texts may contain the variables of fixtures.py."""
+
+    mount: str = ""
+    """The type of the mount that is enabled at $name first, such as `pki` or `auth/approle`."""
+    setup: dict[str, dict[str, Any]] = {}
+    """The paths that are written next, with their parameters."""
+    needs: dict[str, Any] = {}
+    """The values of attributes that are optional in the schema, but without which Vault rejects the resource."""
+    values: dict[str, Any] = {}
+    """The values of other attributes. None omits the attribute, and "generated" undoes that."""
+    alternatives: dict[str, dict[str, Any]] = {}
+    """Further cases by name, each as changes to the case with all attributes."""
+    import_id: str = ""
+    """The ID for an import, if it is not the attribute `id`."""
+    credentials: list[str] = []
+    """The attributes that an import gets from Vault but not from Holdfast, which never returns a credential."""
+    without_vault: str = ""
+    """Why Vault cannot be the oracle. Holdfast must then apply, plan no change and destroy."""
+    separate: str = ""
+    """Why the cases cannot share a server with the others."""
+
+
+class Table(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """tests/clients/terraform/resources.yaml."""
+
+    excluded: dict[str, list[str]]
+    """Patterns of resource types, by the reason why they are not compared."""
+    omitted: list[str]
+    """Patterns of attributes and blocks that no case sets unless its overrides do."""
+    values: dict[str, Any]
+    """Values by attribute pattern. The first match applies."""
+    resources: dict[str, Overrides]
+
+    @classmethod
+    def load(cls) -> "Table":
+        return msgspec.convert(yaml.safe_load((ROOT / "tests/clients/terraform/resources.yaml").read_text()), cls)
+
+    def unlisted(self, schemas: Iterable[str]) -> list[str]:
+        """Return the resource types that are neither compared nor excluded."""
+        excluded = [pattern for patterns in self.excluded.values() for pattern in patterns]
+        return [kind for kind in schemas if kind not in self.resources and not _matches(kind, excluded)]
+
+
+class Case(msgspec.Struct, frozen=True):
+    """One resource."""
+
+    kind: str
+    """The resource type without `vault_`."""
+    label: str
+    arguments: dict[str, Any]
+    overrides: Overrides
+
+    @property
+    def address(self) -> str:
+        return f"vault_{self.kind}.{self.label}"
+
+    @property
+    def batch(self) -> str:
+        if self.overrides.separate:
+            return "separate"
+        return self.label if self.label in BATCHES else "other"
+
+
+def generate_cases(table: Table, schemas: Mapping[str, Any]) -> Iterator[Case]:
+    """Yield the cases of every resource type in the table. schemas: the types' blocks."""
+    for kind, overrides in table.resources.items():
+        block = schemas[kind]
+        mounts = {name: "$name" for name in ("backend", "mount") if overrides.mount and name in block["attributes"]}
+        needs = mounts | overrides.needs
+        given = needs | overrides.values
+        complete = _arguments(table, block, given)
+        required = _arguments(table, block, overrides.values | needs, only=needs)
+        variants = {"required": required, "all": complete}
+        variants |= {name: _arguments(table, block, given | more) for name, more in overrides.alternatives.items()}
+        if (write_only := _as_write_only(block, complete)) != complete:
+            variants["write_only"] = write_only
+        for label, arguments in variants.items():
+            yield Case(kind, label, arguments, overrides)
+
+
+def _arguments(table: Table, block: Any, given: Mapping[str, Any], only: Iterable[str] | None = None) -> dict[str, Any]:
+    """Return the arguments of a block. only: the optional ones to set, by default all."""
+    members = {**block.get("attributes", {}), **block.get("block_types", {})}
+    assert given.keys() <= members.keys(), f"not in the schema: {given.keys() - members.keys()}"
+    arguments = {}
+    for name, member in members.items():
+        value = given.get(name, _GENERATE)
+        if not (member.get("required") or member.get("min_items")):
+            is_settable = member.get("optional") or "block" in member
+            is_omitted = value == _GENERATE and _matches(name, table.omitted)
+            if value is None or is_omitted or not is_settable or (only is not None and name not in only):
+                continue
+        if "block" in member:
+            nested = {} if value == _GENERATE else value
+            arguments[name] = _arguments(table, member["block"], nested, None if only is None else nested)
+        else:
+            arguments[name] = _generate(table, name, member["type"]) if value == _GENERATE else value
+    return arguments
+
+
+def _generate(table: Table, name: str, kind: Any) -> Any:
+    """Return a value of a type. Lists are unsorted and in mixed case, so that normalizing them shows."""
+    for pattern, value in table.values.items():
+        if kind != "bool" and fnmatchcase(name, pattern):
+            return value
+    match kind:
+        case ["list" | "set", ["object", members]]:
+            return [{member: _generate(table, member, members[member]) for member in members}]
+        case ["list" | "set", "string"]:
+            return ["two", "One"]
+        case ["map", "string"]:
+            return {"Team": "Shop"}
+    return name.replace("_", "-") if kind == "string" else _DEFAULTS[kind]
+
+
+def _as_write_only(block: Any, arguments: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the arguments with each one that has a write-only form, such as `password_wo`, in that form."""
+    changed = {}
+    for name, value in arguments.items():
+        if name in block.get("block_types", ()):
+            changed[name] = _as_write_only(block["block_types"][name]["block"], value)
+        elif f"{name}_wo" in block["attributes"]:
+            changed |= {f"{name}_wo": value, f"{name}_wo_version": 1}
+        else:
+            changed[name] = value
+    return changed
+
+
+def _matches(name: str, patterns: Iterable[str]) -> bool:
+    return any(fnmatchcase(name, pattern) for pattern in patterns)

@@ -1,0 +1,99 @@
+"""Takes a batch of cases through their life cycle on Vault and on Holdfast, and reports where Holdfast does worse."""
+
+import shutil
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+from support.command import Holdfast
+from support.running import Running, configured, running_cluster
+from support.terraform.cases import Case
+from support.terraform.fixtures import Fixtures, Shared
+from support.terraform.workspace import ERROR, Outcome, Workspace
+from support.vault_snapshots import Api, RaftVault, raft_vault
+
+
+def compare(cases: Sequence[Case], folder: Path) -> Iterator[str]:
+    """Describe each failure. The cases must have at most one of each cluster-wide setting."""
+    with ExitStack() as stack:
+        shared = Shared(stack, folder)
+        with raft_vault() as vault:
+            on_vault = _Run(folder / "vault", {"VAULT_ADDR": vault.url, "VAULT_TOKEN": vault.token})
+            on_vault.apply([case for case in cases if not case.overrides.without_vault], shared, vault)
+            snapshot = vault.save_snapshot(folder / "vault.snap")
+            shutil.copytree(on_vault.workspace.folder, folder / "migrated")
+            on_vault.destroy()
+        with running_cluster(1, configured(vault_mode=True)) as running, closing(Api.of_cluster(running)) as api:
+            on_holdfast = _Run(folder / "holdfast", _environment(running, running.token))
+            on_holdfast.apply(cases, shared, api)
+            on_holdfast.destroy()
+        migrated = _plan_after_import(vault, snapshot, folder / "migrated")
+    for case in cases:
+        if mistake := on_vault.outcomes["apply"].get(case.address):
+            yield f"{case.address}: the case is wrong, because Vault rejects it: {mistake[ERROR]:.600}"
+            continue
+        for step, outcome in on_holdfast.outcomes.items():
+            if step != "import" or not case.overrides.without_vault:
+                yield from _worse(case, step, outcome, on_vault.outcomes[step])
+            if case.address in on_holdfast.outcomes["apply"]:
+                break
+        yield from _worse(case, "plan after a snapshot import", migrated, on_vault.outcomes["plan"])
+
+
+class _Run:
+    """The life cycle on one server."""
+
+    def __init__(self, folder: Path, environment: Mapping[str, str]) -> None:
+        self.workspace = Workspace(folder, environment)
+        self._imports = Workspace(folder.with_name(f"{folder.name}-import"), environment)
+        self.outcomes: dict[str, Outcome] = {}
+
+    def apply(self, cases: Sequence[Case], shared: Shared, api: Api) -> None:
+        """Create the resources, plan again, and plan their import into an empty state."""
+        prepared, rejected = [], {}
+        for case in cases:
+            fixtures = Fixtures(shared, api, case, self.workspace.folder)
+            try:
+                arguments = fixtures.prepare()
+            except AssertionError as error:
+                rejected[case.address] = {ERROR: f"in the setup: {error}"}
+                continue
+            self.workspace.add(case.address, arguments)
+            prepared.append((case.address, arguments, fixtures.resolve(case.overrides.import_id)))
+        self.outcomes["apply"] = self.workspace.apply() | rejected
+        self.outcomes["plan"] = self.workspace.plan()
+        state = self.workspace.state()
+        for address, arguments, import_id in prepared:
+            if address in state:
+                self._imports.add(address, arguments, import_id or state[address]["id"])
+        self.outcomes["import"] = self._imports.plan()
+
+    def destroy(self) -> None:
+        self.outcomes["destroy"] = self.workspace.destroy()
+
+
+def _plan_after_import(vault: RaftVault, snapshot: Path, folder: Path) -> Outcome:
+    """Import Vault's snapshot into a new cluster, and plan Vault's state there with Vault's root token."""
+    with running_cluster(1) as running:
+        ended = Holdfast(running).run("migrate vault-snapshot", str(snapshot), stdin="\n".join(vault.keys[:2]))
+        (folder / "report.txt").write_text(ended.out)
+        assert ended.code in (0, 3, 4), ended
+        return Workspace(folder, _environment(running, vault.token)).plan()
+
+
+def _environment(running: Running, token: str) -> dict[str, str]:
+    address, ca_file = running.cluster.nodes[0].api_address, running.cluster.ca_file.resolve()
+    return {"VAULT_ADDR": f"https://{address}", "VAULT_CACERT": str(ca_file), "VAULT_TOKEN": token}
+
+
+def _worse(case: Case, step: str, holdfast: Outcome, vault: Outcome) -> Iterator[str]:
+    """Describe the errors and changes that Vault does not have. Nothing is expected where Vault has an error."""
+    tolerated = vault.get(case.address, {})
+    ignored = {*tolerated, *(case.overrides.credentials if step == "import" else ())}
+    found = {
+        name: text
+        for name, text in holdfast.get(case.address, {}).items()
+        if name not in ignored and name.rpartition(".")[2] not in ignored
+    }
+    if found and ERROR not in tolerated:
+        yield f"{case.address}: {step}: " + "; ".join(f"{name} {text:.600}".strip() for name, text in found.items())
