@@ -9,6 +9,7 @@ from typing import Annotated, Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 import msgspec
+import structlog
 
 from holdfast.auth.common import jwt_keys
 from holdfast.auth.common.http_client import check_url, fetch_json, trust_of
@@ -25,6 +26,8 @@ from holdfast.core.plugin.helpers.credentials.root_settings import (
 from holdfast.core.plugin.helpers.http_json import JsonResponse, Server
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.proto.errors import InvalidArgument, Unavailable
+
+log = structlog.stdlib.get_logger(__name__)
 
 
 class _Hosts(NamedTuple):
@@ -179,9 +182,18 @@ def _create_secret(config: Config, now: datetime, until: Deadline) -> Config:
 
 def _delete_secret(config: Config, secret_id: str, now: datetime, until: Deadline) -> None:  # noqa: ARG001
     ask = _application_api(config, until)
-    for secret in (ask("GET", "").data or {}).get("passwordCredentials") or ():
-        if secret_id in (secret.get("keyId"), secret.get("hint")) and secret["keyId"] != config.client_secret_key_id:
-            ask("POST", "/removePassword", {"keyId": secret["keyId"]})
+    matches = [
+        secret["keyId"]
+        for secret in (ask("GET", "").data or {}).get("passwordCredentials") or ()
+        if secret_id in (secret.get("keyId"), secret.get("hint")) and secret["keyId"] != config.client_secret_key_id
+    ]
+    if len(matches) > 1:  # not retried: once the operator has deleted the right one, another would match alone
+        log.warning(
+            "root_rotation_failed",
+            problem="several secrets of the application begin like the previous one, so delete it in Entra ID",
+        )
+    elif matches:
+        ask("POST", "/removePassword", {"keyId": matches[0]})
 
 
 ROTATION = KeyRotation("config", Config, _secret_id, _create_secret, _delete_secret)

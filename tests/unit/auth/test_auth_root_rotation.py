@@ -49,7 +49,7 @@ class Provider:
         if last == "token":
             return {"access_token": caller}
         if last.startswith("applications"):
-            return {"passwordCredentials": [{"keyId": f"id-{key}", "hint": key} for key in self.keys]}
+            return {"passwordCredentials": [{"keyId": f"id-{key}", "hint": key[:3]} for key in self.keys]}
         if last in ("keys", "addPassword") or form.get("Action") == "CreateAccessKey":
             self.keys.add("new")
             key = "<AccessKey><AccessKeyId>new</AccessKeyId><SecretAccessKey>new-secret</SecretAccessKey></AccessKey>"
@@ -112,6 +112,18 @@ async def test_the_previous_key_is_deleted_only_once_the_new_one_works(provider:
     provider.unpropagated = set()
     await run_periodic(node, kind)
     assert provider.keys == {"new"}
+
+
+async def test_azure_deletes_no_secret_that_it_cannot_tell_from_the_previous_one(provider: Provider) -> None:
+    node = await configured(provider, "azure")
+    provider.keys.add("older")
+    await rotate(node, "azure")
+    await run_periodic(node, "azure")
+    assert provider.keys == {"old", "older", "new"}
+    provider.keys.remove("old")
+    await run_periodic(node, "azure")
+    assert provider.keys == {"older", "new"}
+    await rotate(node, "azure")
 
 
 @pytest.mark.parametrize("kind", METHODS)
