@@ -196,6 +196,11 @@ CHANGES: Sequence[Change] = (
         "The statuses are 200, 200 and 405. `service_account_email` is returned as written.",
     ),
     Change(
+        "Kubernetes engine",
+        "Its configuration needs `kubernetes_host` and `service_account_jwt`.",
+        "Without them it uses the node's own pod, whose rights a writer of the configuration can then use.",
+    ),
+    Change(
         "AWS logins",
         "Lookups in EC2 and IAM need `access_key` and `secret_key`, and an unreachable STS causes status 503.",
         "Without a key, the node's default AWS credential chain is used. The status is 400.",

@@ -17,7 +17,6 @@ from holdfast.core.plugin import (
     Act,
     Boolean,
     Duration,
-    FeatureLevel,
     Field,
     HandlerContext,
     NewLease,
@@ -201,8 +200,12 @@ class KubernetesEngine:
             raise InvalidArgument(
                 "service_account_jwt is missing: send it whenever kubernetes_host changes", field="service_account_jwt"
             )
-        if not (config.kubernetes_host and config.service_account_jwt):
-            (await view.feature_level()).require(FeatureLevel.V0_4, "using the credentials of the node's own pod")
+        if not ctx.vault_mode:  # using the node's own pod would widen the right to write this path
+            for name in ("kubernetes_host", "service_account_jwt"):
+                if not getattr(config, name):
+                    raise InvalidArgument(
+                        f"{name} is missing: send it, or turn on Vault mode to use the node's own pod", field=name
+                    )
         warnings = insecure.accept(_config_risks(config))
         save(view, CONFIG, config)
         return Response(warnings=warnings)

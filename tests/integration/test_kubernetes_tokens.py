@@ -123,7 +123,11 @@ async def test_the_pods_token_is_used_only_for_its_own_api_server(
     monkeypatch.setattr(kubernetes_pod, "SERVICE_ACCOUNT", tmp_path)
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", str(urlsplit(kubernetes.url).hostname))
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT_HTTPS", str(urlsplit(kubernetes.url).port))
-    rig = await MountedRig(KubernetesEngine()).begin({"config": {}})
+    rig = await MountedRig(KubernetesEngine()).begin({})
+    with pytest.raises(InvalidArgument, match="Vault mode"):
+        await rig.ask("update", "kubernetes/config", {"kubernetes_host": kubernetes.url})
+    await rig.ask("update", "sys/config/vault-mode", {"enabled": True})
+    await rig.ask("update", "kubernetes/config", {})
     await rig.ask("read", "kubernetes/check")
     for host, disabled in (("", True), ("https://127.0.0.2:1", False)):
         await rig.ask("update", "kubernetes/config", {"kubernetes_host": host, "disable_local_ca_jwt": disabled})

@@ -374,7 +374,8 @@ async def test_a_star_among_names_that_stands_for_nothing_grants_nothing() -> No
     rig = await MountedRig(KubernetesEngine(FakeCluster())).begin({})
     for namespaces in ("team-*", "shop,*-dev"):
         role = {"allowed_kubernetes_namespaces": namespaces, "service_account_name": "reader"}
-        await rig.ask("update", "kubernetes/config", {"kubernetes_host": "https://127.0.0.1:1"})
+        config = {"kubernetes_host": "https://127.0.0.1:1", "service_account_jwt": "x"}
+        await rig.ask("update", "kubernetes/config", config)
         await rig.ask("update", "kubernetes/roles/web", role)
         assert "can never match" in str(await rig.ask("read", "sys/diagnostics"))
         for namespace in ("", "team-dev"):
