@@ -68,7 +68,7 @@ class Spool:
         return {bytes.fromhex(path.name.removesuffix(SUFFIX)): path.stat().st_mtime for path in self._whole()}
 
     def _whole(self) -> list[Path]:
-        return sorted(self._folder.glob(f"{'?' * 64}{SUFFIX}"))
+        return sorted(self._folder.glob(f"{'[0-9a-f]' * 64}{SUFFIX}"))
 
     def remove(self, sha256: bytes) -> None:
         """Remove a file if it exists."""

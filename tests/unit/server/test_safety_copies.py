@@ -241,6 +241,14 @@ def test_copy_is_saved_after_its_directory_was_removed() -> None:
     run_sites(test, 1)
 
 
+def test_other_files_in_the_directory_are_not_copies() -> None:
+    async def test(london: Site) -> None:
+        (london.cluster.running_node()._data_dir / FOLDER / f"{'x' * 64}.hfsnap").touch()
+        assert await copies(london) == []
+
+    run_sites(test, 1)
+
+
 def test_rejected_update_primary_during_a_copy_keeps_the_primary() -> None:
     async def test(london: Site, paris: Site, berlin: Site) -> None:
         await london.put("1")
