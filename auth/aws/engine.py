@@ -27,7 +27,7 @@ from holdfast.auth.aws import (
 )
 from holdfast.auth.aws.configuration import IDENTITY, ROTATION
 from holdfast.auth.aws.role import ROLE, Role, check_role, exact_arns
-from holdfast.auth.common.rejections import LoginRejected, login_path
+from holdfast.auth.common.rejections import LoginRejected, LoginUnverifiable, login_path
 from holdfast.auth.common.roles import Roles
 from holdfast.common import insecure
 from holdfast.core.plugin import (
@@ -280,7 +280,10 @@ async def _principal(ctx: HandlerContext, view: StorageView) -> Login:
 
 
 async def _instance(ctx: HandlerContext, view: StorageView) -> Login:
-    document = documents.verify_document(ctx.data, await configuration.certificates(view))
+    try:
+        document = documents.verify_document(ctx.data, await configuration.certificates(view))
+    except LoginRejected as rejected:
+        raise LoginUnverifiable(str(rejected)) from None
     name = (ctx.data["role"] or document.image_id).lower()
     role = await _role(ctx, view, name, "ec2")
     attributes = {

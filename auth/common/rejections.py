@@ -28,6 +28,10 @@ class LoginRejectedWithoutGuess(LoginRejected):
     """A login is rejected for another reason than a wrong secret, so it does not count toward the user lockout."""
 
 
+class LoginUnverifiable(LoginRejected):
+    """A login is rejected because a signed document is malformed or not authentic. Vault returns status 500 for it."""
+
+
 def login_handler(
     generic_error: str, authenticate: Callable[[HandlerContext, StorageView], Awaitable[Login]]
 ) -> Handler:
@@ -42,7 +46,10 @@ def login_handler(
             return Response(login=await authenticate(ctx, view))
         except LoginRejected as refused:
             counts = not isinstance(refused, LoginRejectedWithoutGuess)
-            raise LoginRefused(generic_error, why=str(refused), counts=counts) from None
+            error = LoginRefused(generic_error, why=str(refused), counts=counts)
+            if ctx.like_vault and isinstance(refused, LoginUnverifiable):
+                error.details["kind"] = "unverifiable"
+            raise error from None
 
     return handle
 

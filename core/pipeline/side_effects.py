@@ -26,6 +26,7 @@ from holdfast.core.pipeline.call import Admitted, Call, Intent
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.pipeline.deadline import Deadline
+from holdfast.core.pipeline.failures import attribute_to_mount
 from holdfast.core.plugin.side_effects import ACT_S, ActContext, NothingDone
 from holdfast.core.request import Act, Response
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, Overloaded, Unavailable
@@ -117,9 +118,11 @@ class SideEffectRunner:
             async with self._counted(intent):
                 added = await self._do(intent)
         except NothingDone as nothing:
+            attribute_to_mount(nothing.error, intent.admitted)
             await self._abort(call, intent, undo=False)
             raise nothing.error from None
-        except HoldfastError:
+        except HoldfastError as error:
+            attribute_to_mount(error, intent.admitted)
             await self._abort(call, intent, undo=True)
             raise
 

@@ -25,6 +25,7 @@ from holdfast.core.pipeline.call import Admitted, Call, HandOver, Limits
 from holdfast.core.pipeline.committer import REJECTED, Committer, Reevaluate
 from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.pipeline.deferral import Deferral
+from holdfast.core.pipeline.failures import attribute_to_mount
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.pipeline.postprocess import Postprocessor
 from holdfast.core.pipeline.secondary import SecondaryWrites, check_use_left, count_use
@@ -321,6 +322,7 @@ class WritePath:
             error.details[REFUSED_BY] = admitted.route.mount_type
             raise
         except HoldfastError as error:
+            attribute_to_mount(error, admitted)
             await self.secondary.confirm_rejection(call, admitted, error)
             raise
         if effective.route.mount is not None and effective.route.mount.unused and txn.writes:

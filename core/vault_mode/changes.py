@@ -95,6 +95,12 @@ CHANGES: Sequence[Change] = (
         "They return 204, and the status of a rekey's verification is 400 if there is no rekey.",
     ),
     Change(
+        "internal errors",
+        "An unreachable database, directory, RabbitMQ, Kubernetes or GitHub causes status 503, and a missing"
+        " configuration, CA or key 400 or 404.",
+        "These and a few invalid requests get Vault's status, which is mostly 500. The message is the same.",
+    ),
+    Change(
         "cancelling a rekey",
         "It needs no nonce.",
         "On Vault's API, it needs the nonce for the first ten minutes.",

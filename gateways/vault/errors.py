@@ -10,6 +10,8 @@ from typing import NamedTuple
 
 from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.pipeline.write_path import REFUSED_BY
+from holdfast.gateways.common.call import VAULT_MODE
+from holdfast.gateways.vault.internal_errors import failure_status
 from holdfast.gateways.vault.requests import WRITING
 from holdfast.gateways.vault.responses import NO_CONTENT, NOT_FOUND, VaultResponse, encoded
 from holdfast.proto.errors import (
@@ -142,6 +144,8 @@ def error_response(error: HoldfastError, path: str = "", method: str = "GET") ->
     if done is not None and not error.details and done.fullmatch(f"{method} {path}"):
         return NO_CONTENT
     phrase, status = _find_vault_phrase(error, path, writes=writes)
+    if VAULT_MODE.get():
+        status = failure_status(error, path) or status
     if status is None:
         if isinstance(error, NotFound) and not error.details and not writes:
             return NOT_FOUND

@@ -11,10 +11,6 @@ from typing import Any, NamedTuple
 EMPTY_FOR_NULL = "empty for null"
 """The pseudo-field of every difference in which Vault has null and Holdfast has an empty list or object."""
 
-OTHER_ERROR_FOR_500 = "error status for 500"
-"""The pseudo-field of every difference in which Vault fails with status 500 and Holdfast with another error status."""
-
-_NO_ROUTE = re.compile("unsupported path|no handler for route")
 _TIMESTAMP = re.compile(r"2\d{3}-\d\d-\d\d[T ]\d\d:\d\d:\d\d.*")
 _UNIX_TIME_MIN = 1_700_000_000
 _COUNTDOWN = re.compile(r"(.+\.)?(ttl|lease_duration|expires_in)")
@@ -42,13 +38,8 @@ class Difference:
 def compare_responses(holdfast: Response, vault: Response, control: Response, phrase: str = "") -> list[Difference]:
     """Return the differences. Of an error response, only the status and the given phrase are compared."""
     if holdfast.status != vault.status:
-        is_error = holdfast.status >= 400 and holdfast.status != 405 and not _NO_ROUTE.match(message_of(holdfast))
-        return [
-            Difference(
-                OTHER_ERROR_FOR_500 if vault.status == 500 and is_error else "status",
-                f"Vault {vault.status} {vault.body!s:.200}; Holdfast {holdfast.status} {holdfast.body!s:.300}",
-            )
-        ]
+        detail = f"Vault {vault.status} {vault.body!s:.200}; Holdfast {holdfast.status} {holdfast.body!s:.300}"
+        return [Difference("status", detail)]
     if vault.status >= 400 and (not isinstance(vault.body, dict) or "errors" in vault.body):
         return [] if phrase in message_of(holdfast) else [Difference("error", f"{holdfast.body} lacks {phrase!r}")]
     has_envelope = isinstance(vault.body, dict) and "request_id" in vault.body  # some paths in sys/ have none

@@ -6,8 +6,10 @@ import pytest
 
 from holdfast.common import json_codec
 from holdfast.core.mounts.table import NO_ROUTE
+from holdfast.core.pipeline.failures import FAILED_IN
 from holdfast.core.pipeline.write_path import REFUSED_BY
 from holdfast.core.request import Operation, RawBody, Response
+from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.gateways.vault.differences import explain_unsupported
 from holdfast.gateways.vault.errors import error_response
 from holdfast.gateways.vault.health import health_response
@@ -23,6 +25,7 @@ from holdfast.proto.errors import (
     PermissionDenied,
     Sealed,
     Unauthenticated,
+    Unavailable,
     Unimplemented,
 )
 
@@ -156,6 +159,26 @@ def test_refusals_have_vaults_statuses(error, status) -> None:
 def test_refusals_have_the_phrases_that_scripts_look_for(error, path, status, phrase) -> None:
     found, body, *_ = error_response(error, path, "PUT")
     assert (found, json.loads(body)["errors"]) == (status, [f"{phrase}: x"])
+
+
+@pytest.mark.parametrize(
+    ("error", "path", "statuses"),
+    [
+        (Unavailable("x", details={FAILED_IN: "ldap"}), "auth/corp/login/ada", (503, 500)),
+        (Unavailable("x"), "auth/corp/login/ada", (503, 503)),
+        (Unavailable("x", details={FAILED_IN: "database"}), "db/config/main", (503, 400)),
+        (FailedPrecondition("not an allowed role: x"), "team/db/creds/app", (400, 500)),
+        (InvalidArgument("the data is empty: x"), "cubbyhole/a", (400, 500)),
+        (InvalidArgument("the data is empty: x"), "kv/a", (400, 400)),
+    ],
+)
+def test_only_vault_mode_reports_internal_errors_as_vault_does(error, path, statuses) -> None:
+    off = error_response(error, path, "PUT")
+    previous = VAULT_MODE.set(True)
+    on = error_response(error, path, "PUT")
+    VAULT_MODE.reset(previous)
+    assert (off.status, on.status) == statuses
+    assert on.body == off.body
 
 
 def test_what_was_gone_before_is_revoked_disabled_and_cancelled_without_a_fault() -> None:

@@ -1,0 +1,15 @@
+"""Tells the Vault gateway which plug-in failed, because Vault's status depends on it."""
+
+from __future__ import annotations
+
+from holdfast.core.pipeline.call import Admitted
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
+
+FAILED_IN = "failed_in"
+"""The error detail that holds the mount's type. It is set only in Vault mode, on Vault's API."""
+
+
+def attribute_to_mount(error: HoldfastError, admitted: Admitted) -> None:
+    """Mark an error of a handler or a side effect. The subclasses describe the cluster, so they are not marked."""
+    if admitted.context.like_vault and admitted.route.mount and type(error) in (Unavailable, FailedPrecondition):
+        error.details[FAILED_IN] = admitted.route.mount_type

@@ -1,0 +1,75 @@
+"""The failures that Vault reports as internal errors. In Vault mode they get status 500 and keep their text. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from holdfast.core.pipeline.failures import FAILED_IN
+from holdfast.proto.errors import (
+    AlreadyExists,
+    FailedPrecondition,
+    HoldfastError,
+    InvalidArgument,
+    NotFound,
+    Unavailable,
+)
+
+_USES_BACKEND: Mapping[str, str] = {
+    "database": r".+/(?:creds|rotate-root|rotate-role|static-roles)/[^/]+",
+    "github": ".+",
+    "kerberos": ".+",
+    "kubernetes": r".+/creds/[^/]+",
+    "ldap": ".+",
+    "rabbitmq": ".+",
+}
+"""By mount type, the paths at which an unavailable external system is an internal error."""
+
+_CONNECTION = re.compile(r".+/config/[^/]+")
+
+_NEEDS_CONFIGURATION = ("github", "kerberos", "ldap")
+"""The auth methods for which a login without a configuration is an internal error."""
+
+_REJECTIONS: Mapping[str, str] = {
+    # Something that the request depends on is missing.
+    r".+/(?:creds|static-creds|static-roles)/[^/]+": "not an allowed role",
+    r".+/(?:creds|reset|rotate-root)/[^/]+": "the connection does not exist",
+    r".+/rotate-root": "the auth method has no key to rotate|no credentials are configured|no directory is configured",
+    r".+/(?:backup|byok-export)/.+": "encryption key not found",
+    r".+/(?:cert/(?:delta-)?crl|issuer/[^/]+/(?:revoke|sign-intermediate|sign-verbatim)|root/sign-intermediate"
+    r"|sign-verbatim(?:/[^/]+)?)": "no default issuer currently configured|unable to find PKI issuer",
+    r".+/key/[^/]+": "key_ref names an issuer or key that does not exist",
+    r"(?:.+/)?sys/plugins/reload/backend": "cannot fetch mount entry",
+    # The request itself is invalid.
+    r".+/keys/[^/]+/import(?:_version)?": "a key with this name already exists|this key's latest version was generated",
+    r"(?:.+/)?auth/.+/roletag-(?:black|deny)list/.+": "role_tag is neither",
+    r"(?:.+/)?auth/.+/login": "role_id is missing",
+    r"(?:.+/)?auth/.+/config": "tenant_id is missing",
+    r".+/config": "binddn is missing",
+    r".+/role/[^/]+": "creation_ldif is missing",
+    r"(?:.+/)?cubbyhole/.+": "the data is empty",
+}
+"""By path, the beginnings of the messages of the rejections that are internal errors."""
+
+
+def failure_status(error: HoldfastError, path: str) -> int | None:
+    """Return Vault's status for a failure of a plug-in, or None if the usual status applies.
+
+    A failure of the cluster itself keeps its status, which tells clients whether a write may have been committed.
+    """
+    if error.details.get(FAILED_IN) == "database" and isinstance(error, Unavailable) and _CONNECTION.fullmatch(path):
+        return 400  # Vault blames the parameters
+    return 500 if _is_internal(error, path) else None
+
+
+def _is_internal(error: HoldfastError, path: str) -> bool:
+    mount_type = error.details.get(FAILED_IN, "")
+    if isinstance(error, Unavailable):
+        return mount_type in _USES_BACKEND and bool(re.fullmatch(_USES_BACKEND[mount_type], path))
+    if error.details.get("kind") == "unverifiable":  # an EC2 login
+        return True
+    if mount_type in _NEEDS_CONFIGURATION and error.message.startswith("the auth method is not configured"):
+        return True
+    return isinstance(error, AlreadyExists | FailedPrecondition | InvalidArgument | NotFound) and any(
+        re.match(beginning, error.message) and re.fullmatch(paths, path) for paths, beginning in _REJECTIONS.items()
+    )
