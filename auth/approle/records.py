@@ -23,7 +23,7 @@ from typing import Annotated, Any
 import msgspec
 
 from holdfast.core.plugin import Boolean, Duration, FeatureLevel, HandlerContext, Integer, Redacted, StorageView
-from holdfast.core.plugin.declared import Stored, Written
+from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written
 from holdfast.core.plugin.forms import Networks
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash, hmac_sha256
 from holdfast.core.plugin.helpers.token_params import TokenParams
@@ -48,6 +48,7 @@ class Role(Redacted, frozen=True, kw_only=True):
         tuple[str, ...],
         Networks("CIDR blocks from which the role's secret IDs can be used.", as_written=True),
         Stored(alias="bound_cidr_list"),
+        NULL_UNTIL_WRITTEN,
     ] = ()
     secret_id_num_uses: Annotated[
         int, Integer("Number of times that each secret ID can be used. 0 means unlimited.", maximum=2**31 - 1)
@@ -59,8 +60,6 @@ class Role(Redacted, frozen=True, kw_only=True):
         Stored(level=FeatureLevel.V0_4),
     ] = False
     written: Written = ()
-    cidrs_were_cleared: bool = False
-    """Whether a read shows no secret_id_bound_cidrs as [] instead of null, as Vault does once [] was written."""
     params: TokenParams = TokenParams()
     hmac_key: str = ""
     format: int = 1

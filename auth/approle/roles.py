@@ -23,7 +23,7 @@ from holdfast.auth.approle.records import (
 from holdfast.auth.common.records import Records, RecordWithWarnings
 from holdfast.auth.common.roles import deprecated_fields
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
-from holdfast.core.plugin.declared import defaults, parameters, response, updated
+from holdfast.core.plugin.declared import defaults, parameters, response, unwritten, updated, with_nulls
 from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import AlreadyExists, InvalidArgument
@@ -107,10 +107,10 @@ def _required(field: Text) -> Text:
     return Text(field.help, bytes_max=field.bytes_max, required=True)
 
 
-def _role_response(role: Role) -> dict[str, Any]:
+def _role_response(ctx: HandlerContext, role: Role) -> dict[str, Any]:
     data = response(role) | role.params.to_response()
     data.pop("bound_cidr_list", None)  # Vault returns only the other deprecated names
-    return data | {"secret_id_bound_cidrs": data["secret_id_bound_cidrs"] or ([] if role.cidrs_were_cleared else None)}
+    return data if ctx.like_vault else data | {"secret_id_bound_cidrs": data["secret_id_bound_cidrs"] or None}
 
 
 class _Roles(Records[Role]):
@@ -129,10 +129,10 @@ class _Roles(Records[Role]):
         elif ctx.data["role_id"] and ctx.data["role_id"] != role.role_id:
             await _index(ctx, view, name, role, ctx.data["role_id"], role.role_id)
             role = msgspec.structs.replace(role, role_id=ctx.data["role_id"])
-        return _with_request(role, ctx), ()
+        return _apply_updates(role, ctx.data), ()
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:  # noqa: ARG002
-        return _role_response(record)
+        return _role_response(ctx, record)
 
     async def forget(self, ctx: HandlerContext, view: StorageView, record: Role) -> None:  # noqa: ARG002
         view.delete(f"owner/{record.uuid}")
@@ -153,12 +153,6 @@ ROLES = _Roles(
     creates=True,
     about="Manage an AppRole. Deleting a role also deletes its secret IDs.",
 )
-
-
-def _with_request(role: Role, ctx: HandlerContext) -> Role:
-    if ctx.like_vault and () in (ctx.data.get("secret_id_bound_cidrs"), ctx.data.get("bound_cidr_list")):
-        role = msgspec.structs.replace(role, cidrs_were_cleared=True)
-    return _apply_updates(role, ctx.data)
 
 
 def _apply_updates(role: Role, data: Mapping[str, Any]) -> Role:
@@ -207,7 +201,9 @@ def _drawn(ctx: HandlerContext) -> str:
 
 
 async def _read_one(ctx: HandlerContext, view: StorageView, *, name: str, member: str) -> Response:
-    value = _role_response(await known_role(ctx, view))[name]
+    role = await known_role(ctx, view)
+    owner = role.params if name.startswith("token_") else role
+    value = with_nulls(_role_response(ctx, role), owner, like_vault=ctx.like_vault)[name]
     return Response(data={name: value, member: value})
 
 
@@ -217,12 +213,13 @@ async def _write_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Re
         raise InvalidArgument(
             f"send exactly one value for {name}: use either that parameter or its alias, if it has one", field=name
         )
-    role = _with_request(role, ctx)
+    role = _apply_updates(role, ctx.data)
     ROLES.put(view, role_name(ctx), role)
     return Response(warnings=tuple(map(str, role.params.risks())))
 
 
 async def _reset_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Response:
-    role = await known_role(ctx, view)
-    ROLES.put(view, role_name(ctx), _apply_updates(role, {name: _DEFAULTS[name]}))
+    role = _apply_updates(await known_role(ctx, view), {name: _DEFAULTS[name]})
+    role = msgspec.structs.replace(unwritten(role, name), params=unwritten(role.params, name))
+    ROLES.put(view, role_name(ctx), role)
     return Response()

@@ -35,7 +35,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.declared import Stored, Written, no_effect, parameters, response, updated
+from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, no_effect, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.forms import Defaulted
 from holdfast.core.plugin.helpers.credentials.key_rotation import KeyRotation
@@ -83,7 +83,7 @@ class Client(Redacted, frozen=True, kw_only=True):
         str, Text("Value that clients must sign in the X-Vault-AWS-IAM-Server-ID header.")
     ] = ""
     allowed_sts_header_values: Annotated[
-        tuple[str, ...], _HeaderNames("Additional headers that are allowed in signed STS requests.")
+        tuple[str, ...], _HeaderNames("Additional headers that are allowed in signed STS requests."), NULL_UNTIL_WRITTEN
     ] = ()
     access_key: Annotated[
         str,

@@ -10,7 +10,7 @@ from holdfast.auth.aws import principals
 from holdfast.auth.common.roles import AnyRole, Constraints, never_matches
 from holdfast.common.insecure import Risk
 from holdfast.core.plugin import Boolean, Field, Text, Texts
-from holdfast.core.plugin.declared import Written
+from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written
 from holdfast.proto.errors import InvalidArgument
 
 
@@ -86,7 +86,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
     bound_subnet_id: tuple[str, ...] = ()
     bound_iam_instance_profile_arn: tuple[str, ...] = ()
     bound_iam_role_arn: tuple[str, ...] = ()
-    bound_ec2_instance_id: tuple[str, ...] = ()
+    bound_ec2_instance_id: Annotated[tuple[str, ...], NULL_UNTIL_WRITTEN] = ()
     inferred_entity_type: str = ""
     inferred_aws_region: str = ""
     disallow_reauthentication: bool = False

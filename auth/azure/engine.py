@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
+from typing import Annotated, Any
 from urllib.parse import quote
 
 import msgspec
@@ -30,6 +30,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written
 from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import InvalidArgument
@@ -80,12 +81,13 @@ _GROUPS = ":groups"
 class Role(AnyRole, frozen=True, kw_only=True):
     """A role of the `azure` auth method: the managed identities that may log in. `_ROLE` describes the fields."""
 
-    bound_service_principal_ids: tuple[str, ...] = ()
-    bound_group_ids: tuple[str, ...] = ()
-    bound_subscription_ids: tuple[str, ...] = ()
-    bound_resource_groups: tuple[str, ...] = ()
-    bound_scale_sets: tuple[str, ...] = ()
-    bound_locations: tuple[str, ...] = ()
+    bound_service_principal_ids: Annotated[tuple[str, ...], NULL_UNTIL_WRITTEN] = ()
+    bound_group_ids: Annotated[tuple[str, ...], NULL_UNTIL_WRITTEN] = ()
+    bound_subscription_ids: Annotated[tuple[str, ...], NULL_UNTIL_WRITTEN] = ()
+    bound_resource_groups: Annotated[tuple[str, ...], NULL_UNTIL_WRITTEN] = ()
+    bound_scale_sets: Annotated[tuple[str, ...], NULL_UNTIL_WRITTEN] = ()
+    bound_locations: Annotated[tuple[str, ...], NULL_UNTIL_WRITTEN] = ()
+    written: Written = ()
 
 
 class AzureMethod:

@@ -20,7 +20,7 @@ from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import AnyRole, Constraints, empty_risks, never_matches, template_risks
 from holdfast.common.insecure import Risk
 from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Integer, Text, Texts
-from holdfast.core.plugin.declared import Stored, no_effect
+from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, no_effect
 from holdfast.core.plugin.forms import matches
 from holdfast.proto.errors import InvalidArgument
 
@@ -63,22 +63,25 @@ class Role(AnyRole, frozen=True, kw_only=True):
     certificate: Annotated[
         str, Text("PEM-encoded CA certificate to trust, or a single client certificate.", bytes_max=_PEM_BYTES_MAX)
     ] = ""
-    allowed_names: Annotated[tuple[str, ...], _names("common names, DNS SANs or email SANs")] = ()
-    allowed_common_names: Annotated[tuple[str, ...], _names("common names")] = ()
-    allowed_dns_sans: Annotated[tuple[str, ...], _names("DNS SANs")] = ()
-    allowed_email_sans: Annotated[tuple[str, ...], _names("email SANs")] = ()
-    allowed_uri_sans: Annotated[tuple[str, ...], _names("URIs")] = ()
-    allowed_organizational_units: Annotated[tuple[str, ...], _names("organizational units")] = ()
-    allowed_organizations: Annotated[tuple[str, ...], _names("organizations")] = ()
+    allowed_names: Annotated[tuple[str, ...], _names("common names, DNS SANs or email SANs"), NULL_UNTIL_WRITTEN] = ()
+    allowed_common_names: Annotated[tuple[str, ...], _names("common names"), NULL_UNTIL_WRITTEN] = ()
+    allowed_dns_sans: Annotated[tuple[str, ...], _names("DNS SANs"), NULL_UNTIL_WRITTEN] = ()
+    allowed_email_sans: Annotated[tuple[str, ...], _names("email SANs"), NULL_UNTIL_WRITTEN] = ()
+    allowed_uri_sans: Annotated[tuple[str, ...], _names("URIs"), NULL_UNTIL_WRITTEN] = ()
+    allowed_organizational_units: Annotated[tuple[str, ...], _names("organizational units"), NULL_UNTIL_WRITTEN] = ()
+    allowed_organizations: Annotated[tuple[str, ...], _names("organizations"), NULL_UNTIL_WRITTEN] = ()
     required_extensions: Annotated[
         tuple[str, ...],
         Constraints(
             "Extensions that the certificate must have, as OID:VALUE or hex:OID:DER; * in a value matches any"
             " characters."
         ),
+        NULL_UNTIL_WRITTEN,
     ] = ()
     allowed_metadata_extensions: Annotated[
-        tuple[str, ...], Texts("OIDs of the extensions to copy into token metadata.", distinct=False)
+        tuple[str, ...],
+        Texts("OIDs of the extensions to copy into token metadata.", distinct=False),
+        NULL_UNTIL_WRITTEN,
     ] = ()
     display_name: Annotated[str, Text("Display name of the role's tokens. Defaults to the role's name.")] = ""
     ocsp_enabled: Annotated[bool, Boolean("Check the certificate's revocation status with OCSP at each login.")] = False
@@ -89,6 +92,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
             count_max=SERVERS_MAX,
             distinct=False,
         ),
+        NULL_UNTIL_WRITTEN,
     ] = ()
     ocsp_ca_certificates: Annotated[
         str,
@@ -107,6 +111,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
         Stored(level=FeatureLevel.V0_3),
     ] = 0
     ocsp_max_retries: Annotated[int, Integer(no_effect("the client retries a failed login"))] = 4
+    written: Written = ()
 
 
 class ClientCertificate:

@@ -13,7 +13,7 @@ from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import AnyRole, Constraints, empty_risks, never_matches, template_risks
 from holdfast.common import insecure
 from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Object, Text, Texts
-from holdfast.core.plugin.declared import Stored, no_effect
+from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, no_effect
 from holdfast.core.plugin.forms import matches
 
 ALGORITHMS = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA")
@@ -64,17 +64,22 @@ class Role(AnyRole, frozen=True, kw_only=True):
         ),
     ] = "client"
     allowed_redirect_uris: Annotated[
-        tuple[str, ...], Texts("Allowed values of redirect_uri in OIDC logins.", distinct=False)
+        tuple[str, ...], Texts("Allowed values of redirect_uri in OIDC logins.", distinct=False), NULL_UNTIL_WRITTEN
     ] = ()
-    oidc_scopes: Annotated[tuple[str, ...], Texts("OIDC scopes to request in addition to openid.", distinct=False)] = ()
+    oidc_scopes: Annotated[
+        tuple[str, ...], Texts("OIDC scopes to request in addition to openid.", distinct=False), NULL_UNTIL_WRITTEN
+    ] = ()
     user_claim: Annotated[str, Text("Claim that identifies the user and becomes the entity alias.")] = ""
     bound_audiences: Annotated[
-        tuple[str, ...], Constraints("Accepted audiences. The aud claim must contain at least one of them.")
+        tuple[str, ...],
+        Constraints("Accepted audiences. The aud claim must contain at least one of them."),
+        NULL_UNTIL_WRITTEN,
     ] = ()
     bound_subject: Annotated[str, Text("Required value of the sub claim.")] = ""
     bound_claims: Annotated[
         dict[str, Any],
         Object("Required claims: a map from claim name or JSON pointer to the accepted values.", count_max=64),
+        NULL_UNTIL_WRITTEN,
     ] = msgspec.field(default_factory=dict)
     bound_claims_type: Annotated[
         str,
@@ -90,6 +95,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
             "Claims to copy into token metadata: a map from claim name or JSON pointer to metadata key.",
             values=Text("Metadata key that receives the claim's value."),
         ),
+        NULL_UNTIL_WRITTEN,
     ] = msgspec.field(default_factory=dict)
     clock_skew_leeway: Annotated[int, _Leeway("Allowed clock skew. 0 means 60 seconds, and -1 none.")] = 0
     expiration_leeway: Annotated[
@@ -110,6 +116,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
         bool, Boolean(no_effect("a user_claim that begins with / is always a JSON pointer"))
     ] = False
     verbose_oidc_logging: Annotated[bool, Boolean(no_effect("tokens and claims are never logged"))] = False
+    written: Written = ()
 
     @property
     def accepts_oidc(self) -> bool:

@@ -10,7 +10,7 @@ import msgspec
 
 from holdfast.common import insecure
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
-from holdfast.core.plugin.declared import require_levels
+from holdfast.core.plugin.declared import require_levels, with_nulls
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.helpers.token_params import token_risks
 from holdfast.core.plugin.names import PAGING, all_names, names_in
@@ -141,7 +141,8 @@ class Records(ABC, Generic[T]):
         return Response(data={"keys": names}, warnings=warnings)
 
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
-        return Response(data=await self.to_response(ctx, view, await self.known(ctx, view)))
+        record = await self.known(ctx, view)
+        return Response(data=with_nulls(await self.to_response(ctx, view, record), record, like_vault=ctx.like_vault))
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
         name = self.named(ctx)

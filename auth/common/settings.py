@@ -9,7 +9,7 @@ import msgspec
 
 from holdfast.common import insecure
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
-from holdfast.core.plugin.declared import require_levels
+from holdfast.core.plugin.declared import require_levels, with_nulls
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.helpers.token_params import token_risks
@@ -119,7 +119,7 @@ class Settings(Generic[T]):
             settings = self._vault_default()
         if settings is None:
             raise NotFound("the auth method is not configured")
-        return Response(data=self._show(settings))
+        return Response(data=with_nulls(self._show(settings), settings, like_vault=ctx.like_vault))
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
         before = await self.find(view)

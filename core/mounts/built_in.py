@@ -48,6 +48,7 @@ async def built_in_mounts(view: StorageView, scope: Scope) -> dict[str, Mount]:
             created="",
             description=description,
             local=type_ == "cubbyhole",
+            null_options=True,
         )
         for path, (type_, description) in BUILT_IN.items()
     }

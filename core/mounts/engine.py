@@ -67,10 +67,22 @@ _TYPE = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 _TUNE = "tune"
 _BASE = {Kind.SECRET: "", Kind.AUTH: AUTH_PREFIX}
 _FLAGS = ("seal_wrap", "external_entropy_access")
+_NULL_OPTIONS: dict[str, str] = {}
+
+
+class _MountOptions(Options):
+    """The options of a mount. Null is read as the object `_NULL_OPTIONS`, because Vault tells it from an empty map."""
+
+    null_is_empty = True
+
+    def read(self, value: Any, name: str) -> Any:
+        return _NULL_OPTIONS if value == "" else super().read(value, name)
+
+
 _WRITE: Mapping[str, Field] = {
     "type": Text("Type of the secrets engine or auth method to enable. Defaults to the mount path."),
     "description": Text("Human-readable description of the mount.", default=None),
-    "options": Options("Engine-specific options. When tuning, only the given options change."),
+    "options": _MountOptions("Engine-specific options. When tuning, only the given options change."),
     "local": Boolean("Make the mount local: its data is not replicated, and each cluster has its own.", default=None),
     **{name: Boolean(mount_tuning.NO_EFFECT, default=None) for name in _FLAGS},
     "config": Object("Initial tuning settings of the mount.", members=mount_tuning.CONFIG),
@@ -301,6 +313,7 @@ class MountsEngine:
             mount,
             config=mount_tuning.apply_tuning(MountConfig(), ctx.data["config"] or {}, kind, ctx.longest_ttl_s),
             implied_version=ctx.data["type"] == "kv" and data["options"] != ctx.data["options"],
+            null_options=ctx.like_vault and ctx.data["options"] is _NULL_OPTIONS,
             alias="" if written_type == type_ else written_type,
             **{name: bool(ctx.data[name]) for name in _FLAGS},
         )
@@ -328,7 +341,7 @@ class MountsEngine:
             changes["alias"] = "" if type_ == mount.type else type_
         if not ctx.vault_api:  # Vault ignores them here. They can be set for a mount that an earlier release enabled
             changes |= {name: ctx.data[name] for name in _FLAGS if ctx.data[name] is not None}
-        if ctx.data["options"] is not None:
+        if ctx.data["options"] is not None and ctx.data["options"] is not _NULL_OPTIONS:
             changes["options"] = {**mount.options, **self._options(ctx, mount.kind, mount.type, ctx.data["options"])}
             changes["implied_version"] = mount.implied_version and "version" not in ctx.data["options"]
             if ctx.vault_api:  # an empty value removes an option
@@ -531,7 +544,7 @@ def describe_mount(mount: Mount, *, vault_api: bool, vault_mode: bool = False) -
         entry |= {"type": mount.alias, "engine": mount.type}
     flags["seal_wrap"] |= mount.type == "system"
     config = _vault_config(entry["config"], mount)
-    options = vault_options(mount, vault_mode=vault_mode)
+    options = vault_options(mount, vault_mode=vault_mode) or (None if vault_mode and mount.null_options else {})
     return {**entry, **flags, **_PLUGIN_FIELDS, "options": options, "config": config}
 
 

@@ -108,6 +108,8 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The name with which the mount was enabled, if that is not `type` (see `aliases.py`)."""
     implied_version: bool = False
     """The option `version` of a KV mount was not given, and is the default of Vault's API."""
+    null_options: bool = False
+    """The mount is built in or was enabled with null as its options, which Vault then returns."""
     seal_wrap: bool = False
     """Has no effect. Like the next field, it is stored because Terraform replaces a mount that reads back otherwise."""
     external_entropy_access: bool = False

@@ -66,6 +66,13 @@ class Stored:
     """The feature level that a value other than the default requires."""
 
 
+NULL_UNTIL_WRITTEN = object()
+"""A further annotation of a list or map that Vault returns as null until a client writes it, even if empty.
+
+The record needs a `written` attribute. See `with_nulls`.
+"""
+
+
 class _Parameter(NamedTuple):
     attribute: str
     field: Field
@@ -91,6 +98,12 @@ def _declared(kind: type[msgspec.Struct]) -> Mapping[str, _Parameter]:
             default = None if default is msgspec.NODEFAULT else default
             declared[details.parameter or attribute.name] = _Parameter(attribute.name, field, details, default)
     return declared
+
+
+@functools.cache
+def _null_until_written(kind: type[Any]) -> tuple[str, ...]:
+    hints = get_type_hints(kind, include_extras=True)
+    return tuple(name for name, hint in hints.items() if NULL_UNTIL_WRITTEN in getattr(hint, "__metadata__", ()))
 
 
 def parameters(kind: type[msgspec.Struct], *, replaces: bool = False) -> dict[str, Field]:
@@ -132,9 +145,19 @@ def updated(
                 written[name] = Spelling(name, None if value == given else given, alias if value else "")
         if field.required and values.get(attribute, getattr(before, attribute, None)) in (None, "", b"", (), {}):
             raise missing(field, name)
+    for name in _null_until_written(kind):
+        alias = _declared(kind)[name].details.alias if name in _declared(kind) else ""
+        if data.get(name) in ((), {}) or data.get(alias) in ((), {}):
+            written.setdefault(name, Spelling(name, None))
     if "written" in kind.__struct_fields__:
         values["written"] = tuple(written[name] for name in sorted(written))
     return kind(**values | rest) if before is None else msgspec.structs.replace(before, **values | rest)
+
+
+def unwritten(record: S, name: str) -> S:
+    """Return a record that does not remember how, or whether, a parameter was written."""
+    written = tuple(spelling for spelling in getattr(record, "written", ()) if spelling.parameter != name)
+    return msgspec.structs.replace(record, written=written)
 
 
 def defaults(kind: type[msgspec.Struct]) -> dict[str, Any]:
@@ -171,3 +194,12 @@ def response(record: msgspec.Struct) -> dict[str, Any]:
         if spelling and spelling.alias:
             data[spelling.alias] = value
     return data
+
+
+def with_nulls(data: dict[str, Any], record: object, *, like_vault: bool) -> dict[str, Any]:
+    """Return a record's response. like_vault: its `NULL_UNTIL_WRITTEN` attributes are null if they were never set."""
+    if not (like_vault and isinstance(record, msgspec.Struct) and hasattr(record, "written")):
+        return data
+    written = {spelling.parameter for spelling in record.written}
+    unset = (name for name in _null_until_written(type(record)) if name not in written and data.get(name) in ([], {}))
+    return data | dict.fromkeys(unset)

@@ -7,6 +7,7 @@ from typing import Any, Generic, TypeVar
 import msgspec
 
 from holdfast.core.plugin.contract import HandlerContext, OperationSpec, PathSpec, StorageView
+from holdfast.core.plugin.declared import with_nulls
 from holdfast.core.plugin.names import PAGING, names_in
 from holdfast.core.plugin.records import Record, find, save
 from holdfast.core.request import Operation, Response
@@ -84,7 +85,9 @@ class Folder(Generic[R]):
 
     async def read(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Read a record, in the format of `to_response`."""
-        return Response(data=self.to_response(ctx.fields[self._capture], await self.existing(ctx, view)))
+        record = await self.existing(ctx, view)
+        data = self.to_response(ctx.fields[self._capture], record)
+        return Response(data=with_nulls(data, record, like_vault=ctx.like_vault))
 
     def to_response(self, name: str, record: R) -> dict[str, Any]:
         """Return the response data for a record: by default, all its fields."""

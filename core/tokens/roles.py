@@ -23,7 +23,16 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.declared import Stored, Written, parameters, require_levels, response, updated
+from holdfast.core.plugin.declared import (
+    NULL_UNTIL_WRITTEN,
+    Stored,
+    Written,
+    parameters,
+    require_levels,
+    response,
+    updated,
+    with_nulls,
+)
 from holdfast.core.plugin.diagnostics import Finding, stored_records
 from holdfast.core.plugin.forms import Networks, Policies
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS
@@ -62,6 +71,7 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True):
         tuple[str, ...],
         _AliasPatterns("Names that a request may give as entity_alias, in any letter case and with `*` as a wildcard."),
         Stored(level=FeatureLevel.V0_4),
+        NULL_UNTIL_WRITTEN,
     ] = ()
     path_suffix: Annotated[
         str,
@@ -176,7 +186,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     role = await load(view, ctx.fields["role"])
     if role is None:
         raise NotFound("no such token role")
-    data = {"name": ctx.fields["role"], **response(role)}
+    data = {"name": ctx.fields["role"], **with_nulls(response(role), role, like_vault=ctx.like_vault)}
     if ctx.vault_api:
         data["token_type"] = role.token_type or "default-service"
     if ctx.like_vault:  # a deprecated name has a value only if it was written

@@ -101,6 +101,11 @@ CHANGES: Sequence[Change] = (
         "These and a few invalid requests get Vault's status, which is mostly 500. The message is the same.",
     ),
     Change(
+        "unset lists and maps",
+        "They are `[]` or `{}`.",
+        "They are null where they are in Vault: in roles, PKI issuers, `options`, SSH lookups and a rekey's status.",
+    ),
+    Change(
         "cancelling a rekey",
         "It needs no nonce.",
         "On Vault's API, it needs the nonce for the first ten minutes.",

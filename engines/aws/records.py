@@ -14,7 +14,7 @@ from typing import Annotated, Self
 import msgspec
 
 from holdfast.core.plugin import Duration, Integer, Text, Texts
-from holdfast.core.plugin.declared import Stored, no_effect
+from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, no_effect
 from holdfast.core.plugin.forms import JsonText, Metadata
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation, FederatedIdentity, IdentityTokenTtl
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
@@ -86,16 +86,26 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
         Stored(parameter="credential_type"),
     ]
     policy_document: Annotated[str, JsonText("An IAM policy for the credentials, in JSON.", bytes_max=10_240)] = ""
-    policy_arns: Annotated[tuple[str, ...], Texts("The ARNs of managed IAM policies for the credentials.")] = ()
-    role_arns: Annotated[tuple[str, ...], Texts("The ARNs of the IAM roles that may be assumed.")] = ()
+    policy_arns: Annotated[
+        tuple[str, ...], Texts("The ARNs of managed IAM policies for the credentials."), NULL_UNTIL_WRITTEN
+    ] = ()
+    role_arns: Annotated[
+        tuple[str, ...], Texts("The ARNs of the IAM roles that may be assumed."), NULL_UNTIL_WRITTEN
+    ] = ()
     iam_groups: Annotated[
-        tuple[str, ...], Texts("The IAM groups that users join, or whose policies apply to STS credentials.")
+        tuple[str, ...],
+        Texts("The IAM groups that users join, or whose policies apply to STS credentials."),
+        NULL_UNTIL_WRITTEN,
     ] = ()
     iam_tags: Annotated[
-        dict[str, str], Metadata("Tags for IAM users.", count_max=50, key_bytes_max=128, value_bytes_max=256)
+        dict[str, str],
+        Metadata("Tags for IAM users.", count_max=50, key_bytes_max=128, value_bytes_max=256),
+        NULL_UNTIL_WRITTEN,
     ] = {}
     session_tags: Annotated[
-        dict[str, str], Metadata("Tags for STS sessions.", count_max=50, key_bytes_max=128, value_bytes_max=256)
+        dict[str, str],
+        Metadata("Tags for STS sessions.", count_max=50, key_bytes_max=128, value_bytes_max=256),
+        NULL_UNTIL_WRITTEN,
     ] = {}
     default_sts_ttl: Annotated[int, Duration("The default TTL of STS credentials. Defaults to one hour.")] = 0
     max_sts_ttl: Annotated[int, Duration("The maximum TTL of STS credentials.")] = 0
@@ -108,6 +118,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
     permissions_boundary_arn: Annotated[str, Text("The ARN of the permissions boundary for IAM users.")] = ""
     external_id: Annotated[str, Text("The external id for assuming a role.")] = ""
     mfa_serial_number: Annotated[str, Text("The serial number or ARN of the MFA device for session_token.")] = ""
+    written: Written = ()
 
 
 class StaticRole(Rotated, frozen=True, kw_only=True):

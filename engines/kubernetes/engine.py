@@ -28,7 +28,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.declared import parameters, response, updated
+from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
@@ -101,10 +101,17 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
     token_default_ttl: Annotated[int, Duration("The default TTL of tokens: at least ten minutes.")] = 0
     token_max_ttl: Annotated[int, Duration("The maximum TTL of tokens.")] = 0
     token_default_audiences: Annotated[
-        tuple[str, ...], Texts("The default audiences of tokens. If empty, the cluster's own audience.")
+        tuple[str, ...],
+        Texts("The default audiences of tokens. If empty, the cluster's own audience."),
+        NULL_UNTIL_WRITTEN,
     ] = ()
-    extra_labels: Annotated[dict[str, str], Metadata("Labels for the generated Kubernetes objects.")] = {}
-    extra_annotations: Annotated[dict[str, str], Metadata("Annotations for the generated Kubernetes objects.")] = {}
+    extra_labels: Annotated[
+        dict[str, str], Metadata("Labels for the generated Kubernetes objects."), NULL_UNTIL_WRITTEN
+    ] = {}
+    extra_annotations: Annotated[
+        dict[str, str], Metadata("Annotations for the generated Kubernetes objects."), NULL_UNTIL_WRITTEN
+    ] = {}
+    written: Written = ()
 
     def risks(self) -> list[insecure.Risk]:
         """Return the role's unwise settings. Raises InvalidArgument for an invalid template."""
@@ -118,7 +125,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
 
 class _Roles(Folder[Role]):
     def to_response(self, name: str, record: Role) -> dict[str, Any]:
-        return {"name": name, **super().to_response(name, record)}
+        return {"name": name, **response(record)}
 
 
 _ROLES = _Roles("roles", Role)

@@ -200,7 +200,7 @@ def _not_found(ctx: HandlerContext, field: str, message: str) -> HoldfastError:
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
     """Return an issuer and its settings."""
-    return Response(data=await _issuer_to_response(view, *await issuer_from_path(ctx, view)))
+    return Response(data=await _issuer_to_response(ctx, view, *await issuer_from_path(ctx, view)))
 
 
 async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
@@ -241,9 +241,11 @@ async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
             urls, **url_changes, templating=urls.templating if templating is None else templating
         )
         changes["urls"] = None if urls == Urls() else urls
+        emptied = {*issuer.cleared_urls, *_names_of_urls(issuer.urls)} - _names_of_urls(urls)
+        changes["cleared_urls"] = tuple(sorted(emptied)) if _names_of_urls(urls) else ()
     records.save(view, f"issuers/{issuer_id}", msgspec.structs.replace(issuer, **changes))
     await _rebuild_chains(view, await records.load_index(view))
-    return Response(data=await _issuer_to_response(view, issuer_id, await _load(view, issuer_id)))
+    return Response(data=await _issuer_to_response(ctx, view, issuer_id, await _load(view, issuer_id)))
 
 
 async def resolve_algorithm(view: StorageView, issuer: Issuer, requested: str) -> str:
@@ -370,8 +372,10 @@ async def write_default_key(ctx: HandlerContext, view: StorageView) -> Response:
     return await read_default_key(ctx, view)
 
 
-async def _issuer_to_response(view: StorageView, issuer_id: str, issuer: Issuer) -> dict[str, Any]:
+async def _issuer_to_response(ctx: HandlerContext, view: StorageView, issuer_id: str, issuer: Issuer) -> dict[str, Any]:
     entry, urls = (await records.load_index(view)).issuers[issuer_id], issuer.urls or Urls()
+    used = _names_of_urls(urls)
+    unset = {*URLS} - used - {*issuer.cleared_urls} if used and ctx.like_vault else set()
     revocation = {"revocation_time": issuer.revoked, "revocation_time_rfc3339": rfc3339_of(issuer.revoked)}
     return {
         "issuer_id": issuer_id,
@@ -386,8 +390,14 @@ async def _issuer_to_response(view: StorageView, issuer_id: str, issuer: Issuer)
         "revoked": bool(issuer.revoked),
         **(revocation if issuer.revoked else {}),
         **{name: list(getattr(urls, name)) for name in URLS},
+        **dict.fromkeys(unset),
         "enable_aia_url_templating": urls.templating,
     }
+
+
+def _names_of_urls(urls: Urls | None) -> set[str]:
+    """Return the names of the URL lists that have entries."""
+    return {name for name in URLS if urls and getattr(urls, name)}
 
 
 async def _rebuild_chains(view: StorageView, there: Index) -> None:

@@ -192,6 +192,7 @@ class Issuer(Record, frozen=True, kw_only=True):
     usage: a subset of USAGES.
     beyond: what to do if a certificate would expire after the issuer: err, always_enforce_err, truncate or permit.
     urls: the issuer's own URLs, which override the mount's.
+    cleared_urls: the lists of `urls` that were emptied while another had entries. Vault returns the others as null.
     revoked: the revocation time (Unix time), or 0.
     revocation_algorithm: the signature algorithm of CRLs and OCSP responses, or "" for the key's default.
     """
@@ -204,6 +205,7 @@ class Issuer(Record, frozen=True, kw_only=True):
     usage: tuple[str, ...] = USAGES
     beyond: str = "err"
     urls: Urls | None = None
+    cleared_urls: tuple[str, ...] = ()
     revoked: int = 0
     revocation_algorithm: str = ""
 

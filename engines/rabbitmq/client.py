@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from base64 import b64encode
 from functools import partial
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 
+from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written
 from holdfast.core.plugin.helpers.http_json import Server, quoted
 from holdfast.core.plugin.side_effects import Deadline, in_order
 from holdfast.proto.errors import FailedPrecondition
@@ -41,7 +42,8 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
     format: int = 1
     tags: str = ""
     vhosts: dict[str, Permissions] = {}
-    vhost_topics: dict[str, dict[str, Permissions]] = {}
+    vhost_topics: Annotated[dict[str, dict[str, Permissions]], NULL_UNTIL_WRITTEN] = {}
+    written: Written = ()
 
 
 class RabbitmqClient:

@@ -29,6 +29,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.declared import updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
@@ -58,9 +59,11 @@ class Permissions(JsonText):
     kind: ClassVar[str] = "permissions by virtual host"
 
     def read(self, value: Any, name: str) -> Any:
-        """Validate the JSON and return it as a dict."""
+        """Validate the JSON and return it as a dict, or None for an empty string."""
         text = super().read(value, name)
-        permissions = json_codec.loads(text) if text else {}
+        if not text:
+            return None
+        permissions = json_codec.loads(text)
         if not _is_valid_permissions(permissions, self.depth):
             inner = (
                 '{"amq.topic": {"write": ".*", "read": ".*"}}' if self.depth > 1 else '{"write": ".*", "read": ".*"}'
@@ -107,7 +110,12 @@ _ROLE: Mapping[str, Field] = {
 }
 
 
-_ROLES = Folder("roles", Role)
+class _Roles(Folder[Role]):
+    def to_response(self, name: str, record: Role) -> dict[str, Any]:  # noqa: ARG002
+        return {"tags": record.tags, "vhosts": record.vhosts, "vhost_topics": record.vhost_topics}
+
+
+_ROLES = _Roles("roles", Role)
 
 
 class RabbitmqEngine:
@@ -201,7 +209,7 @@ class RabbitmqEngine:
             vhost: {exchange: {"write": "", "read": "", **permissions} for exchange, permissions in exchanges.items()}
             for vhost, exchanges in (ctx.data["vhost_topics"] or {}).items()
         }
-        _ROLES.save(ctx, view, Role(tags=ctx.data["tags"], vhosts=vhosts, vhost_topics=topics))
+        _ROLES.save(ctx, view, updated(Role, ctx.data, tags=ctx.data["tags"], vhosts=vhosts, vhost_topics=topics))
         return Response()
 
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:

@@ -341,7 +341,7 @@ class SshEngine:
             role = await find(view, f"roles/{name}", _ROLES.kind)
             if isinstance(role, PasswordRole) and (name in unrestricted or role.serves(ip)):
                 role_names.append(name)
-        return Response(data={"roles": role_names})
+        return Response(data={"roles": role_names or (None if ctx.like_vault else [])})
 
     # --- certificates
 

@@ -25,6 +25,8 @@ _WITHOUT_ENVELOPE = re.compile(
     r"|internal/ui/feature-flags)"
 )
 
+_KEPT_NULLS = ("feature_flags", "pgp_fingerprints")
+
 _REKEY_VERIFICATION = "sys/rekey/verify"
 
 
@@ -38,6 +40,8 @@ def adapt_response(response: Response, operation: Operation, path: str) -> Respo
         return Response()
     if path == _REKEY_VERIFICATION and operation is Operation.READ and not response.data["rekey"]["started"]:
         raise FailedPrecondition("no rekey configuration found: start a rekey at sys/rekey/init")
+    if path.startswith("sys/rekey/") and response.data.get("pgp_fingerprints") == []:
+        return msgspec.structs.replace(response, data={**response.data, "pgp_fingerprints": None})
     if path == "sys/key-status" and response.data["reencryption"] is None:
         return msgspec.structs.replace(response, data=_without(response.data, "reencryption"))
     return response
@@ -47,7 +51,7 @@ def adapt_envelope(envelope: dict[str, Any], path: str) -> dict[str, Any]:
     """Omit the nulls of an envelope in sys/ if Vault responds without one. Its `data` stays complete."""
     if not _WITHOUT_ENVELOPE.fullmatch(path):
         return envelope
-    return {name: value for name, value in envelope.items() if value is not None or name == "feature_flags"}
+    return {name: value for name, value in envelope.items() if value is not None or name in _KEPT_NULLS}
 
 
 def _without(fields: Mapping[str, Any], omitted: str) -> dict[str, Any]:

@@ -17,7 +17,7 @@ from support.differential.known import KnownDifference, find_problems
         ({"a": 1}, {"a": True}, {"a": True}, ["a"]),
         ({"id": "x"}, {"id": "y"}, {"id": "z"}, []),
         ({"id": ""}, {"id": "y"}, {"id": "z"}, ["id"]),
-        ({"a": []}, {"a": None}, {"a": None}, [EMPTY_FOR_NULL]),
+        ({"a": []}, {"a": None}, {"a": None}, [f"a{EMPTY_FOR_NULL}"]),
         ({"a": None}, {"a": []}, {"a": []}, ["a"]),
         ({"a": ["y", "x"]}, {"a": ["x", "y"]}, {"a": ["x", "y"]}, []),
         ({"a": ["x", "z"]}, {"a": ["x", "y"]}, {"a": ["x", "y"]}, ["a"]),

@@ -76,6 +76,10 @@ class Fields:
         """Copy the fields that do not have Go's zero value."""
         return self.convert(lambda value: value if value and value != _ZERO_TIME else None, *names, **renamed)
 
+    def copy_if_written(self, /, *names: str, **renamed: str) -> Self:
+        """Like `copy_if_set`, but also copy empty lists and maps, which a read tells from null."""
+        return self.convert(lambda value: value if value or value in ([], {}) else None, *names, **renamed)
+
     def seconds(self, /, *names: str, **renamed: str) -> Self:
         """Copy durations, converting nanoseconds to seconds."""
         return self.convert(to_seconds, *names, **renamed)

@@ -12,7 +12,7 @@ import msgspec
 
 from holdfast.common import insecure
 from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Field, Integer, Login, Text, TokenType
-from holdfast.core.plugin.declared import Pairs, Stored, Written, parameters, response, updated
+from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Pairs, Stored, Written, parameters, response, updated
 from holdfast.core.plugin.forms import Metadata, Networks, Policies
 from holdfast.proto.errors import InvalidArgument
 
@@ -63,6 +63,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
         Networks(
             "CIDR blocks from which clients may log in and use the issued tokens.", as_written=True, bare_hosts=True
         ),
+        NULL_UNTIL_WRITTEN,  # only at AppRole's token-bound-cidrs
     ] = ()
     token_type: Annotated[
         str,

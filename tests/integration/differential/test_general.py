@@ -41,18 +41,38 @@ def test_general(servers: Servers) -> None:
             for value in values:
                 api.reject(ROLE, **{name: value})
         api.get(f"{ROLE}/token-bound-cidrs")
+        for name in ("secret_id_bound_cidrs", "token_bound_cidrs"):
+            path = f"{ROLE}/{name.replace('_', '-')}"
+            api.configure(ROLE, **{name: []})
+            api.get(path)
+            api.delete(path)
+            api.get(path)
         api.configure(f"{ROLE}/role-id", role_id=12345)
+
+        api.post("sys/auth/jwt", type="jwt")
+        api.configure("auth/jwt/role/web", role_type="jwt", user_claim="sub", bound_subject="a")
 
         entity = "identity/entity/name/ada"
         for metadata in ([{"a": "b"}, {"c": "d"}], {"number": 7, "flag": True}, ["a=b"]):
             api.configure(entity, metadata=metadata)
             api.delete(entity)
+        api.configure("identity/group/name/empty")
+        alias = {"name": "ada", "mount_accessor": api.get("sys/auth/approle")["data.accessor"]}
+        created = api.post("identity/entity-alias", **alias)
+        for _ in range(2):  # in Vault, writing the entity changes the alias's custom_metadata from {} to null
+            api.get(f"identity/entity-alias/id/{created['data.id']}")
+            api.post(f"identity/entity/id/{created['data.canonical_id']}", policies="a")
         api.get("sys/mounts/cubbyhole")
+        for name, options in (("null", None), ("empty", {})):
+            api.configure(f"sys/mounts/{name}", type="rabbitmq", options=options)
+            api.configure(f"{name}/roles/app", tags="a", vhost_topics=None if options is None else "{}")
         api.post("sys/mounts/kv", type="kv", options=[{"version": 1}])
         api.get("sys/mounts/kv/tune")
 
         api.post("sys/mounts/pki", type="pki")
         api.reject("pki/issuer/absent/revoke")
         api.post("pki/root/generate/internal", common_name="Root", key_type="ec", ttl="")
+        for names in (["ocsp_servers"], ["issuing_certificates"], []):
+            api.configure("pki/issuer/default", **dict.fromkeys(names, "http://127.0.0.1:1"))
         api.post("pki/roles/web", allow_any_name="1", key_type="ec", ttl="1h", max_ttl="")
         api.post("pki/issue/web", common_name="web.example.test", ttl="")

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-EMPTY_FOR_NULL = "empty for null"
-"""The pseudo-field of every difference in which Vault has null and Holdfast has an empty list or object."""
+EMPTY_FOR_NULL = " is empty for null"
+"""Ends the field of a difference in which Vault has null and Holdfast has an empty list or object."""
 
 _TIMESTAMP = re.compile(r"2\d{3}-\d\d-\d\d[T ]\d\d:\d\d:\d\d.*")
 _UNIX_TIME_MIN = 1_700_000_000
@@ -66,7 +66,7 @@ def _comparable(body: Any) -> Any:
 def _compare(ours: Any, theirs: Any, control: Any, field: str) -> Iterator[Difference]:
     mismatch = Difference(field or "body", f"Vault {theirs!r:.200}; Holdfast {ours!r:.200}")
     if theirs is None and ours in ([], {}):
-        yield Difference(EMPTY_FOR_NULL, field)
+        yield Difference(field + EMPTY_FOR_NULL, mismatch.detail)
     elif _json_type(ours) is not _json_type(theirs):
         yield mismatch
     elif isinstance(theirs, dict):
@@ -116,7 +116,7 @@ def _leaves(value: Any, field: str = "") -> Iterator[tuple[str, Any]]:
 
 
 def _distance(differences: list[Difference]) -> int:
-    return sum(difference.field != EMPTY_FOR_NULL for difference in differences)
+    return sum(not difference.field.endswith(EMPTY_FOR_NULL) for difference in differences)
 
 
 def _json_type(value: Any) -> type:

@@ -5,8 +5,18 @@ from typing import Annotated, Any
 import msgspec
 import pytest
 
-from holdfast.core.plugin import Integer, Text
-from holdfast.core.plugin.declared import Pairs, Stored, Written, no_effect, parameters, response, updated
+from holdfast.core.plugin import Integer, Text, Texts
+from holdfast.core.plugin.declared import (
+    NULL_UNTIL_WRITTEN,
+    Pairs,
+    Stored,
+    Written,
+    no_effect,
+    parameters,
+    response,
+    updated,
+    with_nulls,
+)
 from holdfast.core.plugin.fields import parse, schema_of
 from holdfast.core.plugin.forms import Metadata, Networks, Policies
 from holdfast.proto.errors import InvalidArgument
@@ -75,3 +85,20 @@ def test_schema_has_the_hints_for_a_form() -> None:
         "host": {"x-holdfast-required-to-create": True},
         "max_retries": {"x-holdfast-initial": -1, "x-holdfast-no-effect": True},
     }
+
+
+class Scoped(msgspec.Struct, frozen=True, kw_only=True):
+    scopes: Annotated[tuple[str, ...], Texts("Scopes."), NULL_UNTIL_WRITTEN] = ()
+    written: Written = ()
+
+
+@pytest.mark.parametrize(
+    ("writes", "in_vault"),
+    [([None], None), ([()], []), ([("a",), ()], []), ([(), None], []), ([(), ("a",)], ["a"])],
+)
+def test_a_list_is_null_until_written_only_in_vault_mode(writes, in_vault) -> None:
+    record = Scoped()
+    for scopes in writes:
+        record = updated(record, {"scopes": scopes})
+    assert with_nulls(response(record), record, like_vault=True) == {"scopes": in_vault}
+    assert with_nulls(response(record), record, like_vault=False) == {"scopes": in_vault or []}

@@ -1,7 +1,7 @@
-- requests: ["*"]
-  fields: [empty for null]
-  difference: An empty list or object is `[]` or `{}` where Vault sometimes returns `null`.
-  reason: Vault's choice depends on how the record was written. Clients accept both, and programs written for Holdfast iterate over these values.
+- requests: ["* identity/*"]
+  fields: ["*custom_metadata is empty for null", data.member_entity_ids is empty for null, data.policies is empty for null]
+  difference: An alias without custom metadata has `{}`, and a group without members or policies has `[]`. Vault returns these or `null`.
+  reason: "Necessity: Vault's choice is a state of its memory. For example, an alias's `{}` becomes `null` when another write copies its entity."
 - requests: ["* sys/*"]
   fields: ["*running_plugin_version", version]
   difference: The versions of the server and of its built-in plug-ins contain Holdfast's version.

@@ -65,7 +65,7 @@ def _identity_config(fields: Fields) -> None:
 
 def _role(lookups: set[str], fields: Fields) -> None:
     """Convert a role, and add the AWS services that its logins call to `lookups`."""
-    fields.copy_if_set(**{f"bound_{name}": f"bound_{name}_list" for name in _BOUND.split()})
+    fields.copy_if_written(**{f"bound_{name}": f"bound_{name}_list" for name in _BOUND.split()})
     fields.copy_if_set("role_id", "auth_type", bound_ids="bound_iam_principal_id_list", tag_key="hmac_key")
     fields.copy_if_set("inferred_entity_type", "inferred_aws_region", "role_tag")
     fields.copy("resolve_aws_unique_ids", "allow_instance_migration", "disallow_reauthentication").ignore("version")

@@ -24,5 +24,5 @@ def _config(fields: Fields) -> None:
 
 
 def _role(fields: Fields) -> None:
-    fields.copy_if_set("bound_service_principal_ids", "bound_group_ids", "bound_subscription_ids")
-    fields.copy_if_set("bound_resource_groups", "bound_scale_sets", "bound_locations")
+    fields.copy_if_written("bound_service_principal_ids", "bound_group_ids", "bound_subscription_ids")
+    fields.copy_if_written("bound_resource_groups", "bound_scale_sets", "bound_locations")

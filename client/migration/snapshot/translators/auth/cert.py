@@ -26,7 +26,7 @@ def _config(fields: Fields) -> None:
 
 
 def _role(fields: Fields) -> None:
-    fields.copy_if_set(
+    fields.copy_if_written(
         certificate="Certificate",
         display_name="DisplayName",
         allowed_names="AllowedNames",

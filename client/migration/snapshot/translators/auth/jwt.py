@@ -25,8 +25,8 @@ def _config(fields: Fields) -> None:
 
 def _role(fields: Fields) -> None:
     fields.parameters["role_type"] = fields.take("role_type") or "jwt"
-    fields.copy_if_set("user_claim", "user_claim_json_pointer", "groups_claim", "claim_mappings", "callback_mode")
-    fields.copy_if_set("bound_audiences", "bound_subject", "bound_claims", "bound_claims_type")
-    fields.copy_if_set("oidc_scopes", "allowed_redirect_uris").seconds("max_age")
+    fields.copy_if_written("user_claim", "user_claim_json_pointer", "groups_claim", "claim_mappings", "callback_mode")
+    fields.copy_if_written("bound_audiences", "bound_subject", "bound_claims", "bound_claims_type")
+    fields.copy_if_written("oidc_scopes", "allowed_redirect_uris").seconds("max_age")
     fields.seconds("clock_skew_leeway", "expiration_leeway", "not_before_leeway")
     fields.copy_if_set("verbose_oidc_logging").ignore("poll_interval")

@@ -30,7 +30,7 @@ def _convert_config(config: Fields) -> dict[str, Any]:
 
 
 def _convert_role(role: Fields) -> dict[str, Any]:
-    return role.copy_if_set(*_ROLE).seconds("token_default_ttl", "token_max_ttl").ignore("name").finish()
+    return role.copy_if_written(*_ROLE).seconds("token_default_ttl", "token_max_ttl").ignore("name").finish()
 
 
 def convert_lease(scope: Scope, secret: Mapping[str, Any]) -> dict[str, Any]:  # noqa: ARG001

@@ -33,7 +33,7 @@ def _convert_ttls(config: Fields) -> dict[str, Any]:
 
 
 def _convert_role(role: Fields) -> dict[str, Any]:
-    return role.copy("tags").copy_if_set("vhosts", "vhost_topics").finish()
+    return role.copy("tags").copy_if_written("vhosts", "vhost_topics").finish()
 
 
 def convert_lease(scope: Scope, secret: Mapping[str, Any]) -> dict[str, Any]:  # noqa: ARG001
