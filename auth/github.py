@@ -35,9 +35,9 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
     Text,
-    Texts,
 )
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.imported import imported_groups
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
@@ -54,8 +54,13 @@ _PUBLIC_API = "https://api.github.com"
 
 
 @dataclass(frozen=True, kw_only=True)
-class _Joined(Texts):
+class _Joined(Policies):
     """A comma-separated string as it was written, or a list that is joined to one; () if omitted."""
+
+    as_written: bool = True
+
+    def effective(self, value: Any) -> Any:
+        return super().effective(value.split(",") if isinstance(value, str) else value)
 
     def read(self, value: Any, name: str) -> Any:
         items = super().read(value, name)

@@ -17,7 +17,7 @@ from holdfast.core.plugin.forms import Policies
 from holdfast.core.policy.names import DEFAULT_POLICY
 from holdfast.proto.errors import NotFound, Unimplemented
 
-_GROUP = "groups/{name}"
+_GROUP_PATTERNS = ("groups/{name}", "groups/{name...}")
 
 
 class Role(NamedTuple):
@@ -55,7 +55,7 @@ async def list_roles(
 
     async def of_groups(data: Mapping[str, Any]) -> set[str]:
         """Return the policies that a user gets from the `groups/` entries that its own entry names."""
-        spec = next((spec for spec in mount.specs if spec.pattern == _GROUP), None)
+        spec = next((spec for spec in mount.specs if spec.pattern in _GROUP_PATTERNS), None)
         if spec is None:
             return set()
         policies: set[str] = set()
@@ -75,6 +75,8 @@ async def list_roles(
             continue
         listing = _find_listing(mount.specs, folder)
         for name in (await call(listing, Operation.LIST, listing.pattern, {})).get("keys") or ():
+            if name.endswith("/"):
+                raise Unimplemented('the auth method cannot list its roles whose names contain "/"')
             path = f"{folder}/{name}".removeprefix("/")
             if data := await call(spec, Operation.READ, path, {last.strip("{.}"): name}):
                 yield Role(path, name, tuple(sorted({*_granted(data, parameters), *await of_groups(data)})))

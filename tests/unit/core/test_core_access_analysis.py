@@ -157,6 +157,8 @@ async def test_the_roles_of_every_built_in_auth_method_are_examined() -> None:
         found = await node.analyze("path", path="secret/data/a")
         assert found["complete"], found["notes"]
         assert {role["path"] for role in found["roles"]} == set(roles)
+        await node.ask("update", "auth/kerberos/groups/team/dev", {"policies": "app"})
+        assert not (await node.analyze("path", path="secret/data/a"))["complete"]
 
 
 async def test_a_path_in_a_child_namespace_shows_the_parent_only_to_the_parent() -> None:
