@@ -44,7 +44,8 @@ def read(api: VaultApi, namespaces: Sequence[str], inventory: Inventory) -> None
     ]
     for namespace in namespaces:
         with inventory.record_refusal(f"{namespace}sys/policies/acl", guards=(namespace,)):
-            _add_policies(api, namespace, identities.ids, inventory)
+            # A rule that names a mount that is not copied would be accepted, but would no longer deny anything.
+            _add_policies(api, namespace, identities.ids | mounts.keys(), inventory)
         for kind in ("egp", "rgp"):
             _add_sentinel_policies(api, namespace, f"{namespace}sys/policies/{kind}", inventory)
     with inventory.record_refusal("sys/audit", guards=("",)):

@@ -253,8 +253,11 @@ def test_logins_are_withheld_until_their_restrictions_are_copied(moving: Holdfas
         put(vault, f"sys/auth/{path}", type="userpass")
         put(vault, f"auth/{path}/users/amy", password="first password")
     put(vault, "auth/guests/users/bob", password="first password", token_policies="stale")
-    stale = rule("secret/{{identity.entity.aliases.auth_userpass_00000000.name}}", "deny")
-    put(vault, "sys/policies/acl/stale", policy=stale)
+    put(vault, "sys/auth/okta", type="okta")
+    not_copied = vault.client.read("sys/auth/okta")["data"]["accessor"]
+    for name, mount in (("stale", not_copied), ("never-matched", "auth_userpass_00000000")):
+        text = rule("secret/{{identity.entity.aliases.%s.name}}" % mount, "deny")  # noqa: UP031
+        put(vault, f"sys/policies/acl/{name}", policy=text)
     duo = put(vault, "identity/mfa/method/duo", secret_key="a", integration_key="b", api_hostname="127.0.0.1:1")
     accessor = vault.client.read("sys/auth/staff")["data"]["accessor"]
     enforcement = "identity/mfa/login-enforcement/staff"
