@@ -74,11 +74,6 @@ class Client(Redacted, frozen=True, kw_only=True):
         str, Text("URL of the STS endpoint that verifies signed requests. Defaults to that of sts_region.")
     ] = ""
     sts_region: Annotated[str, Text("Region of STS. Without it and sts_endpoint, the global endpoint is used.")] = ""
-    use_sts_region_from_client: Annotated[
-        bool,
-        Boolean("Send each signed request to STS in the region that it is signed for, instead of to sts_endpoint."),
-        Stored(level=FeatureLevel.V0_4),
-    ] = False
     iam_server_id_header_value: Annotated[
         str, Text("Value that clients must sign in the X-Vault-AWS-IAM-Server-ID header.")
     ] = ""
@@ -95,6 +90,11 @@ class Client(Redacted, frozen=True, kw_only=True):
     secret_key: Annotated[str, Text("AWS secret access key that belongs to access_key.", secret=True)] = ""
     endpoint: Annotated[str, Text("URL of the EC2 endpoint. Defaults to that of the instance's region.")] = ""
     iam_endpoint: Annotated[str, Text("URL of the IAM endpoint. Defaults to AWS's.")] = ""
+    use_sts_region_from_client: Annotated[
+        bool,
+        Boolean("Send each signed request to STS in the region that it is signed for, instead of to sts_endpoint."),
+        Stored(level=FeatureLevel.V0_4),
+    ] = False
     max_retries: Annotated[int, Integer(no_effect("the client retries a failed login"), minimum=-1)] = -1
     disable_automated_rotation: DisableRotation = False
     identity_token_ttl: IdentityTokenTtl = 0

@@ -111,25 +111,25 @@ def test_editing_one_field_keeps_the_others_even_if_they_changed_meanwhile(
 
 
 def test_a_write_only_value_is_masked_and_is_not_cleared_without_consent(ui: Ui, api: Api) -> None:
-    api.write("sys/auth/cloud", {"type": "aws"})
-    page = ui.open("/auth-methods/cloud?view=settings&setting=config/client")
+    api.write("sys/auth/cloud", {"type": "kubernetes"})
+    page = ui.open("/auth-methods/cloud?view=settings&setting=config")
     ui.click("Configure")
-    ui.fill("Access key", "AKIAEXAMPLE")
-    ui.fill("Secret key", "very-secret")
-    expect(page.get_by_label("Secret key", exact=True)).to_have_attribute("type", "password")
+    ui.fill("Kubernetes host", "https://127.0.0.1:1")
+    ui.fill("Token reviewer JWT", "very-secret")
+    expect(page.get_by_label("Token reviewer JWT", exact=True)).to_have_attribute("type", "password")
     ui.click("Save")
-    ui.expect_text("AKIAEXAMPLE")
+    ui.expect_text("https://127.0.0.1:1")
     ui.check("setting")
 
     ui.click("Edit")
-    ui.fill("Access key", "AKIAOTHER")
+    ui.fill("Kubernetes host", "https://127.0.0.1:2")
     ui.click("Save")
-    expect(page.get_by_label("Save without: Secret key")).to_be_focused()
-    assert api.read("auth/cloud/config/client")["access_key"] == "AKIAEXAMPLE"
+    expect(page.get_by_label("Save without: Token reviewer JWT")).to_be_focused()
+    assert api.read("auth/cloud/config")["kubernetes_host"] == "https://127.0.0.1:1"
     ui.check("setting-edit")
-    ui.fill("Secret key", "other-secret")
+    ui.fill("Token reviewer JWT", "other-secret")
     ui.click("Save")
-    ui.expect_text("AKIAOTHER")
+    ui.expect_text("https://127.0.0.1:2")
 
 
 def test_a_form_for_a_new_object_follows_its_declaration(ui: Ui, api: Api) -> None:
