@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from uuid import UUID
 
 from holdfast.cluster.raft.consensus import Applied, Consensus
@@ -23,6 +24,10 @@ from holdfast.server.replication.operation_token import OperationTokens
 from holdfast.server.sys import sys_mount
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
+
+_ATTEMPTS = 10
+
+_Write = Callable[[ActionContext, Transaction], Awaitable[Response]]
 
 
 class RecoveryPaths:
@@ -50,7 +55,7 @@ class RecoveryPaths:
     def mounts(self) -> Sequence[SystemMount]:
         """Return the `sys/recovery` mount."""
         replace = self._tokens.act(self._replace_device, "Replace an audit device.", DEVICE_FIELDS)
-        revoke = self._tokens.act(self._revoke_token, "Revoke the operation token.")
+        revoke = self._tokens.act(partial(self._commit, self._revoke_token), "Revoke the operation token.")
         return [
             sys_mount(
                 "recovery",
@@ -66,13 +71,19 @@ class RecoveryPaths:
         ]
 
     async def _replace_device(self, ctx: ActionContext) -> Response:
+        response = await self._commit(self._write_device, ctx)
+        name = ctx.fields["device"]
+        self._event("audit_device_replaced", device=f"{name}/", type=ctx.data["type"] or name)
+        return response
+
+    async def _write_device(self, ctx: ActionContext, txn: Transaction) -> Response:
         if self._replication.state_tracker.closed:
             raise FailedPrecondition(
                 "a DR secondary has the audit devices of its primary: replace the device there, or promote this"
                 " cluster first, which needs no audit device"
             )
         self._replication.fence.check_writes()
-        name, txn = ctx.fields["device"], Transaction(self._consensus, self._barrier())
+        name = ctx.fields["device"]
         path, enabled = f"{name}/", table.decode(await txn.get(table.TABLE_PATH))
         if path in self._devices.declared:
             raise FailedPrecondition(
@@ -93,16 +104,18 @@ class RecoveryPaths:
         check_feature_level(device, await txn.feature_level())
         unresponsive = await self._devices.test(path, device, chain_mac(chain_key(await txn.get(KEY_PATH))))
         txn.put(table.TABLE_PATH, table.encode(enabled | {path: device}))
-        await self._commit(txn)
-        self._event("audit_device_replaced", device=path, type=device.type)
         return Response(warnings=untested_warnings(unresponsive))
 
-    async def _revoke_token(self, ctx: ActionContext) -> Response:
-        txn = Transaction(self._consensus, self._barrier())
+    async def _revoke_token(self, _ctx: ActionContext, txn: Transaction) -> Response:
         self._tokens.revoke(txn)
-        await self._commit(txn)
         return Response()
 
-    async def _commit(self, txn: Transaction) -> None:
-        if not isinstance(await self._consensus.propose(txn.batch(), timeout_s=COMMIT_S), Applied):
-            raise Conflict("a concurrent change interfered, and nothing was changed: retry")
+    async def _commit(self, write: _Write, ctx: ActionContext) -> Response:
+        """Evaluate and commit a write, again after a conflict: a promotion is followed by a key rotation."""
+        for _ in range(_ATTEMPTS):
+            txn = Transaction(self._consensus, self._barrier())
+            response = await write(ctx, txn)
+            if isinstance(await self._consensus.propose(txn.batch(), timeout_s=COMMIT_S), Applied):
+                return response
+            await self._barrier().refresh()
+        raise Conflict("concurrent changes kept interfering, and nothing was changed: retry")

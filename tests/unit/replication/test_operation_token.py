@@ -101,6 +101,25 @@ def test_a_fenced_primary_without_audit_is_recovered_and_no_step_goes_unrecorded
     run_sites(test)
 
 
+def test_an_audit_device_is_replaced_although_the_data_key_is_rotated_meanwhile() -> None:
+    async def test(london: Site) -> None:
+        await london.enable_audit("first")
+        receiver = london.receivers["second"]
+        write = receiver.write
+
+        async def write_after_a_rotation(entry: bytes) -> None:
+            receiver.write = write
+            await london.write("sys/rotate")
+            await write(entry)
+
+        receiver.write = write_after_a_rotation
+        await london.recover("sys/recovery/audit/first", type="second")
+        await london.put("1")
+        assert "secret/data/x" in str(receiver.entries)
+
+    run_sites(test, 1)
+
+
 def test_every_working_audit_device_records_a_use_without_the_token_or_a_share() -> None:
     async def test(london: Site) -> None:
         lost, *working = [await london.enable_audit(name) for name in ("first", "second", "third")]
