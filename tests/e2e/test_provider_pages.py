@@ -92,8 +92,8 @@ def test_the_aws_pages(shell: Shell) -> None:
         (shell.folder / f"aws-{REGION}.pem").write_text(signer.pem)
         (shell.folder / "rsa2048").write_text(signer.message(instance, imageId="ami-0abc")["pkcs7"])
         (shell.folder / "policy.json").write_text(json.dumps(POLICY))
-        hosts = ("sts.eu-west-1", "iam", "ec2.eu-west-1")
-        replacements = {f"https://{host}.amazonaws.com": aws.endpoint for host in hosts}
+        endpoints = " ".join(f"{name}={aws.endpoint}" for name in ("sts_endpoint", "iam_endpoint", "endpoint"))
+        replacements = {"auth/aws/config/client ": f"auth/aws/config/client {endpoints} "}
         output = shell.run(
             "auth-methods/aws.md",
             "",

@@ -30,11 +30,11 @@ DENIAL = {"Effect": "Deny", "Principal": NAMELESS_ROLE, "Action": "secretsmanage
 WITH_WARNING: dict[str, dict[str, Any]] = {
     "sys/policies/acl/typo": {"policy": 'path "secret//data" { capabilities = ["deny"] }'},
     "auth/token/roles/glob": {"disallowed_policies": "admin-*"},
+    "pki/roles/template": {"allowed_domains": "{{identity.entity.name}}", "allow_bare_domains": True},
+    "ssh/roles/glob": {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "dev-*"},
 }
 NOW_REJECTED: dict[str, dict[str, Any]] = {
     "sys/network-rules/rule/typo": {"path": "secret/config/x", "cidrs": "127.0.0.2/32", "mode": "enforced"},
-    "pki/roles/template": {"allowed_domains": "{{identity.entity.name}}", "allow_bare_domains": True},
-    "ssh/roles/glob": {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "dev-*"},
     "secret/resource-policy/app": {"policy": json.dumps({"Version": "2012-10-17", "Statement": [DENIAL]})},
 }
 
