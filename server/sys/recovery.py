@@ -111,7 +111,7 @@ class RecoveryPaths:
         return Response()
 
     async def _commit(self, write: _Write, ctx: ActionContext) -> Response:
-        """Evaluate and commit a write, again after a conflict: a promotion is followed by a key rotation."""
+        """Evaluate and commit a write, again after a conflict, such as with the re-encryption after a promotion."""
         for _ in range(_ATTEMPTS):
             txn = Transaction(self._consensus, self._barrier())
             response = await write(ctx, txn)

@@ -101,18 +101,18 @@ def test_a_fenced_primary_without_audit_is_recovered_and_no_step_goes_unrecorded
     run_sites(test)
 
 
-def test_an_audit_device_is_replaced_although_the_data_key_is_rotated_meanwhile() -> None:
+def test_an_audit_device_is_replaced_although_the_table_is_written_meanwhile() -> None:
     async def test(london: Site) -> None:
         await london.enable_audit("first")
         receiver = london.receivers["second"]
         write = receiver.write
 
-        async def write_after_a_rotation(entry: bytes) -> None:
+        async def write_after_a_change(entry: bytes) -> None:
             receiver.write = write
-            await london.write("sys/rotate")
+            await london.enable_audit("third")
             await write(entry)
 
-        receiver.write = write_after_a_rotation
+        receiver.write = write_after_a_change
         await london.recover("sys/recovery/audit/first", type="second")
         await london.put("1")
         assert "secret/data/x" in str(receiver.entries)
