@@ -81,7 +81,7 @@ endef
 test-long: dev ## run the slow tests: repeated kills, memory scans, chaos, full disks, installs, 100 simulations
 	@$(call beside_simulations,100,-m "slow and not exhaustive")
 
-test-exhaustive: dev ## run what CI omits: more property examples, 300 simulations, self-checks of the chaos and benchmark tools
+test-exhaustive: dev ## run what CI omits: full comparisons with Vault, more property examples, 300 simulations, self-checks of the tools
 	@! command -v cargo > /dev/null || cargo build -q --locked --manifest-path tests/clients/rust/Cargo.toml --target-dir $(VENV)/rust
 	@$(call beside_simulations,300,-m "exhaustive or hypothesis" --hypothesis-profile=many)
 

@@ -149,6 +149,7 @@ def test_a_wheel_with_the_server_parts_runs_a_node_and_the_client_alone_uses_it(
         assert f"pip install 'holdfast-secrets[{extras}]'" in refused.stderr
 
 
+@pytest.mark.exhaustive
 @pytest.mark.requires("git")
 def test_a_client_at_the_lower_bounds_uses_a_node_and_both_install_from_git(tmp_path: Path) -> None:
     """What is committed, since that is what Git gives."""

@@ -26,7 +26,7 @@ def compare(*options: str) -> None:
 
 
 def test_sample_of_resource_types() -> None:
-    compare("--sample=24", "--seed=1")
+    compare("--sample=10", "--seed=1")
 
 
 @pytest.mark.exhaustive

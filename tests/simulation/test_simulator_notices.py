@@ -132,19 +132,18 @@ SEEN_BY = {
 }  # fmt: skip
 """A life that sees it, where the first does not. It is lived first, and the others when it sees it no longer."""
 
+COMMON = [
+    a_failed_sync_is_ignored, votes_leave_before_they_are_durable, votes_for_older_logs, retried_requests_count_again,
+    a_node_never_seals_itself, a_suspended_client_uses_what_it_read_long_ago,
+]  # fmt: skip
+RARE = [fault for fault in SEEN_BY if fault not in COMMON]
+"""Faults that few seeds detect. Which seeds do changes with the product, and the search takes up to a minute each."""
 
-@pytest.mark.timeout(1800)  # to look for another life that sees it takes a slow machine minutes
+
+@pytest.mark.timeout(1800)
 @pytest.mark.parametrize(
-    "broken",
-    [
-        a_sync_counts_for_what_came_after_it, a_failed_sync_is_ignored, votes_leave_before_they_are_durable,
-        votes_for_older_logs, reads_need_no_quorum, reads_before_the_terms_own_entry, retried_requests_count_again,
-        a_node_never_seals_itself, what_waited_in_a_socket_counts_as_contact,
-        a_suspended_client_uses_what_it_read_long_ago, a_suspended_client_sends_a_write_again_that_is_forgotten,
-        a_retry_is_taken_however_late_it_comes, copies_of_the_state_stay, a_leader_stores_without_room,
-        a_node_gives_the_answer_that_it_was_auditing_when_it_was_sealed,
-    ],
-)  # fmt: skip
+    "broken", [*COMMON, *(pytest.param(fault, marks=[pytest.mark.slow, pytest.mark.exhaustive]) for fault in RARE)]
+)
 def test_what_is_broken_is_seen(broken: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch) -> None:
     broken(monkeypatch)
     with pytest.raises((AssertionError, Fatal)) as seen:  # noqa: PT012 - which seed sees it is open
