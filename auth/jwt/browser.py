@@ -144,7 +144,7 @@ def opened(ctx: HandlerContext, config: Config, kind: type[T]) -> T:
 
 
 def decrypt_state(ctx: HandlerContext, config: Config, kind: type[T]) -> T:
-    """Return the pending login of the request's `state`, whoever sent it. Raises LoginRejected."""
+    """Return the pending login of the request's `state`, for any sender. Raises LoginRejected."""
     try:
         ciphertext = base64.urlsafe_b64decode(ctx.data["state"])
         plain = AESGCM(config.state_key).decrypt(ciphertext[:12], ciphertext[12:], kind.__module__.encode())

@@ -31,7 +31,7 @@ def write(
 
     mode: the file mode. If None, an existing file keeps its mode.
     user, group: the owner. keeps_owner: where they are empty, an existing file keeps its own, if this process may set
-        it. Not for a token, which whoever created the file first could then read.
+        it. Not for a token, which the user who created the file first could then read.
     backup: keep a copy of the previous content.
     makes_folders: create missing parent directories.
     """

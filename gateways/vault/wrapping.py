@@ -33,7 +33,7 @@ def with_wrapping_token(request: VaultRequest, call: Call) -> tuple[VaultRequest
 def _plain_token(token: str) -> str:
     """Return the token inside a wrapping token in JWT format, which Vault issued before an import.
 
-    The signature is not verified: the claim is itself the secret, and whoever knows it can send it directly.
+    The signature is not verified: the claim is itself the secret, and anyone who knows it can send it directly.
     """
     if (match := _JWT.fullmatch(token)) is None:
         return token

@@ -106,7 +106,7 @@ def owners(agent: Agent) -> Any:
 
 
 def sink_owner(agent: Agent) -> Any:
-    """Whoever created the sink's file in a shared directory does not get the token."""
+    """A user who created the sink's file in a shared directory does not get the token."""
     require("root")
     sink = agent.home / "sink"
     sink.touch()
