@@ -23,6 +23,9 @@ from holdfast.benchmarks.wire.http2 import Http2Connection
 from holdfast.benchmarks.wire.tls import context
 from holdfast.client import ClientConfig
 
+KEY_EXCHANGE = "prime256v1"
+"""P-256 costs about as much as the usual default, X25519. A machine's OpenSSL configuration may prefer a slower one."""
+
 _SETUP_IN_FLIGHT = 128
 _SETUP_ATTEMPTS = 6
 _ELECTION_S = 60.0
@@ -52,6 +55,8 @@ class HttpCluster:
         self.addresses = started.cluster.addresses
         self._http1 = context(started.cluster.ca_file, "http/1.1")
         self._http2 = context(started.cluster.ca_file, "h2")
+        for tls in (self._http1, self._http2):
+            tls.set_ecdh_curve(KEY_EXCHANGE)
         self.access = prepare(self)
         self.calls = HttpCalls(self.access)
 

@@ -7,6 +7,7 @@ import math
 import socket
 import struct
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
 import structlog
@@ -157,8 +158,8 @@ class Connection(asyncio.Protocol):
             if context is None:
                 self._reject("Client sent an HTTPS request to an HTTP server. Use an http:// address.")
                 return
-            self._tls = TlsSession(context)
-            self._process = self._advance_handshake
+            self._tls = TlsSession(context, data, self.server.loop.time())
+            self._process = self._queue_handshake_step
         elif context is None or self.server.settings.tls_optional:
             self._process = self._detect_http_version
         else:
@@ -171,26 +172,42 @@ class Connection(asyncio.Protocol):
         self.write(encode_error(400, message, self.server.get_date()))
         self.close()
 
-    def _advance_handshake(self, data: bytes) -> None:
-        """Run a handshake step in a thread, where its public-key operations do not block the event loop."""
-        assert self._tls is not None
+    def _queue_handshake_step(self, data: bytes) -> None:
         self.hold("handshake")
-        step = self.server.loop.run_in_executor(self.server.handshake_threads, self._tls.advance_handshake, data)
-        step.add_done_callback(self._finish_handshake_step)
+        self.server.handshakes.run_soon(partial(self._run_handshake_step, data))
 
-    def _finish_handshake_step(self, step: asyncio.Future[bool]) -> None:
-        if step.cancelled():
+    def _run_handshake_step(self, data: bytes) -> None:
+        """Process the cheap part of the data now, and the rest in a thread, where it cannot block the event loop."""
+        if self._tls is None:
             return
-        error = step.exception()
-        if self.closed:
+        try:
+            complete, rest = self._tls.advance_handshake_quickly(data)
+        except TlsError as error:
+            self._finish_handshake_step(error=error)
             return
-        assert self._tls is not None
+        if rest:
+            step = self.server.loop.run_in_executor(self.server.handshakes.threads, self._tls.advance_handshake, rest)
+            step.add_done_callback(self._on_thread_done)
+        else:
+            self._finish_handshake_step(complete=complete)
+
+    def _on_thread_done(self, step: asyncio.Future[bool]) -> None:
+        if not step.cancelled():
+            error = step.exception()
+            self._finish_handshake_step(complete=error is None and step.result(), error=error)
+
+    def _finish_handshake_step(self, *, complete: bool = False, error: BaseException | None = None) -> None:
+        if self._tls is None:
+            return
+        if self._transport.is_closing():  # connection_lost is about to be called
+            self._mark_closed()
+            return
         self._transport.write(self._tls.take_output())
         self.release("handshake")
         if error is not None:
             log.debug("tls_handshake_failed", client=self.client, reason=str(error))
             self.close()
-        elif step.result():
+        elif complete:
             self.scheme = "https"
             self.extensions["tls"] = {"client_cert_chain": self._tls.get_client_certificates()}
             self._process = self._decrypt

@@ -9,7 +9,6 @@ import resource
 import socket
 import time
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from email.utils import formatdate
 from typing import Any
 
@@ -20,12 +19,11 @@ from holdfast.gateways.common.limits import CONNECTIONS_MAX
 from holdfast.gateways.http import tls
 from holdfast.gateways.http.addresses import Client, is_within, normalize_host
 from holdfast.gateways.http.connection import Connection
+from holdfast.gateways.http.handshakes import Handshakes
 from holdfast.gateways.http.settings import ListenerSettings, parse_networks
 
 ACCEPTS_PER_TURN = 32
 """How many connections are accepted per event loop iteration."""
-
-HANDSHAKE_THREADS = 2
 
 ACCEPT_RETRY_S = 0.2
 """The pause after `accept` fails, as it does when the process runs out of file descriptors."""
@@ -91,7 +89,7 @@ class Server:
         self.idle_timeout_s = settings.idle_timeout_s
         self.authorized_proxies = parse_networks(settings.proxy_protocol_authorized_addrs)
         self.loop = asyncio.get_running_loop()
-        self.handshake_threads = ThreadPoolExecutor(HANDSHAKE_THREADS, thread_name_prefix="tls-handshake")
+        self.handshakes = Handshakes(self.loop)
         self.context = contextvars.copy_context()
         self.tasks: set[asyncio.Task[None]] = set()
         self._limit = limit
@@ -168,7 +166,7 @@ class Server:
         for connection in list(self._connections):
             connection.abort()
         self._sweeper.cancel()
-        self.handshake_threads.shutdown(wait=False, cancel_futures=True)
+        self.handshakes.stop()
         await asyncio.sleep(0)  # the transports close their sockets in the next iteration
 
     def _start_accepting(self) -> None:

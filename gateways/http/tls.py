@@ -7,11 +7,15 @@ verifies the certificate against its roles at login, and any other request is au
 from __future__ import annotations
 
 import contextlib
+import math
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.hazmat.primitives.serialization import Encoding
 from OpenSSL import SSL, crypto
 
@@ -23,44 +27,103 @@ HANDSHAKE_RECORD = 0x16
 CHAIN_LENGTH_MAX = 10
 """The number of a client's certificates that are passed on to the application."""
 
+TICKET_KEY_LIFETIME_S = 3600
+"""How long a key encrypts and decrypts session tickets. Every client does a full handshake at least this often."""
+
+QUICK_REPLY_BYTES = 256
+"""This many bytes after a client's hello are cheap to process, because no costly certificate fits in them."""
+
+_ELLIPTIC_CURVE_KEYS = (ec.EllipticCurvePublicKey, ed25519.Ed25519PublicKey)
 _VERSIONS = {"tls12": SSL.TLS1_2_VERSION, "tls13": SSL.TLS1_3_VERSION}
 _RECORD_BYTES = 16 * 1024
 _RECORD_HEADER_BYTES = 5
 _RECORD_OVERHEAD_BYTES = 64
-
-Context = SSL.Context
 
 
 class TlsError(Exception):
     """The peer violated the TLS protocol, or the handshake failed."""
 
 
+class Context:
+    """The TLS configuration of a listener. A new instance resumes no session of an earlier one.
+
+    Only TLS 1.3 clients without a certificate get session tickets. A ticket would let a client skip the proof that it
+    has its key, and omits its intermediate certificates. In TLS 1.2, a ticket key would decrypt recorded traffic.
+
+    signs_quickly: whether the server's key is one whose signatures take microseconds, unlike an RSA key.
+    """
+
+    def __init__(self, settings: ListenerSettings, cert_file: Path, key_file: Path) -> None:
+        """Read the files. Raises OSError if a certificate or the key is unusable."""
+        self._settings = settings
+        self._identity = identity = _configure(settings)
+        identity.set_options(SSL.OP_NO_TICKET)
+        identity.set_alpn_select_callback(_select_protocol)
+        try:
+            identity.use_certificate_chain_file(str(cert_file))
+            identity.use_privatekey_file(str(key_file))
+            identity.check_privatekey()
+        except SSL.Error as error:
+            raise OSError(f"the certificate {cert_file} and the key {key_file} cannot be used: {error}") from error
+        if settings.tls_require_and_verify_client_cert:
+            _require_client_certificate(identity, settings.tls_client_ca_file)
+        self.signs_quickly = _has_elliptic_curve_key(identity)
+        self._tickets = identity
+        self._rotate_at = math.inf if settings.tls_require_and_verify_client_cert else -math.inf
+
+    def select(self, now: float) -> SSL.Context:
+        """Return the OpenSSL context for a new connection. now: a monotonic time in seconds.
+
+        OpenSSL generates a context's ticket keys when it is created, and pyOpenSSL cannot replace them. So a connection
+        starts on a short-lived context that has only those keys, and then switches to the one with the certificate.
+        """
+        if now >= self._rotate_at:
+            self._tickets, self._rotate_at = _configure(self._settings), now + TICKET_KEY_LIFETIME_S
+            self._tickets.set_timeout(TICKET_KEY_LIFETIME_S)
+            self._tickets.set_tlsext_servername_callback(partial(_on_client_hello, self._identity))
+        return self._tickets
+
+
 def create_context(settings: ListenerSettings, cert_file: Path, key_file: Path) -> Context:
     """Create the TLS configuration of a listener. Raises OSError if a certificate or the key is unusable."""
+    return Context(settings, cert_file, key_file)
+
+
+def _configure(settings: ListenerSettings) -> SSL.Context:
     context = SSL.Context(SSL.TLS_SERVER_METHOD)
     context.set_min_proto_version(_VERSIONS[settings.tls_min_version])
     context.set_max_proto_version(_VERSIONS[settings.tls_max_version])
     context.set_cipher_list(":".join(CIPHER_SUITES[name] for name in settings.cipher_suites).encode())
-    # No session resumption: a resumed session lacks the client's intermediate certificates, which a login needs.
-    context.set_options(SSL.OP_NO_TICKET | SSL.OP_NO_RENEGOTIATION | SSL.OP_NO_COMPRESSION)
+    context.set_options(SSL.OP_NO_RENEGOTIATION | SSL.OP_NO_COMPRESSION)
     context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
     context.set_session_id(b"holdfast")
     context.set_mode(SSL.MODE_RELEASE_BUFFERS)
-    context.set_alpn_select_callback(_select_protocol)
-    try:
-        context.use_certificate_chain_file(str(cert_file))
-        context.use_privatekey_file(str(key_file))
-        context.check_privatekey()
-    except SSL.Error as error:
-        raise OSError(f"the certificate {cert_file} and the key {key_file} cannot be used: {error}") from error
-    if settings.tls_require_and_verify_client_cert:
-        _require_client_certificate(context, settings.tls_client_ca_file)
-    elif not settings.tls_disable_client_certs:
-        context.set_verify(SSL.VERIFY_PEER, lambda *_: True)  # OpenSSL still verifies that the client has the key
+    if not settings.tls_disable_client_certs and not settings.tls_require_and_verify_client_cert:
+        context.set_verify(SSL.VERIFY_PEER, _accept_certificate)  # OpenSSL still verifies that the client has the key
     return context
 
 
-def _require_client_certificate(context: Context, ca_file: str) -> None:
+def _on_client_hello(identity: SSL.Context, connection: SSL.Connection) -> None:
+    """Present the server's certificate. OpenSSL calls this even if the client names no server."""
+    connection.set_context(identity)
+    if connection.get_protocol_version() != SSL.TLS1_3_VERSION:
+        connection.set_options(SSL.OP_NO_TICKET)
+
+
+def _accept_certificate(connection: SSL.Connection, *_: object) -> bool:
+    connection.set_options(SSL.OP_NO_TICKET)
+    return True
+
+
+def _has_elliptic_curve_key(context: SSL.Context) -> bool:
+    try:
+        certificate = SSL.Connection(context).get_certificate(as_cryptography=True)
+        return certificate is not None and isinstance(certificate.public_key(), _ELLIPTIC_CURVE_KEYS)
+    except (ValueError, x509.InvalidVersion, UnsupportedAlgorithm):
+        return False
+
+
+def _require_client_certificate(context: SSL.Context, ca_file: str) -> None:
     try:
         context.load_verify_locations(ca_file)
     except SSL.Error as error:
@@ -75,25 +138,51 @@ def _select_protocol(_: SSL.Connection, offered: Sequence[bytes]) -> Any:
     return next((name for name in (b"h2", b"http/1.1") if name in offered), SSL.NO_OVERLAPPING_PROTOCOLS)
 
 
+def _measure_hello(data: bytes) -> int:
+    """Return where the first record ends, or the first handshake message if that is earlier. Return 0 if unknown."""
+    if len(data) < 9:
+        return 0
+    return _RECORD_HEADER_BYTES + min(int.from_bytes(data[3:5]), 4 + int.from_bytes(data[6:9]))
+
+
 class TlsSession:
     """The server side of one TLS connection. It transforms bytes and does no I/O.
 
     ended: whether the client has sent its closing alert.
     """
 
-    __slots__ = ("_record_remaining", "_record_start", "_ssl", "ended")
+    __slots__ = ("_context", "_quick_range", "_received", "_record_remaining", "_record_start", "_ssl", "ended")
 
-    def __init__(self, context: Context) -> None:
-        self._ssl = SSL.Connection(context)
+    def __init__(self, context: Context, first_bytes: bytes, now: float) -> None:
+        """first_bytes: the start of the client's hello, which is only inspected. now: a monotonic time in seconds."""
+        self._context = context.select(now)  # its callback must outlive the switch to another context
+        self._ssl = SSL.Connection(self._context)
         self._ssl.set_accept_state()
         self.ended = False
         self._record_start = b""
-        self._record_remaining = 0
+        self._record_remaining = self._received = 0
+        hello_bytes = _measure_hello(first_bytes)
+        self._quick_range = range(0 if context.signs_quickly else hello_bytes, hello_bytes + QUICK_REPLY_BYTES)
+        """The positions in the client's bytes that cannot cause a slow public-key operation."""
+
+    def advance_handshake_quickly(self, received: bytes) -> tuple[bool, bytes]:
+        """Process the handshake bytes that are certain to be cheap. Raises TlsError.
+
+        Return whether the handshake is complete, and the bytes that remain for `advance_handshake`.
+        """
+        if self._received not in self._quick_range:
+            return False, received
+        size = self._quick_range.stop - self._received
+        if not self.advance_handshake(received[:size]):
+            return False, received[size:]
+        if len(received) > size:
+            self._receive(received[size:])
+        return True, b""
 
     def advance_handshake(self, received: bytes) -> bool:
         """Process handshake bytes, and return whether the handshake is complete. Raises TlsError."""
-        self._count_records(received)
-        self._ssl.bio_write(received)
+        self._received += len(received)
+        self._receive(received)
         try:
             self._ssl.do_handshake()
         except SSL.WantReadError:
@@ -101,6 +190,10 @@ class TlsSession:
         except SSL.Error as error:
             raise TlsError(str(error)) from None
         return True
+
+    def _receive(self, received: bytes) -> None:
+        self._count_records(received)
+        self._ssl.bio_write(received)
 
     def has_negotiated_http2(self) -> bool:
         """Return whether ALPN selected HTTP/2."""
