@@ -77,7 +77,7 @@ class Certificates(Collector):
         for tls in (self._config.cluster.tls, self._config.api.tls):
             names += [tls.cert_file, tls.key_file, tls.ca_file]
         for listener in client_listeners(self._config).values():
-            names += [listener.tls_cert_file, listener.tls_key_file]
+            names += [listener.tls_cert_file, listener.tls_key_file, listener.tls_client_ca_file]
         versions = {}
         for name in filter(None, names):
             with contextlib.suppress(OSError):  # `reload` reports a missing file

@@ -58,3 +58,18 @@ async def test_a_replaced_certificate_is_reloaded_without_a_signal(tmp_path: Pat
     for _ in range(2):
         await certificates.reload_if_changed()
         assert len(reloads) == 1
+
+
+async def test_a_replaced_client_ca_is_reloaded_without_a_signal(tmp_path: Path) -> None:
+    pki.create_ca(tmp_path, "test")
+    files = pki.issue_node(tmp_path, "node-1")
+    tls = TlsFiles(cert_file=str(files.cert_file), key_file=str(files.key_file), ca_file=str(tmp_path / "ca.crt"))
+    (client_ca := tmp_path / "clients.crt").write_text("old")
+    api = ApiConfig(bind="127.0.0.1:1", tls=tls, tls_client_ca_file=str(client_ca))
+    cluster = ClusterConfig(bind="127.0.0.1:2", tls=tls)
+    config = NodeConfig(node_id="node-1", data_dir=str(tmp_path), api=api, cluster=cluster)
+    certificates, reloads = Certificates(config, runtime=Runtime()), []
+    certificates.on_reload(lambda: reloads.append(True))
+    client_ca.write_text("replaced")
+    await certificates.reload_if_changed()
+    assert reloads
