@@ -25,7 +25,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint check test test-long test-exhaustive test-all fuzz simulate simulate-replication simulate-mistakes mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
+.PHONY: help run dev system-deps lint check test test-long test-exhaustive test-all fuzz h2spec simulate simulate-replication simulate-mistakes mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -87,8 +87,15 @@ test-exhaustive: dev ## run what CI omits: full comparisons with Vault, more pro
 
 test-all: test test-long test-exhaustive ## run test, test-long and test-exhaustive; do this before a release
 
-fuzz: dev ## fuzz every parser and encoder for crashes and for cost per byte (CASES=20000, SEED=1)
+fuzz: dev ## fuzz every parser and encoder for crashes and cost per byte, and HTTP against h11 and h2 (CASES=20000, SEED=1)
 	@$(PYTEST) tests/fuzz --fuzz-cases $(CASES) --fuzz-seed $(SEED)
+
+$(VENV)/h2spec/h2spec:
+	@command -v go > /dev/null || { echo "building h2spec needs Go"; exit 1; }
+	@GOBIN="$(abspath $(@D))" go install github.com/summerwind/h2spec/cmd/h2spec@v2.2.1+incompatible
+
+h2spec: dev $(VENV)/h2spec/h2spec ## run the HTTP/2 conformance tests against a node on loopback (needs Go)
+	@PYTHONPATH=tests $(BIN)/python -m fuzz.h2spec $(VENV)/h2spec/h2spec
 
 simulate: dev ## run SEEDS=1000 cluster simulations (SEEDS=17:17 replays seed 17) in two processes
 	@$(SIMULATE) $(SEEDS)

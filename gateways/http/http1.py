@@ -34,7 +34,7 @@ WRITE_BYTES = 64 * 1024
 _TEXT = rb"[\t\x20-\x7e\x80-\xff]*"
 _REQUEST_LINE = re.compile(rb"(%b) ([\x21-\x7e\x80-\xff]+) HTTP/1\.([01])" % TOKEN)
 _FIELD_LINES = re.compile(rb"(?:\r\n%b:%b)*" % (TOKEN, _TEXT))
-_ABSOLUTE_TARGET = re.compile(rb"https?://[^/?#]+(/.*)", re.IGNORECASE)
+_ABSOLUTE_TARGET = re.compile(rb"https?://([^/?#@]+)(/.*)", re.IGNORECASE)
 _CHUNK_SIZE_LINE = re.compile(rb"([0-9A-Fa-f]{1,15})(?:[ \t]*;%b)?" % _TEXT)
 _TRAILER_LINE = re.compile(TOKEN + b":" + _TEXT)
 _FRAMING_HEADERS = frozenset((b"host", b"content-length", b"transfer-encoding", b"connection", b"expect"))
@@ -193,16 +193,16 @@ class Http1:
             raise _BadRequest("malformed HTTP request")
         self._buffer, self._head_begun = buffer[end + 4 :], False
         method, target, minor = line.groups()
-        if target[0] != 0x2F:
-            target = _to_origin_form(target)
         lines, is_1_1, fields = buffer[line.end() : end], minor == b"1", self._previous_fields
         if fields is None or fields.lines != lines or fields.is_1_1 != is_1_1:
             fields = _parse_fields(lines, is_1_1=is_1_1)
             self._previous_fields = fields if len(lines) <= CACHED_BYTES_MAX else None
-        connection = self._connection
+        connection, headers = self._connection, fields.headers.copy()
+        if target[0] != 0x2F and target != b"*":
+            target, headers = _to_origin_form(target, headers)
         if len(connection.server.tasks) >= OPEN_MAX:
             raise _BadRequest("this node is serving too many requests; retry or use another node", 503)
-        scope = build_scope(connection, "1.1" if is_1_1 else "1.0", method, target, fields.headers.copy())
+        scope = build_scope(connection, "1.1" if is_1_1 else "1.0", method, target, headers)
         exchange = self._exchange = _Http1Exchange(connection, scope)
         exchange.protocol, exchange.expects_continue = self, fields.expects_continue
         self.keep_alive &= fields.keep_alive
@@ -259,13 +259,12 @@ class Http1:
             raise _BadRequest("malformed chunked encoding")
 
 
-def _to_origin_form(target: bytes) -> bytes:
-    if target == b"*":
-        return target
+def _to_origin_form(target: bytes, headers: Headers) -> tuple[bytes, Headers]:
+    """Return the path of an absolute URL, and the headers with its host, by which a proxy routes the request."""
     absolute = _ABSOLUTE_TARGET.fullmatch(target)
     if absolute is None:
         raise _BadRequest("the request target must be a path")
-    return absolute[1]
+    return absolute[2], [(b"host", absolute[1]), *(field for field in headers if field[0] != b"host")]
 
 
 class _Http1Exchange(Exchange):

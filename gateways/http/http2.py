@@ -63,6 +63,7 @@ _SERVER_SETTINGS = (
     + _SETTING.pack(_MAX_HEADER_LIST, METADATA_BYTES_MAX)
 )
 _PSEUDO_HEADERS = frozenset((b":method", b":scheme", b":path", b":authority"))
+_SINGLE_VALUED = frozenset((b"host", b"content-length"))
 _METHOD_AND_PATH = re.compile(TOKEN + rb" (?:/[^ \t]*|\*)")
 
 
@@ -288,7 +289,8 @@ class Http2:
 
     def _on_header_block(self, flags: int, stream_id: int, block: bytes) -> None:
         if stream_id <= self._last_stream_id:
-            self._on_trailers(flags, stream_id, self._decode(block)[0])
+            fields, _, valid = self._decode(block)
+            self._on_trailers(flags, stream_id, fields, valid=valid)
             return
         request = self._requests.get(block) or self._decode_request(block)
         self._last_stream_id = stream_id
@@ -333,14 +335,14 @@ class Http2:
             self._requests[block] = request
         return request
 
-    def _on_trailers(self, flags: int, stream_id: int, fields: Headers) -> None:
+    def _on_trailers(self, flags: int, stream_id: int, fields: Headers, *, valid: bool) -> None:
         stream = self._streams.get(stream_id)
         is_request = any(name.startswith(b":") for name, _ in fields)
         if stream is None and is_request:
             raise _ConnectionError
         if stream is None or stream.request_complete or stream.aborted:
             self.reset_stream(stream_id, _Code.STREAM_CLOSED)
-        elif is_request or not flags & _END_STREAM:
+        elif is_request or not valid or not flags & _END_STREAM:
             self.reset_stream(stream_id, _Code.PROTOCOL_ERROR)
         else:
             self._end_request(stream)
@@ -445,8 +447,10 @@ def _parse_request(fields: Headers) -> _Request | None:
     pseudo_headers, headers = dict(fields[:count]), fields[count:]
     if len(pseudo_headers) != count or not _PSEUDO_HEADERS.issuperset(pseudo_headers):
         return None
-    for name, _ in headers:
+    for name, value in headers:
         if name[0] == 0x3A:  # a repeated, unknown or misplaced pseudo-header
+            return None
+        if name in _SINGLE_VALUED and value != by_name[name]:
             return None
     method, target = by_name.get(b":method", b""), by_name.get(b":path", b"")
     if not _METHOD_AND_PATH.fullmatch(method + b" " + target):
