@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import aclosing
+from string import punctuation
+from urllib.parse import quote
 
 from holdfast.core.request import Operation, Response
 from holdfast.gateways.asgi import Receive, Send
@@ -17,6 +19,9 @@ from holdfast.proto.errors import HoldfastError, Unavailable, Unimplemented
 
 SNAPSHOT_PATHS = frozenset((SNAPSHOT_PATH, FORCE_PATH, LOAD_PATH))
 SNAPSHOT_ENTRY = Entry(name="Vault/snapshot", stream_s=STREAM_S_MAX)
+
+_SAFETY_COPY_HEADER = b"x-holdfast-safety-copy"
+_UNESCAPED = " " + punctuation.replace("%", "")
 
 _HEADERS = [
     (b"content-type", b"application/gzip"),
@@ -38,14 +43,17 @@ async def serve_snapshot(
         snapshot_id = await streams.load(request, unpacked(_parts(receive)))
         return build_response(Response(data={"snapshot_id": snapshot_id}), request.operation, path, request.id)
     if method in ("POST", "PUT"):
-        await streams.restore(
+        restored = await streams.restore(
             request_of(call, Operation.UPDATE, path),
             unpacked(_parts(receive)),
             force=path == FORCE_PATH,
             drill=query_flag(query, "drill"),
             skip_safety_copy=query_flag(query, "skip_safety_copy"),
         )
-        return NO_CONTENT
+        if not (way_back := (restored.data or {}).get("safety_copy")):
+            return NO_CONTENT
+        # Vault's clients expect no body. The text contains a path, which may have any character.
+        return NO_CONTENT._replace(headers=((_SAFETY_COPY_HEADER, quote(way_back, safe=_UNESCAPED).encode()),))
     if method != "GET" or path != SNAPSHOT_PATH:
         raise Unimplemented("use GET to save a snapshot and POST to restore one")
     started, archive = False, Packer()
