@@ -127,7 +127,9 @@ class FullCopy:
 
     @property
     def _bookmark(self) -> Bookmark:
-        held = self._held
+        held, copied_at = self._held, self._raft.state.last_revision
+        if self._following.mode is Mode.DR:
+            copied_at = 0 if self._latest is None else self._latest.revision
         return Bookmark(
             epoch=self._epoch,
             usable=self._usable,
@@ -135,6 +137,7 @@ class FullCopy:
             back_requests_since_ms=held.requests_since_ms,
             unsettled=self._unsettled,
             traced=self._traced,
+            copied_at=copied_at,
         )
 
     @property

@@ -115,7 +115,7 @@ class DeletionJournal:
         if (
             batch.replicated is not None
             and replication_state.following is not None
-            and replication_state.following.siblings
+            and (replication_state.following.siblings or replication_state.secondaries)
         ):
             # A deletion with revision 0 belongs to a copy or a rollback, not to a request.
             changes = (change for change in batch.replicated.changes if change.revision)

@@ -96,6 +96,13 @@ def find_fork(ours: Sequence[Epoch], theirs: Sequence[Epoch], mode: Mode) -> For
     )
 
 
+def shared_after(ours: Sequence[Epoch], theirs: Sequence[Epoch]) -> int:
+    """Return the top primary's revision up to which a performance secondary's successors had the shared data."""
+    our_ids = {epoch.id for epoch in ours}
+    later = (epoch.promotion for epoch in theirs if epoch.id not in our_ids)
+    return min((0 if promotion is None else promotion.shared_after for promotion in later), default=0)
+
+
 def with_divergence(fork: Fork | None, divergence: Divergence, theirs: Sequence[Epoch]) -> Fork | None:
     """Return the fork, moved back to where the two logs diverged if that happened without a promotion."""
     if divergence.after is None or (fork is not None and fork.after <= divergence.after):

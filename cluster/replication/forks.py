@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.replication import timelines, wire
-from holdfast.cluster.replication.records import Bookmark, ReplicationState
+from holdfast.cluster.replication.records import BOOKMARK_KEY, Bookmark, ReplicationState
 from holdfast.cluster.replication.remote_primary import PrimaryError, RemotePrimary
 from holdfast.proto.errors import Unavailable
 
@@ -19,6 +19,12 @@ STOPPED = (
 
 class Forked(Exception):
     """The primary's history does not contain this secondary's position."""
+
+
+def is_restored(state: StateMachine, bookmark: Bookmark) -> bool:
+    """Return whether a restore of this secondary has replaced its data since the bookmark was first written."""
+    # This cluster and its primary may have been restored at the same revision.
+    return bookmark.restored_at != state.restored_at or state.revision(BOOKMARK_KEY) <= state.restored_at
 
 
 def check_feed(bookmark: Bookmark, pulled: wire.Pulled) -> None:
@@ -36,9 +42,10 @@ def check_copy(
     """Check the first response of a full copy, before anything is replaced.
 
     Raise Forked if the primary lacks data that this secondary has, and PrimaryError if the node may only be lagging.
+    A secondary that was rebuilt from its snapshot is checked at the snapshot's position.
     """
-    held, at = bookmark.held(state.restored_at), first.at
-    ours, theirs = timelines.received(state, bookmark), first.timeline
+    held, at = bookmark.held(bookmark.restored_at), first.at
+    ours, theirs = timelines.at_bookmark(state, bookmark), first.timeline
     same_epoch, lagging = held.epoch == following.epoch.id, timelines.is_behind(ours, theirs, at.revision)
     divergence = timelines.compare(ours, timelines.closed(theirs, at.revision), same_epoch=same_epoch)
     if divergence.after is not None and not lagging:

@@ -265,6 +265,8 @@ class Receiver:
             _log.error("replication_forked", message=forks.STOPPED)
         self.progress.state, self.progress.trouble = "refused", forks.STOPPED
         if (bookmark := self.bookmark) is not None and not bookmark.forked:
+            if forks.is_restored(self._raft.state, bookmark):
+                bookmark = replace(bookmark, restored_at=0)  # it must still differ after this write
             with suppress(StateChanged):
                 stopped = Put(BOOKMARK_KEY, encode(replace(bookmark, forked=True)))
                 self._seen = await self._propose(Batch(puts=(stopped,)))

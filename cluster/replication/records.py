@@ -56,12 +56,14 @@ class Promotion(msgspec.Struct, frozen=True, array_like=True):
     at_ms: the time of the promotion, in Unix milliseconds.
     synced_ms: when the cluster was last known to be up to date; `at_ms` if that is unknown.
     gaps: key prefixes that it lacked at every revision, because a paths filter may have excluded them.
+    shared_after: if it replaced a performance secondary, the top primary's revision of its newest shared record.
     """
 
     after: int
     at_ms: int
     synced_ms: int
     gaps: tuple[bytes, ...] = ()
+    shared_after: int = 0
 
 
 class Epoch(msgspec.Struct, frozen=True, array_like=True):
@@ -159,6 +161,8 @@ class Secondary(msgspec.Struct, frozen=True, kw_only=True):
 
     since_ms: when it joined, in Unix milliseconds.
     heirs: its own DR secondaries, one of which may replace it.
+    demote_only: it is a former primary that remains another cluster's DR secondary. It is listed until it is known to
+        have stepped down.
     """
 
     id: str
@@ -167,6 +171,7 @@ class Secondary(msgspec.Struct, frozen=True, kw_only=True):
     mode: Mode = Mode.DR
     filter: Filter = Filter()
     heirs: tuple[Site, ...] = ()
+    demote_only: bool = False
 
 
 def former_primary_id(site: Site) -> str:
@@ -389,6 +394,8 @@ class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
     """The revision up to which the stored timeline of the primary describes the consistent data; 0 if it does not."""
     forked: bool = False
     """Whether the primary was found to lack this position. No copy starts until an operator has decided."""
+    copied_at: int = 0
+    """The revision of the latest copy, as the DR secondaries that could replace this cluster count; 0 if unknown."""
 
     @property
     def whole(self) -> bool:

@@ -117,6 +117,7 @@ class Replication:
         for name, handler in self.source.calls.items():
             network.serve_remote(name, handler)
         network.serve_remote(wire.SUPERSEDE, self._superseded)
+        network.serve_remote(wire.STEP_DOWN, self._step_down)
         network.serve_remote(wire.PROPOSE, self._propose)
         self.folder_queues: FolderQueues | None = None
         self.amend_filters: Callable[[Batch, str], Awaitable[tuple[Batch, Mapping[str, Filter]]]] | None = None
@@ -346,7 +347,14 @@ class Replication:
         heard = self.source.heard.get(name)
         if heard is not None and any(entry.id == replication_state.epoch.id for entry in heard.report.epochs):
             return True
+        if target.demote_only and self._follows_secondary(target.site):
+            return True  # it no longer accepts calls from this cluster
         return await self._send_announcement(replication_state, target)
+
+    def _follows_secondary(self, site: Site) -> bool:
+        """Return whether a secondary reports that `site` replicates from it."""
+        reports = (heard.report for heard in self.source.heard.values() if heard.report.heirs_revision)
+        return any(heir.cluster_id == site.cluster_id for report in reports for heir in report.heirs)
 
     async def _remind(self) -> float:
         """Announce the promotion to each former primary that does not report, even if it has acknowledged it before.
@@ -369,14 +377,16 @@ class Replication:
         name, pending = target.id, target.id in replication_state.announce_to
         history = epochs.for_announcement(replication_state.epochs)
         timeline, siblings = timelines.own(self._raft.state), replication_state.siblings_of(name)
-        message = wire.Supersede(history, self.site(), name, target.mode, timeline, siblings)
+        message: wire.Supersede | wire.StepDown
+        if target.demote_only:
+            call, message = wire.STEP_DOWN, wire.StepDown(history, self.site())
+        else:
+            call, message = wire.SUPERSEDE, wire.Supersede(history, self.site(), name, target.mode, timeline, siblings)
         remote = RemotePrimary(self._network, target.site, self._runtime.rng)
         try:
             for node in remote.nodes:
                 try:
-                    await remote.send_to_node(
-                        node, wire.SUPERSEDE, message, wire.Accepted, timeout_s=RESPONSE_TIMEOUT_S
-                    )
+                    await remote.send_to_node(node, call, message, wire.Accepted, timeout_s=RESPONSE_TIMEOUT_S)
                 except PrimaryError as trouble:
                     if pending and trouble.refused and self._apart.get(name) != str(trouble.error):
                         self._apart[name] = str(trouble.error)
@@ -444,14 +454,23 @@ class Replication:
 
     async def _superseded(self, caller: str, payload: bytes) -> bytes:
         message = wire.decode(payload, wire.Supersede)
-        status = self._raft.status()
-        if status.leader_id != status.node_id or not status.ready:
-            raise NotLeader("this node is not the leader", details={"leader_id": status.leader_id})
-        self._check_known(caller, message.site)
+        self._check_announcement(caller, message.site)
         await self.transitions.superseded(
             message.site, message.epochs, message.secondary, message.mode, message.timeline, message.siblings
         )
         return wire.encode(wire.Accepted())
+
+    async def _step_down(self, caller: str, payload: bytes) -> bytes:
+        message = wire.decode(payload, wire.StepDown)
+        self._check_announcement(caller, message.site)
+        await self.transitions.step_down(message.site, message.epochs)
+        return wire.encode(wire.Accepted())
+
+    def _check_announcement(self, caller: str, site: Site) -> None:
+        status = self._raft.status()
+        if status.leader_id != status.node_id or not status.ready:
+            raise NotLeader("this node is not the leader", details={"leader_id": status.leader_id})
+        self._check_known(caller, site)
 
     def _check_known(self, caller: str, site: Site) -> None:
         """Reject a promoted cluster that this one does not replicate with. TLS alone accepts a revoked secondary

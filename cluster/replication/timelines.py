@@ -62,9 +62,12 @@ def own(state: StateMachine) -> Timeline:
 
 def received(state: StateMachine, bookmark: Bookmark | None) -> Timeline:
     """Return the timeline of the data that a secondary would keep in a promotion; empty if that is unknown."""
-    if bookmark is None or not bookmark.traced or bookmark.restored_at != state.restored_at:
-        return ()
-    if bookmark.traced < bookmark.held(state.restored_at).revision:
+    return () if bookmark is None or bookmark.restored_at != state.restored_at else at_bookmark(state, bookmark)
+
+
+def at_bookmark(state: StateMachine, bookmark: Bookmark) -> Timeline:
+    """Return the timeline of the data at a bookmark, also one that a snapshot brought; empty if that is unknown."""
+    if not bookmark.traced or bookmark.traced < bookmark.held(bookmark.restored_at).revision:
         return ()
     segments = list(read(state, RECEIVED_KEY))
     while segments and segments[-1].start > bookmark.traced:

@@ -9,7 +9,7 @@ import structlog
 from msgspec.structs import replace
 
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication import drills, epochs, timelines, undo, unsent, wire
+from holdfast.cluster.replication import drills, epochs, forks, timelines, undo, unsent, wire
 from holdfast.cluster.replication.epochs import EpochRelation, Fork
 from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.fencing import promotion_delay_s
@@ -106,6 +106,25 @@ class Transitions(Secondaries):
     @reevaluated
     async def demote(self, mode: Mode = Mode.DR) -> ReplicationState:
         """Stop accepting writes and become a secondary without a primary. Secondaries still receive the last writes."""
+        return await self._demote(mode)
+
+    @reevaluated
+    async def step_down(self, site: Site, theirs: Sequence[Epoch]) -> None:
+        """Demote this cluster if it is still a primary, although `site` was promoted after it.
+
+        Raise FailedPrecondition if the two were promoted independently.
+        """
+        replication_state = self._state_tracker.current
+        if replication_state is None or replication_state.following is not None:
+            return
+        relation = epochs.compare(replication_state.epochs, theirs)
+        if relation is EpochRelation.NEWER:
+            await self._demote(Mode.DR)
+            _log.warning("replication_stepped_down", by=site.name, epoch=theirs[-1].number)
+        elif relation is not EpochRelation.SAME:
+            raise _promoted_independently()
+
+    async def _demote(self, mode: Mode) -> ReplicationState:
         replication_state = replace(self._primary(mode), role=Role.SECONDARY, mode=mode)
         state, fence = self._raft.state, self._fence()
         here = Bookmark(
@@ -189,7 +208,7 @@ class Transitions(Secondaries):
         state, bookmark = self._raft.state, self._receiver.bookmark
         # A superseded primary still has the data of its own log, and may be sent another announcement.
         leads = part.role is Role.PRIMARY or (part.superseded is not None and bookmark is None)
-        if not leads and bookmark is not None and state.revision(BOOKMARK_KEY) <= state.restored_at:
+        if not leads and bookmark is not None and forks.is_restored(state, bookmark):
             return Divergence(after=0)  # restored from a secondary's snapshot: all records have the restore's revision
         ours = timelines.own(state) if leads else timelines.received(state, bookmark)
         divergence = timelines.compare(ours, timeline, same_epoch=part.epoch.id == known[-1].id)
@@ -326,10 +345,13 @@ class Transitions(Secondaries):
             await self._roll_back()
         now_ms = self._runtime.now_ms()
         promotion = Promotion(held.revision, now_ms, synced_ms or now_ms, await self._gaps(mode))
+        if part.upstream is not None and held.epoch:
+            newest = await unsent.newest_revision(self._raft.state, FIRST_KEYS[Mode.PERFORMANCE])
+            promotion = replace(promotion, shared_after=newest)
         replication_state, part = self._promoting()  # a report may have been stored meanwhile
         former = () if part.primary is None else (_old_primary_as_secondary(part.primary, now_ms, mode),)
         since_ms = held.requests_since_ms
-        siblings = [entry for entry in part.siblings if mode is Mode.DR or entry.mode is mode]
+        siblings = self._inherited_siblings(part)
         # A demoted primary that then enabled dr/primary has its earlier secondaries in `part`.
         listed = {entry.site.cluster_id for entry in replication_state.secondaries}
         kept = [entry for entry in part.secondaries if entry.site.cluster_id not in listed]
@@ -361,6 +383,20 @@ class Transitions(Secondaries):
         self._reporter.resume()
         _log.warning("replication_promoted", epoch=promoted.epoch.number, revision=held.revision, went_back=held.behind)
         return stored
+
+    def _inherited_siblings(self, part: ReplicationState) -> list[Secondary]:
+        """Return the old primary's other secondaries that a promotion is announced to.
+
+        When a performance secondary is promoted, the DR secondaries stay with the old primary. A former primary among
+        them may have missed that cluster's promotion, and would keep serving if that cluster is lost.
+        """
+        siblings = [entry for entry in part.siblings if part.mode is Mode.DR or entry.mode is part.mode]
+        if self._raft.state.feature_level < FeatureLevel.V0_4:  # 0.3.0 would ignore `demote_only`
+            return siblings
+        former = (
+            entry for entry in part.siblings if entry not in siblings and entry.id == former_primary_id(entry.site)
+        )
+        return [*siblings, *(replace(entry, mode=part.mode, demote_only=True) for entry in former)]
 
     def _promoting(self) -> tuple[ReplicationState, ReplicationState]:
         """Return the state and its secondary part, or raise Conflict if the `promoting` flag is gone."""
@@ -444,10 +480,7 @@ class Transitions(Secondaries):
         if relation is EpochRelation.SAME and part.role is Role.SECONDARY:
             return
         if relation is not EpochRelation.NEWER:
-            raise FailedPrecondition(
-                "the two clusters were promoted independently: decide which has the authoritative data, and"
-                " demote the other"
-            )
+            raise _promoted_independently()
         after, divergence = epochs.began_after(part.epoch.id, theirs), self._divergence(part, theirs, timeline)
         ended = ReplicationState(
             role=Role.SECONDARY,
@@ -500,10 +533,19 @@ class Transitions(Secondaries):
             same_source = wanted.upstream is not None and wanted.upstream.epoch.id == part.upstream.epoch.id
             became_top = any(epoch.id == part.upstream.epoch.id for epoch in theirs)
             if same_source and (fork is None or (part.superseded is not None and not became_top)):
-                end = FIRST_KEYS[Mode.PERFORMANCE]  # the top primary has it
+                end = FIRST_KEYS[Mode.PERFORMANCE]
+                if fork is not None:
+                    await self._retain(part.epoch, self._shared_fork(part, theirs, fork), end, None)
             else:
                 fork = replace(fork or Fork(wanted.epoch.id, self._raft.state.last_revision), gaps=epochs.ALL_SHARED)
         await self._retain(part.epoch, fork, FIRST_KEYS[wanted.mode], end)
+
+    def _shared_fork(self, part: ReplicationState, theirs: Sequence[Epoch], fork: Fork) -> Fork:
+        """Return a fork between a performance secondary and its successor in the top primary's revisions."""
+        bookmark = self._receiver.current
+        # A copy brings records of any revision, so it helps to know the successor's newest only if it has that copy.
+        has_copy = bookmark is not None and 0 < bookmark.copied_at < fork.after
+        return replace(fork, after=epochs.shared_after(part.epochs, theirs) if has_copy else 0)
 
     async def _retain(self, epoch: Epoch, fork: Fork | None, first: bytes, end: bytes | None) -> None:
         """Save the data between two keys that the promoted cluster never received, so that an operator
@@ -539,7 +581,9 @@ class Transitions(Secondaries):
         replication_state = self._primary()
         now_ms = self._runtime.now_ms()
         secondaries = tuple(
-            replace(entry, since_ms=now_ms) if entry.id in names else entry for entry in replication_state.secondaries
+            replace(entry, since_ms=now_ms) if entry.id in names else entry
+            for entry in replication_state.secondaries
+            if not (entry.demote_only and entry.id in names)
         )
         announce_to = tuple(entry for entry in replication_state.announce_to if entry not in names)
         await self._store(replace(replication_state, secondaries=secondaries, announce_to=announce_to))
@@ -573,6 +617,12 @@ class Transitions(Secondaries):
             changed = replace(changed, epochs=report.epochs)
         if changed != part:
             await self._store(replication_state.with_following(changed))
+
+
+def _promoted_independently() -> FailedPrecondition:
+    return FailedPrecondition(
+        "the two clusters were promoted independently: decide which has the authoritative data, and demote the other"
+    )
 
 
 def _not_usable() -> FailedPrecondition:

@@ -118,6 +118,16 @@ async def _find_unsent(
             yield deletion
 
 
+async def newest_revision(state: StateMachine, first: bytes) -> int:
+    """Return the highest revision of the records from a key on."""
+    newest = 0
+    for scanned, (_, stored) in enumerate(state.stored_between(first, None)):
+        if scanned % READ_AT_ONCE == 0:
+            await asyncio.sleep(0)  # yield to the event loop
+        newest = max(newest, state.revision_of(stored))
+    return newest
+
+
 def kept(state: StateMachine) -> Iterator[UnsentPart]:
     """Return all retained changes that the promoted cluster lacks, in parts, oldest first. Raises Corruption."""
     return (part for _, part in _numbered(state))

@@ -33,6 +33,7 @@ PULL, COMPARE, READ, REPORT, SUPERSEDE, PROPOSE = (
     "replication.supersede",
     "replication.propose",
 )
+STEP_DOWN = "replication.step_down"
 
 
 class LogPosition(msgspec.Struct, frozen=True, array_like=True):
@@ -268,6 +269,13 @@ class Supersede(msgspec.Struct, frozen=True):
     timeline: Timeline = ()
     siblings: tuple[Secondary, ...] = ()
     """The other secondaries of `site`, in case the receiver is promoted before its first report."""
+
+
+class StepDown(msgspec.Struct, frozen=True):
+    """Announces a promotion to a former primary that does not become a secondary of `site`."""
+
+    epochs: tuple[Epoch, ...]
+    site: Site
 
 
 class Accepted(msgspec.Struct, frozen=True):

@@ -30,7 +30,7 @@ def copy_id(state: StateMachine, lineage: bytes) -> str:
 
 
 def reason_for_sealing(state: StateMachine) -> str:
-    """Return why a restore with other keys sealed the node. Whoever unseals it sees this, whichever client restored."""
+    """Return why a restore with other keys sealed the node. The operator who unseals it sees this after any restore."""
     reason = "a snapshot with other keys was restored: unseal with the shares that belong to it"
     if in_drill(state) or not _initial_id(state):
         return reason

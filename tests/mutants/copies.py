@@ -208,7 +208,7 @@ MUTANTS = (
         "revoked_secondary_supersedes",
         "a revoked secondary that is promoted for a drill stops the primary",
         source("replication"),
-        "        self._check_known(caller, message.site)\n",
+        "        self._check_known(caller, site)\n",
         "",
         (promotion("a_revoked_secondary_with_a_trusted_ca_supersedes_neither_the_primary_nor_a_sibling"),),
     ),

@@ -9,10 +9,11 @@ from support.replication_sim.cluster import Cluster
 from support.replication_sim.faults import crash_cluster, isolate_cluster, start_cluster
 from support.replication_sim.mistakes import commands
 from support.replication_sim.mistakes.commands import UNSENT, on_primary, on_secondary
-from support.replication_sim.mistakes.console import Command
+from support.replication_sim.mistakes.console import Command, Snapshot
 from support.replication_sim.mistakes.world import MistakesWorld
 from support.replication_sim.operators import FENCE_S
 from support.replication_sim.runner import simulate
+from support.replication_sim.world import api_path
 
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.seal.rotation import key_term
@@ -189,5 +190,104 @@ def test_dr_secondary_of_a_performance_secondary_retains_shared_data_for_another
         await replicate(world, paris, london)
         applied = (await world.execute(Command(paris, UNSENT))).data["applied"]
         assert "secret/last-copy" in [change["path"] for change in applied]
+
+    run(scenario)
+
+
+async def list_unsent(world: MistakesWorld, cluster: Cluster) -> set[str]:
+    changes = (await world.execute(Command(cluster, UNSENT, operation="read"))).data["changes"]
+    return {change["path"] for change in changes}
+
+
+async def rebuild(world: MistakesWorld, cluster: Cluster, snapshot: Snapshot) -> None:
+    world.destroy_disks(cluster)
+    world.console.root_tokens.append(await cluster.initialize())
+    await world.execute(commands.restore(cluster, snapshot, force=True))
+    await start_cluster(world, cluster)
+
+
+@pytest.mark.parametrize("missed", ["feed", "copy"])
+def test_superseded_performance_secondary_retains_shared_writes_that_its_successor_lacks(missed: str) -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, berlin = world.clusters
+        await replicate(world, paris, london, Mode.PERFORMANCE)
+        await world.execute(on_primary(paris, Mode.DR, "enable"))
+        await replicate(world, berlin, paris)
+        await world.write(london, "secret/replicated")
+        await asyncio.sleep(2.5)
+        crash_cluster(world, berlin)
+        await world.write(london, "secret/last-copy")
+        await world.execute(Command(london, api_path("secret/first", "metadata"), operation="delete"))
+        world.ledger.paths = {write: path for write, path in world.ledger.paths.items() if path != "secret/first"}
+        await asyncio.sleep(0.5)
+        if missed == "copy":
+            await replicate(world, paris, london, Mode.PERFORMANCE)
+        world.destroy_disks(london)
+        isolate_cluster(world, berlin)
+        await start_cluster(world, berlin)
+        await world.execute(on_secondary(berlin, "promote", force=True, drill=False))
+        world.network.cut.clear()
+        assert await world.wait_until(lambda: paris.upstream is berlin and not find_lag(paris), 15)
+        world.check_writes()
+        retained = {world.ledger.paths.get(write) for write in world.inventory.scan(paris).unsent}
+        assert ("secret/replicated" in retained) == (missed == "copy")
+        assert await list_unsent(world, paris) >= {"secret/last-copy", "secret/first"}
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("paris_returns", ["never", "later", "first"])
+def test_promoted_performance_secondary_demotes_a_primary_that_missed_two_promotions(paris_returns: str) -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, berlin = world.clusters
+        await replicate(world, paris, london)
+        await replicate(world, berlin, london, Mode.PERFORMANCE)
+        isolate_cluster(world, london)
+        await world.write(london, "secret/unsent")
+        await promote(world, paris)
+        assert await world.wait_until(lambda: berlin.upstream is paris and not find_lag(berlin), 15)
+        crash_cluster(world, paris)
+        await promote(world, berlin)
+        world.network.cut.clear()
+        if paris_returns == "first":
+            world.network.cut.add(frozenset(("london", "berlin")))
+        else:
+            assert await world.wait_until(lambda: not london.is_primary, 15)
+        if paris_returns == "never":
+            await replicate(world, london, berlin)
+        else:  # it keeps its DR secondary
+            await start_cluster(world, paris)
+            assert await world.wait_until(lambda: london.upstream is paris and not find_lag(london), 30)
+            assert await world.wait_until(lambda: len(berlin.replication_state.secondaries) == 1, 30)
+            assert paris.upstream is berlin
+        assert "secret/unsent" in await list_unsent(world, london)
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("mode", Mode)
+@pytest.mark.parametrize("primary_is_older", [False, True])
+def test_secondary_rebuilt_from_its_snapshot_stops_only_for_an_older_primary(
+    mode: Mode, primary_is_older: bool
+) -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, _ = world.clusters
+        await replicate(world, paris, london, mode)
+        await world.save_snapshot(london)
+        await world.write(london, "secret/newer")
+        await asyncio.sleep(0.5)
+        await world.save_snapshot(paris)
+        isolate_cluster(world, paris)
+        await rebuild(world, paris, world.snapshots[1])
+        if primary_is_older:
+            await rebuild(world, london, world.snapshots[0])
+        world.network.cut.clear()
+        await asyncio.sleep(5)
+        world.check_writes()
+        assert paris.running_node()._replication.receiver.forked == primary_is_older
+        if primary_is_older:
+            await replicate(world, paris, london, mode)
+            assert "secret/newer" in await list_unsent(world, paris)
+        assert not find_lag(paris)
 
     run(scenario)

@@ -55,8 +55,11 @@ async def test_a_performance_secondary_s_own_secondary_takes_its_place_and_the_o
         rome.world.cut = set()
         await in_step(rome, milan)
         assert has(rome, local_key("late token"), None)
-        kept = [key for part in unsent.kept((await rome.leader()).state) for key, _ in part.records]
-        assert kept == [local_key("late token")], "what London has was sent"
+        retained = {
+            key: stored[8:] for part in unsent.kept((await rome.leader()).state) for key, stored in part.records
+        }
+        assert retained.pop(secret_key("x"), None) != b"1", "only a value that Milan lacked at its promotion"
+        assert list(retained) == [local_key("late token")]
         assert (await rome.leading()).state_tracker.closed
         [secondary] = (await london.leading()).state_tracker.current.secondaries  # type: ignore[union-attr]
         assert (secondary.site.name, [heir.name for heir in secondary.heirs]) == ("Milan", ["Rome"])

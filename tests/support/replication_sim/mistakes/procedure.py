@@ -65,25 +65,14 @@ async def _cancel_promotion(world: MistakesWorld, cluster: Cluster) -> None:
 
 
 def _find_superseded(world: MistakesWorld) -> list[tuple[Cluster, Cluster]]:
+    """Return the pairs of an old primary and a later one. A primary rejects a cluster that it never knew."""
     primaries = [one for one in world.clusters if one.replicates and one.is_primary and one not in world.estranged]
     return [
         (old, new)
         for old in primaries
         for new in primaries
-        if old.epoch != new.epoch and old.epoch in known_epochs(new) and _can_be_told(world, old, new)
+        if old.epoch != new.epoch and old.epoch in known_epochs(new) and (old, new) in world.acquainted
     ]
-
-
-def _can_be_told(world: MistakesWorld, old: Cluster, new: Cluster) -> bool:
-    """Return False for the two documented limits, both of which need a second promotion while `old` is away.
-
-    It rejects a cluster that it never heard of. And a promoted performance secondary leaves it to the primary in
-    between, which may have been lost or given another role.
-    """
-    [between] = (cluster for cluster in world.clusters if cluster not in (old, new))
-    replicas = between.replication_state.own_replicas() if between.replicates and between.serves else ()
-    abandoned = (new, between) in world.performance_links and all(old.name not in one.site.nodes for one in replicas)
-    return (old, new) in world.acquainted and not abandoned
 
 
 async def _check_announcements(world: MistakesWorld) -> None:

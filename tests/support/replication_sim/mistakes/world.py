@@ -8,7 +8,7 @@ from pathlib import Path
 
 from support.replication_sim.cluster import Cluster
 from support.replication_sim.environment import Trace, Violation
-from support.replication_sim.mistakes.commands import mode_of, on_primary
+from support.replication_sim.mistakes.commands import on_primary
 from support.replication_sim.mistakes.console import Command, Console, Effect, Snapshot
 from support.replication_sim.mistakes.inventory import WRITE_PREFIX, Holdings, Inventory
 from support.replication_sim.mistakes.ledger import Ledger
@@ -43,8 +43,6 @@ class MistakesWorld(BaseWorld):
         self.estranged: set[Cluster] = set()
         self.acquainted: set[tuple[Cluster, Cluster]] = set()
         """The pairs in which the first cluster has ever listed the second in its replication state."""
-        self.performance_links: set[tuple[Cluster, Cluster]] = set()
-        """The pairs in which the first cluster has ever been a performance secondary of the second."""
         self._cluster_ids: dict[Cluster, str] = {}
 
     def check_writes(self) -> None:
@@ -66,8 +64,6 @@ class MistakesWorld(BaseWorld):
         for cluster in self.clusters:
             for site in cluster.replication_state.known_sites() if cluster.replicates else ():
                 self.acquainted.add((cluster, self.network.clusters[next(iter(site.nodes))]))
-            if (primary := cluster.upstream) is not None and mode_of(cluster) is Mode.PERFORMANCE:
-                self.performance_links.add((cluster, primary))
 
     async def execute(self, command: Command) -> Response:
         """Send a command, and record what the operator agreed to unless it is rejected. Raises the command's error."""
