@@ -51,6 +51,9 @@ hash_quickly()
 
 # Without credentials, the AWS SDK in this process and in its nodes would ask the machine's metadata service for some.
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
+# Nor may Google's SDK use that service, or the developer's own login.
+os.environ |= {"NO_GCE_CHECK": "true", "CLOUDSDK_CONFIG": "/nonexistent"}
+os.environ.pop("GOOGLE_APPLICATION_CREDENTIALS", None)
 
 
 @pytest.hookimpl(wrapper=True)

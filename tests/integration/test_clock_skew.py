@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from support.command import Holdfast
+from support.offline import sitecustomize
 from support.running import configure, eventually, running_cluster
 
 from holdfast.client import errors
@@ -24,7 +25,7 @@ time.time = lambda: real() - {BEHIND_S}
 
 
 def test_a_follower_with_a_slow_clock_rejects_expired_tokens_and_reports_its_skew(tmp_path: Path) -> None:
-    (tmp_path / "sitecustomize.py").write_text(SLOW_CLOCK)
+    (tmp_path / "sitecustomize.py").write_text(Path(sitecustomize.__file__).read_text() + SLOW_CLOCK)
     with running_cluster(3) as running, running.client() as root:
         root.kv.put("a", {"value": "1"})
         policy = 'path "secret/*" { capabilities = ["read"] }'

@@ -1,24 +1,34 @@
-"""Keeps the test process away from the default endpoints of the auth methods and secrets engines.
+"""Keeps the test process, and every Python process below it, away from the default endpoints of clouds.
 
 Generated requests, such as the conformance kit's, can clear an endpoint. Its default then does not resolve.
 """
 
-import re
-import socket
+import functools
+import os
+import subprocess
+from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
-_CLOUD = re.compile(
-    r"(.+\.)?(amazonaws\.com(\.cn)?|googleapis\.com|github\.com|microsoft(online)?\.(com|us)|azure\.com"
-    r"|usgovcloudapi\.net|chinacloudapi\.cn)\.?"
-)
+from support.offline import sitecustomize
 
-_resolve = socket.getaddrinfo
+FOLDER = str(Path(sitecustomize.__file__).parent)
+"""The PYTHONPATH entry that applies the block. A command that sets PYTHONPATH itself must include it."""
 
 
-def _resolve_unless_cloud(host: Any, *more: Any, **named: Any) -> Any:
-    if isinstance(host, str) and _CLOUD.fullmatch(host.lower()):
-        raise socket.gaierror(socket.EAI_NONAME, "tests do not contact clouds")
-    return _resolve(host, *more, **named)
+def _python_path(environment: Mapping[str, str]) -> str:
+    entries = [entry for entry in environment.get("PYTHONPATH", "").split(os.pathsep) if entry]
+    return os.pathsep.join(entries if FOLDER in entries else [*entries, FOLDER])
 
 
-socket.getaddrinfo = _resolve_unless_cloud
+_start = subprocess.Popen.__init__
+
+
+@functools.wraps(_start)
+def _start_offline(process: Any, *more: Any, env: Mapping[str, str] | None = None, **named: Any) -> None:
+    """Apply the block also to a process that gets an environment of its own."""
+    _start(process, *more, env=None if env is None else {**env, "PYTHONPATH": _python_path(env)}, **named)
+
+
+os.environ["PYTHONPATH"] = _python_path(os.environ)
+subprocess.Popen.__init__ = _start_offline  # type: ignore[assignment, method-assign]

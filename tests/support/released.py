@@ -7,6 +7,8 @@ import tarfile
 import tempfile
 from pathlib import Path
 
+from support import no_clouds
+
 from holdfast.client.local_node import LocalNode, daemon_command
 
 RELEASED = Path(__file__).parents[1] / "released"
@@ -37,4 +39,10 @@ def install(node: LocalNode, release: str | None) -> None:
     """Make a node run a release's code from its next start; None selects the current code."""
     node.daemon = daemon_command()
     if release is not None:
-        node.daemon = ["env", f"PYTHONPATH={source_path(release)}", sys.executable, "-P", *node.daemon[1:]]
+        node.daemon = [
+            "env",
+            f"PYTHONPATH={source_path(release)}:{no_clouds.FOLDER}",
+            sys.executable,
+            "-P",
+            *node.daemon[1:],
+        ]
