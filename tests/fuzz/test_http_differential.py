@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from random import Random
 from typing import NamedTuple
 
@@ -87,26 +87,31 @@ def parse_with_h11(data: bytes) -> Requests:
     return requests
 
 
-def parse_with_h2(data: bytes) -> Requests:
+def receive_with_h2(data: bytes) -> Iterator[h2.events.Event]:
+    """Yield the events before the first error. h2 raises KeyError for an ORIGIN frame."""
     parser = h2.connection.H2Connection(h2.config.H2Configuration(client_side=False, normalize_inbound_headers=False))
     parser.initiate_connection()
+    with contextlib.suppress(h2.exceptions.ProtocolError, KeyError):
+        for start in range(0, len(data), 9):  # an error discards the events of its call, so pass one frame at most
+            yield from parser.receive_data(data[start : start + 9])
+
+
+def parse_with_h2(data: bytes) -> Requests:
     requests: Requests = {}
     heads: dict[int, list[tuple[bytes, bytes]]] = {}
     bodies: dict[int, bytes] = {}
-    with contextlib.suppress(h2.exceptions.ProtocolError):
-        for start in range(0, len(data), 9):  # an error discards the events of its call, so pass one frame at most
-            for event in parser.receive_data(data[start : start + 9]):
-                if isinstance(event, h2.events.RequestReceived):
-                    heads[event.stream_id], bodies[event.stream_id] = list(event.headers), b""
-                elif isinstance(event, h2.events.DataReceived):
-                    bodies[event.stream_id] += event.data
-                elif isinstance(event, h2.events.StreamEnded):
-                    fields = heads[event.stream_id]
-                    by_name, headers = dict(fields), [field for field in fields if not field[0].startswith(b":")]
-                    if b"host" not in by_name:
-                        headers.append((b"host", by_name[b":authority"]))
-                    method, target = by_name[b":method"], by_name.get(b":path", b"")
-                    requests[event.stream_id] = normalize(method, target, headers, bodies[event.stream_id])
+    for event in receive_with_h2(data):
+        if isinstance(event, h2.events.RequestReceived):
+            heads[event.stream_id], bodies[event.stream_id] = list(event.headers), b""
+        elif isinstance(event, h2.events.DataReceived):
+            bodies[event.stream_id] += event.data
+        elif isinstance(event, h2.events.StreamEnded):
+            fields = heads[event.stream_id]
+            by_name, headers = dict(fields), [field for field in fields if not field[0].startswith(b":")]
+            if b"host" not in by_name:
+                headers.append((b"host", by_name[b":authority"]))
+            method, target = by_name[b":method"], by_name.get(b":path", b"")
+            requests[event.stream_id] = normalize(method, target, headers, bodies[event.stream_id])
     return requests
 
 
