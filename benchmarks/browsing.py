@@ -6,24 +6,22 @@ It uses Vault's HTTP API, as the web UI does, with a token that has an ordinary 
 from __future__ import annotations
 
 import json
-import os
 import ssl
-import tempfile
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
+from functools import partial
 from http.client import HTTPSConnection
-from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
 import click
 
 from holdfast.benchmarks import sample_secrets
-from holdfast.benchmarks.machine import describe
 from holdfast.benchmarks.processes import cpu_s
+from holdfast.benchmarks.runner import open_runner
 from holdfast.benchmarks.servers.contract import ServerError
 from holdfast.benchmarks.servers.holdfast import StartedHoldfast
 from holdfast.client import Client
@@ -82,22 +80,16 @@ def browse(secrets: int, nodes: int) -> None:
     Example:
       holdfast-bench browse --secrets 100000
     """
-    with tempfile.TemporaryDirectory(prefix="holdfast-bench-") as folder:
-        machine = describe(Path(folder))
-        try:
-            with closing(StartedHoldfast(Path(folder) / "cluster", nodes)) as server:
-                token = _load(server, secrets)
-                server.restart()
-                click.echo("| | first results, s | node CPU, s | requests | target: 1 s |\n" + "|---" * 5 + "|")
-                for case in CASES:
-                    timing = _measure(server, token, case)
-                    verdict = ("met" if timing.seconds <= TARGET_S else "MISSED") if case.has_target else "-"
-                    figures = f"{timing.seconds:.2f} | {timing.cpu_s:.2f} | {timing.requests}"
-                    click.echo(f"| {case.name} | {figures} | {verdict} |")
-        except ServerError as error:
-            raise click.ClickException(str(error)) from error
-    machine = replace(machine, load_after=os.getloadavg()[0])
-    click.echo(f"\n{secrets:,} secrets, {nodes} nodes. Machine: {machine.text()}.")
+    with open_runner() as runner:
+        server = runner.start(partial(StartedHoldfast, nodes=nodes))
+        token = _load(server, secrets)
+        server.restart()
+        click.echo("| | first results, s | node CPU, s | requests | target: 1 s |\n" + "|---" * 5 + "|")
+        for case in CASES:
+            timing = _measure(server, token, case)
+            verdict = ("met" if timing.seconds <= TARGET_S else "MISSED") if case.has_target else "-"
+            click.echo(f"| {case.name} | {timing.seconds:.2f} | {timing.cpu_s:.2f} | {timing.requests} | {verdict} |")
+        click.echo(f"\n{secrets:,} secrets, {nodes} nodes. Machine: {runner.describe_machine().text()}.")
 
 
 def _load(server: StartedHoldfast, secrets: int) -> str:

@@ -61,6 +61,10 @@ def compare(servers: Sequence[Server], workload: Workload, plan: Plan, say: Say)
 
     A local workload runs with the first server only.
     """
+    if workload.once:
+        return [
+            Series(workload.name, each.name, [_round(each, workload, plan, 0, Random(plan.seed))]) for each in servers
+        ]
     warm_ups: dict[str, Round] = {}
     for server in servers[:1] if workload.local else servers:
         try:

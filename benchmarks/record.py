@@ -47,6 +47,7 @@ class Series:
 
     warm_up_failures: the failures before the first timed round, by reason.
     background_cpu_s: the server's CPU time during the timed rounds of the other servers.
+    elections: the increase of the Raft term during the workload, if it is known.
     """
 
     workload: str
@@ -54,6 +55,7 @@ class Series:
     rounds: Sequence[Round]
     warm_up_failures: Mapping[str, int] = field(default_factory=dict)
     background_cpu_s: float = 0.0
+    elections: int | None = None
 
     def cpu_us(self, at_rest: float = 0.0) -> float | None:
         """Return the server's CPU microseconds per operation, as the median over the rounds."""
@@ -92,6 +94,17 @@ class Series:
         """The busiest main thread's share of the CPU time of its node, including the node's worker processes."""
         figures = [r.loop_cpu_s / r.node_cpu_s for r in self.rounds if r.loop_cpu_s and r.node_cpu_s]
         return median(figures) if figures else None
+
+    @property
+    def cluster_loop_share(self) -> float | None:
+        """The busiest main thread's share of the CPU time of all nodes. When state changes, that is the leader's."""
+        figures = [r.loop_cpu_s / r.server_cpu_s for r in self.rounds if r.loop_cpu_s and r.server_cpu_s]
+        return median(figures) if figures else None
+
+    @property
+    def seconds(self) -> float:
+        """The duration of a round."""
+        return median(round_.done.wall_s for round_ in self.rounds)
 
     @property
     def secrets_per_cpu_s(self) -> float | None:

@@ -5,53 +5,33 @@ from __future__ import annotations
 from collections.abc import Sequence
 from statistics import median
 
+from holdfast.benchmarks import targets
 from holdfast.benchmarks.record import Comparison, Series
+from holdfast.benchmarks.servers.holdfast import WITH_WORKERS
 
-_COLUMNS = (
-    "workload",
-    "server",
-    "CPU µs",
-    "excluding idle",
-    "thread µs",
-    "p50 ms",
-    "p95 ms",
-    "p99 ms",
-    "per second",
-    "failed",
-    "MiB",
-    "client µs",
-)
+_Row = dict[str, str]
 
 
-def markdown(found: Comparison) -> str:
-    """Return the comparison as Markdown tables."""
+def markdown(found: Comparison, verdicts: Sequence[targets.Verdict] = ()) -> str:
+    """Return the conditions, the targets, and tables of the ratios, the workloads, the workers and the servers."""
     plan = found.plan
-    load = f"{plan.per_second:g} requests due per second" if plan.per_second else f"{plan.in_flight} in flight"
+    load = f"{plan.per_second:g} requests due per second" if plan.per_second else f"{plan.in_flight} requests in flight"
+    versions = "".join(f", with {server.name} {server.version}" for server in found.servers if server.version)
+    warnings = [f"**{workload} was aborted:** {error}" for workload, error in found.aborted.items()]
+    if found.machine.shared:
+        warnings.append("**The machine was busy before the run**, so even the ratios are less reliable.")
     return "\n".join(
         [
-            f"Machine: {found.machine.text()}.",
-            f"Measured {found.began} at commit {format_commit(found.commit)}.",
-            (
-                f"{load} on {plan.connections} connections, {plan.rounds} rounds of {plan.seconds:g} s,"
-                " alternating between servers."
-            ),
-            "",
-            (
-                "*CPU µs*: CPU time per operation, for all nodes and threads. *excluding idle*: minus the CPU"
-                " time that they use"
-            ),
-            ("without load, which matters more when a busy machine completes fewer operations. *thread µs*: CPU time"),
-            (
-                "of the busiest thread. For Holdfast that is the event loop of the node that receives the"
-                " requests: a million divided"
-            ),
-            "by this figure is its maximum rate per second. *client µs*: CPU time of the load generator.",
-            "",
-            f"| {' | '.join(_COLUMNS)} |",
-            "|---" * len(_COLUMNS) + "|",
-            *(_row(series, found.at_rest(series.server)) for series in found.series),
-            *_ratios(found),
-            *_at_rest(found),
+            f"Machine, shared by the servers and the load generator: {found.machine.text()}.",
+            f"Measured {found.began} at commit {format_commit(found.commit)}{versions}.",
+            f"{load}, {plan.rounds} rounds of {plan.seconds:g} s, alternating between servers.",
+            "CPU time is per operation, for all nodes: the median of the rounds.",
+            *(line for warning in warnings for line in ("", warning)),
+            *(["", targets.markdown(verdicts)] if verdicts else []),
+            *_table([_ratio_row(found, *pair) for pair in found.pairs()]),
+            *_table([_series_row(found, series) for series in found.series]),
+            *_table([_workers_row(found, *pair) for pair in found.pairs() if pair[1].server.endswith(WITH_WORKERS)]),
+            *_table([_server_row(found, server.name) for server in found.servers]),
             *format_failures(found),
         ]
     )
@@ -60,38 +40,6 @@ def markdown(found: Comparison) -> str:
 def format_commit(commit: str) -> str:
     """Abbreviate a commit hash."""
     return commit[:12] + (" with changes" if commit.endswith("+") else "") if commit else "unknown"
-
-
-def _row(one: Series, at_rest: float) -> str:
-    latencies = " | ".join(_precise(one.latencies.percentile_ms(share)) for share in (0.5, 0.95, 0.99))
-    return (
-        f"| {one.workload} | {one.server} | {format_whole(one.cpu_us())} | {format_whole(one.cpu_us(at_rest))} "
-        f"| {format_whole(one.thread_us)} | {latencies} "
-        f"| {one.per_second:,.0f} | {one.failures.total()} | {format_whole(one.resident_mib)} "
-        f"| {one.client_cpu_us:,.0f} |"
-    )
-
-
-def _ratios(found: Comparison) -> list[str]:
-    rows = []
-    for series, other in found.pairs():
-        if ratios := found.cpu_ratios(series, other):
-            without_rest = found.cpu_ratios(series, other, without_rest=True)
-            rows.append(
-                f"| {series.workload}: {series.server} / {other.server} | {_spread(ratios)} | {_spread(without_rest)} |"
-            )
-    return (
-        ["", "| CPU time per operation | ratio (min, max) | excluding idle |", "|---|---|---|", *rows] if rows else []
-    )
-
-
-def _spread(ratios: Sequence[float]) -> str:
-    return f"**{median(ratios):.3f}** ({min(ratios):.3f}, {max(ratios):.3f})" if ratios else "-"
-
-
-def _at_rest(found: Comparison) -> list[str]:
-    lines = [f"{server.name} {server.at_rest * 1000:.0f} ms" for server in found.servers if server.at_rest is not None]
-    return ["", f"Idle CPU time per second, all nodes: {', '.join(lines)}."] if lines else []
 
 
 def format_failures(found: Comparison) -> list[str]:
@@ -104,10 +52,71 @@ def format_failures(found: Comparison) -> list[str]:
     return ["", "Failures:", "", *lines] if lines else []
 
 
-def _precise(milliseconds: float) -> str:
-    return f"{milliseconds:.2f}" if milliseconds >= 0.1 else f"{milliseconds:.4f}"
-
-
 def format_whole(figure: float | None) -> str:
     """Format a figure as an integer, or as a dash if it is unknown."""
     return "-" if figure is None else f"{figure:,.0f}"
+
+
+def _table(rows: Sequence[_Row]) -> list[str]:
+    """Return a blank line and a table without the columns that have no figures, or nothing if there are no rows."""
+    if not rows:
+        return []
+    columns = [column for column in rows[0] if any(row[column] != "-" for row in rows)]
+    cells = [columns, ["---"] * len(columns), *([row[column] for column in columns] for row in rows)]
+    return ["", *(f"| {' | '.join(line)} |" for line in cells)]
+
+
+def _ratio_row(run: Comparison, first: Series, other: Series) -> _Row:
+    totals, has_idle = (first.total_cpu_us, other.total_cpu_us), run.at_rest(first.server)
+    return {
+        "CPU time per operation": f"{first.workload}: {first.server} / {other.server}",
+        "ratio (min, max)": _format_spread(run.cpu_ratios(first, other)),
+        "excluding idle": _format_spread(run.cpu_ratios(first, other, without_rest=True) if has_idle else []),
+        "with background work": f"{totals[0] / totals[1]:.3f}" if totals[0] and totals[1] else "-",
+    }
+
+
+def _series_row(run: Comparison, series: Series) -> _Row:
+    at_rest, rate = run.at_rest(series.server), series.per_second
+    latencies = {f"p{share} ms": series.latencies.percentile_ms(share / 100) for share in (50, 95, 99)}
+    return {
+        "workload": series.workload,
+        "server": series.server,
+        "CPU µs": format_whole(series.cpu_us()),
+        "excluding idle": format_whole(series.cpu_us(at_rest) if at_rest else None),
+        "thread µs": format_whole(series.thread_us),
+        **{name: f"{ms:.2f}" if ms >= 0.1 else f"{ms:.4f}" for name, ms in latencies.items()},
+        "per second": f"{rate:,.0f}" if rate >= 10 else f"{rate:.2f}",
+        "failed": str(series.failures.total()),
+        "MiB": format_whole(series.resident_mib),
+        "client µs": format_whole(series.client_cpu_us),
+        "elections": format_whole(series.elections),
+        "round s": f"{series.seconds:.1f}",
+    }
+
+
+def _workers_row(run: Comparison, single: Series, parallel: Series) -> _Row:
+    added = [ratio - 1 for ratio in run.cpu_ratios(parallel, single)]
+    return {
+        "with workers": single.workload,
+        "main loop µs, one process": format_whole(single.loop_us),
+        "main loop µs, with workers": format_whole(parallel.loop_us),
+        "its share of its node": f"{parallel.loop_share or 0:.0%}",
+        "its share of the cluster": f"{parallel.cluster_loop_share or 0:.0%}",
+        "CPU time added (min, max)": f"{median(added):+.0%} ({min(added):+.0%}, {max(added):+.0%})" if added else "-",
+    }
+
+
+def _server_row(run: Comparison, name: str) -> _Row:
+    return {
+        "server": name,
+        "operations": format_whole(sum(series.operations for series in run.series if series.server == name)),
+        "failed requests": format_whole(run.total(name, "failed")),
+        "elections": format_whole(run.total(name, "elections")),
+        "MiB of all nodes, without mapped files": format_whole(run.total(name, "anonymous_mib")),
+        "idle CPU ms per second": format_whole(run.at_rest(name) * 1000 or None),
+    }
+
+
+def _format_spread(ratios: Sequence[float]) -> str:
+    return f"**{median(ratios):.3f}** ({min(ratios):.3f}, {max(ratios):.3f})" if ratios else "-"

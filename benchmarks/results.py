@@ -73,18 +73,10 @@ def _page(alone: Comparison | None, found: Record, verdicts: Sequence[targets.Ve
         "",
         "## Targets",
         "",
-        "This section and the following ones are written by `holdfast-bench results`, from other runs than Fleet: see",
-        "their dates, commits and machines. They use one token, and call Holdfast over gRPC and Vault over HTTP/2.",
+        "This section and the following ones are written by `holdfast-bench results`, from saved runs.",
         "",
         targets.markdown(verdicts),
     ]
-    if found.comparison is not None and found.comparison.machine.shared:
-        busy = (
-            "**The machine was busy with other work** (load average"
-            f" {found.comparison.machine.load_before:.0f} before the run): latencies, throughput and CPU times"
-            " are worse than on an idle machine. The ratios are the most reliable figures."
-        )
-        lines += ["", busy]
     if alone is not None and alone is not found.comparison:
         lines += ["", "## With no other server on the machine", "", report.markdown(alone)]
     if found.comparison is not None:

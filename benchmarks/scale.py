@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-import dataclasses
-import datetime
-import os
-import tempfile
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import ExitStack, closing
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from random import Random
@@ -17,13 +13,12 @@ import click
 
 from holdfast.benchmarks import record, sample_secrets
 from holdfast.benchmarks.compare import Say, compare, fill, fill_in_bulk
-from holdfast.benchmarks.machine import describe
 from holdfast.benchmarks.processes import cpu_s, resident_mib
 from holdfast.benchmarks.record import Scale, Step
-from holdfast.benchmarks.servers.checkout import commit
-from holdfast.benchmarks.servers.contract import Calls, Server, ServerError
+from holdfast.benchmarks.runner import open_runner, print_progress
+from holdfast.benchmarks.servers.contract import Calls, Server
 from holdfast.benchmarks.servers.holdfast import StartedHoldfast
-from holdfast.benchmarks.wire.contract import Call, ConnectionLost, NotInstalled
+from holdfast.benchmarks.wire.contract import Call
 from holdfast.benchmarks.workloads.contract import Plan, Workload
 from holdfast.benchmarks.workloads.streams import stream
 
@@ -121,20 +116,13 @@ def scale(
       holdfast-bench scale --secrets 100000
       holdfast-bench scale --secrets 1000000 --directory /var/tmp --json scale.json
     """
-    began = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
     plan = Plan(3, seconds, 1.0, in_flight, 0.0, 8, 1)
-    with tempfile.TemporaryDirectory(prefix="holdfast-bench-", dir=directory) as folder, ExitStack() as started:
-        machine = describe(Path(folder))
-        try:
-            clusters = {}
-            for number in sorted({FIRST, secrets}):
-                clusters[number] = started.enter_context(closing(StartedHoldfast(Path(folder) / str(number), nodes)))
-                clusters[number].name = f"{number:,} secrets"
-            steps = _measure_clusters(clusters, (loading, batch), plan, _print_line)
-        except (ServerError, ConnectionLost, NotInstalled) as error:
-            raise click.ClickException(str(error)) from error
-    machine = dataclasses.replace(machine, load_after=os.getloadavg()[0])
-    result = Scale(began, commit(), machine, nodes, steps)
+    with open_runner(directory) as runner:
+        clusters = {count: runner.start(partial(StartedHoldfast, nodes=nodes)) for count in sorted({FIRST, secrets})}
+        for count, cluster in clusters.items():
+            cluster.name = f"{count:,} secrets"
+        steps = _measure_clusters(clusters, (loading, batch), plan, print_progress)
+        result = Scale(runner.began, runner.commit, runner.describe_machine(), nodes, steps)
     if json_file is not None:
         json_file.write_bytes(record.to_json(record.Record(scale=result)))
     click.echo(markdown(result))
@@ -221,7 +209,3 @@ def _workloads(servers: Mapping[int, Server]) -> Sequence[Workload]:
         stream("put", "", lambda calls, _: [calls.put(number) for number in samples[id(calls)][:_AGAIN]]),
         stream("list", "", lists, concurrency_max=2),
     )
-
-
-def _print_line(line: str) -> None:
-    click.echo(line, err=True)

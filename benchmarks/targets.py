@@ -29,7 +29,7 @@ WHOLE_RUN = "all"
 RUN_FIGURES = ("failed", "elections", "anonymous_mib")
 
 FLEET = "fleet"
-"""The suite of the targets that `holdfast-bench fleet` evaluates."""
+"""The suite by which a targets file can restrict a target to `holdfast-bench fleet`."""
 
 _BASELINE_FAILURES_MAX = 0.01
 """The most failures per successful operation that a baseline may have. Failed requests inflate its cost per success."""
@@ -44,6 +44,10 @@ _FIGURES: Mapping[str, Callable[[Series], float | None]] = {
     "max_ms": lambda one: one.latencies.percentile_ms(1),
     "per_second": lambda one: one.per_second,
     "secrets_per_cpu_s": lambda one: one.secrets_per_cpu_s,
+    "seconds": lambda one: one.seconds,
+    "cluster_loop_share": lambda one: one.cluster_loop_share,
+    "failed": lambda one: one.failures.total(),
+    "elections": lambda one: one.elections,
 }
 
 
@@ -63,6 +67,7 @@ class Target:
     beside: dict[str, float] = field(default_factory=dict)
     beside_workload: str = ""
     suite: str = ""
+    server: str = ""
 
     def __post_init__(self) -> None:
         figures = {SCALE: _SCALE_FIGURES, REST: ("busiest_ms",), WHOLE_RUN: RUN_FIGURES}
@@ -90,17 +95,26 @@ class Verdict:
 
 
 def read(path: Path, suite: str = "") -> list[Target]:
-    """Read the targets of one suite from a file. Raises TargetsError."""
+    """Read the targets of a file, except those of another suite. Raises TargetsError."""
     try:
         targets = msgspec.convert(yaml.safe_load(path.read_text()), list[Target])
     except (OSError, yaml.YAMLError, ValueError) as error:
         raise TargetsError(f"{path}: {error}") from error
-    return [target for target in targets if target.suite == suite]
+    return [target for target in targets if target.suite in ("", suite)]
 
 
 def evaluate(targets: Sequence[Target], found: Record) -> list[Verdict]:
-    """Evaluate each target against the results of the first server."""
+    """Evaluate each target against the results of its server, by default the first."""
     return [_evaluate_target(target, found) for target in targets]
+
+
+def evaluate_run(targets: Sequence[Target], run: Comparison) -> list[Verdict]:
+    """Evaluate the targets whose workload and server were part of the run."""
+    workloads = {WHOLE_RUN, *run.aborted, *(series.workload for series in run.series)}
+    if _at_rest_ms(run) is not None:
+        workloads.add(REST)
+    servers = {"", *(server.name for server in run.servers)}
+    return evaluate([each for each in targets if each.workload in workloads and each.server in servers], Record(run))
 
 
 def markdown(verdicts: Sequence[Verdict]) -> str:
@@ -140,6 +154,8 @@ def _evaluate_relative(target: Target, comparison: Comparison | None) -> Verdict
         mine = _figure(target, comparison, target.workload)
         theirs = _figure(target, comparison, target.workload, server)
         if comparison is not None and mine and theirs and not _failed_often(comparison.of(target.workload, server)):
+            if target.figure == "seconds" and _failed_often(comparison.of(target.workload, comparison.servers[0].name)):
+                break  # rejecting the work shortens it
             ratio = _ratio(comparison, target, server) or mine / theirs
             return Verdict(target, f"at most {at_most:g}", ratio, server, reached=ratio <= at_most)
     return Verdict(target, " or ".join(f"at most {ratio:g} of {server}" for server, ratio in target.beside.items()))
@@ -157,7 +173,9 @@ def _ratio(comparison: Comparison, target: Target, server: str) -> float | None:
     Ratios are taken per round, as in the report, so that background load affects both servers alike. Returns None if
     the target is not about CPU time, or if a server was not measured.
     """
-    mine, theirs = (comparison.of(target.workload, name) for name in (comparison.servers[0].name, server))
+    mine, theirs = (
+        comparison.of(target.workload, name) for name in (target.server or comparison.servers[0].name, server)
+    )
     if target.figure != "cpu_us" or mine is None or theirs is None:
         return None
     return median(comparison.cpu_ratios(mine, theirs) or [0.0])
@@ -173,13 +191,16 @@ def _compare_to_limit(target: Target, measured: float | None, yardstick: str) ->
 
 
 def _figure(target: Target, comparison: Comparison | None, workload: str, server: str = "") -> float | None:
-    """Return the target's metric for `server`, by default the first server."""
+    """Return the target's metric for `server`, by default the target's server or else the first."""
     if comparison is None:
         return None
+    server = server or target.server or comparison.servers[0].name
     if workload == WHOLE_RUN:
-        return comparison.total(server or comparison.servers[0].name, target.figure)
-    series = comparison.of(workload, server or comparison.servers[0].name)
-    return _FIGURES[target.figure](series) if series is not None and series.operations else None
+        return comparison.total(server, target.figure)
+    series = comparison.of(workload, server)
+    if series is None or not (series.operations or target.figure == "failed"):
+        return None
+    return _FIGURES[target.figure](series)
 
 
 def _format_figure(figure: float) -> str:

@@ -46,11 +46,12 @@ def build_request(path: str, token: str, body: dict[str, Any] | None = None, exp
 
 
 class HttpCluster:
-    """The `Server` and the `Admin` for a started cluster, over HTTP/1.1."""
+    """The `Server` and the `Admin` for a started cluster, over HTTP/1.1. kind: holdfast, workers or vault."""
 
     def __init__(self, started: StartedHoldfast | StartedVault) -> None:
         self.started = started
         self.name = started.name
+        self.kind = "vault" if isinstance(started, StartedVault) else "workers" if started.workers else "holdfast"
         self.root_token = started.root_token
         self.addresses = started.cluster.addresses
         self._http1 = context(started.cluster.ca_file, "http/1.1")

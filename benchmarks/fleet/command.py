@@ -2,33 +2,25 @@
 
 from __future__ import annotations
 
-import contextlib
-import dataclasses
-import datetime
-import os
-import tempfile
-import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import click
 
-from holdfast.benchmarks import record, results_page, sample_secrets, targets
-from holdfast.benchmarks.compare import compare
+from holdfast.benchmarks import results_page, sample_secrets, targets
+from holdfast.benchmarks.compare import fill
 from holdfast.benchmarks.fleet import report
 from holdfast.benchmarks.fleet.cluster import HttpCluster
 from holdfast.benchmarks.fleet.population import TARGET_NODES, TARGET_SIZE, Fleet, FleetSize, sign_identities
-from holdfast.benchmarks.fleet.workloads import WORKLOADS
-from holdfast.benchmarks.machine import describe
-from holdfast.benchmarks.processes import anonymous_mib, cpu_s
-from holdfast.benchmarks.record import Series, ServerSummary
-from holdfast.benchmarks.run import parse
-from holdfast.benchmarks.servers.checkout import commit
+from holdfast.benchmarks.fleet.workloads import DEFAULT_SERVERS, NATIVE_WORKLOADS, WORKLOADS
+from holdfast.benchmarks.record import ServerSummary
+from holdfast.benchmarks.runner import Job, Runner, open_runner, publish, timed
 from holdfast.benchmarks.servers.contract import ServerError
 from holdfast.benchmarks.servers.holdfast import StartedHoldfast
+from holdfast.benchmarks.servers.specs import parse
 from holdfast.benchmarks.servers.started_vault import StartedVault
-from holdfast.benchmarks.wire.contract import ConnectionLost, NotInstalled
 from holdfast.benchmarks.workloads.contract import Plan
 
 _COUNT = click.IntRange(1)
@@ -37,7 +29,7 @@ _HTTP2_CONNECTIONS = 8
 
 
 @click.command(context_settings={"show_default": True})
-@click.argument("names", metavar="[WORKLOAD]...", nargs=-1, type=click.Choice(list(WORKLOADS)))
+@click.argument("names", metavar="[WORKLOAD]...", nargs=-1, type=click.Choice([*WORKLOADS, *NATIVE_WORKLOADS]))
 @click.option(
     "--server",
     "specs",
@@ -73,6 +65,11 @@ _HTTP2_CONNECTIONS = 8
     type=click.IntRange(0),
     help="Also start Holdfast with this many worker processes per node, and compare it with the first server.",
 )
+@click.option(
+    "--python",
+    type=click.Path(exists=True, dir_okay=False),
+    help="Also start Holdfast with this interpreter, which must have it installed, and compare the two.",
+)
 @click.option("--rounds", default=3, type=_COUNT, help="The number of rounds per server.")
 @click.option("--seconds", default=2.0, help="The length of a round. A warm-up of half this length comes first.")
 @click.option("--in-flight", default=48, type=_COUNT, help="The number of in-flight requests.")
@@ -86,6 +83,7 @@ _HTTP2_CONNECTIONS = 8
     help="The file with the performance targets.",
 )
 @click.option("--json", "json_file", type=_FILE, help="Save the results to this file.")
+@click.option("--png", "png_file", type=_FILE, help="Plot the results to this file.")
 @click.option("--write", "page_file", type=_FILE, help="Replace the Fleet section of this results page.")
 @click.option("--directory", type=click.Path(path_type=Path, exists=True), help="The folder for the nodes' data.")
 def fleet(
@@ -98,119 +96,87 @@ def fleet(
     listed: int,
     nodes: int,
     workers: int,
+    python: str | None,
     rounds: int,
     seconds: float,
     in_flight: int,
     seed: int,
     targets_file: Path,
     json_file: Path | None,
+    png_file: Path | None,
     page_file: Path | None,
     directory: Path | None,
 ) -> None:
     """Compare Holdfast with Vault over the same HTTP API, with many tokens, policies and secrets.
 
-    Reports CPU time, throughput, memory, failed requests and elections. By default, all workloads run.
+    Reports CPU time, throughput, memory, failed requests and elections. By default, the workloads of the results page
+    run, each on the servers that the page compares. A workload that is named runs on all servers.
 
     \b
     Examples:
-      holdfast-bench fleet --write benchmarks/RESULTS.md
+      holdfast-bench fleet --workers 2 --write benchmarks/RESULTS.md
       holdfast-bench fleet get-fleet renew --tokens 5000 --secrets 20000
       holdfast-bench fleet get-fleet --server holdfast --rounds 30 --seconds 30
       holdfast-bench fleet get get-all-tokens put --server holdfast --workers 2
     """
     size = FleetSize(tokens, policies, secrets, listed)
     plan = Plan(rounds, seconds, seconds / 2, in_flight, 0.0, _HTTP2_CONNECTIONS, seed)
-    began = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
-    with (
-        tempfile.TemporaryDirectory(prefix="holdfast-bench-", dir=directory) as folder,
-        ThreadPoolExecutor() as threads,  # exits after the servers have stopped, which ends an interrupted load
-        contextlib.ExitStack() as stack,
-    ):
-        machine = describe(Path(folder))
-        try:
-            fleet_targets = targets.read(targets_file, targets.FLEET)
-            clusters = [_start(stack, spec, Path(folder) / str(n), nodes) for n, spec in enumerate(specs)]
-            if workers:
-                clusters.append(_start(stack, "holdfast", Path(folder) / "workers", nodes, workers))
-            servers, series, aborted = _measure(_load(threads, clusters, size, seed), names or list(WORKLOADS), plan)
-        except (targets.TargetsError, ServerError, ConnectionLost, NotInstalled) as error:
-            raise click.ClickException(str(error)) from error
-    machine = dataclasses.replace(machine, load_after=os.getloadavg()[0])
-    comparison = record.Comparison(began, commit(), machine, plan, servers, series, aborted)
-    if json_file is not None:
-        json_file.write_bytes(record.to_json(record.Record(comparison)))
-    section = report.markdown(comparison, size, nodes, targets.evaluate(fleet_targets, record.Record(comparison)))
-    click.echo(section)
-    if page_file is not None:
-        results_page.write(page_file, results_page.read(page_file), section)
-    if aborted:
-        raise click.ClickException(f"the results are incomplete, because workloads were aborted: {', '.join(aborted)}")
+    # The threads exit after the servers have stopped, which ends an interrupted load.
+    with ThreadPoolExecutor() as threads, open_runner(directory) as runner:
+        fleet_targets = targets.read(targets_file, targets.FLEET)
+        clusters = [_start(runner, spec, nodes) for spec in specs]
+        if python:
+            clusters.append(_start(runner, "holdfast", nodes, python=python))
+        if workers:
+            clusters.append(_start(runner, "holdfast", nodes, workers=workers))
+        run = runner.measure(
+            [ServerSummary(each.name, None, version=each.read_version()) for each in clusters],
+            _plan_jobs(_load(threads, clusters, size, seed), names, size),
+            plan,
+            lambda: {each.name: each.read_term() for each in clusters},
+        )
+        section = report.markdown(run, size, nodes, targets.evaluate_run(fleet_targets, run))
+        if page_file is not None:
+            results_page.write(page_file, results_page.read(page_file), section)
+        publish(run, section, json_file, png_file)
 
 
-def _start(stack: contextlib.ExitStack, text: str, folder: Path, nodes: int, workers: int = 0) -> HttpCluster:
+def _start(runner: Runner, text: str, nodes: int, *, workers: int = 0, python: str = "") -> HttpCluster:
     spec = parse(text)
     if spec.address:
         raise ServerError("the fleet benchmark starts its own servers: use holdfast, holdfast@COMMIT or vault")
-    with _timed(f"{text}: start"):
-        started = (
-            StartedVault(folder, nodes, bulk_load=True)
-            if spec.kind == "vault"
-            else StartedHoldfast(folder, nodes, spec.commit, bulk_load=True, workers=workers)
-        )
-        stack.callback(started.close)
-        return HttpCluster(started)
+    with timed(f"{text}: start"):
+        if spec.kind == "vault":
+            return HttpCluster(runner.start(partial(StartedVault, nodes=nodes, bulk_load=True)))
+        create = partial(StartedHoldfast, nodes=nodes, ref=spec.commit, bulk_load=True, workers=workers, python=python)
+        return HttpCluster(runner.start(create))
 
 
 def _load(threads: Executor, clusters: Sequence[HttpCluster], size: FleetSize, seed: int) -> dict[str, Fleet]:
     """Load a fleet into all clusters concurrently, because no single cluster keeps all cores busy."""
-    with _timed("signing the JWTs"):
+    with timed("signing the JWTs"):
         identities = sign_identities(size.tokens)
 
     def load(cluster: HttpCluster) -> Fleet:
         loaded = Fleet(cluster, size, identities, seed)
         for step, run_step in loaded.setup_steps().items():
-            with _timed(f"{cluster.name}: {step}", cluster.pids()):
+            with timed(f"{cluster.name}: {step}", cluster.pids()):
                 run_step()
         return loaded
 
     return {loaded.cluster.name: loaded for loaded in threads.map(load, clusters)}
 
 
-def _measure(
-    fleets: dict[str, Fleet], names: Sequence[str], plan: Plan
-) -> tuple[list[ServerSummary], list[Series], dict[str, str]]:
-    """Run the workloads, and return a summary of each server, the measurements, and the aborted workloads' errors.
-
-    A server's memory is sampled after each workload, and its summary has the highest sample.
-    """
-    clusters = [each.cluster for each in fleets.values()]
-    terms = {cluster.name: cluster.read_term() for cluster in clusters}
-    memory, series, aborted = dict.fromkeys(fleets, 0.0), list[Series](), dict[str, str]()
-    for name in names:
-        with _timed(name):
-            try:
-                series += compare(clusters, WORKLOADS[name].bind(fleets), plan, lambda _line: None)
-            except (ServerError, ConnectionLost) as error:  # keep the results of the other workloads
-                click.echo(f"{name}: not measured: {error}", err=True)
-                aborted[name] = str(error)
-        memory = {cluster.name: max(memory[cluster.name], anonymous_mib(cluster.pids())) for cluster in clusters}
-    summaries = [
-        ServerSummary(
-            each.name,
-            None,
-            elections=each.read_term() - terms[each.name],
-            anonymous_mib=memory[each.name],
-            version=each.read_version(),
-        )
-        for each in clusters
-    ]
-    return summaries, series, aborted
-
-
-@contextlib.contextmanager
-def _timed(step: str, pids: Sequence[int] = ()) -> Iterator[None]:
-    """Report the duration of a step, and the CPU time that the given processes and the load generator used for it."""
-    began_s, cpu_began_s = time.monotonic(), cpu_s(pids) + time.thread_time()
-    yield
-    cpu = f" ({cpu_s(pids) + time.thread_time() - cpu_began_s:.1f} s of CPU time)" if pids else ""
-    click.echo(f"{step}: {time.monotonic() - began_s:.1f} s{cpu}", err=True)
+def _plan_jobs(fleets: Mapping[str, Fleet], names: Sequence[str], size: FleetSize) -> Iterator[Job]:
+    """Yield the jobs. The native workloads come last, because they may add secrets to the folder that is listed."""
+    loaded = size.names
+    for name in sorted(names or DEFAULT_SERVERS, key=NATIVE_WORKLOADS.__contains__):
+        clusters = [each.cluster for each in fleets.values() if names or each.cluster.kind in DEFAULT_SERVERS[name]]
+        if name in WORKLOADS:
+            yield WORKLOADS[name].bind(fleets), clusters
+            continue
+        workload = NATIVE_WORKLOADS[name]
+        for each in fleets.values():
+            fill(each.cluster.started, range(loaded, workload.secrets))
+        loaded = max(loaded, workload.secrets)
+        yield workload, [cluster.started for cluster in clusters]

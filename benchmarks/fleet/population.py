@@ -7,7 +7,7 @@ import itertools
 import json
 import time
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 from typing import Any
 
@@ -144,6 +144,17 @@ class Fleet:
         """Build the JWT login of an instance."""
         body = {"role": f"app-{instance % self.size.policies}", "jwt": self._identities.jwts[instance]}
         return build_request("auth/jwt/login", "", body, '"client_token"')
+
+    def start_up(self, instance: int, secrets: int) -> Call:
+        """Build the login of an instance, followed by reads of its application's secrets with the new token."""
+        paths = [self._path(instance, self._random.randrange(self.size.secrets_each)) for _ in range(secrets)]
+
+        def read(token: str, number: int) -> Call | None:
+            if number == secrets:
+                return None
+            return replace(read_secret(paths[number], token), then=lambda _response: read(token, number + 1))
+
+        return replace(self.login(instance), then=lambda body: read(json.loads(body)["auth"]["client_token"], 0))
 
     def renew(self, instance: int) -> Call:
         """Build the renewal of an instance's token."""

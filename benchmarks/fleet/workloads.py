@@ -23,11 +23,15 @@ from holdfast.benchmarks.servers.contract import Server, ServerError
 from holdfast.benchmarks.servers.fixtures import ENCRYPT
 from holdfast.benchmarks.servers.holdfast import StartedHoldfast
 from holdfast.benchmarks.wire.contract import Call, Connection
+from holdfast.benchmarks.workloads import catalogue
 from holdfast.benchmarks.workloads.contract import SECRETS, Plan, RunLoad, Workload
 from holdfast.common.aws_signing import sign_with_token
 
 CHANGES = 0.02
 """The share of logins in the fleet's traffic, and also the share of writes."""
+
+STARTING = 500
+"""The number of instances that start simultaneously in a cold start. The next group starts when they have finished."""
 
 Ready = Callable[[Fleet, Plan], AbstractContextManager[RunLoad]]
 Requests = Callable[[Fleet], Iterable[Call]]
@@ -35,12 +39,18 @@ Requests = Callable[[Fleet], Iterable[Call]]
 
 @dataclass(frozen=True)
 class FleetWorkload:
-    """A named load on a fleet. holdfast_only: Vault lacks the API, and runs the `get` workload instead."""
+    """A named load on a fleet.
+
+    holdfast_only: Vault lacks the API, and runs the `get` workload instead.
+    kinds: the kinds of cluster that run it by default. once: as in `Workload`.
+    """
 
     name: str
     summary: str
     ready: Ready
     holdfast_only: bool = False
+    kinds: tuple[str, ...] = ("holdfast", "vault")
+    once: bool = False
 
     def bind(self, fleets: Mapping[str, Fleet]) -> Workload:
         """Return the workload for the given fleets, which are keyed by server name."""
@@ -50,7 +60,7 @@ class FleetWorkload:
             supported = not self.holdfast_only or isinstance(fleet.cluster.started, StartedHoldfast)
             return (self.ready if supported else _closed_loop(_cached_read))(fleet, plan)
 
-        return Workload(self.name, self.summary, ready)
+        return Workload(self.name, self.summary, ready, once=self.once)
 
 
 @contextmanager
@@ -91,6 +101,12 @@ def _closed_loop(
     return ready
 
 
+def _send_on_new_connections(fleet: Fleet, addresses: Sequence[str], calls: Sequence[Call]) -> LoadResult:
+    """Open a connection for each call, with a full handshake, and send all calls at once."""
+    with _closing(fleet.cluster.connect_to(addresses, len(calls))) as connections:
+        return run_closed_loop(connections, iter(calls), len(calls))
+
+
 @contextmanager
 def _new_connections(fleet: Fleet, plan: Plan) -> Iterator[RunLoad]:
     leader, calls = fleet.cluster.find_leader(), _cached_read(fleet) * plan.in_flight
@@ -98,9 +114,22 @@ def _new_connections(fleet: Fleet, plan: Plan) -> Iterator[RunLoad]:
     def run(seconds: float) -> LoadResult:
         until, results = time.perf_counter() + seconds, list[LoadResult]()
         while not results or time.perf_counter() < until:
-            with _closing(fleet.cluster.connect_to([leader], len(calls))) as connections:
-                results.append(run_closed_loop(connections, iter(calls), len(calls)))
+            results.append(_send_on_new_connections(fleet, [leader], calls))
         return functools.reduce(operator.add, results)
+
+    yield run
+
+
+@contextmanager
+def _cold_start(fleet: Fleet, _plan: Plan) -> Iterator[RunLoad]:
+    """Start every instance once. No request is retried, so a rejection counts as a failure."""
+    calls = [fleet.start_up(instance, catalogue.SECRETS_EACH) for instance in range(fleet.size.tokens)]
+
+    def run(_seconds: float) -> LoadResult:
+        began = time.perf_counter()
+        groups = (calls[first : first + STARTING] for first in range(0, len(calls), STARTING))
+        results = [_send_on_new_connections(fleet, fleet.cluster.addresses, group) for group in groups]
+        return replace(functools.reduce(operator.add, results), wall_s=time.perf_counter() - began)
 
     yield run
 
@@ -127,6 +156,14 @@ def _writes(fleet: Fleet) -> Iterable[Call]:
     return map(fleet.cluster.calls.put, itertools.cycle(range(min(SECRETS, fleet.size.names))))
 
 
+def _logins(fleet: Fleet) -> Iterable[Call]:
+    return map(fleet.login, fleet.draw())
+
+
+def _renewals(fleet: Fleet) -> Iterable[Call]:
+    return map(fleet.renew, fleet.draw())
+
+
 def _encryptions(fleet: Fleet) -> Iterator[Call]:
     for number in fleet.draw(1 << 30):
         plaintext = base64.b64encode(b"%024d" % number).decode()
@@ -150,11 +187,13 @@ def _azure_read(fleet: Fleet) -> list[Call]:
     return [replace(read_secret(HOT, ""), path=f"/secrets/{HOT}?api-version=7.5".encode(), headers=headers)]
 
 
+_ALL_KINDS = ("holdfast", "workers", "vault")
 _WORKLOADS = (
     FleetWorkload(
         "get-fleet",
         "96% reads, 2% logins and 2% writes on all nodes; tokens and secrets are drawn uniformly",
         _closed_loop(lambda fleet: fleet.traffic(changes=CHANGES), _to_all_nodes),
+        kinds=_ALL_KINDS,
     ),
     FleetWorkload(
         "get-fleet-skewed",
@@ -167,7 +206,7 @@ _WORKLOADS = (
         "uniform reads with a tenth of the tokens",
         _closed_loop(lambda fleet: fleet.traffic(max(1, fleet.size.tokens // 10))),
     ),
-    FleetWorkload("get", "one token reads one cached secret", _closed_loop(_cached_read)),
+    FleetWorkload("get", "one token reads one cached secret", _closed_loop(_cached_read), kinds=_ALL_KINDS),
     FleetWorkload("get-h2", "like get, over HTTP/2", _closed_loop(_cached_read, _over_http2)),
     FleetWorkload("get-single", "like get, with one request in flight", _closed_loop(_cached_read, in_flight_max=1)),
     FleetWorkload("get-new-tls", "like get, with a new TLS connection for each request", _new_connections),
@@ -188,8 +227,17 @@ _WORKLOADS = (
     ),
     FleetWorkload("put", "one token writes new versions of secrets", _closed_loop(_writes)),
     FleetWorkload("login-approle", "AppRole logins", _closed_loop(lambda fleet: [fleet.cluster.calls.login_machine()])),
-    FleetWorkload("login-jwt", "JWT logins of the fleet", _closed_loop(lambda fleet: map(fleet.login, fleet.draw()))),
-    FleetWorkload("renew", "token renewals of the fleet", _closed_loop(lambda fleet: map(fleet.renew, fleet.draw()))),
+    FleetWorkload("login-jwt", "JWT logins of the fleet", _closed_loop(_logins)),
+    FleetWorkload("renew", "token renewals of the fleet", _closed_loop(_renewals)),
+    *(
+        FleetWorkload(
+            f"{name}-everywhere",
+            f"like {name}, with clients on all nodes",
+            _closed_loop(requests, _to_all_nodes),
+            kinds=("holdfast", "workers"),
+        )
+        for name, requests in (("put", _writes), ("login-jwt", _logins), ("renew", _renewals))
+    ),
     FleetWorkload("encrypt", "transit encryption of one value", _closed_loop(_encryptions)),
     FleetWorkload("pki-issue", "issuance of a P-256 key and certificate", _closed_loop(_certificates)),
     FleetWorkload(
@@ -199,6 +247,20 @@ _WORKLOADS = (
             lambda fleet: [fleet.cluster.calls.list(sample_secrets.folder(0), fleet.size.names)], in_flight_max=4
         ),
     ),
-    FleetWorkload("snapshot", "the download of one snapshot, without other load", _snapshot),
+    FleetWorkload("snapshot", "the download of one snapshot, without other load", _snapshot, once=True),
+    FleetWorkload(
+        "cold-start",
+        f"every instance connects to a node, logs in and reads {catalogue.SECRETS_EACH} secrets; {STARTING} at a time",
+        _cold_start,
+        once=True,
+    ),
 )
 WORKLOADS = {workload.name: workload for workload in _WORKLOADS}
+
+NATIVE_WORKLOADS = {name: workload for name, workload in catalogue.WORKLOADS.items() if name not in WORKLOADS}
+"""The other workloads, which use one token and each server's own API: gRPC, or Vault's over HTTP/2."""
+
+DEFAULT_SERVERS = {workload.name: workload.kinds for workload in _WORKLOADS} | dict.fromkeys(
+    ("get-crowd", "watch", "sdk-get", "sdk-cached-get"), ("holdfast",)
+)
+"""The workloads that run by default, each with the kinds of cluster that run it."""

@@ -82,15 +82,22 @@ class Holdfast:
 class StartedHoldfast(Holdfast):
     """A loopback cluster that is stopped after the benchmark. `admin` is a client configuration with the root token."""
 
-    def __init__(self, folder: Path, nodes: int, ref: str = "", *, bulk_load: bool = False, workers: int = 0) -> None:
+    def __init__(
+        self, folder: Path, nodes: int, ref: str = "", *, bulk_load: bool = False, workers: int = 0, python: str = ""
+    ) -> None:
         """Start the nodes, from the commit `ref` if it is given.
 
         bulk_load: the caller calls `finish_setup` later. workers: the number of worker processes of each node.
+        python: the interpreter of the nodes, if it is not this one.
         """
         name = (f"holdfast@{ref}" if ref else "holdfast") + (WITH_WORKERS if workers else "")
+        name += f"+{Path(python).name}" if python else ""
         folder.mkdir(parents=True)
+        self.workers = workers
         self._folder = folder
         self.cluster = _create_cluster(folder, nodes, ref)
+        for node in self.cluster.nodes if python else ():
+            node.daemon[0] = python
         for node in self.cluster.nodes if workers else ():
             node.config_file.write_text(
                 yaml.safe_dump(yaml.safe_load(node.config_file.read_text()) | {"workers": workers})

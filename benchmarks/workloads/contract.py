@@ -44,6 +44,7 @@ class Workload:
     ready: sets up a round, such as its connections. Only the `RunLoad` that it yields is measured. It raises
         UnsupportedFeature if the server lacks a feature that the workload needs.
     local: the workload sends no requests to the server.
+    once: the load is a fixed amount of work, which runs in a single round without a warm-up.
     """
 
     name: str
@@ -51,3 +52,4 @@ class Workload:
     ready: Callable[[Server, Plan, Random], AbstractContextManager[RunLoad]]
     secrets: int = SECRETS
     local: bool = False
+    once: bool = False

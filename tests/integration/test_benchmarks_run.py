@@ -11,7 +11,7 @@ from support.running import started_cluster
 from support.vault_server import vault_command
 
 from holdfast.benchmarks import sample_secrets
-from holdfast.benchmarks.fleet.workloads import WORKLOADS
+from holdfast.benchmarks.fleet.workloads import DEFAULT_SERVERS
 from holdfast.benchmarks.workloads.contract import SECRETS
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -110,7 +110,7 @@ def test_vault_is_started_and_measured_beside(tmp_path: Path) -> None:
         assert int(row["failed"]) == 0
 
 
-def test_every_fleet_workload_runs_on_both_servers(tmp_path: Path) -> None:
+def test_every_default_fleet_workload_runs_on_its_servers(tmp_path: Path) -> None:
     page, saved = tmp_path / "RESULTS.md", tmp_path / "fleet.json"
     page.write_text("# Results\n\n## Fleet\n\noutdated\n\n## Targets\n\nunchanged\n")
     size = ["--tokens=20", "--policies=4", "--secrets=12", "--names=30", "--nodes=1"]
@@ -122,7 +122,11 @@ def test_every_fleet_workload_runs_on_both_servers(tmp_path: Path) -> None:
     assert ", with vault " in section
     run = json.loads(saved.read_text())["comparison"]
     results = {(series["workload"], series["server"]): series["rounds"][0]["done"] for series in run["series"]}
-    assert list(results) == [(workload, server) for workload in WORKLOADS for server in ("holdfast", "vault")]
+    assert list(results) == [
+        (name, kind) for name, kinds in DEFAULT_SERVERS.items() for kind in kinds if kind != "workers"
+    ]
+    assert results["cold-start", "holdfast"]["operations"] == results["cold-start", "vault"]["operations"] == 20
+    assert results["cold-start", "holdfast"]["secrets"] == 20 * 6  # the login and five reads
     assert {name: done for name, done in results.items() if done["failures"] or not done["operations"]} == {}
     assert [(server["elections"], server["anonymous_mib"] > 0) for server in run["servers"]] == [(0, True)] * 2
 

@@ -116,7 +116,7 @@ def test_limits_are_judged_by_a_run_without_other_servers_and_ratios_beside_them
     page = CliRunner().invoke(results, [str(file) for file in files], catch_exceptions=False).output
     verdicts = {line.split(" | ")[0].strip("| "): line for line in page.splitlines()}
     assert "| 10" in verdicts["a read within 50 ms"]
-    assert "| 0.2 | vault-http | **pass**" in verdicts["CPU time of a read"]
+    assert "| 0.2 | vault-http | **FAIL**" in verdicts["CPU time of a cached read"]
 
 
 def test_a_page_says_that_the_machine_was_busy(tmp_path: Path) -> None:
@@ -127,4 +127,4 @@ def test_a_page_says_that_the_machine_was_busy(tmp_path: Path) -> None:
         machine = dataclasses.replace(MACHINE, load_before=load)
         file.write_bytes(record.to_json(Record(dataclasses.replace(found, machine=machine))))
         page = CliRunner().invoke(results, [str(file)], catch_exceptions=False).output
-        assert ("busy with other work" in page) is busy
+        assert ("The machine was busy" in page) is busy
