@@ -7,12 +7,9 @@ SEEDS  ?= 1000
 SEED   ?= 1
 LEASES ?= 1000
 LIVES  ?= 1000
-SECRETS ?= 100000
-ROUNDS ?= 5
 CASES  ?= 20000
 MINUTES ?= 60
 DIST   ?= dist
-SERVERS ?= holdfast holdfast@4d218e3
 PIP    := $(BIN)/pip --disable-pip-version-check -q
 PYTEST := $(BIN)/pytest -q $(TEST_FLAGS)
 SIMULATE := env PYTHONPATH=tests $(BIN)/python tests/simulation/simulate.py
@@ -135,19 +132,10 @@ bench-consensus: dev ## measure consensus alone: writes, reads, failover, writes
 bench-stalls: dev ## measure how long the most expensive requests block the event loop
 	@$(BIN)/python -m holdfast.benchmarks stalls
 
-bench-fleet: dev ## compare a fleet with Vault (FLEET=options), and write the Fleet section of benchmarks/RESULTS.md
-	@PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks fleet $(FLEET) --write benchmarks/RESULTS.md
+bench-fleet: dev ## compare a fleet with Vault, and write benchmarks/RESULTS.md: about 12 minutes (FLEET=more options)
+	@PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks fleet --workers 2 --seconds 1 $(FLEET) --write benchmarks/RESULTS.md
 
-bench-results: dev ## measure every workload on SERVERS in ROUNDS=5, then SECRETS=100000, and write benchmarks/RESULTS.md
-	@mkdir -p bench-reports
-	@$(BIN)/python -m holdfast.benchmarks run get get-crowd put batch-get watch sdk-get sdk-cached-get \
-	  --rounds $(ROUNDS) --json bench-reports/alone.json > bench-reports/alone.md
-	@PATH="$(abspath $(BIN)):$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks run all \
-	  $(foreach server,$(SERVERS),--server "$(server)") --rounds $(ROUNDS) \
-	  --json bench-reports/run.json --png bench-reports/run.png > bench-reports/run.md
-	@$(BIN)/python -m holdfast.benchmarks results bench-reports/alone.json bench-reports/run.json --write benchmarks/RESULTS.md
-	@$(BIN)/python -m holdfast.benchmarks scale --secrets $(SECRETS) --json bench-reports/scale.json > bench-reports/scale.md
-	@$(BIN)/python -m holdfast.benchmarks results bench-reports/alone.json bench-reports/run.json bench-reports/scale.json --write benchmarks/RESULTS.md
+bench-results: bench-fleet ## the same as bench-fleet
 
 chaos: dev ## run every chaos scenario and self-check (SEED=1; FROM=an older installation, for upgrades): 15 minutes
 	@$(BIN)/holdfast-chaos run --all --jobs 3 --seed $(SEED) $(if $(FROM),--from $(FROM)) --out chaos-reports/all-$(SEED)

@@ -29,7 +29,7 @@ def main() -> None:
     Examples:
       holdfast-bench fleet
       holdfast-bench run
-      holdfast-bench run get put --server holdfast --server holdfast@4d218e3
+      holdfast-bench run get put --server holdfast --server holdfast@HEAD~1
       holdfast-bench scale --secrets 100000
       holdfast-bench browse
       holdfast-bench requests

@@ -62,7 +62,7 @@ def run(
     \b
     Examples:
       holdfast-bench run
-      holdfast-bench run get put --server holdfast --server holdfast@4d218e3
+      holdfast-bench run get put --server holdfast --server holdfast@HEAD~1
       holdfast-bench run read-heavy --rate 500 --json read-heavy.json
     """
     chosen = list(WORKLOADS.values()) if "all" in names else [WORKLOADS[name] for name in names or ("get", "put")]

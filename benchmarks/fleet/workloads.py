@@ -200,7 +200,7 @@ _WORKLOADS = (
         "like get-fleet, but tokens and secrets are drawn by Zipf's law",
         _closed_loop(lambda fleet: fleet.traffic(changes=CHANGES, skewed=True), _to_all_nodes),
     ),
-    FleetWorkload("get-all-tokens", "uniform reads with all tokens", _closed_loop(Fleet.traffic)),
+    FleetWorkload("get-all-tokens", "uniform reads with all tokens", _closed_loop(Fleet.traffic), kinds=_ALL_KINDS),
     FleetWorkload(
         "get-few-tokens",
         "uniform reads with a tenth of the tokens",
