@@ -173,7 +173,7 @@ def _plan_jobs(fleets: Mapping[str, Fleet], names: Sequence[str], size: FleetSiz
     for name in sorted(names or DEFAULT_SERVERS, key=NATIVE_WORKLOADS.__contains__):
         clusters = [each.cluster for each in fleets.values() if names or each.cluster.kind in DEFAULT_SERVERS[name]]
         if name in WORKLOADS:
-            yield WORKLOADS[name].bind(fleets), clusters
+            yield WORKLOADS[name].bind(fleets, 1 if names else WORKLOADS[name].stretch), clusters
             continue
         workload = NATIVE_WORKLOADS[name]
         for each in fleets.values():

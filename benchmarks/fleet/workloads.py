@@ -43,6 +43,7 @@ class FleetWorkload:
 
     holdfast_only: Vault lacks the API, and runs the `get` workload instead.
     kinds: the kinds of cluster that run it by default. once: as in `Workload`.
+    stretch: multiplies the length of its rounds in a default run, so that filling the caches does not dominate them.
     """
 
     name: str
@@ -51,14 +52,17 @@ class FleetWorkload:
     holdfast_only: bool = False
     kinds: tuple[str, ...] = ("holdfast", "vault")
     once: bool = False
+    stretch: int = 1
 
-    def bind(self, fleets: Mapping[str, Fleet]) -> Workload:
+    def bind(self, fleets: Mapping[str, Fleet], stretch: int = 1) -> Workload:
         """Return the workload for the given fleets, which are keyed by server name."""
 
-        def ready(server: Server, plan: Plan, _random: Random) -> AbstractContextManager[RunLoad]:
+        @contextmanager
+        def ready(server: Server, plan: Plan, _random: Random) -> Iterator[RunLoad]:
             fleet = fleets[server.name]
             supported = not self.holdfast_only or isinstance(fleet.cluster.started, StartedHoldfast)
-            return (self.ready if supported else _closed_loop(_cached_read))(fleet, plan)
+            with (self.ready if supported else _closed_loop(_cached_read))(fleet, plan) as run:
+                yield lambda seconds: run(seconds * stretch)
 
         return Workload(self.name, self.summary, ready, once=self.once)
 
@@ -194,6 +198,7 @@ _WORKLOADS = (
         "96% reads, 2% logins and 2% writes on all nodes; tokens and secrets are drawn uniformly",
         _closed_loop(lambda fleet: fleet.traffic(changes=CHANGES), _to_all_nodes),
         kinds=_ALL_KINDS,
+        stretch=3,
     ),
     FleetWorkload(
         "get-fleet-skewed",
