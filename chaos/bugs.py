@@ -64,8 +64,8 @@ BUGS: dict[str, KnownBug] = {
         (
             Patch(
                 "core/pipeline/committer.py",
-                "settled_at = self._consensus.settled(relied_on)",
-                "settled_at = None  # so that every precondition is in the batch",
+                "return self._consensus.settled(relied_on)",
+                "return None  # so that every precondition is in the batch",
             ),
             Patch(
                 "core/pipeline/committer.py",
@@ -99,14 +99,14 @@ BUGS: dict[str, KnownBug] = {
         "reads from every node while a follower or a deposed leader is isolated",
         (
             Patch(
-                "core/core.py",
-                "if call.request.consistency is not Consistency.STALE and not self._consensus.current():",
-                "if self._consensus.leader_id() == self._node_id and not self._consensus.status().ready:",
+                "core/pipeline/intake.py",
+                "if call.request.consistency is not Consistency.STALE and not self.consensus.current():",
+                "if self.consensus.leader_id() == self.node_id and not self.consensus.status().ready:",
             ),
             Patch(
-                "core/core.py",
-                "if not self._consensus.current() and any(",
-                "if self._consensus.leader_id() == self._node_id and not self._consensus.status().ready and any(",
+                "core/reads/read_path.py",
+                "if not intake.consensus.current() and any(",
+                "if intake.consensus.leader_id() == intake.node_id and not intake.consensus.status().ready and any(",
             ),
         ),
     ),
@@ -134,17 +134,18 @@ BUGS: dict[str, KnownBug] = {
 """,
             ),
             Patch(
-                "core/core.py",
-                "        if call.request.consistency is not Consistency.STALE and not self._consensus.current():\n",
-                """        if self._gate() is self.__dict__.get("_kept"):
+                "core/pipeline/intake.py",
+                "        if call.request.consistency is not Consistency.STALE and not self.consensus.current():\n",
+                """        if self.gate() is vars(self.gate.__self__).get("_kept"):
             return
-        if call.request.consistency is not Consistency.STALE and not self._consensus.current():
+        if call.request.consistency is not Consistency.STALE and not self.consensus.current():
 """,
             ),
             Patch(
-                "core/core.py",
-                "if not self._consensus.current() and any(",
-                'if self._gate() is not self.__dict__.get("_kept") and not self._consensus.current() and any(',
+                "core/reads/read_path.py",
+                "if not intake.consensus.current() and any(",
+                'is_kept = intake.gate() is vars(intake.gate.__self__).get("_kept")\n'
+                "        if not is_kept and not intake.consensus.current() and any(",
             ),
         ),
     ),

@@ -84,14 +84,13 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     certificates: the client's TLS certificate chain as PEM, leaf first. Only for auth method paths. The client has
         proved that it holds the leaf's key, but the chain is not verified.
     headers: the HTTP headers that the audit log records (`http_settings.py`).
-    leave: only verify the MFA codes or start the approval, without running the handler. Used for actions and streams,
-        which are not writes themselves.
+    authorize_only: only verify the MFA codes or start the approval, without running the handler. Used for actions and
+        streams, which are not writes themselves.
     unique_name: reject the write if it would create a name that is stored in another letter case.
     prepared: set by the core for data with many values. It is not forwarded.
     authenticate_only: only verify the token, on this node. A gateway sends this, without data, before it parses a large
         body.
     node_retries: this node retries the write across a leader change, and generates a request id if there is none.
-    counted: a worker process of this node has already applied the rate limits.
     forwarded_by: the id of the node that forwarded the request; empty on the first node. A request is forwarded at most
         once.
     """
@@ -114,12 +113,11 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     mfa: tuple[str, ...] = ()
     certificates: tuple[str, ...] = ()
     headers: tuple[AuditedHeader, ...] = ()
-    leave: bool = False
+    authorize_only: bool = False
     unique_name: bool = False
     prepared: PreparedData | None = None
     authenticate_only: bool = False
     node_retries: bool = False
-    counted: bool = False
     forwarded_by: str = ""
 
     def __repr__(self) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import ipaddress
 import os
 import re
-from typing import Annotated, Literal, NamedTuple, TypedDict
+from typing import Annotated, Literal, NamedTuple
 
 import msgspec
 
@@ -19,6 +19,7 @@ from holdfast.cluster.seal.providers.credentials import Credentials
 from holdfast.common.durations import seconds
 from holdfast.common.proxy import Proxy, from_environment
 from holdfast.common.references import resolve
+from holdfast.core.assembly import Settings
 from holdfast.core.plugin.helpers.sizes import size
 from holdfast.gateways.aws.names import AwsConfig
 from holdfast.gateways.azure.config import AzureConfig
@@ -434,18 +435,9 @@ def cache_bytes(config: NodeConfig) -> int:
     return budget_bytes
 
 
-class CoreSettings(TypedDict, total=False):
-    """The arguments of `Core` that come from node.yaml."""
-
-    longest_ttl_s: int
-    default_ttl_s: int
-    cache_bytes: int
-    api_url: str
-
-
-def core_settings(config: NodeConfig) -> CoreSettings:
+def core_settings(config: NodeConfig) -> Settings:
     """Return the settings of the request path, which the main process and the workers must share."""
-    return CoreSettings(
+    return Settings(
         longest_ttl_s=longest_ttl_s(config),
         default_ttl_s=default_ttl_s(config),
         cache_bytes=cache_bytes(config),

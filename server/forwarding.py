@@ -11,6 +11,7 @@ from functools import partial
 import msgspec
 
 from holdfast.cluster.peer.calls import PeerCalls, serve_member
+from holdfast.cluster.raft.consensus import Applied, Conflicted, Duplicate, Outcome
 from holdfast.common import json_worker
 from holdfast.common.json_codec import dumps, is_expensive_value, loads
 from holdfast.core.pipeline import response_codec
@@ -26,6 +27,9 @@ CORE_ACTION = "core.action"
 
 It differs from the call for ordinary requests, so that an older node rejects them as unimplemented.
 """
+
+CORE_BATCH = "core.batch"
+"""The peer call that sends an evaluated batch to the leader, from feature level 3."""
 
 ANSWER_MARGIN_S = 0.5
 """Extra time that the caller waits beyond the callee's timeout, so that it receives the callee's result."""
@@ -54,7 +58,7 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     mfa: tuple[str, ...] = ()
     certificates: tuple[str, ...] = ()
     headers: tuple[AuditedHeader, ...] = ()
-    leave: bool = False
+    authorize_only: bool = msgspec.field(default=False, name="leave")
     unique_name: bool = False
     unverified: bool = False
     """Set so that 0.2.0 rejects the request, because its plug-ins would trust `certificates`."""
@@ -95,6 +99,23 @@ def decode_response(payload: bytes) -> Response:
         raise OutcomeUnknown("cannot decode a forwarded response; check that all nodes run the same version") from None
 
 
+def pack_outcome(outcome: Outcome) -> int | bytes | None:
+    """Return a batch's revision, the recorded response of a duplicate, or None after a conflict."""
+    if isinstance(outcome, Conflicted):
+        return None
+    return outcome.revision if isinstance(outcome, Applied) else outcome.response
+
+
+def unpack_outcome(packed: int | bytes | None) -> Outcome:
+    """Reverse `pack_outcome`."""
+    if packed is None:
+        return Conflicted(b"")
+    return Applied(packed) if isinstance(packed, int) else Duplicate(packed)
+
+
+_decode_outcome = msgspec.msgpack.Decoder(int | bytes | None).decode
+
+
 class PeerForwarder:
     """Forwards the core's requests to the leader over the peer port.
 
@@ -119,6 +140,21 @@ class PeerForwarder:
             raise
         finally:
             self._metrics.forward_done(outcome)
+
+    async def submit(self, leader_id: str, submission: bytes, timeout_s: float) -> Outcome:
+        """Send an evaluated batch to the leader. Raises Unavailable if it was not delivered, and OutcomeUnknown."""
+        label = "ERROR"
+        try:
+            outcome = unpack_outcome(_decode_outcome(await self._call(leader_id, CORE_BATCH, submission, timeout_s)))
+            label = type(outcome).__name__.upper()
+            return outcome
+        except HoldfastError as error:
+            label = error.reason
+            raise
+        except MALFORMED:
+            raise OutcomeUnknown("cannot decode a batch's outcome; check that all nodes run the same version") from None
+        finally:
+            self._metrics.submission_done(label)
 
     async def _request(self, leader_id: str, request: Request, name: str = CORE_REQUEST) -> Response:
         unverified = self._has_auth_plugins and bool(request.certificates)
@@ -162,6 +198,17 @@ async def call_member(calls: PeerCalls, node_id: str, name: str, payload: bytes,
         if type(error) is HoldfastError:
             raise OutcomeUnknown(f"{node_id} failed during the call; see its log") from error
         raise
+
+
+def serve_submissions(
+    calls: PeerCalls, receive: Callable[[str, bytes], Awaitable[Outcome]], on_fatal: Callable[[Fatal], None]
+) -> None:
+    """Register the handler for the batches that followers send to this node."""
+
+    async def outcome(caller: str, payload: bytes) -> bytes:
+        return msgspec.msgpack.encode(pack_outcome(await receive(caller, payload)))
+
+    serve_member(calls, CORE_BATCH, outcome, on_fatal)
 
 
 def serve_forwarded(

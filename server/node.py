@@ -34,6 +34,7 @@ from holdfast.cluster.snapshot.restore import Restorer
 from holdfast.cluster.snapshot.safety_copies import SafetyCopies
 from holdfast.cluster.snapshot.save import SnapshotMaker
 from holdfast.cluster.snapshot.spool import Spool
+from holdfast.core.assembly import Guards, Plugins
 from holdfast.core.audit.engine import audit_mounts
 from holdfast.core.background.suspension import SuspensionDetector
 from holdfast.core.core import Core
@@ -90,7 +91,7 @@ from holdfast.server.config import (
 )
 from holdfast.server.disk import DiskWatch
 from holdfast.server.feature_level import FeatureLevelManager
-from holdfast.server.forwarding import PeerForwarder, serve_forwarded
+from holdfast.server.forwarding import PeerForwarder, serve_forwarded, serve_submissions
 from holdfast.server.import_status import ImportStatus
 from holdfast.server.join.automatic import AutomaticJoin
 from holdfast.server.join.service import Joining
@@ -382,33 +383,38 @@ class Node:
         self._rate_limiter = rate_limiter(self._metrics, runtime)
         self._import_status = ImportStatus(lambda key: self._raft.state.get(key), self._barrier)
         self._metrics.add_collector(self._import_status)
+        has_auth_plugins = any(plugin.kind == "auth" and not plugin.builtin for plugin in self._plugins)
+        forwarder = PeerForwarder(self._network, self._metrics, has_auth_plugins=has_auth_plugins)
         self._core = Core(
             node_id=config.node_id,
             consensus=self._consensus,
             barrier=self._barrier,
-            engines=plugins.served(self._plugins, "secret"),
-            methods=plugins.served(self._plugins, "auth"),
-            forwarder=PeerForwarder(
-                self._network,
-                self._metrics,
-                has_auth_plugins=any(plugin.kind == "auth" and not plugin.builtin for plugin in self._plugins),
-            ),
-            audit=self._auditing.devices,
-            audit_search=self._auditing.search,
-            system=[
-                *audit_mounts(self._auditing.devices),
-                *catalog_mounts(self._plugins, sorted(self._auditing.devices.types)),
-                *self._joining.mounts,
-                *self._operator_mounts(),
-            ],
             runtime=runtime,
-            rate_limiter=self._rate_limiter,
-            lease_quotas=lease_quotas(self._consensus, self._barrier, self._metrics, runtime),
-            check_disk_space=self._disk.check,
-            check_side_effects=self._replication.fence.check_side_effects,
-            waited_s=self._suspension.waited_s,
-            network=network_guard(self._metrics, self._auditing.event, runtime),
-            **core_settings(config),
+            audit=self._auditing.devices,
+            plugins=Plugins(
+                engines=plugins.served(self._plugins, "secret"),
+                methods=plugins.served(self._plugins, "auth"),
+                audit_search=self._auditing.search,
+                system=[
+                    *audit_mounts(self._auditing.devices),
+                    *catalog_mounts(self._plugins, sorted(self._auditing.devices.types)),
+                    *self._joining.mounts,
+                    *self._operator_mounts(),
+                ],
+            ),
+            guards=Guards(
+                rate_limiter=self._rate_limiter,
+                lease_quotas=lease_quotas(self._consensus, self._barrier, self._metrics, runtime),
+                network=network_guard(self._metrics, self._auditing.event, runtime),
+                check_disk_space=self._disk.check,
+                check_fence=self._replication.fence.check_writes,
+                check_side_effects=self._replication.fence.check_side_effects,
+                waited_s=self._suspension.waited_s,
+            ),
+            settings=core_settings(config),
+            forwarder=forwarder,
+            submitter=forwarder,
+            on_forget=self._workers.forget,
         )
         self._watches = Watches(
             self._consensus,
@@ -427,6 +433,7 @@ class Node:
             clock=runtime.monotonic,
         )
         serve_forwarded(self._network, self._handle_forwarded, self._on_fatal)
+        serve_submissions(self._network, self._core.leader_link.receiver.receive, self._on_fatal)
         self._raft.on_replaced(self._state_replaced)
         self._metrics.watch(self._state)
         self._metrics.add_collector(AutopilotCollector(self._raft.autopilot_state))
@@ -641,6 +648,7 @@ class Node:
         parts = NodeParts(
             core=self._core,
             handle=self._handle_forwarded,
+            hand_over=self._workers.with_seal_wait(self._core.handle_for_worker),
             consensus=self._consensus,
             read=self._read_record,
             barrier=self._barrier,

@@ -49,7 +49,16 @@ class Barrier:
     refresh: loads the newest stored keyring and passes it to `adopt`.
     """
 
-    __slots__ = ("_encryptions", "_fence", "_keyring", "_listed", "_physical", "_random_bytes", "_refresh")
+    __slots__ = (
+        "_encryptions",
+        "_fence",
+        "_keyring",
+        "_listed",
+        "_physical",
+        "_random_bytes",
+        "_refresh",
+        "unreported_encryptions",
+    )
 
     def __init__(
         self,
@@ -66,6 +75,8 @@ class Barrier:
         self._physical: OrderedDict[str, bytes] = OrderedDict()
         self._listed: OrderedDict[bytes, str] = OrderedDict()
         self._encryptions = 0
+        self.unreported_encryptions = 0
+        """This barrier's own encryptions that it has not reported to a leader with a batch."""
 
     @property
     def encryptions(self) -> int:
@@ -73,7 +84,7 @@ class Barrier:
         return self._encryptions
 
     def count_encryptions(self, count: int) -> None:
-        """Add the encryptions that a worker process made with a copy of the keyring."""
+        """Add the encryptions that a follower or a worker made with its copy of the keyring."""
         self._encryptions += count
 
     @property
@@ -158,6 +169,7 @@ class Barrier:
         keyring = self._keyring
         term = keyring.active_term
         self._encryptions += 1
+        self.unreported_encryptions += 1
         return envelope.encrypt(keyring.cipher(term), term, self._random_bytes(envelope.NONCE_BYTES), key, plaintext)
 
     def decrypt(self, key: bytes, sealed: bytes) -> bytes:

@@ -1,6 +1,6 @@
 """The unit of change: one request's writes to the replicated state, as ciphertext.
 
-A Batch is built on the leader, replicated through the log, and applied atomically on every replica. It contains no
+A Batch is ordered by the leader, replicated through the log, and applied atomically on every replica. It contains no
 timestamp, no encryption key and no plaintext.
 """
 

@@ -1,6 +1,6 @@
 """A cluster-wide count of encryptions under the active key term, so that it is rotated long before nonces may repeat.
 
-Only the leader encrypts stored data, and it counts in memory, so it reserves encryptions in advance. A record holds the
+The leader counts in memory, also what followers and workers report, and reserves in advance. A record holds the
 total reserved under the term, and a leader reserves another block when half of its last block is used. Unused
 reservations are lost when a leader steps down or is sealed, so the count can be too high but never too low. Each
 leader's first reservation is larger by SLACK, to cover encryptions made before a first reservation was applied.

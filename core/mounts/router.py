@@ -139,10 +139,16 @@ class DeclaredAction:
 
 
 class Router:
-    """Matches requests against the engines' compiled paths. Raises ValueError for a malformed declaration."""
+    """Matches requests against the engines' compiled paths. Raises ValueError for a malformed declaration.
+
+    system: the system mounts, or a function that builds them and may retain the router for later use.
+    """
 
     def __init__(
-        self, engines: Mapping[str, Engine], system: Sequence[SystemMount], methods: Mapping[str, Engine] | None = None
+        self,
+        engines: Mapping[str, Engine],
+        system: Sequence[SystemMount] | Callable[[Router], Sequence[SystemMount]],
+        methods: Mapping[str, Engine] | None = None,
     ) -> None:
         self._engines = {
             (kind, name): engine
@@ -152,7 +158,8 @@ class Router:
         self._variants: list[Engine] = []
         self._compiled = {id(engine): _compile(engine) for engine in self._engines.values()}
         self._system = {
-            tuple(m.path.removesuffix("/").split("/")): (m, _compile(m.engine, system=True)) for m in system
+            tuple(m.path.removesuffix("/").split("/")): (m, _compile(m.engine, system=True))
+            for m in (system(self) if callable(system) else system)
         }
         self._system_depths = sorted({len(segments) for segments in self._system}, reverse=True)
         self._read_only_segments = frozenset(

@@ -19,7 +19,7 @@ from holdfast.core.namespaces import Namespaces
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.network.report import Report
 from holdfast.core.network.rules import BreakGlass, Compiled, NetworkRules, address_of
-from holdfast.core.pipeline.call import Call
+from holdfast.core.pipeline.call import Call, HandOver
 from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.transaction import Transaction
 
@@ -57,7 +57,7 @@ def _ignores_case(call: Call) -> bool:
 
     That is assumed for every auth method, because an identity provider decides which usernames are the same.
     """
-    is_caseless = isinstance(call.found, MatchedPath) and call.found.spec.caseless
+    is_caseless = isinstance(call.match, MatchedPath) and call.match.spec.caseless
     return is_caseless or call.namespace_path.path.startswith(AUTH_PREFIX)
 
 
@@ -139,9 +139,11 @@ class NetworkGuard:
         return self._open is not None
 
     def _note(self, call: Call, name: str, scope: Scope, what: object, mode: str, now: datetime) -> None:
-        if call.noted:
+        if call.is_remote:  # the process that decides the request counts it
+            raise HandOver
+        if call.network_rule_counted:
             return
-        call.noted = True
+        call.network_rule_counted = True
         if mode != "enforced":
             call.trail.network_rule = name
         address = address_of(call.request.remote_address)

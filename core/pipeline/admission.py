@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Container, Mapping
+from datetime import datetime
 from functools import partial
 from typing import Any
 
@@ -23,7 +24,8 @@ from holdfast.core.mounts.table import NO_ROUTE, mount_table
 from holdfast.core.namespaces import NamespacePath, Namespaces, api_lock
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.network.guard import NETWORK_DENIAL, NetworkGuard
-from holdfast.core.pipeline.call import Admitted, Call, HandOver, MainProcess
+from holdfast.core.pipeline.allowlist import is_listed
+from holdfast.core.pipeline.call import Admitted, Call, HandOver
 from holdfast.core.pipeline.contexts import Contexts, view_of
 from holdfast.core.pipeline.delegation import CallerDelegate
 from holdfast.core.pipeline.effect_guard import RESOLVABLE, RoutedRequest, access_request, wildcard_match
@@ -65,8 +67,7 @@ _SESSION_BYTES = 2500
 class Admission:
     """Authenticates, routes and authorizes requests. contexts: builds the context for the handler.
 
-    main: given in a worker process, where HandOver is raised for every request that needs the main process. Decisions
-        are cached only after these checks, so a cache hit needs none.
+    For a remote call, HandOver is raised if the request needs the leader's main process.
     """
 
     def __init__(
@@ -79,11 +80,9 @@ class Admission:
         contexts: Contexts,
         network: NetworkGuard,
         runtime: Runtime,
-        main: MainProcess | None = None,
         rate_limiter: RateLimiter | None = None,
     ) -> None:
         self._rate_limiter = rate_limiter
-        self._main = main
         self._node_id = node_id
         self.router = router
         self._policy = policy
@@ -106,16 +105,15 @@ class Admission:
         """
         namespaces = await self._locate(call, txn)
         state = await import_state(txn)
-        call.importing = state.phase is Phase.IMPORTING
-        if call.importing and not call.unauthenticated:
+        if state.phase is Phase.IMPORTING and not call.unauthenticated:
             check_importer(state, await self._valid_token(call, txn), call.request.path)
-        call.open = call.unauthenticated or _needs_no_token(call)
-        if call.open:
+        call.is_public = call.unauthenticated or _needs_no_token(call)
+        if call.is_public:
             self._check_lock(namespaces, call.namespace_path)
             return tokens.NOBODY
         session = await self._session(call, txn)
         token = tokens.check(session.token, now=self._runtime.now(), remote_address=call.request.remote_address)
-        if self._main is not None and token.entry.num_uses:
+        if call.is_remote and token.entry.num_uses:
             raise HandOver
         call.trail.token = token.entry
         call.trail.identity_policies = session.identity_policies
@@ -140,7 +138,7 @@ class Admission:
         Raises the same errors as `identify`.
         """
         try:
-            if isinstance(call.settled, PendingRequest):  # the request's token is not the requester's
+            if isinstance(call.approval, PendingRequest):  # the request's token is not the requester's
                 return await self._begin_session(txn, await self.recognize(call, txn))
             token = call.request.token
             key, load = self.decision_cache.token_key(token), partial(self._load_session, token)
@@ -166,8 +164,8 @@ class Admission:
         await call.trail.prepare(txn, vault_mode=call.vault_mode)
         namespaces = await stored_namespaces(txn)
         call.namespace_path = call.trail.namespace_path = namespaces.locate(call.request.namespace, call.request.path)
-        call.found = found = await self._find(txn, call)
-        self._check_delegated(found, call.request.operation)
+        call.match = found = await self._find(txn, call)
+        _check_listed(call, found, call.request.operation)
         if call.vault_mode:
             await call.trail.note_route(txn, found)
         if not call.unauthenticated:
@@ -175,11 +173,6 @@ class Admission:
             if call.guarded and isinstance(found, MatchedPath):
                 await self._check_network(call, txn, None, found)
         return namespaces
-
-    def _check_delegated(self, found: MatchedPath | HoldfastError, operation: Operation) -> None:
-        """In a worker process, raise HandOver unless the route is known to need no state of the main process."""
-        if self._main is not None and not (isinstance(found, MatchedPath) and self._main.delegates(found, operation)):
-            raise HandOver
 
     async def _check_network(self, call: Call, txn: Transaction, path: str | None, found: MatchedPath) -> None:
         """Raise PermissionDenied if a network rule denies the client's address access to `path` or to its objects.
@@ -197,8 +190,8 @@ class Admission:
 
         Raises Unauthenticated, and FailedPrecondition if the request waited too long.
         """
-        if isinstance(call.settled, PendingRequest):
-            return await requester_token(txn, call.settled, call.request.remote_address, self._runtime.now())
+        if isinstance(call.approval, PendingRequest):
+            return await requester_token(txn, call.approval, call.request.remote_address, self._runtime.now())
         token = call.request.token
         key = self.decision_cache.token_key(token)
         session: Session | None = txn.cache_get(key)
@@ -250,7 +243,9 @@ class Admission:
 
     async def admit(self, call: Call, txn: Transaction) -> Admitted:
         """Authenticate, route and authorize a request that may write."""
-        admitted = None if call.unauthenticated or call.request.leave else await self.admit_cached_write(call, txn)
+        admitted = (
+            None if call.unauthenticated or call.request.authorize_only else await self.admit_cached_write(call, txn)
+        )
         return admitted or await self.route(call, txn, await self.identify(call, txn))
 
     async def admit_cached_write(self, call: Call, txn: Transaction) -> Admitted | None:
@@ -258,10 +253,10 @@ class Admission:
 
         Return None on a cache miss, or if a create has since become an update, or vice versa.
         """
-        access = call.request.operation
+        access, now = call.request.operation, self._runtime.now()
         for operation in _PUTS if access in _PUTS else (access,):
-            if (cached := self._cached_decision(call, txn, operation)) is not None:
-                admitted = self._admit_from_cache(call, txn, cached)
+            if (cached := self.decision_cache.find(call.request, txn, now, operation)) is not None:
+                admitted = self._admit_from_cache(call, txn, cached, now)
                 if await self._effective_operation(txn, admitted.route, admitted.context) is operation:
                     return admitted
         return None
@@ -302,7 +297,7 @@ class Admission:
         self, call: Call, txn: Transaction, token: AuthenticatedToken, operation: Operation, own: Decision
     ) -> list[Decision]:
         """Return the decisions for the effects of a node operation, which is not routed. Raises PermissionDenied."""
-        found = call.found
+        found = call.match
         if not isinstance(found, MatchedPath) or operation not in found.spec.operations:
             return []
         route = found.route(found.spec.operations[operation], {})
@@ -324,7 +319,7 @@ class Admission:
         except Fatal:
             raise
         except HoldfastError:
-            if not (call.open or await self._needs_no_grant(call, txn, token)):
+            if not (call.is_public or await self._needs_no_grant(call, txn, token)):
                 access = await self._access_of_invalid(call, txn, token)
                 call.trail.note_grant(access.operation)
                 call.trail.note_grant(access.operation, await self._check_policies(txn, token, access), token.scope.id)
@@ -333,9 +328,10 @@ class Admission:
             check_import_operation(await import_state(txn), token)
             await check_not_drill(txn, "keeps the import paths closed")
             return Admitted(token, route, context)
-        if call.open:
+        is_shared = (await import_state(txn)).phase is not Phase.IMPORTING  # all root tokens would share a decision
+        if call.is_public:
             admitted = Admitted(token, route, context)
-            if operation is Operation.UPDATE and not (request.token or route.fields or route.spec.reads):
+            if is_shared and operation is Operation.UPDATE and not (request.token or route.fields or route.spec.reads):
                 self.decision_cache.put(
                     call, txn, admitted, operation, same_for_siblings=False
                 )  # bounded by the number of such paths
@@ -361,18 +357,18 @@ class Admission:
         if all(one.deciding is not None and Capability.SUDO in one.deciding.capabilities for one in granting):
             context = msgspec.structs.replace(context, caller=dataclasses.replace(context.caller, sudo=True))
         admitted = Admitted(token, route, context)
-        if call.request.leave:
+        if call.request.authorize_only:
             admitted = without_handler(admitted)
-        if stream or delegated or call.settled is not None:
-            check_authorization(call.settled, decisions, operation.value)
+        if stream or delegated or call.approval is not None:
+            check_authorization(call.approval, decisions, operation.value)
         if not all(one.allowed for one in decisions):
-            if self._main is not None:  # MFA codes and approvals
+            if call.is_remote:  # MFA codes and approvals
                 raise HandOver
             origin_node, random_bytes = call.request.forwarded_by or self._node_id, self._runtime.random_bytes
             return await enforce_conditions(
                 call, txn, admitted, decisions, operation.value, node_id=origin_node, random_bytes=random_bytes
             )
-        if call.request.leave or delegated or route.spec.delegates:
+        if call.request.authorize_only or delegated or route.spec.delegates or not is_shared:
             return admitted
         if of_effects is not None and not operation.writes:
             return admitted  # the audit entries of cached reads have no effects
@@ -391,7 +387,7 @@ class Admission:
 
         In Vault mode that is the access of a valid request, so a write may need "create" instead of "update".
         """
-        found, operation, sudo = call.found, call.request.operation, False
+        found, operation, sudo = call.match, call.request.operation, False
         if call.vault_mode and isinstance(found, MatchedPath) and (spec := operation_spec(found, operation)):
             route, sudo = found.route(spec, {}), found.spec.sudo
             if not found.spec.own:
@@ -407,7 +403,7 @@ class Admission:
     async def _needs_no_grant(self, call: Call, txn: Transaction, token: AuthenticatedToken) -> bool:
         """Return whether a request's operation declares `delegates`, and no rule grants or denies it."""
         operation = call.request.operation
-        operations = call.found.spec.operations if isinstance(call.found, MatchedPath) else {}
+        operations = call.match.spec.operations if isinstance(call.match, MatchedPath) else {}
         if operation not in operations or not operations[operation].delegates:
             return False
         access = self._access_request(call, call.namespace_path, token, operation)
@@ -438,7 +434,7 @@ class Admission:
             operation,
             sudo=sudo,
             now=now,
-            settled=call.settled is not None,
+            settled=call.approval is not None,
             fields=fields,
         )
 
@@ -452,7 +448,7 @@ class Admission:
         if waiting.node not in ("", call.request.forwarded_by or self._node_id):
             raise FailedPrecondition(f"this request targets node {waiting.node}: unwrap it on that node, with -address")
         own = Call(request, call.deadline, call.trail.another(request))
-        own.settled = waiting
+        own.approval = waiting
         call.trail.approved = own.trail
         admitted = await self.route(own, txn, await self.identify(own, txn))
         await own.trail.decision()
@@ -464,18 +460,14 @@ class Admission:
 
         Raises InvalidArgument for parameters that the operation does not accept.
         """
-        cached = self._cached_decision(call, txn, call.request.operation)
-        return None if cached is None else self._admit_from_cache(call, txn, cached)
+        now = self._runtime.now()
+        cached = self.decision_cache.find(call.request, txn, now, call.request.operation)
+        return None if cached is None else self._admit_from_cache(call, txn, cached, now)
 
-    def _cached_decision(self, call: Call, txn: Transaction, operation: Operation) -> CachedDecision | None:
-        """Return the cached decision for an equal request that resolved to `operation`, if it is still valid."""
-        call.now = self._runtime.now()
-        return self.decision_cache.find(call.request, txn, call.now, operation)
-
-    def _admit_from_cache(self, call: Call, txn: Transaction, cached: CachedDecision) -> Admitted:
+    def _admit_from_cache(self, call: Call, txn: Transaction, cached: CachedDecision, now: datetime) -> Admitted:
         request = call.request
-        token, route = cached.admitted.known, cached.admitted.route
-        call.namespace_path, call.open = cached.namespace_path, route.path_spec.unauthenticated
+        token, route = cached.admitted.token, cached.admitted.route
+        call.namespace_path, call.is_public = cached.namespace_path, route.path_spec.unauthenticated
         call.trail.resume(cached.audit_context)
         call.mount_type, call.vault_mode = route.mount_type, cached.admitted.context.vault_mode
         data, call.ignored = None if request.data else cached.defaults, ()
@@ -483,11 +475,10 @@ class Admission:
             data, call.ignored = parse_parameters(
                 request, route.spec.fields, route.endpoint, free_form=route.spec.free_form
             )
-        assert call.now is not None, "set by the cache lookup"
         compute = self.contexts.compute(call, route)
         subrequest = partial(self.subrequest, call, txn, token)
         context = self.contexts.from_cached(
-            cached, request, txn, data=data, now=call.now, elsewhere=subrequest, compute=compute, call=call
+            cached, request, txn, data=data, now=now, elsewhere=subrequest, compute=compute, call=call
         )
         return Admitted(token, route, context)
 
@@ -505,10 +496,9 @@ class Admission:
                 raise FailedPrecondition("batch tokens have no cubbyhole: use a service token")
             own = cubbyhole_of(token.scope, token.hash)
             route = msgspec.structs.replace(route, view_prefix=own, object_key=f"{own}/{route.path}")
-        assert call.mounts is not None, "set together with call.found"
-        auth_mounts: Container[str] = call.mounts.auth_uuids
+        auth_mounts = (await mount_table(txn, call.namespace_path.scope)).auth_uuids
         if token.scope != call.namespace_path.scope:
-            auth_mounts = call.mounts.auth_uuids | (await mount_table(txn, token.scope)).auth_uuids
+            auth_mounts = auth_mounts | (await mount_table(txn, token.scope)).auth_uuids
         context = self.context_of(call, txn, route, token, auth_mounts)
         if route.spec.delegates:
             delegate = CallerDelegate(call, txn, partial(self._admit_delegated, call, token), self._rate_limiter)
@@ -531,7 +521,7 @@ class Admission:
         namespace_path = call.namespace_path
         if namespace_path.missing:
             return NotFound("no such namespace: see `holdfast namespace list`", details=NO_ROUTE)
-        call.mounts = table = await mount_table(txn, namespace_path.scope)
+        table = await mount_table(txn, namespace_path.scope)
         try:
             path, scope = namespace_path.path, namespace_path.scope
             return self.router.find(table, path, call.request.operation, scope, vault_mode=call.vault_mode)
@@ -550,10 +540,10 @@ class Admission:
             return True
 
     def _routed(self, call: Call) -> Route:
-        assert call.found is not None, "identify() must be called first"
-        if isinstance(call.found, HoldfastError):
-            raise call.found
-        return self.router.resolve(call.found, call.request)
+        assert call.match is not None, "identify() must be called first"
+        if isinstance(call.match, HoldfastError):
+            raise call.match
+        return self.router.resolve(call.match, call.request)
 
     def context_of(
         self, call: Call, txn: Transaction, route: Route, token: AuthenticatedToken, auth_mounts: Container[str]
@@ -593,9 +583,9 @@ class Admission:
         try:
             found = self.router.find(await mount_table(txn, target.scope), target.path, operation, target.scope)
         except Unimplemented as error:  # a worker process loads only some engines
-            self._check_delegated(error, operation)
+            _check_listed(call, error, operation)
             raise
-        self._check_delegated(found, operation)
+        _check_listed(call, found, operation)
         if call.guarded:
             await self._check_network(call, txn, target.path, found)
         route = self.router.resolve(found, request)
@@ -621,8 +611,14 @@ class Admission:
         return response
 
 
+def _check_listed(call: Call, found: MatchedPath | HoldfastError, operation: Operation) -> None:
+    """For a remote call, raise HandOver unless the route is on the allowlist."""
+    if call.is_remote and not (isinstance(found, MatchedPath) and is_listed(found.endpoint, operation)):
+        raise HandOver
+
+
 def _needs_no_token(call: Call) -> bool:
-    if not isinstance(call.found, MatchedPath):
+    if not isinstance(call.match, MatchedPath):
         return False
-    spec = call.found.spec
+    spec = call.match.spec
     return spec.unauthenticated or (spec.token_optional and call.vault_mode and not call.request.token)

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Hashable
-from dataclasses import dataclass
-from datetime import datetime
-from typing import Any, Protocol
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple, Protocol
 
 import msgspec
 
@@ -14,7 +13,7 @@ from holdfast.core.audit import AuditTrail
 from holdfast.core.background.worker_pool import Memo, WorkerPool
 from holdfast.core.mounts.router import MatchedPath, Route
 from holdfast.core.mounts.scope import ROOT
-from holdfast.core.mounts.table import Kind, LockoutConfig, MountTable
+from holdfast.core.mounts.table import Kind
 from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.idempotency import Recorder, fingerprint
@@ -25,7 +24,6 @@ from holdfast.core.request import Act, Operation, Request, Response
 from holdfast.core.tokens import AuthenticatedToken
 from holdfast.proto.errors import HoldfastError
 from holdfast.storage.barrier import Barrier
-from holdfast.storage.batch import Batch
 from holdfast.storage.redacted import Redacted
 from holdfast.storage.transaction import Transaction
 
@@ -45,7 +43,7 @@ class Forwarder(Protocol):
 
 
 class HandOver(Exception):
-    """Raised in a worker process to pass a request that has changed nothing yet to the node's main process."""
+    """Raised outside the leader's main process, to pass on a request that has changed nothing yet."""
 
 
 class MainProcess(Protocol):
@@ -53,19 +51,15 @@ class MainProcess(Protocol):
 
     @property
     def accepts_batches(self) -> bool:
-        """Whether `commit` is likely to accept a batch. This is only a hint."""
+        """Whether `submit` is likely to accept a batch. This is only a hint."""
         ...
 
-    def delegates(self, found: MatchedPath, operation: Operation) -> bool:
-        """Return whether a worker may run this operation, because it depends on nothing but stored records."""
+    async def hand_over(self, request: Request) -> Response:
+        """Call `Core.handle_for_worker` in the main process."""
         ...
 
-    async def handle(self, request: Request) -> Response:
-        """Serve a request in the main process. Raises the errors of `Core.handle`."""
-        ...
-
-    async def commit(self, batch: Batch, lock_key: str, timeout_s: float) -> Outcome:
-        """Call `Core.commit_for_worker` in the main process."""
+    async def submit(self, submission: bytes, timeout_s: float, *, is_retried: bool) -> Outcome:
+        """Call `LeaderLink.submit` in the main process."""
         ...
 
 
@@ -93,7 +87,7 @@ class Limits:
 class Admitted(msgspec.Struct, frozen=True):
     """An authenticated, routed and authorized request."""
 
-    known: AuthenticatedToken
+    token: AuthenticatedToken
     route: Route
     context: HandlerContext
 
@@ -123,112 +117,61 @@ class Intent(Redacted, frozen=True):
     wrap: Callable[[Transaction, Response], Awaitable[Response]] | None = None
 
 
-_DEFAULT_LOCKOUT = LockoutConfig()
+class Evaluated(NamedTuple):
+    """The result of one evaluation of a write."""
+
+    response: Response
+    intent: Intent | None = None
+    """The side effect to run after the commit."""
+    lease_name: str = ""
+    """The random name of the lease that the evaluation registered."""
+    needs_entry: bool = True
+    """False for a login that issues a batch token and changes nothing, which needs no log entry."""
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Call:
-    """The mutable state of one request in flight.
+    """The state of one request in flight."""
 
-    alias: the mount accessor and the name of a login attempt, once known.
-    begun: the transaction in which rate limits were looked up, for reuse.
-    committed: the write has taken effect.
-    found: the matched path or the routing error, from the latest evaluation.
-    guarded: network rules apply to the request.
-    ignored, mount_type: the ignored parameters and the mount type, reported to a lenient request.
-    importing: an import is incomplete, so the request's decision must not be shared with other tokens.
-    intent: the side effect to run after the commit, from the latest evaluation.
-    lock_key: the name of the written object's lock; empty if the write takes none.
-    lockout: the user lockout settings of the mount in `alias`.
-    mounts: the namespace's mount table, from the latest evaluation.
-    noted: the network rule's result has been counted.
-    now: the time of the decision cache lookup.
-    open: the matched path requires no token.
-    own_id: this node generated the request id, so no client will retry with it.
-    place: the request's namespace and the path within it, once resolved.
-    refused: the handler rejected the login in the latest evaluation.
-    reservation: the request's reservation under lease count quotas.
-    settled: the MFA proof or approval that the request has obtained, or None.
-    unauthenticated: the request is served by `Core.serve_unauthenticated`.
-    """
+    request: Request
+    deadline: Deadline
+    trail: AuditTrail
+    is_remote: bool = False
+    """The request is being evaluated outside the leader's main process, where `HandOver` passes it on."""
+    from_worker: bool = False
+    """A worker process of this node has applied the rate limits, and has handed the request over."""
+    unauthenticated: bool = False
+    """The request is served by `Core.serve_unauthenticated`."""
+    own_id: bool = False
+    """This node generated the request id, so no client will retry with it."""
+    approval: Any = None
+    """The MFA proof or approval that the request has obtained, or None."""
 
-    __slots__ = (
-        "_memo",
-        "alias",
-        "begun",
-        "caught_up",
-        "committed",
-        "counted_steps",
-        "deadline",
-        "delegated_to_shared",
-        "found",
-        "guarded",
-        "ignored",
-        "importing",
-        "intent",
-        "lease_name",
-        "lock_key",
-        "lockout",
-        "mount_type",
-        "mounts",
-        "namespace_path",
-        "noted",
-        "now",
-        "open",
-        "own_id",
-        "proposed",
-        "refused",
-        "request",
-        "reservation",
-        "settled",
-        "trail",
-        "unauthenticated",
-        "use_claim",
-        "vault_mode",
-        "without_primary",
-    )
+    # Admission sets these at each evaluation.
+    namespace_path: NamespacePath = field(init=False)
+    match: MatchedPath | HoldfastError | None = None
+    """The matched path, or the routing error to report once the caller is authorized."""
+    is_public: bool = False
+    """The matched path requires no token."""
+    vault_mode: bool = False
+    guarded: bool = False
+    """Network rules apply to the request."""
+    ignored: tuple[str, ...] = ()
+    mount_type: str = ""
 
-    def __init__(self, request: Request, deadline: Deadline, trail: AuditTrail) -> None:
-        self.request = request
-        self.deadline = deadline
-        self.trail = trail
-        self.committed = False
-        self.unauthenticated = False
-        self.open = False
-        self.own_id = False
-        self.proposed = False
-        """Whether any batch of this request was proposed, so that it may take effect."""
-        self.lease_name = ""
-        """The random name of the lease that the last evaluation registered."""
-        self.without_primary = False
-        """Whether this is a performance secondary whose primary is unreachable."""
-        self.caught_up = False
-        """Whether this performance secondary has caught up with its primary since the request arrived."""
-        self.delegated_to_shared = False
-        """Whether a delegating handler has authorized a request to a replicated mount."""
-        self.counted_steps: dict[int, set[Hashable]] | None = None
-        """The rate limit buckets that have counted each object of a delegating handler, in any evaluation."""
-        self.use_claim = b""
-        """The marker with which this request reserved one use of its limited-use token; empty if it reserved none."""
-        self.vault_mode = False
-        """Whether the cluster is in Vault mode, from the latest evaluation."""
-        self.noted = False
-        self.guarded = False
-        self.importing = False
-        self.begun: Transaction | None = None
-        self.refused = False
-        self.settled: Any = None
-        self.now: datetime | None = None
-        self.namespace_path = NamespacePath(ROOT, request.path)
-        self.found: MatchedPath | HoldfastError | None = None
-        self.mounts: MountTable | None = None
-        self.alias: tuple[str, str] | None = None
-        self.lock_key = ""
-        self.lockout = _DEFAULT_LOCKOUT
-        self.reservation: LeaseReservation | None = None
-        self.intent: Intent | None = None
-        self.ignored: tuple[str, ...] = ()
-        self.mount_type = ""
-        self._memo: Memo | None = None
+    # These outlast an evaluation.
+    network_rule_counted: bool = False
+    counted_steps: dict[int, set[Hashable]] | None = None
+    """The rate limit buckets that have counted each object of a delegating handler."""
+    delegated_to_shared: bool = False
+    """A delegating handler has authorized a request to a replicated mount."""
+    proposed: bool = False
+    """A batch of this request was proposed, so it may take effect."""
+    committed: bool = False
+    _memo: Memo | None = None
+
+    def __post_init__(self) -> None:
+        self.namespace_path = NamespacePath(ROOT, self.request.path)
 
     def compute(self, workers: WorkerPool) -> Memo:
         """Return the runner that memoizes this request's expensive computations."""
@@ -250,3 +193,16 @@ class Call:
         if request_id is None:
             return b""
         return request_id.client + request_id.sequence.to_bytes(8, "big") + fingerprint(self.request)
+
+
+@dataclass(slots=True, eq=False, repr=False)
+class Write:
+    """What the evaluations of one write share."""
+
+    call: Call
+    reservation: LeaseReservation | None = None
+    """The write's reservation under lease count quotas."""
+    caught_up: bool = False
+    """This performance secondary has caught up with its primary since the request arrived."""
+    use_claim: bytes = b""
+    """On a performance secondary, the marker with which the write reserved one use of its token."""

@@ -7,15 +7,14 @@ The step to evaluate is passed in, so this module does not depend on tokens, mou
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import NamedTuple, TypeVar
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Consensus, Duplicate, Outcome
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.pipeline.call import Call, HandOver, Limits, MainProcess
+from holdfast.core.pipeline.call import Call, Evaluated, HandOver, Limits
 from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.follow_up import FollowUp
-from holdfast.core.request import Response
 from holdfast.proto.errors import (
     AlreadyExists,
     Conflict,
@@ -35,9 +34,6 @@ from holdfast.storage.transaction import Transaction
 
 T = TypeVar("T")
 
-REJECTED = Conflicted(b"")
-"""The outcome of a worker process's batch that the main process did not propose."""
-
 Step = Callable[[Call, Transaction], Awaitable[T]]
 """One step of a request, evaluated in a transaction. It may be re-evaluated in a new transaction."""
 
@@ -54,25 +50,36 @@ class _Contended(NamedTuple):
     """If `key` is a folder whose listing has changed: all folders that the attempt listed."""
 
 
+class Proposal(NamedTuple):
+    """A batch, and what the leader needs to order it."""
+
+    batch: Batch
+    settled_at: int | None = None
+    """See `Consensus.propose`."""
+    lock_key: str = ""
+    """The name of the written object's lock; empty if the write takes none."""
+    needs_entry: bool = True
+    """False if the preconditions only have to be confirmed."""
+
+
 class Committer:
-    """Evaluates steps in transactions and commits their writes.
+    """Evaluates steps in transactions and commits their writes on the leader. `RemoteCommitter` does so elsewhere.
 
     gate: returns the open barrier; raises Uninitialized or Sealed.
     cache: the record cache, which consensus invalidates on every apply.
-    main: given in a worker process. It proposes the batches, and a conflict raises HandOver: the queues are there.
+    check_fence: raises Unavailable while `stop-writes-after` forbids this cluster to write.
     """
 
     def __init__(
         self,
         consensus: Consensus,
-        *,
         gate: Callable[[], Barrier],
         cache: RecordCache,
         runtime: Runtime,
         limits: Limits,
-        main: MainProcess | None = None,
+        check_fence: Callable[[], None] = lambda: None,
     ) -> None:
-        self._main = main
+        self._check_fence = check_fence
         self._consensus = consensus
         self._gate = gate
         self._cache = cache
@@ -141,10 +148,11 @@ class Committer:
     async def commit(
         self,
         call: Call,
-        evaluate: Step[Response],
+        evaluate: Step[Evaluated],
         begun: Transaction | None = None,
         admit: Step[object] | None = None,
-    ) -> Response:
+        lock_key: str = "",
+    ) -> Evaluated:
         """Evaluate and propose until a proposal does not conflict. Raises Conflict after `attempts_max` attempts.
 
         begun: a transaction to continue, if its reads are still valid.
@@ -154,10 +162,10 @@ class Committer:
         try:
             for attempt in range(self._limits.attempts_max):
                 try:
-                    result = await self._attempt(call, evaluate, None if attempt else begun, admit)
+                    result = await self._attempt(call, evaluate, None if attempt else begun, admit, lock_key)
                 except Reevaluate:
                     result = None
-                if isinstance(result, Response):
+                if isinstance(result, Evaluated):
                     return result
                 await self._wait_to_retry(call, attempt + 1, result)
         finally:
@@ -180,8 +188,13 @@ class Committer:
             await self.pause(call, attempt)
 
     async def _attempt(
-        self, call: Call, evaluate: Step[Response], begun: Transaction | None, admit: Step[object] | None
-    ) -> Response | _Contended | None:
+        self,
+        call: Call,
+        evaluate: Step[Evaluated],
+        begun: Transaction | None,
+        admit: Step[object] | None,
+        lock_key: str,
+    ) -> Evaluated | _Contended | None:
         """Evaluate and propose a write once, and return its response if it committed.
 
         Return `_Contended` if the request must queue for a record that it writes or a folder that it lists, and None if
@@ -190,19 +203,19 @@ class Committer:
         """
         request_id = call.request.request_id
         recorder = None if request_id is None else call.recorder(self._gate())
-        # An id that this node has just generated has no record yet, and a worker hands retries over.
-        unused_id = request_id is not None and call.own_id and (self._main is not None or not request_id.age_ms)
+        # An id that this node has just generated has no record yet.
+        unused_id = request_id is not None and call.own_id and not request_id.age_ms
         if (
             recorder is not None
             and not unused_id
-            and (known := await self._consensus.duplicate_of(recorder.key)) is not None
+            and (recorded := await self._consensus.duplicate_of(recorder.key)) is not None
         ):
             if admit is not None:
                 await self.up_to_date(call, admit)
-            call.trail.issued_token = call.intent = None
-            return await recorder.open(known)
+            call.trail.issued_token = None
+            return Evaluated(await recorder.open(recorded))
         try:
-            txn, response = await self.evaluate_optimistically(call, evaluate, begun)
+            txn, evaluated = await self.evaluate_optimistically(call, evaluate, begun)
         except (Unauthenticated, InvalidArgument, NotFound, AlreadyExists, Conflict):
             if recorder is not None and await self._consensus.duplicate_of(recorder.key) is not None:
                 return None  # an earlier attempt was applied during the evaluation, and caused the error
@@ -213,22 +226,24 @@ class Committer:
         self._gate()
         # A side effect's response is recorded after it has run, and an approved action has its own deduplication.
         # A retry of a request with a follow-up runs again, because the follow-up may not have finished.
-        deferred = call.intent is not None or response.granted or response.follow_up is not None
-        record = None if recorder is None or deferred else await recorder.record(response)
+        response = evaluated.response
+        deferred = evaluated.intent is not None or response.granted or response.follow_up is not None
+        record = None if recorder is None or deferred or not evaluated.needs_entry else await recorder.record(response)
         relied_on = txn.relied_on
         if relied_on is None:
             return None  # a cached record changed during evaluation
-        settled_at = self._consensus.settled(relied_on)
+        settled_at = self._settled_at(relied_on) if evaluated.needs_entry else None
         batch = txn.batch(record, settled=settled_at is not None)
         if (key := self.queues.contended_key(call, batch)) is not None:
             return _Contended(key)
-        match await self._propose(call, batch if recorder is None else recorder.fit(batch), settled_at):
+        fitted = batch if recorder is None else recorder.fit(batch)
+        match await self._propose(call, Proposal(fitted, settled_at, lock_key, evaluated.needs_entry)):
             case Applied():
-                return response
+                return evaluated
             case Duplicate(recorded):
                 assert recorder is not None, "only a request with an id can be a duplicate"
-                call.trail.issued_token = call.intent = None  # return the first attempt's response
-                return await recorder.open(recorded)
+                call.trail.issued_token = None  # return the first attempt's response
+                return Evaluated(await recorder.open(recorded))
             case Conflicted(key):
                 if key in (folders := tuple(listed.prefix for listed in batch.ranges)):
                     return _Contended(key, folders)
@@ -243,7 +258,7 @@ class Committer:
                 await self.pause(call, attempt)
             txn = self.transaction()
             await change(call, txn)
-            if not isinstance(await self._propose(call, txn.batch()), Conflicted):
+            if not isinstance(await self._propose(call, Proposal(txn.batch())), Conflicted):
                 return
         raise Conflict("the request kept conflicting with concurrent uses of the token: retry the request")
 
@@ -256,7 +271,7 @@ class Committer:
                 await (self.pause(call, attempt) if attempt else asyncio.sleep(0))
                 txn = self.transaction()
                 result = await step(txn)
-                if not txn.writes or not isinstance(await self._propose(call, txn.batch()), Conflicted):
+                if not txn.writes or not isinstance(await self._propose(call, Proposal(txn.batch())), Conflicted):
                     return result
             raise Conflict("the request kept conflicting with concurrent writes")
 
@@ -269,38 +284,45 @@ class Committer:
                 f"the request was interrupted ({error.reason}), and continues in the background: repeat it to wait"
             ) from None
 
-    async def propose_for_worker(self, batch: Batch, timeout_s: float) -> Outcome:
-        """Propose a worker process's batch, unless it would overtake requests that are queued for a record."""
-        if self.queues.contended_key(None, batch) is not None:
-            return REJECTED
-        if self.queues.has_reservations and self.queues.reservations_against(None, batch.written):
-            return REJECTED
-        try:
-            return await self._consensus.propose(batch, timeout_s=timeout_s)
-        except NotLeader:
-            return REJECTED
-
     async def pause(self, call: Call, attempt: int) -> None:
         """Sleep for an exponential backoff with full jitter, never past the deadline."""
         ceiling = min(self._limits.pause_s_max, self._limits.pause_s_min * 2 ** min(attempt, 16))
         jitter = int.from_bytes(self._runtime.random_bytes(4), "big") / 2**32
         await asyncio.sleep(min(ceiling * jitter, call.deadline.remaining_s()))
 
-    async def _propose(self, call: Call, batch: Batch, settled_at: int | None = None) -> Outcome:
+    async def order(self, proposal: Proposal, timeout_s: float) -> Outcome:
+        """On the leader, append a batch to the log, or only confirm its preconditions if it needs no entry."""
+        batch, settled_at = proposal.batch, proposal.settled_at
+        if proposal.needs_entry or batch.written or batch.ranges:
+            return await self._consensus.propose(batch, timeout_s=timeout_s, settled_at=settled_at)
+        if not self._consensus.current():
+            await self._consensus.read_barrier(timeout_s=timeout_s)
+        if not self._consensus.leads():
+            raise NotLeader("this node is not the leader", details={"leader_id": self._consensus.leader_id()})
+        self._check_fence()
+        for precondition in batch.preconditions:
+            record = await self._consensus.get(precondition.key)
+            if (0 if record is None else record.revision) != precondition.revision:
+                return Conflicted(precondition.key)
+        return Applied(0)
+
+    def _settled_at(self, relied_on: Collection[bytes]) -> int | None:
+        """Return a marker if the preconditions on these cached records may be left out of the batch."""
+        return self._consensus.settled(relied_on)
+
+    def _send(self, call: Call, proposal: Proposal, timeout_s: float) -> Awaitable[Outcome]:  # noqa: ARG002
+        return self.order(proposal, timeout_s)
+
+    async def _propose(self, call: Call, proposal: Proposal) -> Outcome:
         timeout_s = call.deadline.remaining_s()
         call.proposed = call.deadline.sent = True
         try:
-            if self._main is None:
-                outcome = await self._consensus.propose(batch, timeout_s=timeout_s, settled_at=settled_at)
-            else:
-                outcome = await self._main.commit(batch, call.lock_key, timeout_s)
+            outcome = await self._send(call, proposal, timeout_s)
         except OutcomeUnknown:
             raise
-        except HoldfastError:
+        except (HoldfastError, HandOver):
             call.deadline.sent = False
             raise
         call.deadline.sent = False
         call.committed = not isinstance(outcome, Conflicted)
-        if self._main is not None and not call.committed:
-            raise HandOver
         return outcome

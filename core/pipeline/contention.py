@@ -73,7 +73,7 @@ class RecordQueues:
     def contended_key(self, call: Call | None, batch: Batch) -> bytes | None:
         """Return a storage key that `batch` writes and that other requests are queued for, or None.
 
-        This request must join that queue before it proposes the batch. call: None for a worker process's request.
+        This request must join that queue before it proposes the batch. call: None for a remote batch.
         """
         if not self._locks or call in self._holders:
             return None

@@ -13,14 +13,14 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.background.worker_pool import Memo, WorkerPool
 from holdfast.core.mounts.router import Route
 from holdfast.core.mounts.table import Kind
-from holdfast.core.pipeline.call import Call
+from holdfast.core.pipeline.call import Admitted, Call
 from holdfast.core.pipeline.effect_guard import EffectGuard, RoutedRequest
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.contract import AskElsewhere, Compute
 from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.reads.decision_cache import CachedDecision
-from holdfast.core.request import Request
+from holdfast.core.request import Operation, Request, Response
 from holdfast.core.tokens import AuthenticatedToken
 from holdfast.storage.transaction import Transaction
 
@@ -111,7 +111,7 @@ class Contexts:
         check_effect: Callable[..., Awaitable[str]] | None = None,
     ) -> HandlerContext:
         """Build a handler's context for a request whose authorization and routing came from the cache."""
-        token, route, context = cached.admitted.known, cached.admitted.route, cached.admitted.context
+        token, route, context = cached.admitted.token, cached.admitted.route, cached.admitted.context
         scope = cached.namespace_path.scope
         routed = RoutedRequest(request, scope, route, token, txn, call)
         return msgspec.structs.replace(
@@ -134,12 +134,23 @@ class Contexts:
         """Choose the handler's worker pool: one each for external calls, unauthenticated and authenticated requests."""
         if route.spec.asks_outside:
             return call.compute(self._outside)
-        return call.compute(self._unauthenticated if call.open else self._workers)
+        return call.compute(self._unauthenticated if call.is_public else self._workers)
 
 
 def view_of(txn: Transaction, route: Route) -> StorageView:
     """Return the storage view for the handler of a route."""
     return txn if route.path_spec.tree else txn.view(route.view_prefix)
+
+
+def run_handler(txn: Transaction, admitted: Admitted) -> Awaitable[Response]:
+    """Run the handler of an admitted request."""
+    spec = admitted.route.spec
+    response = spec.handler(admitted.context, view_of(txn, admitted.route))
+    if admitted.context.operation is Operation.LIST and not (spec.writes or spec.reads):
+        # A list is not a snapshot. Otherwise a long one would start over whenever one of its records changed, and a
+        # wrapped one would have every record as a precondition. What authorized the request is still checked.
+        return txn.unchecked(response)
+    return response
 
 
 def _select_certificates(request: Request, route: Route) -> tuple[str, ...]:

@@ -9,10 +9,10 @@ from collections.abc import Callable, Mapping
 
 from holdfast.core.background import deferred_writes
 from holdfast.core.mounts.table import MOUNTS_NAME
-from holdfast.core.pipeline.call import Admitted, Call
+from holdfast.core.pipeline.call import Admitted, Evaluated
+from holdfast.core.pipeline.compatibility import leader_sends_deferred_writes
 from holdfast.core.plugin import Engine
 from holdfast.storage.barrier import Barrier
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.keys import KeyClass, segment_at
 from holdfast.storage.transaction import Savepoint, Transaction
 
@@ -30,12 +30,12 @@ class Deferral:
         self._folders: dict[str, str] = {name: getattr(one, "deferrable_folder", "") for name, one in engines.items()}
         self._barrier = barrier
 
-    async def defer(self, call: Call, txn: Transaction, admitted: Admitted) -> None:
+    async def defer(self, txn: Transaction, admitted: Admitted, evaluated: Evaluated) -> None:
         """Replace a request's replicated writes with one local record to send to the primary later, if all can wait."""
         mount, context = admitted.route.mount, admitted.context
-        if mount is None or mount.local or call.intent is not None or not self._folders.get(mount.type):
+        if mount is None or mount.local or evaluated.intent is not None or not self._folders.get(mount.type):
             return
-        if await txn.feature_level() < FeatureLevel.V0_3:  # an older leader would never send them
+        if not leader_sends_deferred_writes(await txn.feature_level()):
             return
         folder = f"{admitted.route.view_prefix}/{self._folders[mount.type]}"
         above, before, read = txn.physical(folder), txn.savepoint(), txn.revisions
@@ -53,5 +53,5 @@ class Deferral:
             records[f"{folder}/{self._barrier().open_segment(above, segment)}"] = value
         if records:
             txn.roll_back(Savepoint(local, before.written_bytes))
-            name = call.lease_name or context.random_bytes(_NAME_BYTES).hex()
+            name = evaluated.lease_name or context.random_bytes(_NAME_BYTES).hex()
             deferred_writes.store(txn, mount.uuid, name, mount_table=context.scope.shared(MOUNTS_NAME), records=records)

@@ -78,7 +78,7 @@ class EffectGuard:
         for effect in effects:
             call.trail.note_effect(effect.effect.name, _audited_path(route, effect.full_path(route.mount_path)))
             resolvable = effect.operation is operation  # approvals are configured per operation
-            decision = await self._decide(routed, effect, own, settled=resolvable and call.settled is not None)
+            decision = await self._decide(routed, effect, own, settled=resolvable and call.approval is not None)
             is_denied = decision is not None and not (
                 decision.allowed or (resolvable and decision.reason in RESOLVABLE)
             )

@@ -17,15 +17,14 @@ from typing import Any, TypeVar
 import msgspec
 import structlog
 
-from holdfast.cluster.raft.consensus import Consensus
 from holdfast.core.audit.trail import CANCELLED
 from holdfast.core.mounts.router import DeclaredAction, MatchedPath, parse_parameters
 from holdfast.core.mounts.vault_rights import needs_sudo
 from holdfast.core.namespaces import canonical
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call, Forwarder
-from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.idempotency import fingerprint
+from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.postprocess import ignored_parameters_warning
 from holdfast.core.pipeline.shield import Shield
 from holdfast.core.plugin import Caller, Operation
@@ -49,7 +48,6 @@ from holdfast.proto.errors import (
     Unimplemented,
     Uninitialized,
 )
-from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
 
 UNAUTHENTICATED_PER_MINUTE, UNAUTHENTICATED_PER_ADDRESS = 120, 60
@@ -67,9 +65,6 @@ _log = structlog.stdlib.get_logger(__name__)
 
 Decide = Callable[[Call], Awaitable[Caller]]
 """Authorizes a call and returns the caller, or raises the denial."""
-
-Audited = Callable[[Call, Coroutine[Any, Any, AuthenticatedToken]], Awaitable[AuthenticatedToken]]
-"""Awaits an authorization within the call's deadline, and audits a denial."""
 
 T = TypeVar("T")
 
@@ -91,39 +86,25 @@ class ApprovalRequired(FailedPrecondition):
 class ActionRunner:
     """Authorizes, deduplicates, runs and audits actions: node operations, such as sealing, outside a transaction.
 
-    accept: validates a request and creates its call.
     write: serves a call on the leader.
-    gate: returns the open barrier; raises Uninitialized or Sealed.
     """
 
     def __init__(
         self,
-        node_id: str,
-        *,
-        consensus: Consensus,
-        forwarder: Forwarder,
+        intake: Intake,
         admission: Admission,
-        committer: Committer,
-        accept: Callable[[Request], Call],
+        forwarder: Forwarder,
         write: Callable[[Call], Awaitable[Response]],
-        audited: Audited,
         shield: Shield,
-        gate: Callable[[], Barrier],
     ) -> None:
-        self._node_id = node_id
-        self._consensus = consensus
-        self._forwarder = forwarder
+        self._intake = intake
+        self._node_id, self._consensus, self._committer = intake.node_id, intake.consensus, intake.committer
         self._admission = admission
-        self._committer = committer
-        self._accept = accept
+        self._forwarder = forwarder
         self._write = write
-        self._audited = audited
         self._shield = shield
-        self._gate = gate
         self._unauthenticated: deque[tuple[float, str]] = deque()
         self._begun: dict[tuple[bytes, int, bytes], asyncio.Task[Response]] = {}
-        self.check_tokens: Callable[[], None] | None = None
-        """Raises while this node's token data is unusable; otherwise None."""
 
     async def handle(self, request: Request, declared: DeclaredAction) -> Response:
         """Run the requested action. Raises the action's errors, and NoLeader.
@@ -184,7 +165,7 @@ class ActionRunner:
 
     def begun(self, request: Request) -> asyncio.Task[Response] | None:
         """Return the task of an earlier attempt with the same request id, if any."""
-        if not self._begun or request.request_id is None or request.leave:
+        if not self._begun or request.request_id is None or request.authorize_only:
             return None
         return self._begun.get(_key(request))
 
@@ -229,7 +210,7 @@ class ActionRunner:
 
     def _is_sealed(self) -> bool:
         try:
-            self._gate()
+            self._intake.gate()
         except Unavailable as error:
             return isinstance(error, Sealed)
         return False
@@ -271,8 +252,8 @@ class ActionRunner:
 
     async def _recover(self, request: Request, audited: Request, declared: DeclaredAction) -> Response:
         """Run an action whether or not an audit device works. Those that do record `audited`."""
-        call = self._accept(audited)
-        self._gate()
+        call = self._intake.accept(audited)
+        self._intake.gate()
         with suppress(AuditFailed):
             await self._audit_unauthenticated(call)
         try:
@@ -312,16 +293,18 @@ class ActionRunner:
         try:
             return await decide()
         except NeedsAuthorization as needed:
-            response = await self._write(self._accept(msgspec.structs.replace(call.request, leave=True)))
+            response = await self._write(
+                self._intake.accept(msgspec.structs.replace(call.request, authorize_only=True))
+            )
             if response.wrap_info is not None:
                 raise ApprovalRequired(response) from None
-            call.settled = needed.proven
+            call.approval = needed.proven
         return await decide()
 
     @asynccontextmanager
     async def _audit_outcome(self, request: Request, decide: Decide) -> AsyncIterator[Caller]:
-        call = self._accept(request)
-        self._gate()
+        call = self._intake.accept(request)
+        self._intake.gate()
         caller = await decide(call)
         try:
             yield caller
@@ -365,8 +348,8 @@ class ActionRunner:
 
         waited: the approved request, if any. asks: whether to enforce MFA and approval here.
         """
-        if self.check_tokens is not None:
-            self.check_tokens()
+        if (check_tokens := self._intake.role().check_tokens) is not None:
+            check_tokens()
 
         async def decide(call: Call, txn: Transaction) -> AuthenticatedToken:
             known = await self._admission.identify(call, txn)
@@ -374,11 +357,11 @@ class ActionRunner:
                 raise PermissionDenied("a token with a use limit cannot be used for node operations")
             operation = call.request.operation
             operation = Operation.UPDATE if operation is Operation.CREATE else operation
-            spec = call.found.spec.operations.get(operation) if isinstance(call.found, MatchedPath) else None
+            spec = call.match.spec.operations.get(operation) if isinstance(call.match, MatchedPath) else None
             fields = None if spec is None else spec.fields
             is_privileged = sudo
-            if isinstance(call.found, MatchedPath):
-                is_privileged = needs_sudo(call.found.endpoint, declared=sudo, vault_mode=call.vault_mode)
+            if isinstance(call.match, MatchedPath):
+                is_privileged = needs_sudo(call.match.endpoint, declared=sudo, vault_mode=call.vault_mode)
             decisions = await self._admission.decisions(
                 call, txn, known, operation, sudo=is_privileged, action=action, fields=fields
             )
@@ -386,14 +369,16 @@ class ActionRunner:
             if not call.namespace_path.scope.is_root or call.namespace_path.missing:
                 raise Unimplemented(_ROOT_ONLY)
             if asks:
-                check_authorization(call.settled, decisions, operation.value)
+                check_authorization(call.approval, decisions, operation.value)
             await call.trail.decision()
             return known
 
-        call.settled = waited
+        call.approval = waited
         if action is None or not action.alone:
             await self._consensus.read_barrier(timeout_s=call.deadline.remaining_s())
-        known = await self.with_authorization(call, lambda: self._audited(call, self._committer.current(call, decide)))
+        known = await self.with_authorization(
+            call, lambda: self._intake.audited(call, self._committer.current(call, decide))
+        )
         return known.caller
 
     def _limit_unauthenticated(self, remote_address: str) -> None:

@@ -27,7 +27,7 @@ from holdfast.core.leases.times import lifetime_s, longest_s, next_slot
 from holdfast.core.logins import single_use
 from holdfast.core.logins.token_issue import issue, resolve_entity
 from holdfast.core.mounts.table import Kind
-from holdfast.core.pipeline.call import Admitted, Call
+from holdfast.core.pipeline.call import Admitted, Call, Evaluated, Write
 from holdfast.core.pipeline.side_effects import SideEffectRunner
 from holdfast.core.plugin import NewLease
 from holdfast.core.plugin.side_effects import CONFIRMED_S, LATE_S
@@ -59,11 +59,11 @@ async def register(txn: Transaction, admitted: Admitted, lease: NewLease, *, act
         raise FailedPrecondition("only mounted secrets engines can issue leases")
     max_ttl_s = longest_s(lease.max_ttl_s, mount.config.max_lease_ttl_s, ctx.longest_ttl_s)
     ttl_s = max(1, lifetime_s(lease.ttl_s, ctx.mount_ttl_s or max_ttl_s, max_ttl_s))
-    tokens = tokens_prefix(admitted.known.scope)
-    holder = admitted.known.entry
+    tokens = tokens_prefix(admitted.token.scope)
+    holder = admitted.token.entry
     # A batch token expires at its own expiry time, or with its parent token if it has one.
-    token = admitted.known.hash or ("" if holder.orphan else holder.parent)
-    own_end, own_mount = (None, "") if admitted.known.hash else (holder.expires, holder.mount)
+    token = admitted.token.hash or ("" if holder.orphan else holder.parent)
+    own_end, own_mount = (None, "") if admitted.token.hash else (holder.expires, holder.mount)
     ends = own_end
     if token:
         valid_token = await load_valid_token(txn.view(tokens), token, ctx.now, ctx.auth_mounts)
@@ -118,21 +118,27 @@ def ignored_parameters_warning(names: tuple[str, ...]) -> tuple[str, ...]:
 class Postprocessor:
     """Processes the login, lease, side effect and wrapping of a response. batch: issues batch tokens."""
 
-    def __init__(self, batch: BatchTokens, quotas: LeaseQuotas, acting: SideEffectRunner, runtime: Runtime) -> None:
+    def __init__(
+        self, batch: BatchTokens, quotas: LeaseQuotas, side_effects: SideEffectRunner, runtime: Runtime
+    ) -> None:
         self._batch = batch
         self._quotas = quotas
-        self._acting = acting
+        self._side_effects = side_effects
         self._runtime = runtime
 
-    async def finish(self, txn: Transaction, call: Call, admitted: Admitted, response: Response) -> Response:
+    async def finish(
+        self, txn: Transaction, write: Write, admitted: Admitted, response: Response, *, without_primary: bool
+    ) -> Evaluated:
         """Return the response for the client. If this raises, the request has no effect."""
-        request, act, entry = call.request, response.act, None
+        call, act, entry, intent = write.call, response.act, None, None
         if response.login is not None:
-            response = await self._complete_login(txn, call, admitted, response, response.login)
+            response = await self._complete_login(
+                txn, call, admitted, response, response.login, without_primary=without_primary
+            )
             if response.refusal or not (response.auth or {}).get("client_token"):
-                return response  # no token yet, so nothing to wrap
+                return Evaluated(response)  # no token yet, so nothing to wrap
         if response.lease is not None:
-            await self._reserve_lease(call, admitted)
+            await self._reserve_lease(write, admitted)
             entry = await register(txn, admitted, response.lease, acting=act is not None)
             response = msgspec.structs.replace(
                 response,
@@ -141,41 +147,48 @@ class Postprocessor:
                 lease_duration_s=entry.first_ttl_s,
                 renewable=entry.renewable,
             )
-        call.intent, call.lease_name = None, "" if entry is None else entry.ref
+        lease_name = "" if entry is None else entry.ref
         if act is not None:
             await check_activated(txn)
             response = msgspec.structs.replace(response, act=None)
-            call.intent = self._acting.intended(act, admitted, entry)
+            intent = self._side_effects.intended(act, admitted, entry)
         has_content = response.data is not None or response.auth is not None or response.raw is not None
-        if request.wrap_ttl_s and has_content and response.wrap_info is None:
-            if call.open and response.auth is None:  # would let any client fill the storage
+        if call.request.wrap_ttl_s and has_content and response.wrap_info is None:
+            if call.is_public and response.auth is None:  # would let any client fill the storage
                 raise InvalidArgument(
                     "responses of unauthenticated endpoints cannot be wrapped, except logins: send the"
                     " request without a wrap TTL",
                     field="wrap_ttl",
                 )
-            if call.intent is None:
+            if intent is None:
                 wrapped = await self._wrap(txn, response, call, admitted)
-                return msgspec.structs.replace(wrapped, follow_up=response.follow_up)
+                return Evaluated(msgspec.structs.replace(wrapped, follow_up=response.follow_up), None, lease_name)
             # Wrap later, because the side effect may add fields.
             wrap = partial(self._wrap, call=call, admitted=admitted)
-            call.intent = msgspec.structs.replace(call.intent, wrap=wrap)
-        return response
+            intent = msgspec.structs.replace(intent, wrap=wrap)
+        return Evaluated(response, intent, lease_name)
 
-    def ended(self, call: Call) -> None:
+    def ended(self, write: Write) -> None:
         """Release the request's quota reservation, whether its write committed, failed or has an unknown outcome."""
-        if call.reservation is not None:
-            self._quotas.ended(call.reservation, given=call.committed, unknown=call.deadline.sent)
+        if write.reservation is not None:
+            self._quotas.ended(write.reservation, given=write.call.committed, unknown=write.call.deadline.sent)
 
-    async def _reserve_lease(self, call: Call, admitted: Admitted) -> None:
+    async def _reserve_lease(self, write: Write, admitted: Admitted) -> None:
         """Reserve a lease under the lease count quotas. Raises Overloaded if a quota is exhausted."""
         route, scope = admitted.route, admitted.context.scope
-        if call.reservation is None:
-            call.reservation = LeaseReservation(f"{scope.path}{route.mount_path}{route.path}")
-        await self._quotas.admit(call.reservation, scope)
+        if write.reservation is None:
+            write.reservation = LeaseReservation(f"{scope.path}{route.mount_path}{route.path}")
+        await self._quotas.admit(write.reservation, scope)
 
     async def _complete_login(
-        self, txn: Transaction, call: Call, admitted: Admitted, response: Response, login: Login
+        self,
+        txn: Transaction,
+        call: Call,
+        admitted: Admitted,
+        response: Response,
+        login: Login,
+        *,
+        without_primary: bool,
     ) -> Response:
         route, context, random_bytes = admitted.route, admitted.context, self._runtime.random_bytes
         at = response.login_at
@@ -194,7 +207,7 @@ class Postprocessor:
             remote_address=remote_address,
             now=now,
             random_bytes=random_bytes,
-            without_primary=call.without_primary,
+            without_primary=without_primary,
         )
         mfa_response = await enforce_login_mfa(txn, login, at, entity_id, identity, now=now, random_bytes=random_bytes)
         if mfa_response is not None:

@@ -9,17 +9,17 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
-from collections.abc import AsyncIterator
-from typing import Protocol
+from collections.abc import AsyncIterator, Callable
 
 import msgspec
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core import tokens
 from holdfast.core.pipeline.admission import Admission
-from holdfast.core.pipeline.call import Admitted, Call, Limits
+from holdfast.core.pipeline.call import Admitted, Call, Limits, Write
 from holdfast.core.pipeline.committer import Committer, Reevaluate
 from holdfast.core.pipeline.locks import KeyedLocks
+from holdfast.core.pipeline.role import ClusterRole, Primary
 from holdfast.core.request import Operation, Response
 from holdfast.core.tokens import AuthenticatedToken, store
 from holdfast.proto.errors import (
@@ -37,78 +37,71 @@ from holdfast.storage.transaction import Transaction
 _CLAIM_BYTES = 16
 
 
-class Primary(Protocol):
-    """The primary cluster, as the leader of a performance secondary sees it."""
-
-    @property
-    def reachable(self) -> bool:
-        """Whether this secondary is currently receiving changes from its primary."""
-        ...
-
-    @property
-    def resumes_writes(self) -> bool:
-        """Whether every node of this cluster can finish, on a retry, a write that was only partly committed.
-
-        A performance secondary may commit a write in two parts: the replicated records on the primary, and its own
-        local records. Finishing such a write requires feature level 0.3.
-        """
-        ...
-
-    async def catch_up(self, *, timeout_s: float, mount: bytes = b"") -> None:
-        """Wait until this node has every write that the primary acknowledged before the call. Raise Unavailable, and
-        FailedPrecondition if the paths filter excludes the mount with this physical prefix."""
-        ...
-
-
 class SecondaryWrites:
     """The extra steps of a write on a performance secondary. Each may raise Reevaluate to restart the evaluation."""
 
-    def __init__(self, admission: Admission, committer: Committer, *, runtime: Runtime, limits: Limits) -> None:
+    def __init__(
+        self,
+        admission: Admission,
+        committer: Committer,
+        role: Callable[[], ClusterRole],
+        *,
+        runtime: Runtime,
+        limits: Limits,
+    ) -> None:
         self._admission = admission
         self._committer = committer
         self._runtime = runtime
         self._token_locks = KeyedLocks(waiters_max=limits.waiters_max, total_max=limits.writes_max)
-        self.primary: Primary | None = None
-        """The interface to the primary cluster; None unless this cluster is a performance secondary."""
+        self._role = role
 
-    async def confirm_result(self, call: Call, txn: Transaction, admitted: Admitted, response: Response) -> None:
+    @property
+    def primary(self) -> Primary | None:
+        """The interface to the primary cluster; None unless this cluster is a performance secondary."""
+        return self._role().primary
+
+    async def confirm_result(self, write: Write, txn: Transaction, admitted: Admitted, response: Response) -> None:
         """Catch up with the primary before acknowledging a write that the primary cannot validate.
 
         Such a write found nothing to change, or rests on a listing that is not a precondition.
         """
-        if not (_needs_confirmation(call, admitted) and _acknowledges(call, admitted, response)):
+        if not (_needs_confirmation(write, admitted) and _acknowledges(write, admitted, response)):
             return
         if txn.listed or not writes_shared(txn):
             route = admitted.route
-            await self._catch_up(call, b"" if route.mount is None else txn.physical(route.view_prefix))
+            await self._catch_up(write, b"" if route.mount is None else txn.physical(route.view_prefix))
 
-    async def confirm_rejection(self, call: Call, admitted: Admitted, error: HoldfastError) -> None:
+    async def confirm_rejection(self, write: Write, admitted: Admitted, error: HoldfastError) -> None:
         """Catch up with the primary before rejecting a write, since the rejection may be caused by stale data.
 
         If the primary is unreachable, the rejection is returned unconfirmed. NotFound is the exception and always
         requires catching up, because clients take it as proof that there is nothing left to delete.
         """
-        if self.primary is None or call.open or not _needs_confirmation(call, admitted):
+        if self.primary is None or write.call.is_public or not _needs_confirmation(write, admitted):
             return
         if isinstance(error, Unauthenticated | PermissionDenied | Unavailable | OutcomeUnknown | Fatal):
             return
         if self.primary.reachable or isinstance(error, NotFound):
-            await self._catch_up(call)
+            await self._catch_up(write)
 
-    async def confirm_missing_route(self, call: Call, error: NotFound) -> None:
+    async def confirm_missing_route(self, write: Write, error: NotFound) -> None:
         """Catch up with the primary before rejecting a write to a mount or namespace that this secondary lacks."""
-        if error is call.found and call.request.operation.writes and not (call.open or call.caught_up):
-            await self._catch_up(call)
+        if (
+            error is write.call.match
+            and write.call.request.operation.writes
+            and not (write.call.is_public or write.caught_up)
+        ):
+            await self._catch_up(write)
 
-    async def _catch_up(self, call: Call, mount: bytes = b"") -> None:
+    async def _catch_up(self, write: Write, mount: bytes = b"") -> None:
         if self.primary is not None:
-            await call.trail.decision()
-            await self.primary.catch_up(timeout_s=call.deadline.remaining_s(), mount=mount)
-            call.caught_up = True
+            await write.call.trail.decision()
+            await self.primary.catch_up(timeout_s=write.call.deadline.remaining_s(), mount=mount)
+            write.caught_up = True
             raise Reevaluate
 
     @contextlib.asynccontextmanager
-    async def token_turn(self, call: Call, accessor: str) -> AsyncIterator[None]:
+    async def token_turn(self, write: Write, accessor: str) -> AsyncIterator[None]:
         """Run the requests of one limited-use token one at a time.
 
         A write reserves a use of the token before it is sent to the primary (`claim_use`). With this lock, a request
@@ -119,54 +112,54 @@ class SecondaryWrites:
             try:
                 yield
             except Unavailable:
-                if call.use_claim:
-                    await self._release_use(call)
+                if write.use_claim:
+                    await self._release_use(write)
                 raise
 
-    async def claim_use(self, call: Call, txn: Transaction, known: AuthenticatedToken) -> None:
+    async def claim_use(self, write: Write, txn: Transaction, token: AuthenticatedToken) -> None:
         """Reserve one use of a limited-use token in its local record, before the primary commits the write."""
-        if not writes_shared(txn) or _owns_pending_use(call, known):
+        if not writes_shared(txn) or _owns_pending_use(write, token):
             return
-        await call.trail.decision()  # nothing is proposed before the request is audited
-        call.use_claim = call.use_claim or _claim_of(call) or self._runtime.random_bytes(_CLAIM_BYTES)
+        await write.call.trail.decision()  # nothing is proposed before the request is audited
+        write.use_claim = write.use_claim or _claim_of(write) or self._runtime.random_bytes(_CLAIM_BYTES)
 
         async def claim(call: Call, txn: Transaction) -> None:
-            known = await self._admission.recognize(call, txn)
-            check_use_left(call, known)
-            left = known.entry.num_uses - _has_abandoned_use(call, known)
-            entry = msgspec.structs.replace(known.entry, num_uses=left, pending_use=call.use_claim)
-            store.store(txn.view(tokens.tokens_prefix(known.scope)), known, entry)
+            token = await self._admission.recognize(call, txn)
+            check_use_left(write, token)
+            left = token.entry.num_uses - _has_abandoned_use(write, token)
+            entry = msgspec.structs.replace(token.entry, num_uses=left, pending_use=write.use_claim)
+            store.store(txn.view(tokens.tokens_prefix(token.scope)), token, entry)
 
         try:
-            await self._committer.commit_change(call, claim)
+            await self._committer.commit_change(write.call, claim)
         finally:
-            call.committed = False
+            write.call.committed = False
         raise Reevaluate
 
-    async def _release_use(self, call: Call) -> None:
+    async def _release_use(self, write: Write) -> None:
         async def release(call: Call, txn: Transaction) -> None:
-            known = await self._admission.recognize(call, txn)
-            if known.entry.pending_use == call.use_claim:
-                entry = msgspec.structs.replace(known.entry, pending_use=msgspec.UNSET)
-                store.store(txn.view(tokens.tokens_prefix(known.scope)), known, entry)
+            token = await self._admission.recognize(call, txn)
+            if token.entry.pending_use == write.use_claim:
+                entry = msgspec.structs.replace(token.entry, pending_use=msgspec.UNSET)
+                store.store(txn.view(tokens.tokens_prefix(token.scope)), token, entry)
 
         with contextlib.suppress(Unauthenticated, Unavailable, OutcomeUnknown):  # the use then counts as spent
-            await self._committer.commit_change(call, release)
-        call.committed = call.deadline.sent = False
+            await self._committer.commit_change(write.call, release)
+        write.call.committed = write.call.deadline.sent = False
 
 
-def check_use_left(call: Call, known: AuthenticatedToken) -> None:
+def check_use_left(write: Write, token: AuthenticatedToken) -> None:
     """Raise Unauthenticated if the token's last use went to a write whose outcome is unknown."""
-    if known.entry.num_uses == 1 and _has_abandoned_use(call, known):
+    if token.entry.num_uses == 1 and _has_abandoned_use(write, token):
         raise Unauthenticated(tokens.INVALID_TOKEN_MESSAGE)
 
 
-async def count_use(call: Call, txn: Transaction, known: AuthenticatedToken) -> None:
+async def count_use(write: Write, txn: Transaction, token: AuthenticatedToken) -> None:
     """Count this request's use of a limited-use token, and any uncounted use that an earlier request reserved."""
-    view = txn.view(tokens.tokens_prefix(known.scope))
-    if _has_abandoned_use(call, known):
-        await tokens.use(view, known)
-    await tokens.use(view, known)
+    view = txn.view(tokens.tokens_prefix(token.scope))
+    if _has_abandoned_use(write, token):
+        await tokens.use(view, token)
+    await tokens.use(view, token)
 
 
 def writes_shared(txn: Transaction) -> bool:
@@ -174,35 +167,37 @@ def writes_shared(txn: Transaction) -> bool:
     return any(key.startswith(KeyClass.SHARED.value) for key in txn.savepoint().written)
 
 
-def _claim_of(call: Call) -> bytes:
+def _claim_of(write: Write) -> bytes:
     """Return a value that a request shares with its retries and with no other request; empty without a request id."""
-    identity = call.guess()
+    identity = write.call.guess()
     return identity and hashlib.sha256(identity).digest()[:_CLAIM_BYTES]
 
 
-def _owns_pending_use(call: Call, known: AuthenticatedToken) -> bool:
-    pending = known.entry.pending_use
-    return bool(pending) and pending == (call.use_claim or _claim_of(call))
+def _owns_pending_use(write: Write, token: AuthenticatedToken) -> bool:
+    pending = token.entry.pending_use
+    return bool(pending) and pending == (write.use_claim or _claim_of(write))
 
 
-def _has_abandoned_use(call: Call, known: AuthenticatedToken) -> bool:
-    return bool(known.entry.pending_use) and not _owns_pending_use(call, known)
+def _has_abandoned_use(write: Write, token: AuthenticatedToken) -> bool:
+    return bool(token.entry.pending_use) and not _owns_pending_use(write, token)
 
 
-def _needs_confirmation(call: Call, admitted: Admitted) -> bool:
+def _needs_confirmation(write: Write, admitted: Admitted) -> bool:
     route = admitted.route
     writes = admitted.context.operation.writes and not route.spec.reads and route.spec.action is None
-    return writes and not call.caught_up and route.view_prefix.startswith("shared/")
+    return writes and not write.caught_up and route.view_prefix.startswith("shared/")
 
 
-def _acknowledges(call: Call, admitted: Admitted, response: Response) -> bool:
+def _acknowledges(write: Write, admitted: Admitted, response: Response) -> bool:
     """Return whether a response tells the client that replicated data is now as requested.
 
     A credential, a signature or a lookup does not: it is computed from this secondary's copy of the data, like a read.
     """
     if response.refusal or response.login or response.auth or response.lease or response.act:
         return False
-    if call.delegated_to_shared:  # a KV copy, move or restore; those within local mounts must work without the primary
+    if (
+        write.call.delegated_to_shared
+    ):  # a KV copy, move or restore; those within local mounts must work without the primary
         return True
     if admitted.context.operation is not Operation.UPDATE or (response.data is None and response.raw is None):
         return True

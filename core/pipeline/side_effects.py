@@ -22,7 +22,7 @@ from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders, schedule_check
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.table import find_mount_table
-from holdfast.core.pipeline.call import Admitted, Call, Intent
+from holdfast.core.pipeline.call import Admitted, Call, Evaluated, Intent
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.pipeline.deadline import Deadline
@@ -112,7 +112,6 @@ class SideEffectRunner:
         return await asyncio.shield(task)
 
     async def _act(self, call: Call, intent: Intent, response: Response) -> Response:
-        call.intent = None  # the next commit records the response
         call.deadline.sent = True  # a caller that times out does not know the outcome
         try:
             async with self._counted(intent):
@@ -126,12 +125,12 @@ class SideEffectRunner:
             await self._abort(call, intent, undo=True)
             raise
 
-        async def record(call: Call, txn: Transaction) -> Response:  # noqa: ARG001  (the form of a Step)
+        async def record(call: Call, txn: Transaction) -> Evaluated:  # noqa: ARG001  (the form of a Step)
             await self._record(intent, txn)
             result = msgspec.structs.replace(response, data={**(response.data or {}), **added}) if added else response
-            return result if intent.wrap is None else await intent.wrap(txn, result)
+            return Evaluated(result if intent.wrap is None else await intent.wrap(txn, result))
 
-        return await self._committer.commit(call, record)
+        return (await self._committer.commit(call, record)).response
 
     @contextlib.asynccontextmanager
     async def _counted(self, intent: Intent) -> AsyncIterator[None]:

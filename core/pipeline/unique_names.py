@@ -28,14 +28,14 @@ class UniqueNames:
         """Return the key of the lock that a write must hold from `check` until it has committed."""
         return f"{route.view_prefix}/{_name(route).lower()}"
 
-    async def check(self, txn: Transaction, route: Route, *, in_worker: bool) -> None:
+    async def check(self, txn: Transaction, route: Route, *, is_remote: bool) -> None:
         """Raise AlreadyExists if the name in a route's path is stored only in another letter case."""
         name, view = _name(route), txn.view(route.view_prefix)
         name_folders = getattr(self._engines.get(route.mount_type), "name_folders", None)
         folders = name_folders(route.path_spec.pattern) if name and name_folders else ()
         if any([await view.get(f"{folder}/{name}") is not None for folder in folders]):
             return
-        if in_worker:  # the locks are in the main process
+        if is_remote:  # the locks are in the leader's main process
             raise HandOver
         with view.listings(checked=False):
             is_taken = any([await find_spellings(view, folder, name) for folder in folders])

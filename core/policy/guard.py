@@ -1,7 +1,7 @@
 """Enforces the policy conditions that need a write: MFA codes, which are single-use, and approvals.
 
 The request's handler is replaced by one that checks these conditions first. An action or a stream is not a write, so it
-first sends the same request with `Request.leave` set, which runs the checks with a no-op handler.
+first sends the same request with `Request.authorize_only` set, which runs the checks with a no-op handler.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ async def _no_op(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: A
 def without_handler(admitted: Admitted) -> Admitted:
     """Return the request with a no-op handler, so that only its conditions are checked."""
     spec = dataclasses.replace(admitted.route.spec, handler=_no_op, writes=True, reads=False)
-    return Admitted(admitted.known, msgspec.structs.replace(admitted.route, spec=spec), admitted.context)
+    return Admitted(admitted.token, msgspec.structs.replace(admitted.route, spec=spec), admitted.context)
 
 
 def check_authorization(
@@ -88,7 +88,7 @@ async def enforce_conditions(
     node_id: the node that received the request. Raises PermissionDenied if an MFA code is missing.
     """
     conditions, methods, approvals = _requirements(decisions, operation)
-    token, request = admitted.known, call.request
+    token, request = admitted.token, call.request
     codes = await _codes(txn, token, call, methods)
     waits_s = min((item.waits_s for item in conditions if item.factors), default=0)
     handler, action = admitted.route.spec.handler, admitted.route.spec.action

@@ -8,9 +8,7 @@ the audit devices together, in request order.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from datetime import datetime
-from functools import partial
+from collections.abc import Awaitable, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, Never
 
@@ -22,8 +20,9 @@ from holdfast.core.audit.trail import AuditContext, AuditTrail, prehash
 from holdfast.core.mounts.router import parse_parameters
 from holdfast.core.pipeline import request_data
 from holdfast.core.pipeline.admission import Admission
-from holdfast.core.pipeline.call import Call
-from holdfast.core.pipeline.contexts import view_of
+from holdfast.core.pipeline.call import Admitted
+from holdfast.core.pipeline.contexts import run_handler
+from holdfast.core.pipeline.intake import Intake
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.reads.decision_cache import (
@@ -36,7 +35,7 @@ from holdfast.core.reads.decision_cache import (
     is_plain_read,
     put_response,
 )
-from holdfast.core.request import Operation, Request, Response
+from holdfast.core.request import Request, Response
 from holdfast.proto.errors import AuditFailed, Fatal, HoldfastError
 from holdfast.storage.transaction import Transaction
 
@@ -45,26 +44,37 @@ class _NeedsCall(Exception):
     """A coalesced read makes a subrequest or has an effect, which only its own audit trail can record."""
 
 
-class ReadBatch:
-    """The state of one batch. accept: creates the call for a request. begin: begins a transaction; raises Sealed."""
+class MustWrite(Exception):
+    """The request must take the write path on the leader.
 
-    def __init__(
-        self,
-        requests: Sequence[Request],
-        admission: Admission,
-        accept: Callable[[Request], Call],
-        begin: Callable[[], Transaction],
-        now: Callable[[], datetime],
-        node_id: str,
-    ) -> None:
+    Raised for a read whose token has a use limit, whose response is to be wrapped, or whose handler writes, and for an
+    UPDATE that turns out not to be read-only.
+    """
+
+
+async def run_read(request: Request, txn: Transaction, admitted: Admitted) -> Response:
+    """Run the handler of an authorized read, and cache its response if the engine allows that. Raises MustWrite."""
+    used = txn.used
+    response = await run_handler(txn, admitted)
+    if txn.writes and admitted.route.spec.reads:
+        raise MustWrite
+    assert not txn.writes, "a read handler wrote to storage"
+    needs_write = response.lease is not None or response.act is not None
+    assert not needs_write, "a read handler returned a lease or a side effect: its operation must declare `writes`"
+    if is_plain_read(request):
+        put_response(request, txn, admitted, response, used)
+    return response
+
+
+class ReadBatch:
+    """The state of one batch."""
+
+    def __init__(self, intake: Intake, admission: Admission, requests: Sequence[Request]) -> None:
         self.requests = requests
         self.responses: list[Response | HoldfastError | None] = [None] * len(requests)
         """The response to each read of the batch, in request order; None until that read is served."""
         self._admission = admission
-        self._accept = accept
-        self._begin = begin
-        self._now = now
-        self._node_id = node_id
+        self._begin, self._now, self._node_id = intake.committer.transaction, intake.runtime.now, intake.node_id
         self._cache_hits: list[tuple[int, AuditContext, str, Response | HoldfastError | None]] = []
         self._lines: list[tuple[int, AuditBroker, Sequence[bytes]]] = []
         self._begun: list[tuple[AuditBroker, Awaitable[bool]]] = []
@@ -98,7 +108,7 @@ class ReadBatch:
             return
         for (index, cached, audit_context, mount_type), stored in zip(hits, stored_values, strict=True):
             if stored is not None:
-                self._set_response(index, audit_context, cached.with_member(stored), mount_type)
+                self._set_response(index, audit_context, cached.with_field(stored), mount_type)
 
     def _find_responses(self, indexes: Sequence[int]) -> list[tuple[int, CachedResponse, AuditContext, str]]:
         """Return the index, response, audit state and mount type of each read with a cached decision and response."""
@@ -123,48 +133,8 @@ class ReadBatch:
             return None
         return decision, decision.audit_context_for(session, request, decision.namespace_path)
 
-    async def serve_cached_decisions(self, indexes: Sequence[int]) -> None:
+    def serve_cached_decisions(self, indexes: Sequence[int]) -> None:
         """Run the handlers of the reads whose authorization is cached. Raises Fatal.
-
-        A result is discarded if the stored state changed meanwhile.
-        """
-        admission, now = self._admission, self._decided_at
-        for index in indexes:
-            request = self.requests[index]
-            if not is_plain_read(request):
-                continue
-            if not self._txn.undisturbed:
-                self._txn = self._begin()
-            txn = self._txn
-            cached = admission.decision_cache.find(request, txn, now)
-            used = txn.used
-            if cached is None or cached.defaults is None:
-                continue
-            route = cached.admitted.route
-            subrequest = partial(self._subrequest, index, cached, txn)
-            context = admission.contexts.from_cached(
-                cached, request, txn, data=cached.defaults, now=now, elsewhere=subrequest
-            )
-            response: Response | HoldfastError
-            audited = None
-            try:
-                response = await route.spec.handler(context, view_of(txn, route))
-                audited = await prehash(cached.audit_context.hasher, response, cached.audit_context.clear_keys[1])
-            except Fatal:
-                raise
-            except HoldfastError as error:
-                response = error
-            except asyncio.CancelledError:
-                self._cache_hits.append((index, cached.audit_context, self._time, None))
-                raise
-            assert not txn.writes, "a read handler wrote to storage"
-            if txn.undisturbed:
-                if isinstance(response, Response):
-                    put_response(request, txn, cached, response, used)
-                self._set_response(index, cached.audit_context, response, route.mount_type, audited)
-
-    def serve_without_waiting(self, indexes: Sequence[int]) -> None:
-        """Run the handlers of unrelated clients' reads whose authorization is cached. Raises Fatal.
 
         A read is left unserved if its handler waits, writes or needs the request's own audit trail. No read can
         therefore delay another, and none needs a deadline.
@@ -175,7 +145,7 @@ class ReadBatch:
             serving = self._serve_coalesced(index)
             try:
                 awaited = serving.send(None)
-            except (StopIteration, _NeedsCall):
+            except (StopIteration, _NeedsCall, MustWrite):
                 continue
             if isinstance(awaited, asyncio.Future):
                 awaited.cancel()
@@ -183,25 +153,23 @@ class ReadBatch:
 
     async def _serve_coalesced(self, index: int) -> None:
         request, txn, now = self.requests[index], self._txn, self._decided_at
-        cached = self._admission.decision_cache.find(request, txn, now)
+        cached = None if request.request_id is not None else self._admission.decision_cache.find(request, txn, now)
         if cached is None or not cached.admitted.route.spec.coalesces or (data := _parameters(request, cached)) is None:
             return
-        route, audit_context, used = cached.admitted.route, cached.audit_context, txn.used
+        route, audit_context = cached.admitted.route, cached.audit_context
         context = self._admission.contexts.from_cached(
             cached, request, txn, data=data, now=now, elsewhere=_raise_needs_call, check_effect=_raise_needs_call
         )
         response: Response | HoldfastError
         audited = None
         try:
-            response = await route.spec.handler(context, view_of(txn, route))
+            response = await run_read(request, txn, Admitted(cached.admitted.token, route, context))
             audited = await prehash(audit_context.hasher, response, audit_context.clear_keys[1])
         except Fatal:
             raise
         except HoldfastError as error:
             response = error
         if not txn.writes:
-            if isinstance(response, Response) and not request.data:
-                put_response(request, txn, cached, response, used)
             self._set_response(index, audit_context, response, route.mount_type, audited)
 
     def _set_response(
@@ -216,24 +184,6 @@ class ReadBatch:
         if self.requests[index].lenient and isinstance(response, Response):
             response = msgspec.structs.replace(response, mount_type=mount_type)
         self.responses[index] = response
-
-    async def _subrequest(
-        self,
-        index: int,
-        cached: CachedDecision,
-        txn: Transaction,
-        operation: Operation,
-        path: str,
-        data: Mapping[str, Any],
-    ) -> Mapping[str, Any]:
-        """Run a handler's subrequest. The call is created only when it is needed."""
-        call = self._accept(self.requests[index])
-        call.trail.resume(cached.audit_context)
-        call.namespace_path = cached.namespace_path
-        try:
-            return await self._admission.subrequest(call, txn, cached.admitted.known, operation, path, data)
-        finally:
-            self.record(index, call.trail, call.trail.take_subrequest_lines())
 
     def record(self, index: int, trail: AuditTrail, lines: Sequence[bytes]) -> None:
         """Add the audit lines of an individually evaluated read to the batch."""

@@ -94,7 +94,7 @@ class ReadCoalescer:
             if await batch.begin_iteration(self._limiter):
                 await batch.serve_cached_responses(hits)
                 if len(hits) < len(waiting):
-                    batch.serve_without_waiting([n for n, (_, tier, _) in enumerate(waiting) if tier is Tier.DECISION])
+                    batch.serve_cached_decisions([n for n, (_, tier, _) in enumerate(waiting) if tier is Tier.DECISION])
         finally:
             batch.begin_recording()
         await batch.recorded()

@@ -160,16 +160,16 @@ class CachedResponse(NamedTuple):
     """
 
     response: Response
-    member: str
+    field: str
     key: bytes
     mount: object
-    ends: datetime | None
+    expires_at: datetime | None
 
-    def with_member(self, stored: bytes) -> Response:
+    def with_field(self, stored: bytes) -> Response:
         """Return the cached response with the secret data filled in, which is read from storage on every hit."""
         assert self.response.data is not None, "a cached response has data"
         data = self.response.data.copy()  # faster than {**data, ...}
-        data[self.member] = StoredJson(stored)
+        data[self.field] = StoredJson(stored)
         return msgspec.structs.replace(self.response, data=data)
 
     def __repr__(self) -> str:
@@ -193,16 +193,16 @@ class DecisionCache:
         Whether a write is a create or an update is checked on every hit. same_for_siblings: the decision is the same
         for all sibling paths, so one entry covers the folder.
         """
-        request, route, entry = call.request, admitted.route, admitted.known.entry
+        request, route, entry = call.request, admitted.route, admitted.token.entry
         if request.wrap_ttl_s or (route.spec.writes and not request.operation.writes):
             return
-        if call.settled is not None:  # a resumed request has no token, so its decision must not be reusable
+        if call.approval is not None:  # a resumed request has no token, so its decision must not be reusable
             return
-        if call.guarded or route.mount is None or entry.num_uses or call.importing:
+        if call.guarded or route.mount is None or entry.num_uses:
             return
         token_key = self.token_key(request.token)
         session = txn.cache_peek(token_key) if request.token else _NO_SESSION
-        if session is None or session.token is not admitted.known:
+        if session is None or session.token is not admitted.token:
             return  # the token or its identity has changed meanwhile
         blank = msgspec.structs.replace(
             admitted.context,
@@ -296,28 +296,28 @@ def find_decision(
     return shared or lookup(_decision_key(session, request, operation, request.path))
 
 
-def put_response(request: Request, txn: Transaction, cached: CachedDecision, response: Response, since: int) -> None:
+def put_response(request: Request, txn: Transaction, admitted: Admitted, response: Response, since: int) -> None:
     """Cache the response to a read without parameters, if the engine marked it as cacheable.
 
     since: the number of cached values that the transaction had used before the handler ran. The cached response depends
         only on the values used after that, not on those that authorized the request.
     """
-    stored, route = response.stored, cached.admitted.route
+    stored, route = response.stored, admitted.route
     if stored is None or response.data is None or not txn.cache_admits(_response_key(request)):
         return
-    member = response.data[stored.name]
-    if isinstance(member, StoredJson) and len(member.text) > LARGE_RECORD_BYTES:
+    secret = response.data[stored.name]
+    if isinstance(secret, StoredJson) and len(secret.text) > LARGE_RECORD_BYTES:
         return  # cache hits are served without yielding
     blank = msgspec.structs.replace(response, data={**response.data, stored.name: None}, stored=None)
     key = txn.physical(f"{txn.view(route.view_prefix).prefix}/{stored.path}")
-    mount = _mount_identity(cached.admitted)
+    mount = _mount_identity(admitted)
     txn.cache_put_result(_response_key(request), CachedResponse(blank, stored.name, key, mount, stored.ends), since)
 
 
 def find_response(request: Request, txn: Transaction, decision: SharedDecision, now: datetime) -> CachedResponse | None:
     """Return the cached response to a read that `decision` admits, or None."""
     cached: CachedResponse | None = txn.cache_get(_response_key(request))
-    if cached is None or cached.mount != decision.mount or (cached.ends is not None and cached.ends <= now):
+    if cached is None or cached.mount != decision.mount or (cached.expires_at is not None and cached.expires_at <= now):
         return None
     return cached
 

@@ -94,7 +94,7 @@ def access_of(admitted: Admitted, txn: Transaction, settled: Any, context: Calla
         path=route.fields["path"],
         folder=admitted.context.operation is Operation.LIST,
         decided_by=txn.revisions,
-        ends=admitted.known.ends,
+        ends=admitted.token.ends,
         context=context,
         settled=settled,
     )

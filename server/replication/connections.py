@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.replication import Replication
@@ -21,7 +22,7 @@ def connect_core(replication: Replication, proposing: InstrumentedConsensus, cor
         proposing.propose_remotely = shared_writes.propose
     proposing.find_duplicate = None if state_tracker.current is None else shared_writes.duplicate_of
     replication.folder_queues = core.write_queues
-    core.secondary.primary = shared_writes if serving_secondary else None
+    core.set_role(replace(core.role, primary=shared_writes if serving_secondary else None))
 
 
 def connect_watches(replication: Replication, raft: RaftNode, watches: Watches) -> None:

@@ -22,6 +22,7 @@ from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.core import Core
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin.names import paced
 from holdfast.core.watch import Watches
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unimplemented
@@ -230,12 +231,13 @@ class NodeReplication(Replication):
         state_tracker, proposing = self.state_tracker, self._proposing
         proposing.check = None if state_tracker.current is None else self.check
         proposing.check_read = self.check_read if state_tracker.secondary else None
-        self._core.check_retry = None if state_tracker.current is None else self.check_retry
-        if state_tracker.closed:
-            self._core.stop_serving(self.refuse, self.check_whole)
-        elif state_tracker.secondary:
-            self._core.stop_serving(self.check_serving, self.check_whole)
-        else:
-            self._core.stop_serving(None, None)
+        check_serving = self.refuse if state_tracker.closed else self.check_serving if state_tracker.secondary else None
+        self._core.set_role(
+            ClusterRole(
+                check_serving=check_serving,
+                check_tokens=None if check_serving is None else self.check_whole,
+                check_retry=None if state_tracker.current is None else self.check_retry,
+            )
+        )
         connect_core(self, proposing, self._core)
         self._watches.disturbed()

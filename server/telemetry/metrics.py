@@ -123,6 +123,11 @@ class Metrics:
 
     def _count_requests(self) -> None:
         self.forward_done = self._counter("forwards", "Requests forwarded to the leader, by outcome.", "outcome")
+        self.submission_done = self._counter(
+            "batch_submissions",
+            "Batches that this follower or its workers evaluated and sent to the leader, by outcome.",
+            "outcome",
+        )
         self.request_shed = self._counter(
             "requests_shed", "Requests without a valid token that were rejected because of overload, by lane.", "lane"
         )

@@ -4,35 +4,29 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable, Hashable, Iterable, Sequence
-from typing import Any, NoReturn
+from collections.abc import Callable, Hashable, Sequence
+from typing import Any
 
-import msgspec
-
-from holdfast.cluster.raft.consensus import Applied, Conflicted, Duplicate, Listener, Outcome, RoleListener
+from holdfast.cluster.raft.consensus import Listener, Outcome, RoleListener
 from holdfast.cluster.runtime import Runtime
 from holdfast.common import json_worker
 from holdfast.common.clock import elapsed_s
 from holdfast.common.json_codec import is_expensive_value
-from holdfast.core.mounts.router import MatchedPath
-from holdfast.core.network.report import Report
 from holdfast.core.pipeline import response_codec
-from holdfast.core.pipeline.call import HandOver
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.quotas.token_buckets import Limit, Refusal
-from holdfast.core.request import Operation, Request, Response
+from holdfast.core.request import Request, Response
 from holdfast.proto.errors import HoldfastError, NoLeader, Sealed
-from holdfast.server.forwarding import encode_request
+from holdfast.server.forwarding import encode_request, unpack_outcome
 from holdfast.server.workers.link import Link
-from holdfast.server.workers.routes import is_delegated
 from holdfast.storage.barrier import Barrier
-from holdfast.storage.batch import Batch, Precondition, Record
+from holdfast.storage.batch import Precondition, Record
 from holdfast.storage.keyring import Keyring
 
 RECENT_RECORDS_MAX, RECENT_RECORD_BYTES_MAX = 2048, 4096
 """The number and size of the records that a worker remembers. A request reads its records twice to validate them."""
 
-_FLAGS = ("node_retries", "counted", "authenticate_only")
+_FLAGS = ("node_retries", "authenticate_only")
 """The fields of a Request that matter within a node and that forwarding between nodes leaves out."""
 
 
@@ -62,10 +56,6 @@ class ConsensusProxy:
     def current(self) -> bool:
         """Return False, so that reads wait for a read barrier: a worker may not have seen the latest writes yet."""
         return False
-
-    def settled(self, keys: Iterable[bytes]) -> int | None:
-        """Return None: a worker cannot see pending Raft proposals, so its batches must keep all preconditions."""
-        return None
 
     def overdue(self) -> bool:
         """Return False: this process has no consensus timers."""
@@ -156,7 +146,6 @@ class MainProxy:
         self.accepts_batches = False
         self._barrier: Barrier | None = None
         self._sealed = False
-        self._reported_encryptions = 0
         link.handlers["keys"] = self._adopt_keys
 
     def barrier(self) -> Barrier:
@@ -178,9 +167,7 @@ class MainProxy:
             self._barrier = Barrier(keyring, self._runtime.random_bytes, fence=precondition, refresh=self._refresh_keys)
             return
         assert precondition is not None, "a rotated keyring is stored"
-        unreported = self._barrier.encryptions - self._reported_encryptions
-        self._barrier.adopt(keyring, precondition)  # a new key term resets the count
-        self._reported_encryptions = self._barrier.encryptions - unreported
+        self._barrier.adopt(keyring, precondition)
 
     async def _refresh_keys(self) -> None:
         await self._link.call("refresh_keys")
@@ -189,26 +176,23 @@ class MainProxy:
         """Wait until this process has been told of all that the node has applied. Raises if the node may not serve."""
         await self._link.call("synchronize")
 
-    def delegates(self, found: MatchedPath, operation: Operation) -> bool:
-        """Return whether a worker may run this operation."""
-        return is_delegated(found, operation)
-
     async def handle(self, request: Request) -> Response:
-        """Serve a request in the main process."""
+        """Serve a request that this worker has not looked at in the main process."""
+        return await self._send("handle", request)
+
+    async def hand_over(self, request: Request) -> Response:
+        """Serve a request that this worker has counted in the main process."""
+        return await self._send("hand_over", request)
+
+    async def _send(self, name: str, request: Request) -> Response:
         sent_s = elapsed_s()
         payload = await json_worker.run_if(is_expensive_value(request.data), encode_request, request)
-        flags = {name: True for name in _FLAGS if getattr(request, name)}
-        return await response_codec.decode_async(await self._link.call("handle", payload, sent_s, flags))
+        flags = {flag: True for flag in _FLAGS if getattr(request, flag)}
+        return await response_codec.decode_async(await self._link.call(name, payload, sent_s, flags))
 
-    async def commit(self, batch: Batch, lock_key: str, timeout_s: float) -> Outcome:
-        """Have the main process propose a batch, and report the encryptions since the previous batch."""
-        total = self.barrier().encryptions
-        encryptions, self._reported_encryptions = total - self._reported_encryptions, total
-        encoded = msgspec.msgpack.encode(batch)
-        outcome = await self._link.call("commit", encoded, lock_key, elapsed_s() + timeout_s, encryptions)
-        if outcome is None:
-            return Conflicted(b"")
-        return Applied(outcome) if isinstance(outcome, int) else Duplicate(outcome)
+    async def submit(self, submission: bytes, timeout_s: float, *, is_retried: bool) -> Outcome:
+        """Have the main process pass a batch to the leader."""
+        return unpack_outcome(await self._link.call("submit", submission, elapsed_s() + timeout_s, is_retried))
 
     async def start_chain(self, device: str, chain: str) -> None:
         """Record in the node's audit chain that a chain of this worker has started."""
@@ -234,11 +218,3 @@ class RateLimiterProxy(RateLimiter):
         """Take a token from all of these buckets or from none."""
         refusal = await self._link.call("take_tokens", buckets)
         return None if refusal is None else Refusal(*refusal)
-
-
-class ReportProxy(Report):
-    """Passes each request that a network rule denies or would deny to the main process, which records all denials."""
-
-    def note(self, *_denial: Any, **_mode: Any) -> NoReturn:
-        """Raise HandOver, so that the main process serves the request and records the denial."""
-        raise HandOver

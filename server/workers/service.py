@@ -6,11 +6,12 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 import msgspec
 
-from holdfast.cluster.raft.consensus import Applied, Consensus, Duplicate
+from holdfast.cluster.raft.consensus import Consensus
 from holdfast.common import json_worker
 from holdfast.common.clock import elapsed_s
 from holdfast.core.audit.devices import AuditDevices
@@ -21,17 +22,17 @@ from holdfast.core.quotas.token_buckets import Limit, Refusal
 from holdfast.core.request import Request, Response
 from holdfast.gateways.common.shedding import RETRY_AFTER_MS, WAITING_MAX, Lane
 from holdfast.proto.errors import Overloaded, Unavailable
-from holdfast.server.forwarding import decode_request
+from holdfast.server.forwarding import decode_request, pack_outcome
 from holdfast.server.workers.link import Link
 from holdfast.storage.barrier import Barrier
-from holdfast.storage.batch import Batch, Record
+from holdfast.storage.batch import Record
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.transaction import Transaction
 
 _NOTICEABLE_WAIT_S = 1.0
 """A request that waited longer than this for the main process has the wait added to the age of its request id."""
 
-_decode_batch = msgspec.msgpack.Decoder(Batch).decode
+Handle = Callable[[Request], Awaitable[Response]]
 
 
 def _unauthenticated_lane() -> Lane:
@@ -42,7 +43,7 @@ def _unauthenticated_lane() -> Lane:
 class NodeParts:
     """The components of the main process that all workers use.
 
-    handle: serves a request like `Core.handle`.
+    handle, hand_over: serve a request like `Core.handle` and `Core.handle_for_worker`.
     read: returns a record like `Consensus.get`, without yielding to the event loop.
     barrier: returns the open barrier after checking quorum contact; raises Sealed.
     clock_offset_s: returns `ClusterClock.offset_s`.
@@ -50,7 +51,8 @@ class NodeParts:
     """
 
     core: Core
-    handle: Callable[[Request], Awaitable[Response]]
+    handle: Handle
+    hand_over: Handle
     consensus: Consensus
     read: Callable[[bytes], Record | None]
     barrier: Callable[[], Barrier]
@@ -78,8 +80,9 @@ class WorkerService:
             "synchronize": self._synchronize,
             "read_barrier": self._read_barrier,
             "refresh_keys": self._refresh_keys,
-            "commit": self._commit,
-            "handle": self._handle,
+            "submit": self._submit,
+            "handle": partial(self._handle, parts.handle),
+            "hand_over": partial(self._handle, parts.hand_over),
             "take_tokens": self._take_tokens,
             "start_chain": self._start_chain,
             "end_chain": self._end_chain,
@@ -129,8 +132,7 @@ class WorkerService:
         """Raise unless this node may serve. The worker receives the result after all changes applied so far."""
         self._send_keys()
         self._send_clock()
-        if (refuse := self._parts.core.refuse) is not None:
-            refuse()
+        self._parts.core.check_serving()
 
     def _read_barrier(self, timeout_s: float) -> Coroutine[Any, Any, None] | None:
         self._synchronize()
@@ -140,20 +142,13 @@ class WorkerService:
         await self._parts.consensus.read_barrier(timeout_s=timeout_s)
         self._synchronize()
 
-    async def _commit(self, batch: bytes, lock_key: str, deadline_s: float, encryptions: int) -> int | bytes | None:
-        """Propose a batch. Return its revision, the recorded response of a duplicate, or None after a conflict."""
+    async def _submit(self, submission: bytes, deadline_s: float, is_retried: bool) -> int | bytes | None:  # noqa: FBT001
         self._send_keys()
-        self._barrier.count_encryptions(encryptions)
-        match await self._parts.core.commit_for_worker(_decode_batch(batch), lock_key, _remaining_s(deadline_s)):
-            case Applied(revision):
-                return revision
-            case Duplicate(response):
-                return response
-            case _:
-                return None
+        link = self._parts.core.leader_link
+        return pack_outcome(await link.submit(submission, _remaining_s(deadline_s), is_retried=is_retried))
 
-    async def _handle(self, payload: bytes, sent_s: float, flags: dict[str, bool]) -> bytes:
-        """Serve a request that the worker has handed over. flags: the fields that forwarding does not carry."""
+    async def _handle(self, serve: Handle, payload: bytes, sent_s: float, flags: dict[str, bool]) -> bytes:
+        """Serve a request of the worker. flags: the fields that forwarding does not carry."""
         parts = self._parts
         request = await json_worker.parse(payload, lambda: decode_request(payload, forwarded_by=""))
         known = request.token and await parts.core.inspector.knows_token(request.token, request.remote_address)
@@ -167,7 +162,7 @@ class WorkerService:
             request_id = idempotency.aged(request_id, waited_s)
         timeout_s = _remaining_s(sent_s + request.timeout_s)
         request = msgspec.structs.replace(request, timeout_s=timeout_s, request_id=request_id, **flags)
-        return await response_codec.encode_async(await parts.handle(request))
+        return await response_codec.encode_async(await serve(request))
 
     async def _take_tokens(self, buckets: Sequence[Any]) -> Refusal | None:
         return await self._parts.rate_limiter.take([(tuple(key), Limit(*limit)) for key, limit in buckets])

@@ -18,6 +18,7 @@ import structlog
 
 import holdfast
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.pipeline.compatibility import leader_accepts_batches
 from holdfast.core.request import Request, Response
 from holdfast.gateways.asgi import App
 from holdfast.gateways.common.usage import Usage
@@ -28,7 +29,8 @@ from holdfast.server.workers.messages import Assignment, NodeHints
 from holdfast.server.workers.metrics import WorkerMetrics
 from holdfast.server.workers.process import PING_S, WorkerProcess
 from holdfast.server.workers.relay import serve_relayed
-from holdfast.server.workers.service import NodeParts, WorkerService
+from holdfast.server.workers.service import Handle, NodeParts, WorkerService
+from holdfast.storage.feature_level import SEAL_KEY, level_of
 
 EXIT_S = 2.0
 """How long a worker has to send its last responses and exit after sealing or draining. Then it is killed."""
@@ -81,13 +83,13 @@ class Supervisor:
     def attach(self, parts: NodeParts, *, app: App, ports: ClientPorts, leader_address: Callable[[], str]) -> None:
         """Connect the rest of the node. app: its gateways. leader_address: see `NodeHints`."""
 
-        def handle(request: Request) -> Awaitable[Response]:
+        def counted(serve: Handle, request: Request) -> Awaitable[Response]:
             self.metrics.handovers += 1
-            return parts.handle(request)
+            return serve(request)
 
-        self._parts = dataclasses.replace(parts, handle=handle)
+        handle, hand_over = partial(counted, parts.handle), partial(counted, parts.hand_over)
+        self._parts = dataclasses.replace(parts, handle=handle, hand_over=hand_over)
         self._app, self._ports, self._leader_address = app, ports, leader_address
-        parts.core.on_forget = self._forget
 
     def start(self) -> None:
         """Start the workers whenever the node is unsealed. Call this once the client ports are open."""
@@ -284,15 +286,18 @@ class Supervisor:
                 self._send_hints()
             self._spawn(self.collect_metrics())
 
-    def _forget(self) -> None:
+    def forget(self) -> None:
+        """Clear the caches of the workers."""
         for service in self._services.values():
             service.forget()
         self._send_hints()
 
     def _current_hints(self) -> NodeHints:
         loggers = logging.root.manager.loggerDict.items()
+        consensus, seal = self._parts.consensus, self._parts.read(SEAL_KEY)
+        has_route = consensus.leads() or leader_accepts_batches(level_of(None if seal is None else seal.value))
         return NodeHints(
-            accepts_batches=bool(self._parts.consensus.leader_term()) and self._parts.core.refuse is None,
+            accepts_batches=has_route and bool(consensus.leader_id()) and not self._parts.core.role.is_secondary,
             leader_address=self._leader_address(),
             log_levels={name: each.level for name, each in loggers if isinstance(each, logging.Logger) and each.level},
         )

@@ -108,7 +108,7 @@ class Worker:
             runtime=runtime,
             audit=device_settings(config.audit, config.node_id, assignment.own_paths, config.data_dir),
             on_audit_outage=self._report_audit_outage,
-            **core_settings(config),
+            settings=core_settings(config),
         )
         self._relay = Relay(link)
         self._local = self._wire_gateways()

@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Unpack, cast
+from typing import Any, cast
 
 from holdfast.cluster.drill import DRILL_KEY
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.assembly import Guards, Plugins, Settings
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.table import TABLE_PATH
 from holdfast.core.background.suspension import SuspensionDetector
@@ -22,10 +23,10 @@ from holdfast.core.request import Consistency, Request, Response
 from holdfast.core.tokens.access_keys import Signer
 from holdfast.proto.errors import HoldfastError, Sealed
 from holdfast.server.audit_settings import DeviceSettings
-from holdfast.server.config import CoreSettings
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.server.workers.link import Link
-from holdfast.server.workers.proxies import ConsensusProxy, MainProxy, RateLimiterProxy, ReportProxy
+from holdfast.server.workers.proxies import ConsensusProxy, MainProxy, RateLimiterProxy
+from holdfast.server.workers.routes import worker_methods
 from holdfast.storage.transaction import Transaction
 
 
@@ -46,7 +47,7 @@ class WorkerCore:
         runtime: Runtime,
         audit: DeviceSettings,
         on_audit_outage: Callable[[], None],
-        **settings: Unpack[CoreSettings],
+        settings: Settings,
     ) -> None:
         self.main = main = MainProxy(link, worker, runtime)
         self.suspension = SuspensionDetector(runtime.monotonic)
@@ -62,27 +63,28 @@ class WorkerCore:
             main=main,
         )
         network = NetworkGuard(runtime=runtime, event=lambda name, **data: self._spawn(self._audit.event(name, data)))
-        network.report = ReportProxy()
         self._core = Core(
             node_id=node_id,
             consensus=self._consensus,
             barrier=main.barrier,
-            engines=engines,
-            forwarder=cast("Forwarder", None),  # only the main process contacts other nodes
-            audit=self._audit,
             runtime=runtime,
-            rate_limiter=RateLimiterProxy(link, runtime=runtime, on_refused=metrics.rate_limit_refused),
-            lease_quotas=LeaseQuotas(self._consensus, barrier=main.barrier, runtime=runtime),
-            network=network,
-            waited_s=self.suspension.waited_s,
+            audit=self._audit,
+            plugins=Plugins(engines=engines, methods=worker_methods()),
+            guards=Guards(
+                rate_limiter=RateLimiterProxy(link, runtime=runtime, on_refused=metrics.rate_limit_refused),
+                lease_quotas=LeaseQuotas(self._consensus, barrier=main.barrier, runtime=runtime),
+                network=network,
+                waited_s=self.suspension.waited_s,
+            ),
+            settings=settings,
+            forwarder=cast("Forwarder", None),  # only the main process contacts other nodes
             main=main,
-            **settings,
+            on_forget=proxy.forget,
         )
         self.knows_token = self._core.inspector.knows_token
         self.get_http_settings = self._core.inspector.get_http_settings
         self.is_vault_mode = self._core.inspector.is_vault_mode
         self._consensus.subscribe(self._applied)
-        self._core.on_forget = proxy.forget
         link.handlers["forget"] = self._core.forget
 
     async def handle(self, request: Request) -> Response:

@@ -177,8 +177,8 @@ def test_the_default_health_checks_of_haproxy_pass(site: Site) -> None:
 def test_the_leader_audits_the_client_address_and_headers_of_a_forwarded_write(site: Site, frontend: str) -> None:
     site.write("sys/config/auditing/request-headers/X-Trace")
     site.call("direct", "sys/config/auditing/request-headers")  # the follower has applied the write
-    path = f"secret/data/{frontend}"
-    assert site.call(frontend, path, {"data": {"a": 1}}, **{"X-Forwarded-For": "192.0.2.1", "X-Trace": "t"})[0] == 200
+    path, headers = f"secret/metadata/{frontend}", {"X-Forwarded-For": "192.0.2.1", "X-Trace": "t"}
+    assert site.call(frontend, path, {"max_versions": 2}, **headers)[0] == 204  # only the leader evaluates this path
     [audited] = site.find_audited(path)
     assert (audited["remote_address"], audited["headers"]) == (CLIENT, {"x-trace": ["t"]})
     assert audited["forwarded_from"]

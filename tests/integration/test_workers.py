@@ -225,7 +225,7 @@ def test_workers_serve_a_point_in_time_restore_from_history_and_from_a_snapshot(
     assert [each.get("earlier") for each in connections] == ["good"] * WORKERS
 
 
-def test_the_workers_of_a_follower_read_current_data_and_forward_writes(running, node, connections) -> None:
+def test_the_workers_of_a_follower_read_current_data_and_evaluate_writes_and_logins(running, node, connections) -> None:
     # The leader abandons a transfer if its successor is slow.
     eventually(lambda: connections[0].send("POST", "sys/step-down")[0] in (200, 204), "it steps down", every_s=0.2)
     leader = eventually(lambda: (leader := running.cluster.leader()) is not node and leader, "another node leads")
@@ -234,8 +234,24 @@ def test_the_workers_of_a_follower_read_current_data_and_forward_writes(running,
             for value in range(10):
                 client.kv.put("followed", {"value": value})
                 assert [connection.get("followed") for connection in connections] == [value] * WORKERS
-            connections[0].put("followed", "forwarded")
-            assert client.kv.get("followed").data == {"value": "forwarded"}
+            connection, files = connections[0], audit_files(running)
+            connection.ok("POST", "sys/auth/remote", {"type": "approle"})
+            connection.ok("POST", "auth/remote/role/app", {"token_ttl": "1h"})
+            login = connection.ok("GET", "auth/remote/role/app/role-id")["data"]
+            login["secret_id"] = connection.ok("POST", "auth/remote/role/app/secret-id")["data"]["secret_id"]
+
+            def is_evaluated_by_a_worker() -> bool:
+                """A worker hands its writes over until it has heard of the new leader, and while its node lags."""
+                before = len(audited_paths(running.cluster.directory / f"{leader.node_id}.log"))
+                connection.put("followed", "remote")
+                token = connection.ok("POST", "auth/remote/login", login, token="")["auth"]["client_token"]
+                connection.ok("POST", "auth/token/renew-self", token=token)
+                paths = audited_paths(running.cluster.directory / f"{leader.node_id}.log")[before:]
+                return not {"secret/data/followed", "auth/remote/login", "auth/token/renew-self"} & set(paths)
+
+            eventually(is_evaluated_by_a_worker, "the leader sees only batches")
+            assert any("auth/remote/login" in audited_paths(worker_file) for worker_file in files[1:])
+            assert client.kv.get("followed").data == {"value": "remote"}
     finally:
         lead(running, node)
 

@@ -14,6 +14,7 @@ from mutants import (
     logins,
     membership,
     permissions,
+    remote_writes,
     replication,
     seal,
     secondaries,
@@ -41,4 +42,5 @@ MUTANTS: tuple[Mutant, ...] = (
     *secondaries.MUTANTS,
     *failover.MUTANTS,
     *workers.MUTANTS,
+    *remote_writes.MUTANTS,
 )

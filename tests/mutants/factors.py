@@ -68,7 +68,7 @@ MUTANTS = (
         "factors_approved_before_the_policy_changed",
         "an approval outlives a stricter policy",
         "core/pipeline/admission.py",
-        "            check_authorization(call.settled, decisions, operation.value)\n",
+        "            check_authorization(call.approval, decisions, operation.value)\n",
         "            pass\n",
         _condition("a_write_happens_when_it_is_approved_and_by_what_holds_then"),
     ),

@@ -14,6 +14,7 @@ from support.local_consensus import LocalConsensus
 from holdfast.auth.approle import ApproleMethod
 from holdfast.auth.userpass import UserpassMethod
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.assembly import Guards, Plugins, Settings
 from holdfast.core.audit import AuditBroker, AuditEntry, AuditSource
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.background.housekeeping import Housekeeper
@@ -74,6 +75,9 @@ class CoreNode:
         default_ttl_s: int = 0,
         cache_bytes: int = BUDGET_BYTES,
         check_disk_space: Callable[[], None] = lambda: None,
+        check_fence: Callable[[], None] = lambda: None,
+        submitter: Any = None,
+        on_forget: Callable[[], object] = lambda: None,
         check_side_effects: Callable[[], None] = lambda: None,
     ) -> None:
         self.consensus = consensus or LocalConsensus()
@@ -96,24 +100,33 @@ class CoreNode:
             node_id=self.consensus.node_id,
             consensus=self.consensus,
             barrier=self.open_barrier,
-            engines=served,
-            methods={method.type: method for method in (UserpassMethod(), ApproleMethod(), *methods)},
-            forwarder=self.forwarder,
-            audit=audit or AuditBroker(()),
-            audit_search=audit_search,
-            system=system,
             runtime=self.runtime,
-            policy=policy,
-            limits=limits,
-            rate_limiter=rate_limiter,
-            lease_quotas=self.lease_quotas,
-            network=network,
-            longest_ttl_s=longest_ttl_s,
-            default_ttl_s=default_ttl_s,
-            cache_bytes=cache_bytes,
-            check_disk_space=check_disk_space,
-            check_side_effects=check_side_effects,
-            waited_s=lambda: self.waited_s,
+            audit=audit or AuditBroker(()),
+            plugins=Plugins(
+                engines=served,
+                methods={method.type: method for method in (UserpassMethod(), ApproleMethod(), *methods)},
+                system=system,
+                audit_search=audit_search,
+            ),
+            guards=Guards(
+                lease_quotas=self.lease_quotas,
+                network=network or NetworkGuard(runtime=self.runtime),
+                rate_limiter=rate_limiter,
+                policy=policy,
+                check_disk_space=check_disk_space,
+                check_fence=check_fence,
+                check_side_effects=check_side_effects,
+                waited_s=lambda: self.waited_s,
+            ),
+            settings=Settings(
+                longest_ttl_s=longest_ttl_s,
+                default_ttl_s=default_ttl_s,
+                cache_bytes=cache_bytes,
+                limits=limits or Limits(),
+            ),
+            forwarder=self.forwarder,
+            submitter=submitter,
+            on_forget=on_forget,
         )
 
     def open_barrier(self) -> Barrier:

@@ -22,9 +22,11 @@ from holdfast.cluster.peer.calls import Handler
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
+from holdfast.core.assembly import Guards, Plugins, Settings
 from holdfast.core.audit import AuditBroker
 from holdfast.core.core import Core
 from holdfast.core.mounts.router import SystemMount
+from holdfast.core.network.guard import NetworkGuard
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.watch import Watches
 from holdfast.engines.kv.engine import KvEngine
@@ -147,12 +149,15 @@ class FrontEndNode:
             node_id=consensus.node_id,
             consensus=consensus,
             barrier=lambda: self.seal.barrier,
-            engines={"kv": KvEngine()},
+            plugins=Plugins(engines={"kv": KvEngine()}, system=self.operator_mounts()),
             forwarder=PeerForwarder(self.port, self.metrics),
             audit=AuditBroker(()),
-            system=self.operator_mounts(),
+            settings=Settings(),
             runtime=runtime,
-            lease_quotas=LeaseQuotas(consensus, barrier=lambda: self.seal.barrier, runtime=runtime),
+            guards=Guards(
+                lease_quotas=LeaseQuotas(consensus, barrier=lambda: self.seal.barrier, runtime=runtime),
+                network=NetworkGuard(runtime=runtime),
+            ),
         )
         self.watches = Watches(
             consensus,

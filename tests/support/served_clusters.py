@@ -11,6 +11,7 @@ from support.keyed_clusters import KeyedCluster
 from support.kv_rig import SavedSnapshots
 
 from holdfast.cluster.raft.consensus import Outcome
+from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import Engine
 from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.server.replication.filters import PathFilters
@@ -37,7 +38,9 @@ class ServedCluster(CoreNode):
             check_side_effects=self.replication.fence.check_side_effects,
         )
         consensus.check, consensus.check_read = self.replication.check, self.replication.check_read
-        self.core.stop_serving(self.replication.check_serving, self.replication.check_whole)
+        self.core.set_role(
+            ClusterRole(check_serving=self.replication.check_serving, check_tokens=self.replication.check_whole)
+        )
         self.replication.amend_filters = self.filters.amend
 
     def open_barrier(self) -> Barrier:

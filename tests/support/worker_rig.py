@@ -11,6 +11,7 @@ from typing import Any
 from support.core_node import CoreNode
 
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.assembly import Settings
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.engine import audit_mounts
 from holdfast.core.quotas.limiter import RateLimiter
@@ -48,10 +49,15 @@ class WorkerRig:
         self._device_settings = device_settings(audit or AuditSettings(), "node", protected)
         self.audit = AuditDevices(**self._device_settings, node_id="node", runtime=runtime)
         self._limiter = RateLimiter(runtime=Runtime(monotonic=lambda: 0.0))
-        self.node = CoreNode(audit=self.audit, system=audit_mounts(self.audit), rate_limiter=self._limiter, **settings)
+        self.node = CoreNode(
+            audit=self.audit,
+            system=audit_mounts(self.audit),
+            rate_limiter=self._limiter,
+            on_forget=lambda: [worker.service.forget() for worker in self.workers],
+            **settings,
+        )
         self.handed_over: list[Request] = []
         self.workers: list[RigWorker] = []
-        self.node.core.on_forget = lambda: [worker.service.forget() for worker in self.workers]
 
     async def add_worker(self) -> None:
         """Connect another worker."""
@@ -62,13 +68,14 @@ class WorkerRig:
         worker.inbound, _ = await loop.create_unix_connection(lambda: worker.link, sock=far)
         worker.core = WorkerCore(
             worker.link,
-            node_id="node",
+            node_id=node.consensus.node_id,
             worker=len(self.workers) + 1,
             engines=worker_engines(hsm=False),
             metrics=Metrics(version="0"),
             runtime=node.runtime,
             audit=self._device_settings,
             on_audit_outage=lambda: None,
+            settings=Settings(),
         )
         worker.core.main.accepts_batches = True
         worker.service = WorkerService(ours, self.create_parts())
@@ -80,6 +87,7 @@ class WorkerRig:
         return NodeParts(
             core=self.node.core,
             handle=self._handle,
+            hand_over=self._hand_over,
             consensus=self.node.consensus,
             read=self._read,
             barrier=self.node.open_barrier,
@@ -90,6 +98,10 @@ class WorkerRig:
     async def _handle(self, request: Request) -> Response:
         self.handed_over.append(request)
         return await self.node.core.handle(request)
+
+    async def _hand_over(self, request: Request) -> Response:
+        self.handed_over.append(request)
+        return await self.node.core.handle_for_worker(request)
 
     def _read(self, key: bytes) -> Any:
         return self.node.consensus.records.get(key)

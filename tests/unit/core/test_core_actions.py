@@ -15,6 +15,7 @@ from holdfast.cluster.raft.consensus import Role
 from holdfast.core.audit import AuditBroker
 from holdfast.core.mounts.router import Router, SystemMount
 from holdfast.core.pipeline import node_operations as actions
+from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import Operation, PathSpec, Response, Text
 from holdfast.core.plugin.contract import ActionContext, Guard, act
 from holdfast.core.request import Request
@@ -364,6 +365,6 @@ async def test_an_action_that_is_sent_again_is_done_where_it_would_be_forgotten_
     def forgotten(_age_ms: int) -> None:
         raise NotFound("a write would be refused")
 
-    node.core.check_retry = forgotten
+    node.core.set_role(ClusterRole(check_retry=forgotten))
     again = request_id(1, age_ms=7)
     assert await node.ask("update", "sys/levers/cluster", {"name": "a"}, request_id=again) == {"times": 1}

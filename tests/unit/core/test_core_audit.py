@@ -369,7 +369,7 @@ async def test_a_read_that_nobody_waits_for_any_more_is_recorded_all_the_same(to
     await reached.wait()
     reading.cancel()
     await asyncio.wait([reading])
-    await node.core._audit.close()
+    await node.core._intake.audit.close()
     assert device.turns == [[("request", "r")]]
 
 
@@ -399,5 +399,5 @@ async def test_close_waits_for_what_is_under_way() -> None:
     slow = Recording("slow")
     node, _ = await audited(Recording("quick"), slow)
     await node.ask("read", "sys/mounts")
-    await node.core._audit.close()
+    await node.core._intake.audit.close()
     assert len(slow.entries) == 2

@@ -202,7 +202,7 @@ async def test_an_engine_is_asked_again_only_when_what_its_answer_followed_from_
         return answers[0], shelf.asked - before
 
     await node.ask("update", "n/book", {"value": "1"})
-    assert await read() == ({"book": StoredJson(b"1"), "label": ""}, 2)  # once to decide, once to keep the answer
+    assert await read() == ({"book": StoredJson(b"1"), "label": ""}, 1)
     await node.ask("update", "n/book", {"value": "2"})
     assert await read() == ({"book": StoredJson(b"2"), "label": ""}, 0)
     await node.ask("update", "n/label", {"value": "new"})

@@ -10,9 +10,9 @@ from support.local_consensus import Fault, LocalConsensus
 from support.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Role
-from holdfast.core.core import LEADER_WAIT_S
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.pipeline.call import Limits
+from holdfast.core.pipeline.intake import LEADER_WAIT_S
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.request import Consistency, Request
@@ -108,7 +108,7 @@ async def test_a_sealed_leader_is_given_time_to_hand_over_and_no_more() -> None:
     assert len(way.forwarded) == 3
 
     _, follower, way = await pair(*[Sealed("sealed")] * 100)
-    follower.core._limits = Limits(hand_over_s=0.02)
+    follower.core._dispatcher.limits = Limits(hand_over_s=0.02)
     with pytest.raises(Sealed):
         await follower.ask("update", "secret/data/x", PUT)
     assert 1 <= len(way.forwarded) < 100
@@ -142,7 +142,7 @@ async def test_a_leader_that_loses_leadership_at_the_proposal_forwards_to_the_ne
     leader, follower, _ = await pair()
     back = ToNode()
     back.target = follower
-    leader.core._forwarder = back
+    leader.core.leader_link._forwarder = back
 
     class Deposed:
         async def propose(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Any:
@@ -364,7 +364,7 @@ async def test_hot_keys_queue_instead_of_conflicting() -> None:
     answers = await asyncio.gather(*(node.ask("update", "secret/data/hot", PUT) for _ in range(50)))
     assert sorted(answer["version"] for answer in answers) == list(range(1, 51))
     assert len(node.consensus.proposed) == 50
-    assert len(node.core._writes._locks) == 0
+    assert len(node.core._dispatcher.local.locks) == 0
 
 
 async def test_too_many_waiters_for_one_object_are_refused_and_others_are_served() -> None:

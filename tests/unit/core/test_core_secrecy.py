@@ -111,7 +111,7 @@ async def test_no_failure_of_the_cluster_repeats_what_was_sent() -> None:
 async def test_no_repr_shows_a_secret_a_path_or_a_token() -> None:
     node = await CoreNode().bootstrap()
     request = Request(operation=Operation.UPDATE, path=PATH, data=BODY, token=f"hfs.{MARKER}")
-    call = node.core._accept(request)
+    call = node.core._intake.accept(request)
     context = HandlerContext(
         operation=Operation.READ,
         path=PATH,

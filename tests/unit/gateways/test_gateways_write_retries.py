@@ -1,6 +1,7 @@
 """A write over HTTP that is in flight during a leader change is retried by the node and takes effect once."""
 
 import asyncio
+import dataclasses
 import json
 import secrets
 import time
@@ -15,8 +16,8 @@ from support.local_consensus import Fault, LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.core.audit import AuditBroker
+from holdfast.core.pipeline.dispatch import UNKNOWN_OUTCOMES_MAX
 from holdfast.core.pipeline.idempotency import Recorder
-from holdfast.core.pipeline.write_retries import UNKNOWN_OUTCOMES_MAX
 from holdfast.core.request import Request, RequestId, Response
 from holdfast.gateways.asgi import Event
 from holdfast.gateways.azure.config import AzureConfig
@@ -158,10 +159,14 @@ async def test_a_rejected_retry_does_not_claim_that_nothing_changed() -> None:
 
 async def test_a_two_part_write_is_retried_only_if_every_node_can_complete_it() -> None:
     node = await CoreNode().bootstrap()
-    node.core.secondary.primary = SimpleNamespace(resumes_writes=True, reachable=True)
+    node.core.set_role(
+        dataclasses.replace(node.core.role, primary=SimpleNamespace(resumes_writes=True, reachable=True))
+    )
     node.consensus.fail_next(Fault.LOST_REPLY)
     assert (await vault(node, "POST", "auth/token/create", b"{}"))[0] == 200
-    node.core.secondary.primary = SimpleNamespace(resumes_writes=False, reachable=True)
+    node.core.set_role(
+        dataclasses.replace(node.core.role, primary=SimpleNamespace(resumes_writes=False, reachable=True))
+    )
     node.consensus.fail_next(Fault.LOST_REPLY, Fault.LOST_REPLY)
     assert (await vault(node, "POST", "auth/token/create", b"{}"))[0] == 504
     assert (await vault(node, "POST", "secret/data/x", PUT))[0] == 200

@@ -159,7 +159,7 @@ async def test_new_shares_in_force_get_out_even_if_their_outcome_is_not_audited(
         init = pb.RekeyInitRequest(secret_shares=1, skip_verification=not verify)
         nonce = (await node.call(node.keys.RekeyInit, init)).state.nonce
         await node.call(node.keys.RekeyUpdate, pb.RekeyUpdateRequest(nonce=nonce, share=shares[0]))
-        node.core._audit = AuditBroker([Full()])
+        node.core._intake.audit = AuditBroker([Full()])
         last = pb.RekeyUpdateRequest(nonce=nonce, share=shares[1])
         if verify:
             with pytest.raises(Refused) as refused:

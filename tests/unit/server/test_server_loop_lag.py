@@ -64,7 +64,7 @@ async def test_a_stall_is_logged_with_its_route_and_no_names(monkeypatch: pytest
         await asyncio.gather(*rig.monitor._reports)
     (line,) = (line for line in logs if line["event"] == "event_loop_stalled")
     assert (line["route"], line["operation"], line["request_id"]) == ("kv:data/{path...}", "update", "call-7")
-    assert line["code"][0] == "core.pipeline.committer._propose"
+    assert line["code"][0] == "core.pipeline.committer.order"
     assert not any(word in str(line) for word in ("payroll", "merger", "price", "hunter2", node.token))
     assert rig.stalls == 1
 

@@ -18,6 +18,9 @@ from holdfast.client.cli.audit_chain import Chains
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.clock import elapsed_s
+from holdfast.core.pipeline.allowlist import RENEWAL_METHODS, ROUTES
+from holdfast.core.pipeline.role import ClusterRole
+from holdfast.core.pipeline.submission import Submission, sign
 from holdfast.core.plugin import Operation
 from holdfast.core.request import Consistency
 from holdfast.engines.kv.engine import KvEngine
@@ -28,6 +31,7 @@ from holdfast.gateways.common.usage import Usage
 from holdfast.proto.errors import (
     AlreadyExists,
     AuditFailed,
+    FailedPrecondition,
     NoLeader,
     NoSpace,
     NotFound,
@@ -41,7 +45,7 @@ from holdfast.server.client_ports import ClientPorts
 from holdfast.server.config import ApiConfig, ClusterConfig, NodeConfig, TlsFiles
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.server.workers.metrics import WorkerMetrics, snapshot
-from holdfast.server.workers.routes import ROUTES, worker_engines
+from holdfast.server.workers.routes import worker_engines, worker_methods
 from holdfast.server.workers.supervisor import Supervisor
 from holdfast.storage.batch import Batch, Precondition, Put
 from holdfast.storage.transaction import Transaction
@@ -135,11 +139,11 @@ async def test_a_worker_serves_no_cached_read_while_its_node_may_not() -> None:
                 await read(worker)
             assert await read(worker, consistency=Consistency.STALE) == 1
         node.consensus.set_role(Role.LEADER)
-        node.core.stop_serving(refuse, None)
+        node.core.set_role(ClusterRole(check_serving=refuse, check_tokens=None))
         for request in (("read", SECRET), ("update", SECRET, value(2))):
             with pytest.raises(Unavailable, match="DR secondary"):
                 await worker.ask(*request)
-        node.core.stop_serving(None, None)
+        node.core.set_role(ClusterRole(check_serving=None, check_tokens=None))
         assert await read(worker) == 1
         node.sealed = True
         with pytest.raises(Sealed):
@@ -221,7 +225,7 @@ async def test_a_retry_at_another_worker_gets_the_first_response() -> None:
 async def test_a_batch_that_waited_past_its_deadline_is_not_proposed() -> None:
     async with worker_rig() as rig:
         with pytest.raises(Unavailable, match="deadline passed"):
-            await rig.workers[0].link.call("commit", b"\x90", "", elapsed_s() - 1, 0)
+            await rig.workers[0].link.call("submit", b"", elapsed_s() - 1, False)
         assert not rig.node.consensus.proposed
 
 
@@ -246,7 +250,7 @@ async def test_a_worker_follows_a_key_rotation_and_its_encryptions_are_counted()
         await worker.ask("update", SECRET, value(3))
         batch = node.consensus.proposed[-1]
         assert node.barrier.fence in batch.preconditions
-        assert node.barrier.encryptions - before == len(batch.puts) > 0
+        assert node.barrier.encryptions - before == len(batch.puts) + 1  # the proof is one more
         assert not rig.handed_over
 
 
@@ -263,16 +267,18 @@ async def test_a_route_that_is_not_listed_is_served_by_the_main_process() -> Non
         assert paths(rig) == ["sys/auth/approle", "auth/approle/role/app", "secret/config", SECRET, "nowhere/x"]
 
 
-def test_every_listed_route_exists_and_is_neither_a_login_nor_a_call_to_another_server() -> None:
+def test_every_listed_route_exists_and_needs_no_single_authority() -> None:
     engines = [*worker_engines(hsm=False).values(), KvEngine().variant({"version": "1"})]
     specs = {(engine.type, spec.pattern): spec for engine in engines for spec in engine.paths()}
+    specs |= {(f"auth/{name}", spec.pattern): spec for name, one in worker_methods().items() for spec in one.paths()}
     for engine, routes in ROUTES.items():
         for pattern, operations in routes.items() if engine != "auth/token" else ():
             spec = specs[engine, pattern]
             declared = [each for operation, each in spec.operations.items() if operation in operations]
             assert declared
-            assert not spec.unauthenticated
-            assert not any(each.alias or each.action or each.asks_outside for each in declared), pattern
+            assert spec.unauthenticated is (pattern == "login")
+            assert not any(each.alias or each.action or each.delegates for each in declared), pattern
+    assert worker_methods().keys() == RENEWAL_METHODS
     assert worker_engines(hsm=True).keys().isdisjoint({"transit", "pki"})
     assert Operation.DELETE not in ROUTES["kv"]["data/{path...}"]
 
@@ -466,8 +472,10 @@ async def test_the_listings_in_the_batch_of_a_worker_are_checked() -> None:
         txn.check_listings()
         await txn.list("shared/folder")
         txn.put("shared/folder/a", b"")
-        assert isinstance(await main.commit(txn.batch(), "", 10), Applied)
-        assert isinstance(await main.commit(txn.batch(), "", 10), Conflicted)
+        submission = Submission(txn.batch(), "", True, 1, 10, rig.node.time + 10)
+        payload = sign(submission, main.barrier(), rig.node.consensus.node_id)
+        assert isinstance(await main.submit(payload, 10, is_retried=False), Applied)
+        assert isinstance(await main.submit(payload, 10, is_retried=False), Conflicted)
 
 
 async def test_a_worker_hands_over_the_creation_of_a_name_that_must_be_unique() -> None:
@@ -477,3 +485,19 @@ async def test_a_worker_hands_over_the_creation_of_a_name_that_must_be_unique() 
         assert [request.unique_name for request in rig.handed_over] == [True]
         with pytest.raises(AlreadyExists, match="another letter case"):
             await rig.workers[0].ask("update", "secret/data/DB", value(1), unique_name=True)
+
+
+async def test_logins_renewals_and_token_creation_run_in_a_worker() -> None:
+    async with worker_rig() as rig:
+        worker, node = rig.workers[0], rig.node
+        await node.ask("update", "sys/auth/approle", {"type": "approle"})
+        await node.ask("update", "auth/approle/role/app", {"token_ttl": "1h"})
+        login = await node.ask("read", "auth/approle/role/app/role-id")
+        login["secret_id"] = (await node.ask("update", "auth/approle/role/app/secret-id"))["secret_id"]
+        auth = (await worker.core.handle(node.request("update", "auth/approle/login", login, token=""))).auth
+        await worker.ask("update", "auth/token/renew-self", token=auth["client_token"])
+        await worker.ask("update", "auth/token/create")
+        assert not rig.handed_over
+        await node.ask("delete", "auth/approle/role/app")
+        with pytest.raises(FailedPrecondition, match="no longer accepts"):
+            await worker.ask("update", "auth/token/renew-self", token=auth["client_token"])

@@ -1,0 +1,127 @@
+"""What the composition root gives to `Core`, and the system mounts that every core has."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from holdfast.core.access.engine import AccessAnalysisEngine
+from holdfast.core.access.evaluator import Services
+from holdfast.core.audit_search.cluster import ClusterSearch
+from holdfast.core.audit_search.engine import AuditSearchEngine
+from holdfast.core.audit_search.node import NodeSearch
+from holdfast.core.identity.mfa.logins import mfa_mounts
+from holdfast.core.imports.engine import ImportEngine
+from holdfast.core.leases.engine import lease_mounts
+from holdfast.core.logins.engine import lockout_mounts
+from holdfast.core.mounts.diagnostics import Diagnostics
+from holdfast.core.mounts.introspection import Introspection
+from holdfast.core.mounts.router import Router, SystemMount
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.stored_names import StoredNames
+from holdfast.core.mounts.system import system_mounts
+from holdfast.core.namespaces.engine import namespace_mounts
+from holdfast.core.network.engine import network_mounts
+from holdfast.core.network.guard import NetworkGuard
+from holdfast.core.network.matching import find_problem
+from holdfast.core.pipeline.call import Limits
+from holdfast.core.pipeline.intake import Intake
+from holdfast.core.plugin import Engine
+from holdfast.core.plugin.times import LONGEST_TTL_S
+from holdfast.core.policy import Policy
+from holdfast.core.policy.approvals import approval_mounts
+from holdfast.core.policy.engine import policy_mounts
+from holdfast.core.policy.imported import policy_import_mounts
+from holdfast.core.policy.passwords import password_mounts
+from holdfast.core.policy.store import StoredPolicies
+from holdfast.core.policy.validation import validation_mounts
+from holdfast.core.quotas.engine import quota_mounts
+from holdfast.core.quotas.leases import LeaseQuotas
+from holdfast.core.quotas.limiter import RateLimiter
+from holdfast.core.tokens.batch import BatchTokens
+from holdfast.core.vault_mode.engine import vault_mode_mount
+from holdfast.core.wrapping.engine import wrapping_mounts
+from holdfast.storage.cache import BUDGET_BYTES
+
+
+@dataclass(frozen=True, kw_only=True)
+class Plugins:
+    """What can be mounted."""
+
+    engines: Mapping[str, Engine]
+    methods: Mapping[str, Engine] = field(default_factory=dict)
+    system: Sequence[SystemMount] = ()
+    """The system mounts of the node, beside those of the core."""
+    audit_search: ClusterSearch | None = None
+    """Without it, a search of the audit logs finds no device that it can read."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Guards:
+    """What can reject or hold back a request."""
+
+    lease_quotas: LeaseQuotas
+    network: NetworkGuard
+    rate_limiter: RateLimiter | None = None
+    policy: Policy | None = None
+    """Replaces the stored policies."""
+    check_disk_space: Callable[[], None] = field(default=lambda: None)
+    """Raises NoSpace when secrets engines must not store more data."""
+    check_fence: Callable[[], None] = field(default=lambda: None)
+    """Raises Unavailable while this cluster must not write."""
+    check_side_effects: Callable[[], None] = field(default=lambda: None)
+    """Raises Unavailable while this cluster must not change external systems."""
+    waited_s: Callable[[], float] = field(default=lambda: 0.0)
+    """Returns how long a request may have waited unread (`SuspensionDetector`)."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Settings:
+    """The settings that the main process and the workers share."""
+
+    longest_ttl_s: int = LONGEST_TTL_S
+    default_ttl_s: int = 0
+    """0 means none."""
+    api_url: str = ""
+    """The URL that this node advertises to clients."""
+    cache_bytes: int = BUDGET_BYTES
+    limits: Limits = field(default_factory=Limits)
+
+
+def build_router(
+    plugins: Plugins, guards: Guards, intake: Intake, policies: StoredPolicies, batch: BatchTokens
+) -> Router:
+    """Return the router with all system mounts. Some of them describe the routes, so they use the router itself."""
+    engines, transaction = plugins.engines, intake.committer.transaction
+    search = plugins.audit_search or ClusterSearch(NodeSearch(intake.node_id, {}, transaction))
+
+    def mounts(router: Router) -> list[SystemMount]:
+        async def find_rule_problem(scope: Scope, path: str) -> str:
+            return await find_problem(transaction(), scope, path, router.patterns)
+
+        analysis = Services(policies, batch, search, router.find, router.mounted)
+        return [
+            *system_mounts(engines, plugins.methods, batch),
+            *password_mounts(),
+            *policy_import_mounts(),
+            *policy_mounts(policies, batch, router.find),
+            *lockout_mounts(),
+            *network_mounts(guards.network, intake.node_id, find_rule_problem),
+            *namespace_mounts(),
+            *lease_mounts(engines, guards.check_side_effects),
+            *AuditSearchEngine(search).mounts(),
+            *AccessAnalysisEngine(analysis).mounts(),
+            *validation_mounts(policies),
+            vault_mode_mount(analysis),
+            *quota_mounts(guards.lease_quotas),
+            *wrapping_mounts(),
+            *mfa_mounts(),
+            *approval_mounts(),
+            *Introspection(policies, router.mounted).mounts(),
+            *StoredNames(engines, router.find).mounts(),
+            *Diagnostics(router.mounted).mounts(),
+            *ImportEngine(lambda: intake.role().primary is not None).mounts(),
+            *plugins.system,
+        ]
+
+    return Router(engines, mounts, plugins.methods)

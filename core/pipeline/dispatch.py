@@ -1,0 +1,232 @@
+"""Decides where a write runs, and retries it across a leader change for clients that do not retry safely."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+import msgspec
+
+from holdfast.cluster.raft.consensus import Role
+from holdfast.core.pipeline import compatibility, idempotency
+from holdfast.core.pipeline.admission import Admission
+from holdfast.core.pipeline.call import Call, HandOver, Limits, MainProcess
+from holdfast.core.pipeline.intake import Intake
+from holdfast.core.pipeline.leader_link import LeaderLink
+from holdfast.core.pipeline.remote import RemoteWritePath
+from holdfast.core.pipeline.shield import Shield
+from holdfast.core.pipeline.write_path import WritePath, rejection_error
+from holdfast.core.request import Request, RequestId, Response
+from holdfast.proto.errors import (
+    SETTLING,
+    Fatal,
+    HoldfastError,
+    NamespaceLocked,
+    NoLeader,
+    NotLeader,
+    OutcomeUnknown,
+    PermissionDenied,
+    Sealed,
+    Unauthenticated,
+    Unavailable,
+)
+from holdfast.storage.cache import RecordCache
+from holdfast.storage.transaction import Transaction
+
+UNKNOWN_OUTCOMES_MAX = 3
+"""The maximum number of attempts of one write that may end with an unknown outcome.
+
+More of them indicate a fault that a leader change does not resolve.
+"""
+
+_UNDELIVERED = (NotLeader, NoLeader, Unavailable)
+"""Errors (these exact classes) after which a forwarded request was certainly not appended and may be retried."""
+
+_IS_AUDITED = "is-audited"
+"""The cache name of whether an audit device is enabled. Without one, a write saves the cost of its own task."""
+
+_REJECTED_BY = "rejected_by"
+"""The error detail that distinguishes the leader's own Unavailable from a request that never reached the leader."""
+
+
+@dataclass(kw_only=True, eq=False, repr=False)
+class Dispatcher:
+    """Runs a write on the leader's path or the remote path, or else passes it on. main: given in a worker process."""
+
+    intake: Intake
+    admission: Admission
+    local: WritePath
+    remote: RemoteWritePath
+    link: LeaderLink
+    main: MainProcess | None
+    shield: Shield
+    cache: RecordCache
+    limits: Limits
+    _client: bytes = b""
+    """The prefix of this node's request ids. Never logged or returned, so no client can fetch a recorded response."""
+    _sequence: Iterator[int] = field(default_factory=itertools.count)
+
+    async def write(self, call: Call, begun: Transaction | None = None) -> Response:
+        """Commit a write. begun: a transaction to continue, if its reads are still valid."""
+        request = call.request  # without the id that this process may generate
+        if request.as_stored:  # the response may be stored or forwarded
+            call.request = msgspec.structs.replace(request, as_stored=False)
+        try:
+            if (
+                request.node_retries
+                and request.request_id is None
+                and not request.authorize_only
+                and compatibility.can_retry_under_own_id(request, self.intake.role().primary)
+            ):
+                return await self._write_under_own_id(call, begun)
+            return await self._attempt(call, begun)
+        except HandOver:
+            return await self.hand_over(call, request)
+
+    async def hand_over(self, call: Call, request: Request) -> Response:
+        """Have the main process serve a request that this worker process has accepted and counted."""
+        assert self.main is not None, "only a worker process hands a request over"
+        return await self.main.hand_over(msgspec.structs.replace(request, timeout_s=call.deadline.remaining_s()))
+
+    async def _attempt(self, call: Call, begun: Transaction | None) -> Response:
+        """Commit here or through the leader. Retry until the deadline as long as nothing was appended."""
+        if self.main is not None:
+            if not (self.main.accepts_batches and _may_run_remotely(call)):
+                raise HandOver
+            return await self.commit(call, self.remote, begun)
+        node_id, clock = self.intake.node_id, asyncio.get_running_loop().time
+        may_submit, handed_over_at = _may_run_remotely(call), clock() + self.limits.hand_over_s
+        for attempt in itertools.count():
+            if await self._is_leader(call):
+                try:
+                    return await self.commit(call, self.local, begun)
+                except NotLeader:
+                    pass
+                except Unavailable as error:
+                    if call.request.forwarded_by and type(error) is Unavailable:
+                        error.details[_REJECTED_BY] = node_id
+                    raise
+            elif (leader_id := self.intake.consensus.leader_id()) == node_id:
+                pass  # just elected
+            elif call.request.forwarded_by:
+                raise NotLeader("this node is not the leader", details={"leader_id": leader_id})
+            elif not leader_id:
+                raise NoLeader("no leader is known: an election is in progress or quorum is lost; retry the request")
+            elif may_submit and await self.link.can_submit():
+                call.is_remote = True
+                try:
+                    return await self.commit(call, self.remote, begun)
+                except HandOver:
+                    may_submit, begun, handed_over_at = False, None, clock() + self.limits.hand_over_s
+                    continue
+                finally:
+                    call.is_remote = False
+            else:
+                try:
+                    return await self.link.forward(leader_id, call)
+                except Unavailable as error:
+                    if isinstance(error, Sealed) or _REJECTED_BY in error.details:
+                        # A sealed leader transfers leadership, and a new leader is fenced until its secondaries have
+                        # reported. If the condition lasts, the client needs the leader's reason.
+                        if clock() >= handed_over_at:
+                            raise
+                    elif type(error) not in _UNDELIVERED:
+                        raise
+            begun = None
+            await self.intake.committer.pause(call, attempt)
+            self.intake.gate()
+        raise AssertionError("unreachable code: the write retry loop ends only by returning or raising")
+
+    async def commit(self, call: Call, path: WritePath, begun: Transaction | None = None) -> Response:
+        """Commit a write and audit its outcome. Once an audited write is proposed, its caller cannot cancel it."""
+        intake = self.intake
+        if (is_audited := self.cache.value(_IS_AUDITED)) is None:
+            txn = intake.committer.transaction()
+            is_audited = (await intake.audit.current(txn)).active
+            txn.cache_put(_IS_AUDITED, is_audited)
+        if not is_audited:
+            return await intake.audited(call, path.commit(call, begun))
+        return await self.shield.run(lambda: intake.audited(call, path.commit(call, begun)), lambda: call.proposed)
+
+    async def _is_leader(self, call: Call) -> bool:
+        """Return whether this node is the leader. If so, it has applied everything committed in earlier terms."""
+        consensus = self.intake.consensus
+        if consensus.settled(()) is not None:  # equivalent to status(), at 1% of the cost
+            return True
+        if consensus.leader_id() != self.intake.node_id:
+            return False
+        status = consensus.status()
+        if status.role is Role.LEADER and not status.ready:
+            await consensus.read_barrier(timeout_s=call.deadline.remaining_s())
+        return status.role is Role.LEADER
+
+    async def _write_under_own_id(self, call: Call, begun: Transaction | None) -> Response:
+        """Commit a write that has no request id. Raises OutcomeUnknown only if no retry could establish the outcome."""
+        runtime = self.intake.runtime
+        self._client = self._client or runtime.random_bytes(idempotency.CLIENT_BYTES)
+        request_id, began_s = RequestId(self._client, next(self._sequence)), runtime.monotonic()
+        call.request, call.own_id = msgspec.structs.replace(call.request, request_id=request_id), True
+        try:
+            return await self._attempt(call, begun)
+        except OutcomeUnknown as unknown:
+            return await self._resolve(call, request_id, began_s, unknown)
+
+    async def _resolve(self, first: Call, request_id: RequestId, began_s: float, unknown: OutcomeUnknown) -> Response:
+        unknown_outcomes, retries = 1, itertools.count()
+        while unknown_outcomes < UNKNOWN_OUTCOMES_MAX:
+            try:
+                await self.intake.committer.pause(first, next(retries))  # raises Unavailable after the deadline
+                age_ms = max(1, round((self.intake.runtime.monotonic() - began_s) * 1000))
+                if age_ms > idempotency.RETRY_AGE_MS_MAX:
+                    break
+                return await self._retry(_repeat(first, msgspec.structs.replace(request_id, age_ms=age_ms)))
+            except NoLeader:
+                continue
+            except OutcomeUnknown:
+                unknown_outcomes += 1
+            except (Fatal, *SETTLING):
+                raise
+            except HoldfastError:
+                break  # this error says nothing about the earlier attempt
+        raise unknown
+
+    async def _retry(self, call: Call) -> Response:
+        """Return the recorded response of an earlier attempt, or else make another attempt.
+
+        The record is returned without authorizing the request again. The caller is still waiting for the attempt that
+        was authorized, and that attempt may have used up or revoked the token."""
+        intake = self.intake
+        await intake.until_current(call.deadline)
+        recorder = call.recorder(intake.gate())
+        assert recorder is not None, "a write is retried only under a request id"
+        recorded = await intake.consensus.duplicate_of(recorder.key)
+        if recorded is None:
+            return await (self._attempt(call, None) if self.main is None else self.hand_over(call, call.request))
+
+        async def replay() -> Response:
+            with contextlib.suppress(Unauthenticated, PermissionDenied, NamespaceLocked, HandOver):
+                await intake.committer.current(call, self.admission.identify)  # for the audit entries
+            call.committed = True
+            return await recorder.open(recorded)
+
+        response = await intake.audited(call, replay())
+        if response.refusal:
+            raise rejection_error(response)
+        return response
+
+
+def _may_run_remotely(call: Call) -> bool:
+    """Return False for what only the leader can judge: MFA codes, and a retry, whose record may have been lost."""
+    request = call.request
+    is_retry = request.request_id is not None and request.request_id.age_ms > 0
+    return not (call.from_worker or is_retry or request.mfa or request.authorize_only)
+
+
+def _repeat(first: Call, request_id: RequestId) -> Call:
+    """Return a new call for the same write, with the same deadline and its own audit entries."""
+    request = msgspec.structs.replace(first.request, request_id=request_id)
+    first.deadline.sent = False
+    return Call(request, first.deadline, first.trail.another(request), is_remote=first.is_remote, own_id=True)

@@ -1,0 +1,94 @@
+"""The login stage of a write: throttles attempts, and locks a name out after repeated failures."""
+
+from __future__ import annotations
+
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
+
+from holdfast.cluster.runtime import Runtime
+from holdfast.core.logins import lockout
+from holdfast.core.logins.lockout import NAMELESS_MAX, NAMELESS_OF_MOUNT_MAX, FailedLogins, LoginThrottle
+from holdfast.core.mounts.table import LockoutConfig
+from holdfast.core.pipeline.call import Admitted, Call
+from holdfast.core.pipeline.committer import Committer
+from holdfast.core.pipeline.contexts import view_of
+from holdfast.storage.transaction import Transaction
+
+
+@dataclass(slots=True, repr=False)
+class LoginAttempt:
+    """A login whose failures count toward a lockout."""
+
+    name: tuple[str, str]
+    """The mount accessor and the username."""
+    config: LockoutConfig
+    rejected: bool = False
+    """The handler rejected the credentials in the latest evaluation."""
+
+
+def has_user_lockout(admitted: Admitted) -> bool:
+    """Return whether a login is serialized or counted by name, which only the leader can do exactly."""
+    spec, mount = admitted.route.spec, admitted.route.mount
+    if mount is None or spec.alias is not None:
+        return mount is not None
+    config = mount.config.user_lockout
+    return spec.optional_lockout is not None and config is not None and not config.disabled
+
+
+class Logins:
+    """The throttles of unauthenticated requests, which are separate from those of writes, and the failure counts."""
+
+    def __init__(self, committer: Committer, runtime: Runtime) -> None:
+        self._committer = committer
+        self._runtime = runtime
+        self.failures = FailedLogins()
+        self._named = LoginThrottle()
+        self._nameless = LoginThrottle(of_mount_max=NAMELESS_OF_MOUNT_MAX, total_max=NAMELESS_MAX)
+
+    async def begin(
+        self, call: Call, txn: Transaction, admitted: Admitted, lock_key: str
+    ) -> tuple[LoginAttempt | None, AbstractAsyncContextManager[None] | None]:
+        """Return a request's attempt, if its failure counts, and the slot that it holds instead of an object lock."""
+        route, context, attempt = admitted.route, admitted.context, None
+        spec, mount = route.spec, route.mount
+        if mount is not None and has_user_lockout(admitted):
+            config, name = mount.config.user_lockout or lockout.DEFAULTS, ""
+            if spec.canonical_alias is not None:  # all names of one account share a count
+                async with self._named.acquire(mount.accessor, ""):
+                    name = await spec.canonical_alias(context, view_of(txn, route))
+            if spec.alias is not None:
+                name = name or spec.alias(context)
+                if name and spec.lockout and not config.disabled:
+                    attempt = LoginAttempt((mount.accessor, name), config)
+                return attempt, self._named.acquire(mount.accessor, name)
+            assert spec.optional_lockout is not None, "checked by has_user_lockout()"
+            attempt = LoginAttempt((mount.accessor, spec.optional_lockout(context)), config)
+        is_nameless = call.is_public and not call.unauthenticated
+        return attempt, self._nameless.acquire(route.view_prefix, lock_key) if is_nameless else None
+
+    async def check(self, call: Call, txn: Transaction, attempt: LoginAttempt) -> None:
+        """Raise PermissionDenied if the name is locked out."""
+        view = txn.view(lockout.lockout_prefix(call.namespace_path.scope))
+        await lockout.check(view, *attempt.name, self._runtime.now(), self.failures, attempt.config)
+        attempt.rejected = False
+
+    def count(self, call: Call, attempt: LoginAttempt) -> None:
+        """Count a failed login however its request ended. Otherwise a client could guess without limit by choosing a
+        deadline that passes between the rejection and the response.
+        """
+        if attempt.rejected:
+            self.failures.failed(*attempt.name, self._runtime.now().timestamp(), call.guess(), attempt.config)
+        elif call.committed:
+            self.failures.clear(*attempt.name)
+
+    async def lock_out(self, call: Call, attempt: LoginAttempt) -> None:
+        """Store a lockout after too many failures. If that fails, it applies on this node and is stored next time."""
+        name, now = attempt.name, self._runtime.now()
+        if not self.failures.reached(*name, now.timestamp(), attempt.config):
+            return
+
+        async def lock(call: Call, txn: Transaction) -> None:
+            lockout.record(txn.view(lockout.lockout_prefix(call.namespace_path.scope)), *name, now, attempt.config)
+
+        await self._committer.commit_change(call, lock)
+        self.failures.clear(*name)

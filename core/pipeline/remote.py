@@ -1,0 +1,140 @@
+"""The write path of a follower or a worker: evaluates an allowlisted write, and sends only its batch to the leader.
+
+It runs the leader's steps, and raises HandOver for everything that needs one authority, and after any rejection.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Protocol, TypeVar
+
+from holdfast.cluster.raft.consensus import Conflicted, Outcome
+from holdfast.core.mounts.table import mount_table
+from holdfast.core.pipeline.allowlist import RENEWAL_METHODS, is_listed
+from holdfast.core.pipeline.call import Admitted, Call, Evaluated, HandOver, Limits, Write
+from holdfast.core.pipeline.committer import Committer, Proposal, Step
+from holdfast.core.pipeline.intake import Intake
+from holdfast.core.pipeline.logins import LoginAttempt, has_user_lockout
+from holdfast.core.pipeline.submission import Submission, sign
+from holdfast.core.pipeline.write_path import WritePath
+from holdfast.core.request import Response
+from holdfast.proto.errors import Fatal, HoldfastError, OutcomeUnknown, Overloaded, Sealed
+from holdfast.storage.cache import RecordCache
+from holdfast.storage.transaction import Transaction
+
+T = TypeVar("T")
+
+CATCH_UP_S = 1.0
+"""How long a write waits for this process to catch up. A follower that lags further forwards its writes."""
+
+
+class Upstream(Protocol):
+    """Carries submissions to the leader: `LeaderLink` or `MainProcess`."""
+
+    async def submit(self, submission: bytes, timeout_s: float, *, is_retried: bool) -> Outcome:
+        """See `LeaderLink.submit`."""
+        ...
+
+
+class RemoteCommitter(Committer):
+    """Commits through the leader. Raises HandOver after a conflict, because the queues are there."""
+
+    def __init__(self, intake: Intake, cache: RecordCache, limits: Limits, upstream: Upstream) -> None:
+        super().__init__(intake.consensus, intake.gate, cache, intake.runtime, limits)
+        self._node_id = intake.node_id
+        self._upstream = upstream
+
+    async def catch_up(self, call: Call) -> None:
+        """Wait for all acknowledged writes, since not every read of a write is a precondition, and for the clock."""
+        await self._consensus.read_barrier(timeout_s=min(CATCH_UP_S, call.deadline.remaining_s()))
+
+    async def evaluate_optimistically(
+        self, call: Call, evaluate: Step[T], begun: Transaction | None = None
+    ) -> tuple[Transaction, T]:
+        """Evaluate once: the leader confirms a rejection."""
+        if begun is None or not await begun.unchanged():
+            begun = self.transaction()
+        return begun, await evaluate(call, begun)
+
+    def _settled_at(self, relied_on: Collection[bytes]) -> int | None:  # noqa: ARG002
+        return None  # only the leader sees pending proposals, so cached records are preconditions too
+
+    async def _send(self, call: Call, proposal: Proposal, timeout_s: float) -> Outcome:
+        barrier, request = self._gate(), call.request
+        encryptions, expires_s = barrier.unreported_encryptions + 1, self._runtime.wall_clock() + timeout_s
+        submission = Submission(
+            proposal.batch, proposal.lock_key, proposal.needs_entry, encryptions, timeout_s, expires_s
+        )
+        payload = sign(submission, barrier, self._node_id)
+        barrier.unreported_encryptions -= encryptions
+        try:
+            is_retried = request.node_retries and request.request_id is not None
+            outcome = await self._upstream.submit(payload, timeout_s, is_retried=is_retried)
+            if isinstance(outcome, Conflicted):
+                raise HandOver
+        except BaseException as error:
+            barrier.unreported_encryptions += encryptions  # the leader may not have counted them
+            if type(error) is HoldfastError:  # an internal error, possibly after the proposal
+                raise OutcomeUnknown("the write failed after it was sent to the leader: see the node's log") from None
+            raise
+        return outcome
+
+
+class RemoteWritePath(WritePath):
+    """Commits writes outside the leader's main process. A request that raises HandOver has changed nothing."""
+
+    _committer: RemoteCommitter
+
+    async def commit(self, call: Call, begun: Transaction | None) -> Response:
+        """Commit a request, or raise HandOver so that the leader decides it, and counts it if it fails."""
+        try:
+            return (await self._authorize_and_commit(Write(call), begun)).response
+        except (OutcomeUnknown, Fatal, Sealed, Overloaded):
+            raise
+        except HoldfastError:
+            if call.committed:
+                raise
+        raise HandOver
+
+    async def _first_admission(
+        self, write: Write, begun: Transaction | None
+    ) -> tuple[Transaction, tuple[Admitted, str]]:
+        """Authorize before catching up, so that a request for the leader does not wait. If the records that this read
+        change meanwhile, the request is authorized again.
+        """
+        call = write.call
+        txn, (admitted, lock_key) = await self._committer.evaluate_optimistically(call, self._admit_with_lock, begun)
+        if lock_key and call.is_public:  # a credential with a use limit
+            raise HandOver
+        await self._committer.catch_up(call)
+        if lock_key in self.locks:  # contended objects queue at the leader
+            raise HandOver
+        return txn, (admitted, lock_key)
+
+    async def _admit(self, call: Call, txn: Transaction) -> Admitted:
+        admitted = await super()._admit(call, txn)
+        route, token = admitted.route, admitted.token
+        # A follower's decision cache also holds routes that are not listed.
+        if not is_listed(route.endpoint, call.request.operation) or has_user_lockout(admitted):
+            raise HandOver
+        if route.endpoint == ("auth/token", "renew-self") and token.entry.mount:
+            method = (await mount_table(txn, token.scope)).by_uuid.get(token.entry.mount)
+            if method is None or method.type not in RENEWAL_METHODS:
+                raise HandOver
+        return admitted
+
+    async def _run(self, call: Call, txn: Transaction, admitted: Admitted) -> tuple[Admitted, Response]:
+        effective, result = await super()._run(call, txn, admitted)
+        if result.lease or result.act or result.follow_up or result.refusal or effective is not admitted:
+            raise HandOver
+        if result.login is not None and result.login.single_use is not None:
+            raise HandOver
+        return effective, result
+
+    async def _evaluate(
+        self, write: Write, login: LoginAttempt | None, txn: Transaction, admitted: Admitted
+    ) -> Evaluated:
+        evaluated = await super()._evaluate(write, login, txn, admitted)
+        if write.call.is_public and write.call.trail.issued_token is None:  # the login needs MFA
+            raise HandOver
+        return evaluated

@@ -1,0 +1,49 @@
+"""What a cluster's replication role means for its requests."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Protocol
+
+
+class Primary(Protocol):
+    """The primary cluster, as the leader of a performance secondary sees it."""
+
+    @property
+    def reachable(self) -> bool:
+        """Whether this secondary is currently receiving changes from its primary."""
+        ...
+
+    @property
+    def resumes_writes(self) -> bool:
+        """Whether every node of this cluster can finish, on a retry, a write that was only partly committed.
+
+        A performance secondary may commit a write in two parts: the replicated records on the primary, and its own
+        local records. Finishing such a write requires feature level 0.3.
+        """
+        ...
+
+    async def catch_up(self, *, timeout_s: float, mount: bytes = b"") -> None:
+        """Wait until this node has every write that the primary acknowledged before the call. Raise Unavailable, and
+        FailedPrecondition if the paths filter excludes the mount with this physical prefix."""
+        ...
+
+
+@dataclass(frozen=True, kw_only=True)
+class ClusterRole:
+    """The checks that a role adds. The defaults are those of a cluster without replication."""
+
+    check_serving: Callable[[], None] | None = None
+    """On a secondary: raises while the cluster serves no requests. Node operations, such as promotion, are exempt."""
+    check_tokens: Callable[[], None] | None = None
+    """Raises while the token data is unusable for node operations."""
+    check_retry: Callable[[int], None] | None = None
+    """Given the age of a retry in milliseconds, raises if the outcome of the first attempt may have been lost."""
+    primary: Primary | None = None
+    """None unless the cluster is a performance secondary."""
+
+    @property
+    def is_secondary(self) -> bool:
+        """Whether the cluster is a DR or performance secondary."""
+        return self.check_serving is not None or self.primary is not None

@@ -1,0 +1,100 @@
+"""The message in which a follower or a worker sends an evaluated batch to the leader, and the leader's checks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import msgspec
+
+from holdfast.cluster.raft.consensus import Conflicted, Outcome
+from holdfast.core.pipeline.committer import Proposal
+from holdfast.core.pipeline.intake import Intake
+from holdfast.core.pipeline.locks import KeyedLocks
+from holdfast.proto.errors import Corruption, Fatal, HoldfastError, OutcomeUnknown
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.batch import Batch
+from holdfast.storage.decoding import MALFORMED
+from holdfast.storage.envelope import OVERHEAD_BYTES, term_of
+from holdfast.storage.redacted import Redacted
+
+REJECTED = Conflicted(b"")
+"""The outcome of a batch that the leader did not propose."""
+
+
+class Submission(Redacted, frozen=True, array_like=True):
+    """A batch with all its preconditions. `lock_key` and `needs_entry` are those of `Proposal`."""
+
+    batch: Batch
+    lock_key: str
+    needs_entry: bool
+    encryptions: int
+    """The sender's encryptions that no leader has counted yet, including the proof's."""
+    timeout_s: float
+    expires_s: float
+    """The request's deadline on the leader's clock, in case the message is delayed."""
+
+
+_decode = msgspec.msgpack.Decoder(Submission).decode
+
+
+def sign(submission: Submission, barrier: Barrier, sender: str) -> bytes:
+    """Encode a submission behind the proof that its sender has the active data key. Raises Sealed."""
+    body = msgspec.msgpack.encode(submission)
+    return barrier.encrypt(_signed_data(sender, body), b"") + body
+
+
+def verify(payload: bytes, barrier: Barrier, sender: str) -> Submission | None:
+    """Decode a submission. Return None unless this sender signed it with the active data key."""
+    proof, body = payload[:OVERHEAD_BYTES], payload[OVERHEAD_BYTES:]
+    try:
+        barrier.decrypt_current(_signed_data(sender, body), proof)
+        return _decode(body) if term_of(proof) == barrier.keyring.active_term else None
+    except (Corruption, *MALFORMED):  # the sender's input, not damaged storage
+        return None
+
+
+def _signed_data(sender: str, body: bytes) -> bytes:
+    return b"".join((b"submission:", sender.encode(), b"\0", body))  # no physical key has this prefix
+
+
+class BatchReceiver:
+    """Orders the batches of followers and workers on the leader. locks: the object locks of its own writes."""
+
+    def __init__(self, intake: Intake, locks: KeyedLocks, check_disk_space: Callable[[], None]) -> None:
+        self._intake = intake
+        self._consensus, self._committer, self._runtime = intake.consensus, intake.committer, intake.runtime
+        self._locks = locks
+        self._check_disk_space = check_disk_space
+
+    async def receive(self, sender: str, payload: bytes) -> Outcome:
+        """Propose a batch under its object's lock. Raises only OutcomeUnknown and Fatal.
+
+        A batch is rejected instead of waiting, and for any other obstacle. Its sender then forwards the request, which
+        queues here like any other or gets the reason. A paused sender can therefore never hold a lock.
+        """
+        try:
+            return await self._order(sender, payload)
+        except (OutcomeUnknown, Fatal):
+            raise
+        except HoldfastError:
+            return REJECTED
+
+    async def _order(self, sender: str, payload: bytes) -> Outcome:
+        barrier, queues = self._intake.gate(), self._committer.queues
+        if not self._consensus.leader_term() or self._intake.role().is_secondary:
+            return REJECTED
+        if (submission := verify(payload, barrier, sender)) is None:
+            return REJECTED
+        barrier.count_encryptions(submission.encryptions)
+        batch, lock_key = submission.batch, submission.lock_key
+        if barrier.fence is not None and barrier.fence not in batch.preconditions:
+            return REJECTED
+        until_expiry_s = submission.expires_s - self._runtime.wall_clock()
+        timeout_s = min(submission.timeout_s - self._intake.waited_s(), until_expiry_s)
+        if timeout_s <= 0 or lock_key in self._locks or queues.contended_key(None, batch) is not None:
+            return REJECTED
+        if queues.has_reservations and queues.reservations_against(None, batch.written):
+            return REJECTED
+        self._check_disk_space()
+        async with self._locks.hold(lock_key or f"/{id(batch)}"):
+            return await self._committer.order(Proposal(batch, needs_entry=submission.needs_entry), timeout_s)

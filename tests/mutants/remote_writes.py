@@ -1,0 +1,141 @@
+"""Mistakes in the writes that a follower or a worker evaluates."""
+
+from mutants.mutant import Mutant
+
+
+def _unit(name: str) -> tuple[str, ...]:
+    return (f"tests/unit/core/test_core_remote_writes.py::test_{name}",)
+
+
+_REMOTE, _SUBMISSION, _COMMITTER = (f"core/pipeline/{name}.py" for name in ("remote", "submission", "committer"))
+
+MUTANTS = (
+    Mutant(
+        "remote_omits_cached_preconditions",
+        "a revoked token writes through a follower that has cached it",
+        _REMOTE,
+        "return None  # only the leader sees",
+        "return 0  # only the leader sees",
+        _unit("a_batch_conflicts_with_the_revocation_of_a_cached_token"),
+    ),
+    Mutant(
+        "remote_skips_the_barrier",
+        "a login misses a group mapping that was acknowledged before it",
+        _REMOTE,
+        "        await self._committer.catch_up(call)\n",
+        "",
+        _unit("a_follower_catches_up_before_it_evaluates"),
+    ),
+    Mutant(
+        "remote_sender_is_sealed",
+        "a sealed member, which has only its certificate, writes records",
+        _SUBMISSION,
+        "        barrier.decrypt_current(_signed_data(sender, body), proof)\n",
+        "",
+        _unit("the_leader_accepts_a_batch_only_from_a_sender_with_the_active_key"),
+    ),
+    Mutant(
+        "remote_sender_has_an_old_key",
+        "a member that was sealed before a rotation writes records",
+        _SUBMISSION,
+        " if term_of(proof) == barrier.keyring.active_term else None",
+        "",
+        _unit("the_leader_accepts_a_batch_only_from_a_sender_with_the_active_key"),
+    ),
+    Mutant(
+        "remote_lacks_the_keyring_fence",
+        "a record is stored under a replaced data key",
+        _SUBMISSION,
+        "barrier.fence is not None and barrier.fence not in batch.preconditions",
+        "False",
+        _unit("the_leader_rejects_a_batch_without_the_revision_of_its_keyring"),
+    ),
+    Mutant(
+        "remote_batch_is_late",
+        "a delayed batch is applied after its request id has expired",
+        _SUBMISSION,
+        "min(submission.timeout_s - self._intake.waited_s(), until_expiry_s)",
+        "submission.timeout_s",
+        _unit("the_leader_rejects_a_batch_after_its_deadline"),
+    ),
+    Mutant(
+        "remote_batch_reaches_a_secondary",
+        "a secondary acknowledges a write that its primary never confirmed",
+        _SUBMISSION,
+        " or self._intake.role().is_secondary",
+        "",
+        _unit("the_leader_of_a_secondary_rejects_batches"),
+    ),
+    Mutant(
+        "remote_encryptions_are_not_counted",
+        "the data key is used beyond its nonce limit",
+        _SUBMISSION,
+        "count_encryptions(submission.encryptions)",
+        "count_encryptions(len(submission.batch.puts))",
+        _unit("the_leader_counts_every_encryption_of_a_follower"),
+    ),
+    Mutant(
+        "remote_encryptions_are_lost",
+        "the encryptions of an undelivered batch are never counted",
+        _REMOTE,
+        "barrier.unreported_encryptions += encryptions",
+        "barrier.unreported_encryptions += 0",
+        _unit("the_encryptions_of_an_undelivered_batch_are_reported_with_the_next"),
+    ),
+    Mutant(
+        "remote_batch_token_skips_the_fence",
+        "a fenced primary issues tokens",
+        _COMMITTER,
+        "        self._check_fence()\n",
+        "",
+        _unit("a_batch_token_login_needs_no_log_entry_but_passes_the_fence"),
+    ),
+    Mutant(
+        "remote_batch_token_skips_the_preconditions",
+        "a deleted role issues a token",
+        _COMMITTER,
+        "for precondition in batch.preconditions:",
+        "for precondition in ():",
+        _unit("a_batch_token_login_conflicts_with_the_deletion_of_its_role"),
+    ),
+    Mutant(
+        "remote_batch_token_skips_the_barrier",
+        "a deposed leader issues tokens from old data",
+        _COMMITTER,
+        "if not self._consensus.current():",
+        "if False:",
+        _unit("a_deposed_leader_issues_no_batch_token"),
+    ),
+    Mutant(
+        "remote_login_evades_the_lockout",
+        "parallel guesses at followers are not limited",
+        _REMOTE,
+        " or has_user_lockout(admitted)",
+        "",
+        _unit("logins_with_a_lockout_are_evaluated_and_counted_by_the_leader"),
+    ),
+    Mutant(
+        "remote_mfa_codes_are_checked_anywhere",
+        "parallel guesses of an MFA code are not limited",
+        "core/pipeline/dispatch.py",
+        " or request.mfa",
+        "",
+        _unit("use_limits_mfa_codes_and_retries_stay_on_the_leader"),
+    ),
+    Mutant(
+        "remote_route_is_cached_but_not_listed",
+        "a follower runs a handler that needs the leader",
+        _REMOTE,
+        "not is_listed(route.endpoint, call.request.operation) or ",
+        "",
+        _unit("a_route_that_is_not_listed_is_forwarded_although_its_decision_is_cached"),
+    ),
+    Mutant(
+        "remote_renewal_of_any_method",
+        "a worker renews a token without its auth method's check",
+        _REMOTE,
+        "method is None or method.type not in RENEWAL_METHODS",
+        "False",
+        _unit("the_token_of_an_unlisted_auth_method_is_renewed_by_the_leader"),
+    ),
+)

@@ -1,0 +1,308 @@
+"""A follower evaluates allowlisted writes and sends only their batches; the leader checks and orders them."""
+
+import asyncio
+import dataclasses
+import secrets
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import pytest
+from support.core_node import CoreNode, Recording, request_id
+from support.local_consensus import Fault, LocalConsensus
+from support.virtual_time import virtual
+
+from holdfast.cluster.raft.consensus import Applied, Outcome, Role
+from holdfast.core.audit import AuditBroker
+from holdfast.core.pipeline.role import ClusterRole
+from holdfast.core.pipeline.submission import REJECTED, Submission, sign
+from holdfast.core.request import Request, Response
+from holdfast.proto.errors import NoSpace, PermissionDenied, Sealed, Unauthenticated, Unavailable
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.batch import Batch, Precondition, Put
+from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel
+from holdfast.storage.keyring import Keyring
+
+SECRET, PUT, LOGIN = "secret/data/db", {"data": {"a": 1}}, "auth/approle/login"
+
+
+class Pair:
+    """A leader and a follower. in_transit: runs once, between the next batch's evaluation and its arrival."""
+
+    def __init__(self, follower_audit: Any = None, **leader_settings: Any) -> None:
+        keyring = Keyring.generate(secrets.token_bytes)
+        consensus = LocalConsensus("node-2", role=Role.FOLLOWER, leader_id="node-1")
+        self.leader = CoreNode(keyring=keyring, **leader_settings)
+        self.follower = CoreNode(
+            consensus, keyring=keyring.without(()), forwarder=self, submitter=self, audit=follower_audit
+        )
+        self.leader.consensus.attach(consensus)
+        self.forwarded: list[str] = []
+        self.outcomes: list[Outcome] = []
+        self.in_transit: Callable[[], Awaitable[object]] | None = None
+
+    async def start(self) -> "Pair":
+        self.follower.token = (await self.leader.bootstrap()).token
+        return self
+
+    async def forward(self, _leader_id: str, request: Request) -> Response:
+        self.forwarded.append(request.path)
+        return await self.leader.core.handle(request)
+
+    async def submit(self, _leader_id: str, submission: bytes, _timeout_s: float) -> Outcome:
+        step, self.in_transit = self.in_transit, None
+        if step is not None:
+            await step()
+        self.outcomes.append(await self.leader.core.leader_link.receiver.receive("node-2", submission))
+        return self.outcomes[-1]
+
+    async def approle(self, config: dict[str, Any] | None = None, **role: Any) -> dict[str, str]:
+        """Create a role, and return its credentials."""
+        ask = self.leader.ask
+        await ask("update", "sys/auth/approle", {"type": "approle", "config": config or {}})
+        await ask("update", "auth/approle/role/app", {"token_ttl": "1h", **role})
+        secret_id = (await ask("update", "auth/approle/role/app/secret-id"))["secret_id"]
+        return {**await ask("read", "auth/approle/role/app/role-id"), "secret_id": secret_id}
+
+    def rotate(self, *nodes: CoreNode) -> None:
+        revision = self.leader.consensus.apply(Batch(puts=(Put(b"\x00keyring", b"rotated"),))).revision
+        keyring = self.leader.barrier.keyring.rotated(secrets.token_bytes)
+        for node in nodes:
+            node.barrier.adopt(keyring.without(()), Precondition(b"\x00keyring", revision))
+
+    def submission(self, *preconditions: Precondition) -> Submission:
+        batch = Batch(puts=(Put(b"\x01x", b"y"),), preconditions=preconditions)
+        return Submission(batch, "", True, 1, 10, self.leader.time + 10)
+
+
+async def test_a_follower_evaluates_writes_logins_renewals_and_token_creation() -> None:
+    pair = await Pair().start()
+    follower, login = pair.follower, await pair.approle()
+    assert (await follower.ask("update", SECRET, PUT))["version"] == 1
+    await follower.auth("auth/token/renew-self", token=await follower.token_by(LOGIN, login, token=""))
+    await pair.leader.ask("read", SECRET, token=await follower.token_by("auth/token/create"))
+    assert ([type(outcome) for outcome in pair.outcomes], pair.forwarded) == ([Applied] * 4, [])
+
+
+async def test_a_route_that_is_not_listed_is_forwarded_although_its_decision_is_cached() -> None:
+    pair = await Pair().start()
+    await pair.leader.ask("update", SECRET, PUT)
+    pair.follower.consensus.set_role(Role.LEADER)
+    pair.follower.consensus.fail_next(Fault.OVERLOADED)  # after the decision is cached
+    await asyncio.gather(pair.follower.ask("delete", SECRET), return_exceptions=True)
+    pair.follower.consensus.set_role(Role.FOLLOWER, leader_id="node-1")
+    await pair.follower.ask("delete", SECRET)
+    assert (pair.outcomes, pair.forwarded) == ([], [SECRET])
+
+
+async def test_below_feature_level_3_and_on_a_secondary_a_follower_forwards() -> None:
+    pair = await Pair().start()
+    pair.follower.core.set_role(ClusterRole(check_serving=lambda: None))
+    await pair.follower.ask("update", SECRET, PUT)
+    pair.follower.core.set_role(ClusterRole())
+    pair.leader.consensus.apply(Batch(puts=(Put(SEAL_KEY, bytes((FeatureLevel.V0_3,))),)))
+    await pair.follower.ask("update", SECRET, PUT)
+    assert (pair.outcomes, pair.forwarded) == ([], [SECRET] * 2)
+
+
+async def test_a_batch_conflicts_with_the_revocation_of_a_cached_token() -> None:
+    pair = await Pair().start()
+    token = await pair.leader.token_by("auth/token/create")
+    for _ in range(2):
+        await pair.follower.ask("update", SECRET, PUT, token=token)
+    pair.in_transit = lambda: pair.leader.ask("update", "auth/token/revoke", {"token": token})
+    with pytest.raises(Unauthenticated):
+        await pair.follower.ask("update", SECRET, PUT, token=token)
+    assert (await pair.leader.ask("read", SECRET))["metadata"]["version"] == 2
+
+
+async def test_a_follower_catches_up_before_it_evaluates() -> None:
+    pair = await Pair().start()
+
+    async def read_barrier(*, timeout_s: float) -> None:
+        await pair.leader.ask("update", SECRET, PUT)
+
+    pair.follower.consensus.read_barrier = read_barrier
+    assert (await pair.follower.ask("update", SECRET, PUT))["version"] == 2
+    assert not pair.forwarded
+
+
+async def test_a_follower_that_is_sealed_during_the_evaluation_sends_nothing() -> None:
+    pair = await Pair().start()
+
+    async def read_barrier(*, timeout_s: float) -> None:
+        pair.follower.sealed = True
+
+    pair.follower.consensus.read_barrier = read_barrier
+    with pytest.raises(Sealed):
+        await pair.follower.ask("update", SECRET, PUT)
+    assert not pair.outcomes
+
+
+async def test_the_leader_accepts_a_batch_only_from_a_sender_with_the_active_key() -> None:
+    pair = await Pair().start()
+    pair.rotate(pair.leader)
+    receive, barrier = pair.leader.core.leader_link.receiver.receive, pair.leader.barrier
+    submission, other_keys = pair.submission(barrier.fence), Keyring.generate(secrets.token_bytes)
+    signed = sign(submission, barrier, "node-2")
+    for payload in (
+        b"",
+        sign(submission, Barrier(other_keys.rotated(secrets.token_bytes), secrets.token_bytes), "node-2"),
+        sign(submission, pair.follower.barrier, "node-2"),  # the previous key
+        sign(submission, barrier, "node-3"),
+        signed[:-1] + bytes((signed[-1] ^ 1,)),
+    ):
+        assert await receive("node-2", payload) == REJECTED
+    assert not pair.leader.consensus.proposed
+    assert isinstance(await receive("node-2", signed), Applied)
+
+
+async def test_the_leader_rejects_a_batch_without_the_revision_of_its_keyring() -> None:
+    pair = await Pair().start()
+    pair.rotate(pair.leader, pair.follower)
+    payload = sign(pair.submission(), pair.follower.barrier, "node-2")
+    assert await pair.leader.core.leader_link.receiver.receive("node-2", payload) == REJECTED
+
+
+@pytest.mark.parametrize("delay", [{"time": 1_800_000_011.0}, {"waited_s": 11.0}], ids=["in transit", "in a socket"])
+async def test_the_leader_rejects_a_batch_after_its_deadline(delay: dict[str, float]) -> None:
+    pair = await Pair().start()
+    payload = sign(pair.submission(), pair.follower.barrier, "node-2")
+    vars(pair.leader).update(delay)
+    assert await pair.leader.core.leader_link.receiver.receive("node-2", payload) == REJECTED
+
+
+async def test_the_leader_of_a_secondary_rejects_batches() -> None:
+    pair = await Pair().start()
+    pair.leader.core.set_role(dataclasses.replace(pair.leader.core.role, check_serving=lambda: None))
+    await pair.follower.ask("update", SECRET, PUT)
+    assert (pair.outcomes, pair.forwarded) == ([REJECTED], [SECRET])
+
+
+async def test_the_leader_counts_every_encryption_of_a_follower() -> None:
+    pair = await Pair().start()
+    login, before = await pair.approle(token_type="batch"), pair.leader.barrier.encryptions
+    for _ in range(2):
+        await pair.follower.ask("update", SECRET, PUT, node_retries=True)
+        await pair.follower.auth(LOGIN, login, token="")
+    assert pair.leader.barrier.encryptions - before == pair.follower.barrier.encryptions > 0
+
+
+async def test_the_encryptions_of_an_undelivered_batch_are_reported_with_the_next() -> None:
+    async def fail() -> None:
+        raise Unavailable("not delivered")
+
+    pair = await Pair().start()
+    pair.in_transit = fail
+    await pair.follower.ask("update", SECRET, PUT)
+    before = pair.leader.barrier.encryptions
+    await pair.follower.ask("update", SECRET, PUT)
+    assert pair.leader.barrier.encryptions - before == pair.follower.barrier.encryptions
+
+
+@pytest.mark.parametrize("node", ["leader", "follower"])
+@virtual
+async def test_a_batch_token_login_needs_no_log_entry_but_passes_the_fence(node: str) -> None:
+    def check_fence() -> None:
+        if is_fenced:
+            raise Unavailable("stop-writes-after has stopped this primary")
+
+    pair, is_fenced = await Pair(check_fence=check_fence).start(), False
+    login, asker = await pair.approle(token_type="batch"), getattr(pair, node)
+    await asker.auth(LOGIN, login, token="")  # creates the entity
+    pair.leader.consensus.proposed.clear()
+    token = await asker.token_by(LOGIN, login, token="", node_retries=True)
+    await pair.leader.ask("read", "auth/token/lookup-self", token=token)
+    assert not pair.leader.consensus.proposed
+    is_fenced = True
+    with pytest.raises(Unavailable, match="stop-writes-after"):
+        await asker.auth(LOGIN, login, token="")
+
+
+async def test_a_batch_token_login_conflicts_with_the_deletion_of_its_role() -> None:
+    pair = await Pair().start()
+    login = await pair.approle(token_type="batch")
+    await pair.follower.auth(LOGIN, login, token="")
+    pair.in_transit = lambda: pair.leader.ask("delete", "auth/approle/role/app")
+    with pytest.raises(Unauthenticated):
+        await pair.follower.auth(LOGIN, login, token="")
+
+
+async def test_a_deposed_leader_issues_no_batch_token() -> None:
+    pair = await Pair().start()
+    node, login = pair.leader, await pair.approle(token_type="batch")
+    await node.auth(LOGIN, login, token="")
+
+    async def read_barrier(*, timeout_s: float) -> None:
+        node.consensus.set_role(Role.FOLLOWER)
+
+    node.consensus.read_barrier = read_barrier
+    with pytest.raises(Unavailable):
+        await node.auth(LOGIN, login, token="")
+
+
+async def test_logins_with_a_lockout_are_evaluated_and_counted_by_the_leader() -> None:
+    pair = await Pair().start()
+    login = await pair.approle({"user_lockout_config": {"lockout_threshold": "2"}})
+    await pair.follower.auth(LOGIN, login, token="")
+    for _ in range(2):
+        with pytest.raises(Unauthenticated):
+            await pair.follower.auth(LOGIN, {**login, "secret_id": "wrong"}, token="")
+    with pytest.raises(PermissionDenied, match="locked"):
+        await pair.follower.auth(LOGIN, login, token="")
+    assert not pair.outcomes
+
+
+async def test_use_limits_mfa_codes_and_retries_stay_on_the_leader() -> None:
+    pair = await Pair().start()
+    follower, limited = pair.follower, await pair.leader.token_by("auth/token/create", {"num_uses": 2})
+    await follower.auth(LOGIN, await pair.approle(secret_id_num_uses=1), token="")
+    await follower.ask("update", SECRET, PUT, token=limited)
+    await follower.ask("update", SECRET, PUT, mfa=("phone:123456",))
+    await follower.ask("update", SECRET, PUT, request_id=request_id(1, age_ms=5))
+    assert (pair.outcomes, len(pair.forwarded)) == ([], 4)
+
+
+async def test_the_token_of_an_unlisted_auth_method_is_renewed_by_the_leader(monkeypatch: pytest.MonkeyPatch) -> None:
+    pair = await Pair().start()
+    token = await pair.leader.token_by(LOGIN, await pair.approle(), token="")
+    monkeypatch.setattr("holdfast.core.pipeline.remote.RENEWAL_METHODS", frozenset())
+    await pair.follower.auth("auth/token/renew-self", token=token)
+    assert (pair.outcomes, pair.forwarded) == ([], ["auth/token/renew-self"])
+
+
+async def test_contended_writes_queue_at_the_leader_and_none_fails() -> None:
+    pair = await Pair().start()
+    writes = [node.ask("update", SECRET, PUT) for node in (pair.follower, pair.leader) * 30]
+    assert sorted(written["version"] for written in await asyncio.gather(*writes)) == list(range(1, 61))
+
+
+@pytest.mark.parametrize("fault", [Fault.LOST_REPLY, Fault.LOST_PROPOSAL, Fault.NOT_LEADER, Fault.OVERLOADED])
+async def test_a_batch_is_applied_once_across_a_leader_change(fault: Fault) -> None:
+    pair = await Pair().start()
+    pair.leader.consensus.fail_next(fault)
+    assert (await pair.follower.ask("update", SECRET, PUT, node_retries=True))["version"] == 1
+    assert (await pair.leader.ask("read", "secret/metadata/db"))["current_version"] == 1
+
+
+async def test_a_follower_stores_nothing_when_the_disk_is_full() -> None:
+    def full() -> None:
+        raise NoSpace("the disk is full")
+
+    pair = await Pair(check_disk_space=full).start()
+    with pytest.raises(NoSpace):
+        await pair.follower.ask("update", SECRET, PUT)
+    await pair.follower.auth("auth/token/create")
+
+
+async def test_a_follower_audits_its_writes_and_forwards_those_that_it_cannot_audit() -> None:
+    device = Recording()
+    pair = await Pair(follower_audit=AuditBroker([device])).start()
+    await pair.follower.ask("update", SECRET, PUT)
+    pair.in_transit = lambda: pair.leader.ask("update", SECRET, PUT)
+    await pair.follower.ask("update", SECRET, PUT)
+    await pair.follower.ask("read", SECRET)  # waits for the entries before it
+    expected = [("request", ""), ("response", ""), ("request", ""), ("response", "FORWARDED")]
+    assert [(entry.type, entry.error) for entry in device.entries[:4]] == expected
+    device.failing_from, pair.outcomes = 0, []
+    await pair.follower.ask("update", SECRET, PUT)
+    assert not pair.outcomes
