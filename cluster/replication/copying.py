@@ -17,7 +17,7 @@ from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import forks, timelines, wire
 from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.ranges import Stored, digest_of
-from holdfast.cluster.replication.records import Bookmark, KeyRange, Mode, ReplicationState, Timeline
+from holdfast.cluster.replication.records import Bookmark, KeyRange, Mode, ReplicationState, Timeline, TopPosition
 from holdfast.cluster.replication.remote_primary import RemotePrimary
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.storage.batch import Change, Put
@@ -40,7 +40,12 @@ class Commit(Protocol):
     """`Receiver.commit`."""
 
     async def __call__(
-        self, changes: Iterable[Change], position: wire.LogPosition, bookmark: Bookmark, timeline: Timeline = ()
+        self,
+        changes: Iterable[Change],
+        position: wire.LogPosition,
+        bookmark: Bookmark,
+        timeline: Timeline = (),
+        top: TopPosition | None = None,
     ) -> None:
         """Commit changes from the primary together with the new bookmark."""
 
@@ -65,6 +70,7 @@ class FullCopy:
         self._before, self._following = before, replication_state
         self._traced = before.traced if timelines.received(raft.state, before) else 0
         self._timeline: Timeline = ()
+        self._top: TopPosition | None = None
         self._raft = raft
         self._primary = primary
         self._epoch, self._name = replication_state.epoch.id, replication_state.secondary_id
@@ -90,6 +96,7 @@ class FullCopy:
             if self._start is compared.at:
                 forks.check_copy(self._raft.state, self._following, self._before, self._primary, compared)
                 self._extent, self._timeline = compared.extent, compared.timeline if compared.segment else ()
+                self._top = compared.top
                 await self._take_keyring(compared)
             if next(self._raft.state.stored_after(after), None) is None:
                 await self._copy(after, b"")  # no local records to compare
@@ -244,5 +251,6 @@ class FullCopy:
         )
         if bookmark.whole and self._index_min == 0:  # a change of the filter stays at the same position
             bookmark = replace(bookmark, traced=bookmark.revision if self._timeline else 0)
-        await self._commit((), latest, bookmark, self._timeline if bookmark.whole else ())
+        timeline, top = (self._timeline, self._top) if bookmark.whole else ((), None)
+        await self._commit((), latest, bookmark, timeline, top)
         return bookmark

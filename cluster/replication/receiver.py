@@ -16,7 +16,7 @@ from holdfast.cluster.peer.remote import OtherClusters
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.raft.state_machine import StateMachine
-from holdfast.cluster.replication import deletions, forks, own_revisions, timelines, undo, wire
+from holdfast.cluster.replication import deletions, forks, own_revisions, timelines, top_position, undo, wire
 from holdfast.cluster.replication.checksum import ReplicatedTotal
 from holdfast.cluster.replication.copying import FullCopy
 from holdfast.cluster.replication.records import (
@@ -29,6 +29,7 @@ from holdfast.cluster.replication.records import (
     ReplicationState,
     Site,
     Timeline,
+    TopPosition,
     decode,
     encode,
 )
@@ -374,6 +375,8 @@ class Receiver:
                 if moved.whole and moved.requests_since_ms is None:  # earlier writes were copied without IDs
                     moved = replace(moved, requests_since_ms=self._raft.cluster_time_ms)
                 settled = moved.requests_since_ms != bookmark.requests_since_ms or bookmark.forked or bool(timeline)
+                top = pulled.top if moved.whole else None
+                settled = settled or (top is not None and top.earlier is not None)
                 raised = pulled.at.feature_level > self._raft.state.feature_level
                 must_commit = bool(pulled.changes) or now_s - written_s > BOOKMARK_INTERVAL_S or settled or raised
                 next_requested_s = now_s
@@ -381,7 +384,7 @@ class Receiver:
                     primary.turn()  # move the load off the primary's leader
                 prefetch = asyncio.ensure_future(self._pull(primary, moved, name))
                 if must_commit:
-                    await self.commit(pulled.changes, pulled.at, moved, timeline)
+                    await self.commit(pulled.changes, pulled.at, moved, timeline, top)
                     written_s = now_s
                     if moved.whole and not bookmark.whole:
                         await self._forget_replaced()
@@ -425,6 +428,7 @@ class Receiver:
             wait_ms=WAIT_MS,
             extent=bookmark.extent,
             segment=self._segment,
+            top_segment=top_position.stored_segment(self._raft.state),
         )
         return await primary.ask(wire.PULL, request, wire.Pulled, wait_s=WAIT_MS / 1000)
 
@@ -457,11 +461,19 @@ class Receiver:
     # Shared by the copy and the feed
 
     async def commit(
-        self, changes: Iterable[Change], position: wire.LogPosition, bookmark: Bookmark, timeline: Timeline = ()
+        self,
+        changes: Iterable[Change],
+        position: wire.LogPosition,
+        bookmark: Bookmark,
+        timeline: Timeline = (),
+        top: TopPosition | None = None,
     ) -> None:
         """Commit changes from the primary together with the new position in its log (`bookmark`).
 
-        timeline: the primary's, if it has changed. Raises StateChanged and the errors of `propose`.
+        timeline: the primary's, if it has changed.
+        top: the primary's own position, if it is a performance secondary.
+
+        Raises StateChanged and the errors of `propose`.
         """
         level = FeatureLevel(position.feature_level)
         self.progress.primary_level = level
@@ -483,7 +495,12 @@ class Receiver:
         self._seen = await self._propose(
             replace(
                 own,
-                puts=(*own.puts, *traced, Put(BOOKMARK_KEY, encode(bookmark))),
+                puts=(
+                    *own.puts,
+                    *traced,
+                    *top_position.puts(self._raft.state, top),
+                    Put(BOOKMARK_KEY, encode(bookmark)),
+                ),
                 replicated=Replicated(changes, position.revision, position.restored_at),
             )
         )

@@ -1,6 +1,6 @@
 """The stored replication records. They contain no secrets and are not encrypted, because sealed nodes replicate too.
 
-record = format (1 byte, 1), then msgpack of ReplicationState or Bookmark
+record = format (1 byte, 1), then msgpack of ReplicationState, Bookmark or TopPosition
 """
 
 from __future__ import annotations
@@ -97,6 +97,17 @@ class Segment(msgspec.Struct, frozen=True, array_like=True):
 
 
 Timeline = tuple[Segment, ...]
+
+
+class TopPosition(msgspec.Struct, frozen=True):
+    """A performance secondary's position in its primary's timeline (`top_position.py`)."""
+
+    epoch: str
+    """The ID of the primary's tenure; empty if unknown."""
+    segment: Segment
+    """The last segment, which ends at the position."""
+    earlier: Timeline | None = None
+    """The segments before it; None if they are omitted."""
 
 
 class Divergence(msgspec.Struct, frozen=True):
@@ -434,7 +445,7 @@ class Canary(msgspec.Struct, frozen=True, array_like=True):
     number: int
 
 
-R = TypeVar("R", ReplicationState, Bookmark)
+R = TypeVar("R", ReplicationState, Bookmark, TopPosition)
 
 
 encode = encode_after_format

@@ -13,7 +13,7 @@ from holdfast.cluster.peer.tls import fingerprints
 from holdfast.cluster.raft.consensus import Outcome
 from holdfast.cluster.raft.entries import Entry
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication import timelines, wire
+from holdfast.cluster.replication import timelines, top_position, wire
 from holdfast.cluster.replication.backlog import Backlog, BacklogPart, InconsistentState
 from holdfast.cluster.replication.canary import Canaries
 from holdfast.cluster.replication.checksum import ReplicatedTotal
@@ -139,6 +139,9 @@ class Source:
             self._answered_s[request.secondary] = self._runtime.monotonic()
             at = replace(at, index=part.at.index, digest=part.at.digest, revision=part.at.index + part.ahead)
         segment = self._timeline_writer.current_id
+        top = top_position.current(self._raft.state, self._state_tracker.current)
+        if top is not None and request.top_segment in (None, top.segment.id):
+            top = replace(top, earlier=None)
         return self._sent(
             wire.Pulled(
                 changes=() if part is None else part.changes,
@@ -151,6 +154,7 @@ class Source:
                 filter_change=self._filter_change(request, caller, extent),
                 segment=segment,
                 timeline=self._timeline_writer.timeline if segment and request.segment not in (None, segment) else (),
+                top=top,
             )
         )
 
@@ -220,6 +224,7 @@ class Source:
                 extent=extent.name,
                 segment=self._timeline_writer.current_id,
                 timeline=self._timeline_writer.timeline,
+                top=top_position.current(self._raft.state, self._state_tracker.current),
             )
         )
 

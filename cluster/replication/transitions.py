@@ -9,7 +9,7 @@ import structlog
 from msgspec.structs import replace
 
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication import drills, epochs, forks, timelines, undo, unsent, wire
+from holdfast.cluster.replication import drills, epochs, forks, timelines, top_position, undo, unsent, wire
 from holdfast.cluster.replication.epochs import EpochRelation, Fork
 from holdfast.cluster.replication.extent import FIRST_KEYS
 from holdfast.cluster.replication.fencing import promotion_delay_s
@@ -126,7 +126,7 @@ class Transitions(Secondaries):
 
     async def _demote(self, mode: Mode) -> ReplicationState:
         replication_state = replace(self._primary(mode), role=Role.SECONDARY, mode=mode)
-        state, fence = self._raft.state, self._fence()
+        state, fence = self._raft.state, self._fence_for_demotion()
         here = Bookmark(
             epoch=replication_state.epoch.id,
             usable=True,
@@ -137,6 +137,12 @@ class Transitions(Secondaries):
         )
         position = Put(BOOKMARK_KEY, encode(here)), timelines.put(timelines.RECEIVED_KEY, timelines.own(state))
         return await self._store(replication_state, replace(fence, puts=(*fence.puts, *position)))
+
+    def _fence_for_demotion(self) -> Batch:
+        """Return `_fence`, with the position at the top primary that a performance secondary's bookmark has so far."""
+        state, fence = self._raft.state, self._fence()
+        position = top_position.current(state, self._state_tracker.current)
+        return replace(fence, puts=(*fence.puts, *top_position.puts(state, position)))
 
     # Secondary
 
@@ -378,8 +384,9 @@ class Transitions(Secondaries):
         state = self._raft.state
         above = Replicated((), state.last_revision + EPOCH_REVISIONS, state.restored_at)
         timeline = timelines.promoted(timelines.own(state), timelines.received(state, self._receiver.bookmark))
-        continued = (timelines.put(timelines.OWN_KEY, timeline),)
-        stored = await self._store(promoted, Batch(puts=continued, deletes=(BOOKMARK_KEY,), replicated=above))
+        at_top = top_position.promotion_puts(state, part)
+        puts, deletes = (timelines.put(timelines.OWN_KEY, timeline), *at_top), () if at_top else (BOOKMARK_KEY,)
+        stored = await self._store(promoted, Batch(puts=puts, deletes=deletes, replicated=above))
         self._reporter.resume()
         _log.warning("replication_promoted", epoch=promoted.epoch.number, revision=held.revision, went_back=held.behind)
         return stored
@@ -496,7 +503,7 @@ class Transitions(Secondaries):
             upstream=part.upstream,
         )
         updated = replace(replication_state, upstream=ended) if part is replication_state.upstream else ended
-        await self._store(updated, self._fence())
+        await self._store(updated, self._fence_for_demotion())
         _log.warning("replication_superseded", by=site.name, epoch=theirs[-1].number, after=after)
 
     async def retain_unsent(self) -> None:

@@ -36,7 +36,7 @@ class WatchPositions:
         if following is None:
             return _tag(current.epoch.id) | revision
         bookmark = self._receiver.current
-        if bookmark is None or not bookmark.whole:
+        if bookmark is None or not bookmark.whole or not bookmark.epoch:
             # A copy brings records with old revisions, so each of its states is a history of its own.
             return _tag(current.epoch.id, following.secondary_id, revision)
         history = bookmark.epoch, bookmark.extent, bookmark.lineage, self._raft.state.restored_at

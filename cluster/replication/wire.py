@@ -20,6 +20,7 @@ from holdfast.cluster.replication.records import (
     Secondary,
     Site,
     Timeline,
+    TopPosition,
 )
 from holdfast.storage.batch import Batch, Change
 from holdfast.storage.decoding import decode_message
@@ -78,6 +79,8 @@ class Pull(SecondaryRequest, frozen=True):
     extent: bytes | None = None
     segment: str | None = None
     """The ID of the last segment of the primary's timeline that the secondary stores; None from 0.3.0."""
+    top_segment: str | None = None
+    """The same for the top primary's timeline, if the primary is a performance secondary."""
 
 
 class FilterChange(msgspec.Struct, frozen=True):
@@ -115,6 +118,8 @@ class Pulled(msgspec.Struct, frozen=True):
     """The ID of the node's current segment; empty if its leader has not recorded one."""
     timeline: Timeline = ()
     """The primary's timeline, if the request names another segment than the current one."""
+    top: TopPosition | None = None
+    """The node's position if it is a performance secondary, without the earlier segments if the secondary has them."""
 
 
 class Compare(SecondaryRequest, frozen=True):
@@ -156,6 +161,7 @@ class Compared(msgspec.Struct, frozen=True):
     segment: str = ""
     """As in Pulled."""
     timeline: Timeline = ()
+    top: TopPosition | None = None
 
 
 class Read(SecondaryRequest, frozen=True):

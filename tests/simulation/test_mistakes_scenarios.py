@@ -1,7 +1,6 @@
 """Sequences of commands that random seeds have found faults with, on the simulation's nodes. Virtual time."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
 
 import pytest
 from support.replication_sim.checks import find_lag
@@ -10,50 +9,13 @@ from support.replication_sim.faults import crash_cluster, isolate_cluster, start
 from support.replication_sim.mistakes import commands
 from support.replication_sim.mistakes.commands import UNSENT, on_primary, on_secondary
 from support.replication_sim.mistakes.console import Command, Snapshot
+from support.replication_sim.mistakes.scenarios import build_chain, follow, promote, replicate, run
 from support.replication_sim.mistakes.world import MistakesWorld
 from support.replication_sim.operators import FENCE_S
-from support.replication_sim.runner import simulate
 from support.replication_sim.world import api_path
 
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.seal.rotation import key_term
-
-Scenario = Callable[[MistakesWorld], Awaitable[None]]
-
-
-def run(scenario: Scenario) -> None:
-    """Run a scenario after london has become a primary and has written a secret."""
-
-    async def set_up_and_run(world: MistakesWorld) -> None:
-        for cluster in world.clusters:
-            world.console.root_tokens.append(await cluster.initialize())
-        await world.execute(on_primary(world.london, Mode.DR, "enable"))
-        await world.write(world.london, "secret/first")
-        await scenario(world)
-        world.check_writes()
-
-    result = simulate(0, MistakesWorld, set_up_and_run, "simulate-mistakes")
-    assert not result.violation, "\n".join((*result.trace, result.violation))
-
-
-async def follow(world: MistakesWorld, cluster: Cluster, primary: Cluster, mode: Mode = Mode.DR) -> None:
-    """Run `secondary/enable` or `update-primary`, without waiting for the copy."""
-    token = await world.invite(primary, mode, world.unique(f"{cluster}-"))
-    if cluster.replicates:
-        await world.execute(commands.update_primary(cluster, token, confirm=False))
-    else:
-        await world.execute(commands.enable_secondary(cluster, mode, token, confirm=True))
-
-
-async def replicate(world: MistakesWorld, cluster: Cluster, primary: Cluster, mode: Mode = Mode.DR) -> None:
-    await follow(world, cluster, primary, mode)
-    await asyncio.sleep(2.5)  # the secondaries learn of each other
-    assert not find_lag(cluster)
-
-
-async def promote(world: MistakesWorld, cluster: Cluster) -> None:
-    await world.execute(on_secondary(cluster, "promote", force=True, drill=False))
-    assert await world.wait_until(lambda: cluster.is_primary, 60)
 
 
 async def check_london_is_told(world: MistakesWorld, by: Cluster) -> None:
@@ -206,13 +168,15 @@ async def rebuild(world: MistakesWorld, cluster: Cluster, snapshot: Snapshot) ->
     await start_cluster(world, cluster)
 
 
+def has_stopped(cluster: Cluster) -> bool:
+    return cluster.running_node()._replication.receiver.forked
+
+
 @pytest.mark.parametrize("missed", ["feed", "copy"])
 def test_superseded_performance_secondary_retains_shared_writes_that_its_successor_lacks(missed: str) -> None:
     async def scenario(world: MistakesWorld) -> None:
         london, paris, berlin = world.clusters
-        await replicate(world, paris, london, Mode.PERFORMANCE)
-        await world.execute(on_primary(paris, Mode.DR, "enable"))
-        await replicate(world, berlin, paris)
+        await build_chain(world)
         await world.write(london, "secret/replicated")
         await asyncio.sleep(2.5)
         crash_cluster(world, berlin)
@@ -284,10 +248,75 @@ def test_secondary_rebuilt_from_its_snapshot_stops_only_for_an_older_primary(
         world.network.cut.clear()
         await asyncio.sleep(5)
         world.check_writes()
-        assert paris.running_node()._replication.receiver.forked == primary_is_older
+        assert has_stopped(paris) == primary_is_older
         if primary_is_older:
             await replicate(world, paris, london, mode)
             assert "secret/newer" in await list_unsent(world, paris)
         assert not find_lag(paris)
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(
+    ("lacks", "replaced_by"),
+    [
+        ("nothing", "failover"),
+        ("write", "failover"),
+        ("deletion", "failover"),
+        ("write", "failover after a copy"),
+        ("nothing", "failback"),
+        ("write", "failback"),
+        ("write", "demotion"),
+    ],
+)
+def test_replacement_of_a_performance_secondary_stops_only_for_an_older_top_primary(
+    lacks: str, replaced_by: str
+) -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, berlin = world.clusters
+        await build_chain(world)
+        await world.save_snapshot(london)
+        if replaced_by in ("failover after a copy", "failback"):
+            crash_cluster(world, berlin)
+        crash_cluster(world, london)  # so that the later changes belong to another segment
+        await start_cluster(world, london)
+        if lacks == "deletion":
+            await world.execute(Command(london, api_path("secret/first", "metadata"), operation="delete"))
+            world.ledger.paths.clear()
+        else:
+            await world.write(london, "secret/newer")
+        await asyncio.sleep(2.5)
+        isolate_cluster(world, london)
+        successor = paris if replaced_by in ("failback", "demotion") else berlin
+        if replaced_by == "failover after a copy":
+            await start_cluster(world, berlin)
+            await follow(world, berlin, paris)
+            while not berlin.bookmark.digest:  # noqa: ASYNC110 - virtual time
+                await asyncio.sleep(0.001)
+        elif replaced_by == "failback":
+            await start_cluster(world, berlin)
+            world.network.cut.add(frozenset(("paris", "berlin")))
+            await world.execute(on_secondary(berlin, "promote", force=True, drill=False))
+            world.network.cut.remove(frozenset(("paris", "berlin")))
+            while paris.upstream is not berlin:  # noqa: ASYNC110 - virtual time
+                await asyncio.sleep(0.001)
+        elif replaced_by == "demotion":
+            await world.execute(on_primary(paris, Mode.DR, "demote"))
+        world.destroy_disks(berlin if successor is paris else paris)
+        await world.execute(on_secondary(successor, "promote", force=True, drill=False))
+        if lacks != "nothing":
+            await rebuild(world, london, world.snapshots[0])
+        world.network.cut.clear()
+        await asyncio.sleep(5)
+        world.check_writes()
+        assert has_stopped(successor) == (lacks != "nothing")
+        if lacks == "write":
+            await replicate(world, successor, london, Mode.PERFORMANCE)
+            assert "secret/newer" in await list_unsent(world, successor)
+        elif lacks == "deletion":
+            await promote(world, successor)
+            assert await world.wait_until(lambda: london.upstream is successor and not find_lag(london), 15)
+        else:
+            assert not find_lag(successor)
 
     run(scenario)

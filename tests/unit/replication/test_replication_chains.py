@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from unittest import mock
 
 import pytest
 from support.two_clusters import ReplicatingCluster, clusters, follow, in_step, secret_key, until
@@ -10,10 +11,13 @@ from support.virtual_time import virtual
 from unit.replication.test_replication_performance import local_key, write_there
 
 from holdfast.cluster.raft.consensus import Applied
-from holdfast.cluster.replication import unsent
+from holdfast.cluster.replication import top_position, unsent
+from holdfast.cluster.replication.copying import FullCopy
+from holdfast.cluster.replication.receiver import StateChanged
 from holdfast.cluster.replication.records import Mode, Role
 from holdfast.proto.errors import FailedPrecondition, Unavailable
 from holdfast.storage.batch import Batch, Put
+from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
 
 
 def has(cluster: ReplicatingCluster, key: bytes, value: bytes | None) -> bool:
@@ -241,3 +245,32 @@ async def test_reapplying_at_the_end_of_a_chain_waits_until_the_change_has_come_
         for value in (b"1", b"2", b"3", b"4", b"5"):
             assert await (await milan.leading()).reapplier.commit(Batch(puts=(Put(secret_key("y"), value),)))
             assert has(milan, secret_key("y"), value)
+
+
+@virtual
+async def test_a_replacement_does_not_stop_for_writes_that_it_retained_when_the_top_primary_changed() -> None:
+    async with clusters("London", "Oslo", "Rome", "Milan") as (london, oslo, rome, milan):
+        leader = await london.leader()
+        raised = with_level(leader.state.get(SEAL_KEY).value, FeatureLevel.V0_3)  # timelines need it
+        await leader.propose(Batch(puts=(Put(SEAL_KEY, raised),)), timeout_s=1)
+        await follow(oslo, london)
+        await follow(rome, london, mode=Mode.PERFORMANCE)
+        await follow(milan, rome)
+        await asyncio.sleep(5)  # the secondaries learn of each other
+        london.world.cut = {frozenset(("London", "Oslo"))}
+        await london.write("late", b"1")
+        await until(lambda: has(milan, secret_key("late"), b"1"), "Milan has the write")
+        last = await milan.leading()
+        assert top_position.current(last.receiver.state, last.state_tracker.current)
+        london.world.cut |= {frozenset(("London", "Rome")), frozenset(("London", "Milan"))}
+        # Rome follows Oslo, and Milan learns that from a report, but no data reaches either of them.
+        with (
+            mock.patch.object(FullCopy, "run", side_effect=StateChanged),
+            mock.patch.object(top_position, "puts", return_value=()),
+        ):
+            await (await oslo.leading()).transitions.promote(force=False)
+            await until(lambda: unsent.exists(last.receiver.state), "Milan retains the write")
+            london.world.cut |= {frozenset(("Rome", "Milan")), frozenset(("Rome", "Oslo"))}
+            await last.transitions.promote(force=False)
+        await oslo.write("new", b"1")
+        await until(lambda: has(milan, secret_key("new"), b"1"), "Milan follows Oslo")
