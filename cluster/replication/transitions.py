@@ -331,10 +331,11 @@ class Transitions(Secondaries):
         if not bookmark.usable:
             raise _not_usable()
         held = bookmark.held(restored_at)
-        if held.epoch != part.epoch.id and not force:
+        if held.epoch != part.epoch.id and not force and not bookmark.forked:  # after a fork, no copy will finish
             raise FailedPrecondition(
-                "this secondary has data only from an earlier primary. If the current primary is reachable,"
-                " let the copy finish. To promote with the older data, add force"
+                "this secondary has not finished a copy from its current primary, so its data is from an earlier"
+                " primary, a snapshot or the cluster that it replaced. If the current primary is reachable, let the"
+                " copy finish. If it is lost, add force"
             )
         return held
 

@@ -7,6 +7,7 @@ one: any limit on their number would let a repeated mistake evict the last good 
 from __future__ import annotations
 
 import asyncio
+import shlex
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 from functools import partial
@@ -72,8 +73,8 @@ class SafetyCopy(msgspec.Struct, frozen=True):
         """
         return (
             f"The previous data is in the safety copy {self.id} on {self.node_id}. To return to it, {first_step}run"
-            f" `holdfast operator raft snapshot restore -force {self.path}` on that node.{note} When you no longer need"
-            f" the copy, run `holdfast operator raft snapshot safety-copy delete {self.id}`."
+            f" `holdfast operator raft snapshot restore -force {shlex.quote(self.path)}` on that node.{note} When you"
+            f" no longer need the copy, run `holdfast operator raft snapshot safety-copy delete {self.id}`."
         )
 
 

@@ -196,6 +196,30 @@ def test_superseded_performance_secondary_retains_shared_writes_that_its_success
         retained = {world.ledger.paths.get(write) for write in world.inventory.scan(paris).unsent}
         assert ("secret/replicated" in retained) == (missed == "copy")
         assert await list_unsent(world, paris) >= {"secret/last-copy", "secret/first"}
+        await promote(world, berlin)
+        await asyncio.sleep(5)
+        applied = (await world.execute(Command(paris, UNSENT))).data["applied"]
+        assert {change["path"] for change in applied} >= {"secret/last-copy", "secret/first"}
+
+    run(scenario)
+
+
+def test_conflict_does_not_claim_a_change_at_the_primary_if_the_time_of_the_fork_is_unknown() -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, berlin = world.clusters
+        await build_chain(world)
+        isolate_cluster(world, berlin)
+        await world.execute(Command(london, api_path("secret/first", "metadata"), operation="delete"))
+        world.ledger.paths.clear()
+        await asyncio.sleep(0.5)
+        world.destroy_disks(london)
+        await world.execute(on_secondary(berlin, "promote", force=True, drill=False))
+        await promote(world, berlin)
+        world.network.cut.clear()
+        assert await world.wait_until(lambda: paris.upstream is berlin and not find_lag(paris), 15)
+        changes = (await world.execute(Command(paris, UNSENT, operation="read"))).data["changes"]
+        [deletion] = (change for change in changes if change["path"] == "secret/first")
+        assert "may be newer" in str(deletion)
 
     run(scenario)
 
@@ -314,7 +338,7 @@ def test_replacement_of_a_performance_secondary_stops_only_for_an_older_top_prim
             await replicate(world, successor, london, Mode.PERFORMANCE)
             assert "secret/newer" in await list_unsent(world, successor)
         elif lacks == "deletion":
-            await promote(world, successor)
+            await world.execute(on_secondary(successor, "promote", force=False, drill=False))
             assert await world.wait_until(lambda: london.upstream is successor and not find_lag(london), 15)
         else:
             assert not find_lag(successor)

@@ -21,7 +21,12 @@ from holdfast.engines.kv.erasures import copy_erasure
 from holdfast.engines.kv.secret import MountSettings, Secret
 from holdfast.engines.kv.unversioned import decode_unversioned, is_unversioned
 from holdfast.proto.errors import FailedPrecondition, NotFound
-from holdfast.server.replication.unsent.change import CHANGED_AT_PRIMARY, MAYBE_REMOVED_AT_PRIMARY, Plan
+from holdfast.server.replication.unsent.change import (
+    CHANGED_AT_PRIMARY,
+    MAYBE_CHANGED_AT_PRIMARY,
+    MAYBE_REMOVED_AT_PRIMARY,
+    Plan,
+)
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.storage.transaction import Transaction
 
@@ -94,7 +99,8 @@ class RetainedSecret:
             return None
         present = records.decode_secret(present_record)
         changed = present is not None and self._changed_at_primary(present, ours)
-        plan = Plan("delete" if ours is None else "write", conflict=CHANGED_AT_PRIMARY if changed else "")
+        reason = CHANGED_AT_PRIMARY if self.retained.fork.at_ms else MAYBE_CHANGED_AT_PRIMARY
+        plan = Plan("delete" if ours is None else "write", conflict=reason if changed else "")
         planned = cast("StorageView", _PlannedView(view, plan))
         if ours is None or record is None:
             assert present is not None
@@ -106,7 +112,7 @@ class RetainedSecret:
         elif ours.id and not changed and await self._is_complete(view, ours, present):
             self._replace(plan, ours, present)
         else:
-            plan.conflict = MAYBE_REMOVED_AT_PRIMARY if present is None else CHANGED_AT_PRIMARY
+            plan.conflict = MAYBE_REMOVED_AT_PRIMARY if present is None else reason
             if not await self._merge(planned, ours, present_record, await records.read_settings(view), now):
                 return None
         if ours is not None:

@@ -3,6 +3,7 @@
 import asyncio
 import errno
 import re
+import shlex
 import shutil
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -14,7 +15,7 @@ from unittest import mock
 import pytest
 from support.simulated_sites import DR, Site, run_sites
 
-from holdfast.cluster.snapshot.safety_copies import FOLDER
+from holdfast.cluster.snapshot.safety_copies import FOLDER, SafetyCopy
 from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotFound
 
@@ -273,3 +274,8 @@ def test_new_cluster_keeps_no_copy_and_root_key_rotation_warns_of_copies() -> No
         assert "safety copies keep the old keys" in began.warnings[0]
 
     run_sites(test)
+
+
+def test_printed_restore_command_quotes_a_path_with_spaces() -> None:
+    copy = SafetyCopy(id="1", node_id="a", path="/var/my data/1.snap", size=1, created=0)
+    assert shlex.split(copy.describe().split("`")[1])[-1] == copy.path
