@@ -174,6 +174,7 @@ class Secondary(msgspec.Struct, frozen=True, kw_only=True):
     heirs: its own DR secondaries, one of which may replace it.
     demote_only: it is a former primary that remains another cluster's DR secondary. It is listed until it is known to
         have stepped down.
+    former_heirs: the heirs that it had when it was activated again. They may only announce a promotion.
     """
 
     id: str
@@ -183,6 +184,7 @@ class Secondary(msgspec.Struct, frozen=True, kw_only=True):
     filter: Filter = Filter()
     heirs: tuple[Site, ...] = ()
     demote_only: bool = False
+    former_heirs: tuple[Site, ...] = ()
 
 
 def former_primary_id(site: Site) -> str:
@@ -302,7 +304,8 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
         """
         following = self.following
         others = () if following is None else following.siblings
-        sites = [site for secondary in (*self.secondaries, *others) for site in (secondary.site, *secondary.heirs)]
+        entries = (*self.secondaries, *others)
+        sites = [site for entry in entries for site in (entry.site, *entry.heirs, *entry.former_heirs)]
         if following is not None and following.primary is not None:
             sites.append(following.primary)
         if following is not None and following.superseded is not None:

@@ -31,7 +31,7 @@ def without_revoked(earlier: ReplicationState, current: ReplicationState | None)
             if entry := next((entries[site.cluster_id] for site in trusted if site.cluster_id in entries), None):
                 yield entry
             elif secondary.site in trusted:  # it has been promoted since
-                yield replace(secondary, heirs=tuple(trusted[1:]))
+                yield replace(secondary, heirs=tuple(trusted[1:]), former_heirs=())
 
     def restrict(part: ReplicationState, invitations: tuple[Invitation, ...]) -> ReplicationState:
         secondaries, superseded = tuple(remaining(part.secondaries)), part.superseded

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
+from collections.abc import Collection, Iterable
 
 from msgspec.structs import replace
 
@@ -90,8 +91,13 @@ class Secondaries(ReplicationStateWriter):
         return secret
 
     @reevaluated
-    async def admit(self, secret: bytes, public_key: bytes, site: Site, mode: Mode = Mode.DR) -> Secondary:
-        """Consume a secondary activation token and register the secondary. Raises PermissionDenied."""
+    async def admit(
+        self, secret: bytes, public_key: bytes, site: Site, mode: Mode = Mode.DR, heir_ids: Collection[str] = ()
+    ) -> Secondary:
+        """Consume a secondary activation token and register the secondary. Raises PermissionDenied.
+
+        heir_ids: the cluster IDs of its own secondaries. If it is registered already, those remain known.
+        """
         replication_state = self._primary()
         self._check_not_drill()
         invitation = next(
@@ -107,12 +113,19 @@ class Secondaries(ReplicationStateWriter):
             raise FailedPrecondition(
                 f"the secondary token is for {invitation.mode.value} replication: enable a secondary of that mode"
             )
+        replaced = [entry for entry in replication_state.secondaries if entry.site.cluster_id == site.cluster_id]
+        former_heirs = [heir for entry in replaced for heir in entry.heirs if heir.cluster_id in heir_ids]
         secondary = Secondary(
-            id=invitation.id, site=site, since_ms=self._runtime.now_ms(), mode=invitation.mode, filter=invitation.filter
+            id=invitation.id,
+            site=site,
+            since_ms=self._runtime.now_ms(),
+            mode=invitation.mode,
+            filter=invitation.filter,
+            former_heirs=(*former_heirs, *(heir for entry in replaced for heir in entry.former_heirs)),
         )
         invitations = tuple(entry for entry in replication_state.invitations if entry is not invitation)
-        others = tuple(entry for entry in replication_state.secondaries if entry.site.cluster_id != site.cluster_id)
-        invitations += reserve_filters(entry for entry in replication_state.secondaries if entry not in others)
+        others = tuple(entry for entry in replication_state.secondaries if entry not in replaced)
+        invitations += reserve_filters(replaced)
         await self._store(replace(replication_state, invitations=invitations, secondaries=(*others, secondary)))
         return secondary
 
@@ -129,6 +142,8 @@ class Secondaries(ReplicationStateWriter):
             raise NotFound("no secondary has this ID: see `holdfast operator replication status`")
         holders: tuple[Secondary | Invitation, ...] = (*replication_state.secondaries, *replication_state.invitations)
         invitations += reserve_filters(entry for entry in holders if entry.id == name)
+        revoked = (entry for entry in replication_state.secondaries if entry.id == name)
+        secondaries = _without_former_heirs(secondaries, (site for one in revoked for site in (one.site, *one.heirs)))
         announce_to = tuple(entry for entry in replication_state.announce_to if entry != name)
         await self._store(
             replace(replication_state, secondaries=secondaries, invitations=invitations, announce_to=announce_to), more
@@ -170,9 +185,20 @@ class Secondaries(ReplicationStateWriter):
         }:
             return
         changed = replace(secondary, site=site, heirs=heirs)
+        if secondary.mode is Mode.PERFORMANCE:  # it still has those that it has not revoked
+            changed = replace(changed, former_heirs=())
         if changed != secondary:
             secondaries = tuple(changed if entry is secondary else entry for entry in replication_state.secondaries)
-            await self._store(replace(replication_state, secondaries=secondaries))
+            await self._store(replace(replication_state, secondaries=_without_former_heirs(secondaries, heirs)))
+
+
+def _without_former_heirs(secondaries: Iterable[Secondary], sites: Iterable[Site]) -> tuple[Secondary, ...]:
+    """Return the secondaries without these clusters as former heirs, so that revoking such a cluster is complete."""
+    ids = {site.cluster_id for site in sites}
+    return tuple(
+        replace(entry, former_heirs=tuple(heir for heir in entry.former_heirs if heir.cluster_id not in ids))
+        for entry in secondaries
+    )
 
 
 def _hash(secret: bytes) -> bytes:

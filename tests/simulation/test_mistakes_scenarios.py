@@ -344,3 +344,29 @@ def test_replacement_of_a_performance_secondary_stops_only_for_an_older_top_prim
             assert not find_lag(successor)
 
     run(scenario)
+
+
+@pytest.mark.parametrize("revoked", ["", "by its primary", "with its primary"])
+def test_dr_secondary_that_its_primary_left_behind_supersedes_the_top_primary_unless_revoked(revoked: str) -> None:
+    async def scenario(world: MistakesWorld) -> None:
+        london, paris, berlin = world.clusters
+        await build_chain(world)
+        await asyncio.sleep(2.5)  # london learns of berlin
+        isolate_cluster(world, london)
+        await promote(world, paris)
+        assert await world.wait_until(lambda: berlin.following.upstream is None and not find_lag(berlin), 15)
+        isolate_cluster(world, berlin)
+        if revoked == "by its primary":
+            await world.execute(on_primary(paris, Mode.DR, "revoke-secondary", id=berlin.following.secondary_id))
+        await world.execute(on_primary(paris, Mode.DR, "demote"))
+        world.network.cut.remove(frozenset(("london", "paris")))
+        await replicate(world, paris, london)
+        await replicate(world, paris, london)
+        if revoked == "with its primary":
+            await world.execute(on_primary(london, Mode.DR, "revoke-secondary", id=paris.following.secondary_id))
+        await promote(world, berlin)
+        world.network.cut.clear()
+        await asyncio.sleep(10)
+        assert london.is_primary == bool(revoked)
+
+    run(scenario)

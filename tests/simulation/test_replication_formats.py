@@ -37,11 +37,11 @@ IGNORED_FIELDS = {
     "Promotion": {"shared_after"},
     "Pull": {"segment", "top_segment"},
     "Pulled": {"segment", "timeline", "top"},
+    "Secondary": {"former_heirs"},
     "Supersede": {"siblings", "timeline"},
     "Superseded": {"divergence"},
 }
-"""The fields that may be set at level 2 although 0.3.0 drops them. Without them, a cluster checks less or retains more.
-"""
+"""The fields that may be set at level 2 although 0.3.0 drops them. That disables only what 0.4.0 added."""
 
 
 class Capture:
