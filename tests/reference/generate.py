@@ -1,8 +1,18 @@
-"""Writes the generated reference pages."""
+"""Writes the generated reference pages, and the snapshot import's table of parameters."""
 
 from support.checkout import ROOT
 
-from reference import commands, errors, http_paths, metrics, settings, vault_differences, vault_mode, vault_parameters
+from reference import (
+    commands,
+    errors,
+    http_paths,
+    import_parameters,
+    metrics,
+    settings,
+    vault_differences,
+    vault_mode,
+    vault_parameters,
+)
 from reference.markdown import NOTICE
 
 FOLDER = ROOT / "docs/reference"
@@ -27,6 +37,7 @@ def main() -> None:
     for name, text in pages.items():
         (FOLDER / name).parent.mkdir(exist_ok=True)
         (FOLDER / name).write_text(text)
+    import_parameters.FILE.write_text(import_parameters.source())
 
 
 if __name__ == "__main__":

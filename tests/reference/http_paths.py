@@ -3,6 +3,7 @@
 Only a running node declares all of `sys/`, because those paths are bound to its Raft group and its seal.
 """
 
+import functools
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -40,6 +41,7 @@ def pages() -> dict[str, str]:
     return result | {"api/README.md": page("HTTP API", INTRODUCTION, table(["mount", "paths"], index))}
 
 
+@functools.cache
 def openapi_paths() -> Json:
     """Return the OpenAPI paths of a node on which every engine and auth method is mounted."""
     with tempfile.TemporaryDirectory() as folder, Node(Path(folder, "node")) as node:
@@ -101,10 +103,15 @@ def _row(name: str, schema: Json, *, required: bool) -> list[str]:
     return [f"`{name}`", _type_name(schema), "required" if required else default, " ".join(notes)]
 
 
+def is_duration(schema: Json) -> bool:
+    """Return whether a parameter's schema is that of a duration."""
+    return schema.get("type") == ["string", "integer"] and "examples" in schema
+
+
 def _type_name(schema: Json) -> str:
     declared = schema.get("type", "any")
     types = [declared] if isinstance(declared, str) else declared
-    if types == ["string", "integer"] and "examples" in schema:
+    if is_duration(schema):
         return "duration"
     if "object" in types:
         return "object"

@@ -39,20 +39,37 @@ def format_time(text: str | None) -> str | None:
     return None if moment is None else moment.isoformat()
 
 
+def _fold(name: str) -> str:
+    return name.replace("_", "").lower()
+
+
+_CONVERSIONS: Mapping[str, Callable[[Any], Any]] = {
+    "value": lambda value: value,
+    "flag": lambda value: value,
+    "nonzero": lambda value: value or None,
+    "duration": lambda value: (value or None) if isinstance(value, str) else to_seconds(value),
+}
+"""Converts a stored value to a parameter of each kind. A duration is stored as written, or in nanoseconds."""
+
+
 class Fields:
-    """Builds parameters from a stored object. Every field that is set must be copied, taken or ignored.
+    """Builds parameters from a stored object. Every field that is set must be declared, copied, taken or ignored.
+
+    declared: the kind of each parameter of the target path (`declared.py`). `finish` copies the remaining fields that
+    have a parameter's name, in Go's spelling or the API's, so a translator names only the exceptions.
 
     In `copy`, `seconds` and `convert`, a positional name is both the stored field and the parameter, and a keyword
     argument is `parameter="stored_field"`. Absent and null fields are omitted.
 
-        Fields(role).copy("key_type", allowed_domains="allowed_domains_list").seconds(ttl="ttl_duration").finish()
+        scope.fields("role/web", "roles/*").copy(domains="domains_list").seconds(ttl="ttl_duration").finish()
     """
 
-    def __init__(self, stored: Mapping[str, Any]) -> None:
+    def __init__(self, stored: Mapping[str, Any], declared: Mapping[str, str] | None = None) -> None:
         if not isinstance(stored, Mapping):
             raise MalformedRecord("the record is not a JSON object")
         self._remaining = dict(stored)
         self._stored = stored
+        self._declared = declared or {}
         self.parameters: dict[str, Any] = {}
 
     def take(self, name: str, default: Any = None) -> Any:
@@ -90,8 +107,17 @@ class Fields:
             self._remaining.pop(name, None)
         return self
 
-    def finish(self) -> dict[str, Any]:
-        """Return the parameters. Raises Unsupported if a field that is set was not handled."""
+    def finish(self, *, absent_flags: bool | None = None) -> dict[str, Any]:
+        """Copy the declared fields and return the parameters. Raises Unsupported if another field is still set.
+
+        absent_flags: the value of the declared flags that are not stored, instead of their defaults.
+        """
+        names = {_fold(name): name for name in self._remaining}
+        for parameter, kind in self._declared.items():
+            if parameter not in self.parameters and (name := names.get(_fold(parameter))):
+                self.convert(_CONVERSIONS[kind], **{parameter: name})
+            if kind == "flag" and absent_flags is not None:
+                self.parameters.setdefault(parameter, absent_flags)
         if unknown := sorted(name for name, value in self._remaining.items() if is_set(value)):
             raise Unsupported(f"Holdfast cannot import these settings: {', '.join(unknown)}")
         return self.parameters

@@ -7,7 +7,7 @@ outside its scope. Every step must be idempotent, because an interrupted import 
         scope.records.ignore("cache/")
         for name in scope.records.names("role/"):
             with scope.translating("example role", name):
-                role = Fields(scope.records.json(f"role/{name}")).copy("policies").seconds("ttl").finish()
+                role = scope.fields(f"role/{name}", "roles/*").ignore("name").finish()
                 yield scope.step("example role", name, f"roles/{name}", role)
 """
 
@@ -19,7 +19,9 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, Literal
 
+from holdfast.client.migration.snapshot.declared import PARAMETERS
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS, Unsupported, describe_decoding_error
+from holdfast.client.migration.snapshot.fields import Fields
 from holdfast.client.migration.snapshot.layout import Mount, Namespace
 from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.snapshot.report import Report, Severity
@@ -99,6 +101,15 @@ class Scope:
     def for_namespace(self, namespace: Namespace) -> Scope:
         """Return the scope of another namespace."""
         return replace(self, namespace=namespace, _mount=None)
+
+    def fields(self, record: str | Mapping[str, Any], path: str) -> Fields:
+        """Return the fields of a record, or of the record with this name, with the declared parameters of an API path.
+
+        path: has "*" for the object's name. An import path has the parameters of the public path that it replaces.
+        """
+        mount = "" if self._mount is None else f"{'auth/' if self._mount.table == 'auth' else ''}{self._mount.type}/"
+        stored = self.records.json(record) if isinstance(record, str) else record
+        return Fields(stored, PARAMETERS.get(mount + path.removeprefix("import/")))
 
     def step(self, kind: str, name: str, path: str, data: Mapping[str, Any] | None = None, **options: Any) -> Step:
         """Return a step for one object. `options` are further fields of `Step`."""

@@ -4,6 +4,7 @@ import random
 
 import pytest
 from support.differential import Servers
+from support.differential.imported_read_back import compare_imported
 from support.differential.read_back import FOLDER, compare_read_back, load_cases, parse_cases, stored_objects
 
 MOUNTS = sorted(path.stem for path in FOLDER.glob("*.yaml"))
@@ -24,6 +25,18 @@ def test_some_parameters_read_back_as_in_vault(servers: Servers, name: str) -> N
 @pytest.mark.parametrize("name", MOUNTS)
 def test_all_parameters_read_back_as_in_vault(servers: Servers, name: str) -> None:
     compare(servers, name, None)
+
+
+@pytest.mark.slow
+def test_some_parameters_survive_a_snapshot_import(servers: Servers) -> None:
+    compare_imported(servers, MOUNTS, draw=random.Random(1))
+
+
+@pytest.mark.slow
+@pytest.mark.exhaustive
+@pytest.mark.timeout(1800)
+def test_all_parameters_survive_a_snapshot_import(servers: Servers) -> None:
+    compare_imported(servers, MOUNTS, draw=None)
 
 
 def test_every_stored_object_is_compared_or_listed_as_uncovered(servers: Servers) -> None:

@@ -32,7 +32,7 @@ NAME = "sample"
 QUICK_COUNT = 8
 """How many parameters of each file the quick comparison draws."""
 
-_BUILT_IN = ("sys", "identity", "cubbyhole", "auth/token")
+BUILT_IN = ("sys", "identity", "cubbyhole", "auth/token")
 _SAME_PLUGIN = {"auth/oidc", "openldap", "generic"}
 """Second names of mount types."""
 _ACTIONS = (
@@ -144,13 +144,7 @@ def compare_read_back(api: Session, cases: MountCases, *, draw: random.Random | 
     """
     _enable(api, cases.mount)
     writes, readable, deletable = _served(api)
-    chosen = [
-        (path, own, name, schema)
-        for path, operation in writes.items()
-        if (own := cases.of(path)) and (path in readable or own.read)
-        for name, schema in sorted(operation.parameters.items())
-        if not any(fnmatchcase(name, glob) for glob in own.skip)
-    ]
+    chosen = list_parameters(cases, writes, readable)
     if draw is not None:
         chosen = [chosen[index] for index in sorted(draw.sample(range(len(chosen)), min(QUICK_COUNT, len(chosen))))]
     for path, group in itertools.groupby(chosen, key=lambda case: case[0]):
@@ -164,18 +158,44 @@ def compare_read_back(api: Session, cases: MountCases, *, draw: random.Random | 
     return len(chosen)
 
 
+def list_parameters(
+    cases: MountCases, writes: Mapping[str, Operation], readable: set[str]
+) -> list[tuple[str, ObjectCases, str, Json]]:
+    """Return the path, its cases, the name and the schema of each parameter that a file covers."""
+    return [
+        (path, own, name, schema)
+        for path, operation in writes.items()
+        if (own := cases.of(path)) and (path in readable or own.read)
+        for name, schema in sorted(operation.parameters.items())
+        if not any(fnmatchcase(name, glob) for glob in own.skip)
+    ]
+
+
+def sample_writes(own: ObjectCases, name: str, schema: Json) -> tuple[Json, Json, Json]:
+    """Return the bodies that set, omit and clear a parameter."""
+    base = {key: value for key, value in (own.base | own.beside.get(name, {})).items() if value is not None}
+    chosen = (value for glob, value in own.values.items() if fnmatchcase(name, glob))
+    value = own.values.get(name, base[name] if name in base else next(chosen, _sample(name, schema)))
+    return base | {name: value}, base, base | {name: _EMPTY.get(schema.get("type", ""), "")}
+
+
 def stored_objects(api: Session) -> set[str]:
     """Enable every mount type, and return the paths whose parameters can be written and read in both products."""
+    writes, readable = served_everywhere(api)
+    return {path for path in writes.keys() & readable if not path.startswith("secret/")}  # the same as kv-v2/
+
+
+def served_everywhere(api: Session) -> tuple[dict[str, Operation], set[str]]:
+    """Enable every mount type, and return Vault's writes that Holdfast serves and Vault's readable paths."""
     catalog = api.servers[0].send("GET", "sys/plugins/catalog").body["data"]
     mounts = {"kv-v2", *catalog["secret"], *(f"auth/{name}" for name in catalog["auth"])}
     for mount in sorted(mounts - NOT_IN_VAULT - _SAME_PLUGIN):
         _enable(api, mount)
-    writes, readable, _ = _served(api)
-    return {path for path in writes.keys() & readable if not path.startswith("secret/")}  # the same as kv-v2/
+    return _served(api)[:2]
 
 
 def _enable(api: Session, mount: str) -> None:
-    if mount not in _BUILT_IN:
+    if mount not in BUILT_IN:
         api.post(f"sys/{mount}" if mount.startswith("auth/") else f"sys/mounts/{mount}", type=mount.split("/")[-1])
     if mount == "kv-v2":
         api.wait_for("kv-v2/config")  # Vault upgrades a new mount in the background
@@ -201,15 +221,13 @@ def _served(api: Session) -> tuple[dict[str, Operation], set[str], set[str]]:
 
 
 def _compare_parameter(api: Session, path: str, read: str, own: ObjectCases, name: str, schema: Json) -> None:
-    base = {key: value for key, value in (own.base | own.beside.get(name, {})).items() if value is not None}
-    chosen = (value for glob, value in own.values.items() if fnmatchcase(name, glob))
-    value = own.values.get(name, base[name] if name in base else next(chosen, _sample(name, schema)))
-    if not _write(api, path, base | {name: value}, name):
+    setting, omitting, clearing = sample_writes(own, name, schema)
+    if not _write(api, path, setting, name):
         return
     _read(api, read, f"after writing {name}")
-    if own.base and _write(api, path, base, name, optional=True):
+    if own.base and _write(api, path, omitting, name, optional=True):
         _read(api, read, f"after omitting {name}")
-    if _write(api, path, base | {name: _EMPTY.get(schema.get("type", ""), "")}, name, optional=True):
+    if _write(api, path, clearing, name, optional=True):
         _read(api, read, f"after clearing {name}")
 
 

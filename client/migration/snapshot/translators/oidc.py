@@ -25,9 +25,9 @@ def translate(scope: Scope) -> Iterator[Step]:
         text = "the issuer defaulted to Vault's api_addr: write that address as issuer, or verifiers see a new one"
         scope.note("OIDC issuer", "oidc/config", text)
     yield from _translate(scope, "key", "oidc_tokens/named_keys/", "import/oidc/key/", partial(_key, scope))
-    yield from _translate(scope, "role", "oidc_tokens/roles/", "oidc/role/", _role)
-    yield from _translate(scope, "scope", "oidc_provider/scope/", "oidc/scope/", _scope)
-    yield from _translate(scope, "assignment", "oidc_provider/assignment/", "oidc/assignment/", _assignment)
+    yield from _translate(scope, "role", "oidc_tokens/roles/", "oidc/role/", lambda role: role.seconds(ttl="token_ttl"))
+    yield from _translate(scope, "scope", "oidc_provider/scope/", "oidc/scope/")
+    yield from _translate(scope, "assignment", "oidc_provider/assignment/", "oidc/assignment/")
     yield from _translate(scope, "client", "oidc_provider/client/", "import/oidc/client/", _client)
     yield from _translate(scope, "provider", "oidc_provider/provider/", "oidc/provider/", _provider)
     for kind in ("key", "provider"):  # the built-in objects allow every client
@@ -37,12 +37,14 @@ def translate(scope: Scope) -> Iterator[Step]:
     scope.records.ignore(_PUBLIC_KEYS)
 
 
-def _translate(scope: Scope, kind: str, prefix: str, path: str, convert: Callable[[Fields], Any]) -> Iterator[Step]:
+def _translate(
+    scope: Scope, kind: str, prefix: str, path: str, convert: Callable[[Fields], Any] = lambda _: None
+) -> Iterator[Step]:
     for name in scope.records.names(prefix):
         with scope.translating(f"OIDC {kind}", f"oidc/{kind}/{name}"):
-            fields = Fields(scope.records.json(prefix + name))
+            fields = scope.fields(prefix + name, f"{path}*")
             convert(fields)
-            is_unused_default_key = (kind, name) == ("key", "default") and _is_unused(fields.parameters)
+            is_unused_default_key = (kind, name) == ("key", "default") and _is_unused(fields.finish())
             if (kind, name) != ("assignment", "allow_all") and not is_unused_default_key:
                 yield scope.step(f"OIDC {kind}", f"oidc/{kind}/{name}", path + name, fields.finish())
 
@@ -54,7 +56,7 @@ def _is_unused(key: dict[str, Any]) -> bool:
 
 
 def _key(scope: Scope, fields: Fields) -> None:
-    fields.copy("allowed_client_ids", "signing_key", "next_signing_key").seconds("rotation_period", "verification_ttl")
+    fields.copy("signing_key", "next_signing_key").seconds("verification_ttl")
     key = fields.parameters
     key["algorithm"] = fields.take("signing_algorithm")
     key["next_rotation"] = int((parse_time(fields.take("next_rotation")) or scope.now).timestamp())
@@ -72,24 +74,10 @@ def _key(scope: Scope, fields: Fields) -> None:
             key["retired_keys"].append({"key": public, "expire_time": expire_time})
 
 
-def _role(fields: Fields) -> None:
-    fields.copy("key", "template", "client_id").seconds(ttl="token_ttl")
-
-
-def _scope(fields: Fields) -> None:
-    fields.copy("template", "description")
-
-
-def _assignment(fields: Fields) -> None:
-    fields.copy("entity_ids", "group_ids")
-
-
 def _client(fields: Fields) -> None:
-    fields.copy("client_id", "client_secret", "key", "redirect_uris", "assignments")
-    fields.seconds("id_token_ttl", "access_token_ttl").ignore("name", "namespace_id")
+    fields.copy("client_id", "client_secret").ignore("name", "namespace_id")
     fields.parameters["client_type"] = ("confidential", "public")[fields.take("type", 0)]
 
 
 def _provider(fields: Fields) -> None:
-    fields.copy("issuer", "scopes_supported")
     fields.parameters["allowed_client_ids"] = fields.take("allowed_client_ids", [])

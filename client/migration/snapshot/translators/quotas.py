@@ -22,7 +22,7 @@ def translate(scope: Scope) -> Iterator[Step]:
     records = scope.records.under("sys/quotas/")
     records.ignore("default_rate_limit_exempt_paths_toggle")
     if (stored := records.optional_json("config")) is not None:
-        config = Fields(stored).copy("enable_rate_limit_audit_logging", "enable_rate_limit_response_headers")
+        config = scope.fields(stored, "sys/quotas/config")
         config.convert(_to_paths, "rate_limit_exempt_paths", "absolute_rate_limit_exempt_paths")
         with scope.translating("quota configuration", ""):
             yield scope.step("quota configuration", "", "sys/quotas/config", config.finish(), counted=False)
@@ -32,7 +32,7 @@ def translate(scope: Scope) -> Iterator[Step]:
         quotas = {}
         for name, stored in stored_quotas.items():
             with scope.translating(kind, name, restriction=True):
-                quotas[name] = _to_parameters(stored)
+                quotas[name] = _to_parameters(scope.fields(stored, f"sys/quotas/{quota_type}/*"), stored)
         for name, quota in quotas.items():
             yield scope.step(kind, name, f"sys/quotas/{quota_type}/{name}", quota, restriction=True)
         for name, stored in stored_quotas.items():
@@ -44,10 +44,10 @@ def _to_paths(stored: Sequence[str] | None) -> list[str]:
     return [path.lstrip("/") for path in stored or ()]
 
 
-def _to_parameters(stored: Mapping[str, Any]) -> Quota:
-    fields = Fields(stored).copy("rate", "max_leases").copy_if_set("role", "group_by")
-    fields.seconds("interval", "block_interval").ignore("id", "type", "name", "counter")
-    (fields.copy if "rate" in stored else fields.ignore)("inheritable")
+def _to_parameters(fields: Fields, stored: Mapping[str, Any]) -> Quota:
+    fields.copy("rate", "max_leases").ignore("id", "type", "name", "counter")  # a limit of 0 must not be omitted
+    if "rate" not in stored:
+        fields.ignore("inheritable")
     path = _namespace_path(stored) + fields.take("mount_path", "") + fields.take("path_suffix", "")
     return {**fields.ignore("namespace_path").finish(), "path": path}
 

@@ -65,11 +65,9 @@ def _translate_roles(scope: Scope) -> Iterator[Step]:
     for name in scope.records.names("roles/"):
         with scope.translating(_ROLE, name, restriction=True):
             stored = scope.records.json(f"roles/{name}")
-            fields = copy_token_parameters(Fields(stored)).ignore("name")
+            fields = copy_token_parameters(scope.fields(stored, "roles/*")).ignore("name")
             for older in filter(stored.get, ("period", "explicit_max_ttl", "bound_cidrs")):  # a read returns both names
                 fields.parameters[older] = fields.parameters[f"token_{older}"]
-            fields.copy("allowed_policies", "disallowed_policies", "allowed_policies_glob", "disallowed_policies_glob")
-            fields.copy("orphan", "renewable", "allowed_entity_aliases", "path_suffix")
             yield scope.step(_ROLE, name, f"roles/{name}", fields.finish(), restriction=True)
 
 

@@ -19,7 +19,7 @@ def translate(scope: Scope) -> Iterator[Step]:
     """Yield the roles, each followed by its secret IDs."""
     for name in scope.records.names("role/"):
         with scope.translating(ROLE, name, restriction=True):
-            fields = copy_token_parameters(Fields(scope.records.json(f"role/{name}")), ("policies", "period"))
+            fields = copy_token_parameters(scope.fields(f"role/{name}", "role/*"), ("policies", "period"))
             key, prefix = fields.take("hmac_key"), fields.take("secret_id_prefix") or "secret_id/"
             fields.parameters["local_secret_ids"] = prefix != "secret_id/"
             folder = f"{prefix}{hmac.digest(key.encode(), name.encode(), 'sha256').hex()}/"
@@ -36,7 +36,6 @@ def translate(scope: Scope) -> Iterator[Step]:
 
 
 def _role(fields: Fields) -> dict[str, Any]:
-    fields.copy("role_id", "bind_secret_id", "secret_id_num_uses").seconds("secret_id_ttl")
     for name in ("bound_cidr_list", "bound_cidr_list_list", "secret_id_bound_cidrs"):  # the newest name wins
         fields.copy_if_set(secret_id_bound_cidrs=name)
     return fields.ignore("lower_case_role_name").finish()

@@ -17,6 +17,9 @@ from holdfast.client.migration.snapshot.translators import identity, lockouts
 METHOD, ROLE, USER, CONFIG = "auth method", "auth role", "user", "auth configuration"
 """Kinds in the report. The token translator checks whether the first three have failed."""
 
+Convert = Callable[[Fields], Any]
+"""Handles the fields of a record that are not stored as the parameters are declared."""
+
 _TOKEN_TYPES = ("default", "service", "batch", "default-service", "default-batch")
 
 _LEGACY_NAMES = {
@@ -73,23 +76,23 @@ def require_batches(scope: Scope, kind: str, path: str, field: str, items: Itera
 
 
 def translate_config(
-    scope: Scope, convert: Callable[[Fields], Any], record: str = "config", *, path: str = ""
+    scope: Scope, convert: Convert = lambda _: None, record: str = "config", *, path: str = ""
 ) -> Iterator[Step]:
     """Yield the step for a configuration record, if it exists. path: the API path, if it is not the record's name."""
     if record in scope.records:
         with prerequisite(scope, CONFIG, record):
-            fields = Fields(scope.records.json(record))
+            fields = scope.fields(record, path or record)
             convert(fields)
             yield scope.step(CONFIG, record, path or record, fields.finish(), restriction=True)
 
 
 def translate_roles(
-    scope: Scope, convert: Callable[[Fields], Any], *, prefix: str = "role/", path: str = "role/", kind: str = ROLE
+    scope: Scope, convert: Convert = lambda _: None, *, prefix: str = "role/", path: str = "role/", kind: str = ROLE
 ) -> Iterator[Step]:
-    """Yield a step for each role or user under `prefix`. convert: handles all but the token parameters."""
+    """Yield a step for each role or user under `prefix`."""
     for name in scope.records.names(prefix):
         with scope.translating(kind, name, restriction=True):
-            fields = copy_token_parameters(Fields(scope.records.json(prefix + name)), _DEPRECATED)
+            fields = copy_token_parameters(scope.fields(prefix + name, f"{path}*"), _DEPRECATED)
             convert(fields)
             if name != name.lower():
                 scope.note(kind, name, "skipped, because Vault looks names up in lower case and never finds it")

@@ -109,8 +109,7 @@ def _kerberos_config(fields: Fields) -> None:
 
 
 def _radius_config(fields: Fields) -> None:
-    copy_token_parameters(fields).copy("host", "port", "secret", "nas_port", "nas_identifier")
-    fields.copy("unregistered_user_policies", "dial_timeout", "read_timeout")
+    copy_token_parameters(fields).copy("dial_timeout", "read_timeout")  # stored in seconds
 
 
 def _github_config(fields: Fields) -> None:

@@ -17,7 +17,7 @@ _ROOT_ROTATION = ("rotation_period", "rotation_schedule", "rotation_window")
 
 
 def translate_config(
-    scope: Scope, kind: str, record: str, path: str, convert: Convert, **options: Any
+    scope: Scope, kind: str, record: str, path: str, convert: Convert = Fields.finish, **options: Any
 ) -> Iterator[Step]:
     """Yield the step that writes a record to an API path, if the record exists. The report calls it by that path.
 
@@ -25,14 +25,16 @@ def translate_config(
     """
     if record in scope.records:
         with scope.translating(kind, path, restriction=options.get("restriction", False)):
-            yield scope.step(kind, path, path, convert(Fields(scope.records.json(record))), **options)
+            yield scope.step(kind, path, path, convert(scope.fields(record, path)), **options)
 
 
-def translate_roles(scope: Scope, kind: str, folder: str, path: str, convert: Convert) -> Iterator[Step]:
+def translate_roles(
+    scope: Scope, kind: str, folder: str, path: str, convert: Convert = Fields.finish
+) -> Iterator[Step]:
     """Yield a step for each record in a folder, which writes it to `<path>/<name>`. A rejected role is withheld."""
     for name in scope.records.names(f"{folder}/"):
         with scope.translating(kind, name):
-            parameters = convert(Fields(scope.records.json(f"{folder}/{name}")))
+            parameters = convert(scope.fields(f"{folder}/{name}", f"{path}/*"))
             yield scope.step(kind, name, f"{path}/{name}", parameters, concurrent=True, restriction=True)
 
 

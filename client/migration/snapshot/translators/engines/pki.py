@@ -20,7 +20,6 @@ from holdfast.client.migration.snapshot.translators.engines.pki_roles import con
 
 _KEY, _ISSUER, _CONFIG, _REVOCATION = "pki key", "pki issuer", "pki configuration", "pki revocation"
 
-_URLS = ("issuing_certificates", "crl_distribution_points", "delta_crl_distribution_points", "ocsp_servers")
 _ISSUING, _CRL_SIGNING, _OCSP_SIGNING = 2, 4, 8
 _USAGES = {_ISSUING: "issuing-certificates", _CRL_SIGNING: "crl-signing", _OCSP_SIGNING: "ocsp-signing"}
 _NOT_AFTER_BEHAVIORS = ("err", "truncate", "permit", "always_enforce_err")
@@ -32,24 +31,14 @@ _SIGNATURE_ALGORITHMS = {
 }
 """The names of Go's x509.SignatureAlgorithm values. For an obsolete algorithm, the key's default is used."""
 
-_TIDY_FLAGS = """
-    enabled tidy_cert_store tidy_revoked_certs tidy_acme tidy_expired_issuers tidy_revoked_cert_issuer_associations
-    tidy_move_legacy_ca_bundle tidy_revocation_queue tidy_cert_metadata tidy_cross_cluster_revoked_certs
-    tidy_cmpv2_nonce_store maintain_stored_certificate_counts publish_stored_certificate_count_metrics
-""".split()  # noqa: SIM905
-_TIDY_DURATIONS = """
-    interval_duration safety_buffer acme_account_safety_buffer issuer_safety_buffer revocation_queue_safety_buffer
-    min_startup_backoff_duration max_startup_backoff_duration
-""".split()  # noqa: SIM905
-
 
 def translate(scope: Scope) -> Iterator[Step]:
     """Yield the steps for a PKI mount."""
     scope.records.ignore("ca", "crl", "crls/", "unified-crls/", "delta-wal/", "config/auto-tidy-last-run")
     yield from _translate_keys_and_issuers(scope)
     yield from _translate_legacy_ca(scope)
-    yield from translate_config(scope, _CONFIG, "urls", "config/urls", _convert_urls)
-    yield from translate_config(scope, _CONFIG, "config/cluster", "config/cluster", _convert_cluster)
+    yield from translate_config(scope, _CONFIG, "urls", "config/urls")
+    yield from translate_config(scope, _CONFIG, "config/cluster", "config/cluster")
     yield from translate_config(scope, _CONFIG, "config/auto-tidy", "config/auto-tidy", _convert_auto_tidy)
     yield from translate_roles(scope, "pki role", "role", "roles", convert_role)
     yield from scope.batches("pki certificate", "import/certificates", "certificates", _read_certificates(scope))
@@ -76,32 +65,26 @@ def _translate_keys_and_issuers(scope: Scope) -> Iterator[Step]:
             yield scope.step(_KEY, key_id, f"import/keys/{key_id}", key.copy("private_key", key_name="name").finish())
     for issuer_id in scope.records.names("config/issuer/"):
         with scope.translating(_ISSUER, issuer_id):
-            issuer = _convert_issuer(Fields(scope.records.json(f"config/issuer/{issuer_id}")))
+            issuer = _convert_issuer(scope, scope.fields(f"config/issuer/{issuer_id}", "issuer/*"))
             yield scope.step(_ISSUER, issuer_id, f"import/issuers/{issuer_id}", issuer)
-    yield from translate_config(
-        scope,
-        _CONFIG,
-        "config/issuers",
-        "config/issuers",
-        lambda config: config.copy("default", "default_follows_latest_issuer").finish(),
-    )
+    yield from translate_config(scope, _CONFIG, "config/issuers", "config/issuers")
     with scope.translating(_CONFIG, "config/keys"):
         if default := (scope.records.optional_json("config/keys") or {}).get("default"):
             yield scope.step(_CONFIG, "config/keys", "config/keys", {"default": default})
 
 
-def _convert_issuer(issuer: Fields) -> dict[str, Any]:
-    issuer.copy("certificate", "ca_chain", "manual_chain", issuer_name="name")
+def _convert_issuer(scope: Scope, issuer: Fields) -> dict[str, Any]:
+    issuer.copy("certificate", "ca_chain", issuer_name="name")
     issuer.convert(_NOT_AFTER_BEHAVIORS.__getitem__, leaf_not_after_behavior="not_after_behavior")
     issuer.convert(_SIGNATURE_ALGORITHMS.get, "revocation_signature_algorithm")
     usage = issuer.take("usage", 0)
     if not issuer.take("version") and usage & _CRL_SIGNING:  # Vault 1.11 had no separate usage for OCSP
         usage |= _OCSP_SIGNING
-    urls = Fields(issuer.take("aia_uris", {})).copy(*_URLS, enable_aia_url_templating="enable_templating").finish()
+    urls = scope.fields(issuer.take("aia_uris", {}), "issuer/*").copy(enable_aia_url_templating="enable_templating")
     revocation_time = _format_revocation_time(issuer.take("revocation_time", 0)) if issuer.take("revoked") else None
     issuer.ignore("id", "key_id", "serial_number", "last_modified", "revocation_time", "revocation_time_utc")
     usages = [name for bit, name in _USAGES.items() if usage & bit]
-    return {**issuer.finish(), **urls, "usage": usages, "revocation_time": revocation_time}
+    return {**issuer.finish(), **urls.finish(), "usage": usages, "revocation_time": revocation_time}
 
 
 def _translate_legacy_ca(scope: Scope) -> Iterator[Step]:
@@ -120,16 +103,8 @@ def _translate_legacy_ca(scope: Scope) -> Iterator[Step]:
 # --- settings
 
 
-def _convert_urls(config: Fields) -> dict[str, Any]:
-    return config.copy(*_URLS, "enable_templating").finish()
-
-
-def _convert_cluster(config: Fields) -> dict[str, Any]:
-    return config.copy("path", "aia_path").finish()
-
-
 def _convert_auto_tidy(config: Fields) -> dict[str, Any]:
-    config.copy(*_TIDY_FLAGS).seconds(*_TIDY_DURATIONS).convert("{}ns".format, "pause_duration")
+    config.seconds("safety_buffer").convert("{}ns".format, "pause_duration")
     config.ignore("tidy_invalid_certs", "page_size")  # OpenBao's
     revoked_s = to_seconds(config.take("revoked_safety_buffer", 0))  # OpenBao's separate buffer for CRL entries
     config.parameters["safety_buffer"] = max(config.parameters.get("safety_buffer", 0), revoked_s)
@@ -139,12 +114,11 @@ def _convert_auto_tidy(config: Fields) -> dict[str, Any]:
 def _translate_crl_config(scope: Scope) -> Iterator[Step]:
     """Write config/crl even if Vault has the defaults, because that dates the next CRL after Vault's last one."""
     with scope.translating(_CONFIG, "config/crl"):
-        config = Fields(scope.records.optional_json("config/crl") or {}).ignore(
-            "version", "allow_expired_cert_revocation"
+        config = scope.fields(scope.records.optional_json("config/crl") or {}, "config/crl")
+        parameters = config.ignore("version", "allow_expired_cert_revocation").finish()
+        yield scope.step(
+            _CONFIG, "config/crl", "config/crl", {name: value for name, value in parameters.items() if value}
         )
-        config.copy_if_set("expiry", "disable", "ocsp_disable", "ocsp_expiry", "max_crl_entries")
-        config.copy_if_set("auto_rebuild", "auto_rebuild_grace_period", "enable_delta", "delta_rebuild_interval")
-        yield scope.step(_CONFIG, "config/crl", "config/crl", config.finish())
 
 
 # --- certificates and revocations

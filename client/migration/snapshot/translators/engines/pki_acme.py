@@ -48,9 +48,7 @@ def _read_certificates(scope: Scope, account_ids: list[str]) -> Iterator[tuple[s
 
 
 def _convert_config(config: Fields) -> dict[str, Any]:
-    config.copy("enabled", "allowed_roles", "allow_role_ext_key_usage", "default_directory_policy", "dns_resolver")
-    config.copy("allowed_issuers").copy(allowed_issuers="allowed_issuers=")  # Vault misspells the stored name
-    config.copy(eab_policy="eab_policy_name").seconds("max_ttl")
+    config.copy(eab_policy="eab_policy_name", allowed_issuers="allowed_issuers=")  # Vault misspells the stored name
     return {name: value for name, value in config.finish().items() if value or name != "max_ttl"}
 
 

@@ -8,25 +8,11 @@ from holdfast.client.migration.snapshot.errors import Unsupported
 from holdfast.client.migration.snapshot.fields import Fields, to_seconds
 from holdfast.client.migration.snapshot.translators.engines.objects import parse_duration
 
-_FLAGS = """
-    allow_localhost allowed_domains_template allow_token_displayname allow_subdomains allow_glob_domains allow_any_name
-    enforce_hostnames allow_ip_sans allowed_uri_sans_template server_flag client_flag code_signing_flag
-    email_protection_flag use_csr_common_name use_csr_sans use_pss no_store require_cn
-    basic_constraints_valid_for_non_ca
-""".split()  # noqa: SIM905
-"""The flags that are false if they are not stored, even where the default for a new role is true."""
-
-_COPIED = """
-    key_type key_bits signature_bits country locality province street_address postal_code cn_validations not_after
-    allowed_other_sans allowed_serial_numbers allowed_user_ids allowed_uri_sans policy_identifiers ext_key_usage_oids
-""".split()  # noqa: SIM905
-
 
 def convert_role(role: Fields) -> dict[str, Any]:
     """Return the parameters of a role. Raises Unsupported."""
-    role.copy_if_set(*_COPIED, issuer_ref="issuer", ext_key_usage="extended_key_usage_list").ignore("no_store_metadata")
-    parameters: dict[str, Any] = {name: role.take(name, default=False) for name in _FLAGS}
-    parameters |= {name: role.take(name, default=True) for name in ("allow_wildcard_certificates", "generate_lease")}
+    role.copy_if_set(issuer_ref="issuer", ext_key_usage="extended_key_usage_list").ignore("no_store_metadata")
+    parameters = {name: role.take(name, default=True) for name in ("allow_wildcard_certificates", "generate_lease")}
     parameters["allow_bare_domains"] = any([role.take("allow_bare_domains"), role.take("allow_base_domain")])
     for name in ("allowed_domains", "key_usage", "ou", "organization"):
         current, old = role.take(f"{name}_list", []), role.take(name, "")
@@ -41,4 +27,4 @@ def convert_role(role: Fields) -> dict[str, Any]:
     for name in ("not_before_bound", "not_after_bound"):
         if role.take(name, "") not in ("", "permit"):
             raise Unsupported(f"Holdfast cannot enforce OpenBao's {name}")
-    return {**role.finish(), **parameters}
+    return {**role.finish(absent_flags=False), **parameters}

@@ -14,13 +14,6 @@ from holdfast.client.migration.snapshot.translators.engines.objects import parse
 
 _CA, _ROLE = "ssh CA", "ssh role"
 
-_COPIED = """
-    key_type default_user default_user_template allowed_users allowed_users_template allowed_domains
-    allowed_domains_template allow_user_certificates allow_host_certificates allow_bare_domains allow_subdomains
-    allow_user_key_ids allow_empty_principals key_id_format allowed_critical_options default_critical_options
-    allowed_extensions default_extensions default_extensions_template algorithm_signer cidr_list exclude_cidr_list port
-""".split()  # noqa: SIM905
-
 _NOT_BEFORE_SINCE_VERSION, _NOT_BEFORE_S = 3, 30
 """The first role version that stores not_before_duration, and the value that earlier versions use."""
 
@@ -74,7 +67,7 @@ def _convert_role(default_issuer: tuple[str, ...], role: Fields) -> dict[str, An
         raise Unsupported("dynamic SSH keys are not supported: use a role with key_type ca or otp")
     if role.take("issuer_ref", "") not in ("", "default", *default_issuer):
         raise Unsupported("the role does not use the mount's default CA, which is the only one that is imported")
-    role.copy_if_set(*_COPIED).convert(parse_duration, "ttl", "max_ttl")
+    role.copy("key_type").convert(parse_duration, "ttl", "max_ttl")
     lengths = role.take("allowed_user_key_types_lengths") or role.take("allowed_user_key_lengths", {})
     not_before_s = to_seconds(role.take("not_before_duration", 0))
     if role.take("role_version", 0) < _NOT_BEFORE_SINCE_VERSION:

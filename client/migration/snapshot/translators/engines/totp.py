@@ -18,5 +18,5 @@ def translate(scope: Scope) -> Iterator[Step]:
 
 
 def _convert_key(key: Fields) -> dict[str, Any]:
-    key.copy("key", "issuer", "account_name", "period", "digits", "skew")
+    key.copy("period")  # stored in seconds
     return key.convert(_ALGORITHMS.__getitem__, "algorithm").finish()

@@ -37,19 +37,10 @@ _SETTINGS: Mapping[str, Any] = {
 
 def translate(scope: Scope) -> Iterator[Step]:
     """Yield the steps for a transit mount."""
-    yield from translate_config(
-        scope,
-        "transit configuration",
-        "config/keys",
-        "config/keys",
-        lambda config: config.copy("disable_upsert").finish(),
-        restriction=True,
-    )
+    yield from translate_config(scope, "transit configuration", "config/keys", "config/keys", restriction=True)
     if scope.has_failed("transit configuration", "config/keys"):
         yield scope.step("transit configuration", "config/keys", "config/keys", {"disable_upsert": True}, counted=False)
-    yield from translate_config(
-        scope, "transit configuration", "config/cache", "cache-config", lambda config: config.copy("size").finish()
-    )
+    yield from translate_config(scope, "transit configuration", "config/cache", "cache-config")
     for name in scope.records.names("policy/"):
         with scope.translating(_KIND, name):
             yield from _translate_key(scope, name)

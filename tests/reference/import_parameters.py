@@ -1,0 +1,50 @@
+"""The table of declared parameters that the snapshot import uses, because the client cannot import the plug-ins."""
+
+import json
+import re
+
+from support.checkout import ROOT
+
+from reference.http_paths import Json, is_duration, openapi_paths
+
+FILE = ROOT / "client/migration/snapshot/declared.py"
+
+_HEADER = '''\
+"""The parameters of each stored object, by mount type and path. `make reference` generates this from the declarations.
+
+A parameter's kind is "duration", "flag", "nonzero" if it rejects Go's zero value, or "value".
+"""
+
+# ruff: noqa: E501
+# fmt: off
+PARAMETERS: dict[str, dict[str, str]] = {
+'''
+
+_SYSTEM = ("sys/config/cors", "sys/quotas/")
+_NOT_TRANSLATED_BY_FIELD = ("sys/", "secret/", "kv/", "generic/", "openldap/", "cubbyhole/", "pki/managed/")
+
+
+def source() -> str:
+    """Return what FILE should contain."""
+    lines = []
+    for template, item in sorted(openapi_paths().items()):
+        path = re.sub(r"\{[^}]*\}", "*", template.lstrip("/"))
+        is_object = "get" in item and "*" not in path[:-1]
+        is_translated = path.startswith(_SYSTEM) or not path.startswith(_NOT_TRANSLATED_BY_FIELD)
+        if is_object and is_translated and (body := item.get("post", {}).get("requestBody")):
+            schema = body["content"]["application/json"]["schema"]
+            kinds = {
+                name: _kind(own, required=name in schema.get("required", ()))
+                for name, own in sorted(schema.get("properties", {}).items())
+                if not own.get("deprecated")
+            }
+            lines.append(f'    "{path}": {json.dumps(kinds)},\n')
+    return f"{_HEADER}{''.join(lines)}}}\n"
+
+
+def _kind(schema: Json, *, required: bool) -> str:
+    if is_duration(schema):
+        return "duration"
+    if schema.get("type") == "boolean":
+        return "flag"
+    return "nonzero" if required or "enum" in schema or schema.get("minimum", 0) > 0 else "value"

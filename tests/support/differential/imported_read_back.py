@@ -1,0 +1,101 @@
+"""Writes the parameters of the read-back files to Vault, imports its snapshot, and compares the reads."""
+
+import contextlib
+import itertools
+import random
+from collections.abc import Iterator, Sequence
+
+import pytest
+from support.command import Holdfast
+from support.differential.read_back import (
+    BUILT_IN,
+    NAME,
+    MountCases,
+    ObjectCases,
+    list_parameters,
+    load_cases,
+    sample_writes,
+    served_everywhere,
+)
+from support.differential.servers import Servers
+from support.fork_server import patient
+from support.imported_engines import differences
+from support.openapi import Json
+from support.running import eventually, running_cluster
+from support.vault_snapshots import Api, raft_vault
+
+QUICK_COUNT = 2
+"""How many parameters of each file the quick comparison draws."""
+
+
+def compare_imported(servers: Servers, files: Sequence[str], *, draw: random.Random | None) -> None:
+    """Fail unless each object reads the same after the import. draw: chooses the parameters; None for all of them."""
+    with servers.compare("read-back") as api:
+        served = served_everywhere(api)
+    with contextlib.ExitStack() as stack:
+        vault = stack.enter_context(raft_vault())
+        writer, subjects = _Writer(vault), dict[str, str]()
+        for cases in (stack.enter_context(load_cases(file)) for file in files):
+            chosen = list_parameters(cases, *served)
+            for path, own, name, schema in draw.sample(chosen, min(QUICK_COUNT, len(chosen))) if draw else chosen:
+                subjects.update(writer.write(cases, path, own, name, schema))
+        snapshot = vault.save_snapshot(vault.directory / "vault.snap")
+        running = stack.enter_context(running_cluster(1, lambda cluster: patient(cluster.nodes)))
+        ended = Holdfast(running).run("migrate vault-snapshot", str(snapshot), stdin="\n".join(vault.keys[1:]))
+        cluster = stack.enter_context(contextlib.closing(Api.of_cluster(running)))
+        assert subjects
+        problems = [
+            f"{path} ({subject}): {found!s:.400}"
+            for path, subject in subjects.items()
+            if (found := _compare(vault, cluster, path))
+        ]
+        if problems:
+            pytest.fail("\n".join([*problems, ended.out, ended.err]), pytrace=False)
+
+
+def _compare(vault: Api, cluster: Api, path: str) -> object:
+    if vault.request("GET", path).status_code != 200:
+        return None  # clearing a parameter can delete the object
+    response = cluster.request("GET", path)
+    return differences(vault, cluster, path) if response.status_code == 200 else response.text
+
+
+class _Writer:
+    """Gives each write its own object: a new name where that is possible, or else a new mount."""
+
+    def __init__(self, vault: Api) -> None:
+        self._vault = vault
+        self._numbers = itertools.count()
+        self._shared: dict[tuple[str, tuple[str, ...], str], str] = {}
+
+    def write(
+        self, cases: MountCases, path: str, own: ObjectCases, name: str, schema: Json
+    ) -> Iterator[tuple[str, str]]:
+        """Set a parameter in one object, and set and clear it in another. Yield each read path and its description."""
+        setting, _, clearing = sample_writes(own, name, schema)
+        for action in ("set", "cleared"):
+            below = own.path or path.removeprefix(f"{cases.mount}/")
+            if below.endswith(f"/{NAME}") and not (own.keep or own.read):
+                if (key := (cases.mount, cases.paths, action)) not in self._shared:
+                    self._shared[key] = self._mount(cases)
+                mount, below = self._shared[key], f"{below}{next(self._numbers)}"
+            elif cases.mount in BUILT_IN and action == "cleared":
+                continue  # there is only one such object, and it would be cleared entirely
+            else:
+                mount = self._mount(cases)
+            response = self._vault.request("POST", f"{mount}/{below}", setting)
+            assert response.ok or cases.mount in BUILT_IN, f"Vault rejects {name} at {path}: {response.text}"
+            if response.ok and (action == "set" or self._vault.request("POST", f"{mount}/{below}", clearing).ok):
+                yield f"{mount}/{own.read or below}", f"{name} {action}"
+
+    def _mount(self, cases: MountCases) -> str:
+        mount = cases.mount
+        if mount not in BUILT_IN:
+            mount = f"{mount}-{next(self._numbers)}"
+            table = "sys" if mount.startswith("auth/") else "sys/mounts"
+            self._vault.write(f"{table}/{mount}", type=cases.mount.split("/")[-1])
+        if cases.mount == "kv-v2":
+            eventually(lambda: self._vault.request("GET", f"{mount}/config").ok, "Vault has upgraded the mount")
+        for path, body in cases.setup.items():
+            self._vault.request("POST", f"{mount}/{path}", body)
+        return mount
