@@ -6,8 +6,10 @@ drop a policy that denies access.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from typing import Any
 
 from holdfast.core.identity import fields
@@ -52,9 +54,24 @@ class _Id(Text):
         return text
 
 
+class _Time(UnixTime):
+    """A time in RFC 3339 format, which can have a fraction of a second, or in Unix seconds."""
+
+    def read(self, value: Any, name: str) -> Any:
+        if not isinstance(value, str) or "T" not in value:
+            return super().read(value, name)
+        with contextlib.suppress(ValueError, OverflowError):
+            if (moment := datetime.fromisoformat(value)).tzinfo and moment.timestamp() >= 0:
+                return moment.astimezone(UTC)
+        raise InvalidArgument(f"{name} must be Unix seconds, or an RFC 3339 time after 1970", field=name)
+
+    def schema(self) -> dict[str, Any]:
+        return super().schema() | {"type": ["integer", "string"]}
+
+
 _TIMES: Mapping[str, Field] = {
-    "created": UnixTime("Time of creation.", required=True),
-    "updated": UnixTime("Time of the last update.", required=True),
+    "created": _Time("Time of creation.", required=True),
+    "updated": _Time("Time of the last update.", required=True),
 }
 _ALIAS: Mapping[str, Field] = {
     "id": _Id("ID of the alias."),

@@ -207,6 +207,16 @@ CHANGES: Sequence[Change] = (
         "The statuses are 200, 200 and 405. `service_account_email` is returned as written.",
     ),
     Change(
+        "AWS roles written with `arn`",
+        "They issue credentials at both `creds/` and `sts/`.",
+        "A role that is written in this mode issues IAM users only at `creds/`, and assumes roles only at `sts/`.",
+    ),
+    Change(
+        "OIDC providers",
+        "A provider without an `issuer` uses the one in `identity/oidc/config`.",
+        "It uses the node's API address. To keep its issuer, write `issuer` to the provider first.",
+    ),
+    Change(
         "Kubernetes engine",
         "Its configuration needs `kubernetes_host` and `service_account_jwt`.",
         "Without them it uses the node's own pod, whose rights a writer of the configuration can then use.",

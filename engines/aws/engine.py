@@ -231,6 +231,8 @@ class AwsEngine:
         root = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
         kinds = role.credential_types
         kind = kinds[-1] if ctx.path.startswith("sts/") else kinds[0]
+        if role.has_one_path and not ctx.path.startswith(path := "creds/" if kind == USER else "sts/"):
+            raise InvalidArgument(f"a role that was written with arn issues {kind} only at {path}: use that path")
         template_data = usernames.TemplateData(
             ctx.caller.display_name or "token",
             name,

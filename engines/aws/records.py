@@ -119,6 +119,8 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
     external_id: Annotated[str, Text("The external id for assuming a role.")] = ""
     mfa_serial_number: Annotated[str, Text("The serial number or ARN of the MFA device for session_token.")] = ""
     written: Written = ()
+    has_one_path: bool = False
+    """Whether only creds/ issues IAM users, and only sts/ other credentials. In Vault mode, writing `arn` sets it."""
 
 
 class StaticRole(Rotated, frozen=True, kw_only=True):

@@ -68,7 +68,7 @@ class Roles(Folder[Role]):
         if legacy := {name: data[name] for name in ("policy", "arn") if data[name]}:
             sent = {name: value for name, value in data.items() if value}
             data, before = _translate_legacy_parameters(sent, **legacy), None
-        role = updated(before or Role, data)
+        role = updated(before or Role, data, has_one_path=ctx.vault_mode and "arn" in legacy)
         for name, kinds in _VALID_CREDENTIAL_TYPES.items():
             if getattr(role, name) and not set(kinds) & set(role.credential_types):
                 raise InvalidArgument(f"{name} is valid only for {' and '.join(kinds)}", field=name)

@@ -160,12 +160,12 @@ class LdapEngine:
 
     # --- configuration
 
-    async def read_config(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
+    async def read_config(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Return the configuration in Vault's format, without the password."""
         config = await find(view, f"{CONFIG}/{ROOT}", Config)
         if config is None:
             raise NotFound("the engine is not configured")
-        userattr = "" if config.is_userattr_cleared else config.attribute
+        userattr = "" if config.is_userattr_cleared and ctx.vault_api else config.attribute
         return Response(data={**NO_SCHEDULED_ROTATION, **response(config), "userattr": userattr})
 
     async def write_config(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -187,7 +187,7 @@ class LdapEngine:
             password=password,
             next_password=config.next_password if same_login else "",  # it may already be in effect
         )
-        if ctx.like_vault and ctx.data["userattr"] is not None:
+        if ctx.vault_mode and ctx.data["userattr"] is not None:  # a snapshot import uses gRPC
             config = msgspec.structs.replace(config, is_userattr_cleared=not config.userattr)
         warnings = insecure.accept(config.risks())
         save(view, f"{CONFIG}/{ROOT}", config)

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
+import msgspec
+
 from holdfast.common import insecure
 from holdfast.core.plugin import (
     Boolean,
@@ -221,6 +223,8 @@ async def _save_role(
     new_role = role.role_from_request(data, current, await view.feature_level())
     if ctx.like_vault:
         new_role = role.with_vault_defaults(new_role, data, await _issuer_key_type(view, new_role.issuer_ref))
+    elif ctx.vault_mode and data["serial_number_source"] == "" and new_role.serial_number_source != role.JSON_ONLY:
+        new_role = msgspec.structs.replace(new_role, serial_number_source="")  # the same effect, as an import spells it
     check_other_sans(new_role)
     warnings = insecure.accept(unmatchable(check_patterns, new_role))
     ROLES.save(ctx, view, new_role)

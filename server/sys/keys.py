@@ -20,6 +20,7 @@ from holdfast.cluster.seal.rekey import NewShares, Rekey
 from holdfast.cluster.seal.root_rotation import RootRotation
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
+from holdfast.core.imports.state import Phase, import_state
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import (
     Boolean,
@@ -353,10 +354,11 @@ class KeyPaths:
         names = {"interval": "interval_s", "max_operations": "max_encryptions"}
         updates = {name: value for name, value in ctx.data.items() if value is not None and name != "enabled"}
         changes = {names.get(name, name): value for name, value in updates.items()}
-        like_vault = await self._like_vault(ctx)
-        if not ctx.request.lenient and changes.get("max_encryptions", 0) > ENCRYPTIONS_PER_TERM_MAX:
-            raise InvalidArgument(f"max_operations must be at most {ENCRYPTIONS_PER_TERM_MAX}", field="max_operations")
         transaction = Transaction(self._consensus, self._seal.barrier)
+        is_import = (await import_state(transaction)).phase is Phase.IMPORTING  # it sends Vault's values over gRPC
+        like_vault = await self._like_vault(ctx) or (is_import and await is_vault_mode(transaction))
+        if not (ctx.request.lenient or like_vault) and changes.get("max_encryptions", 0) > ENCRYPTIONS_PER_TERM_MAX:
+            raise InvalidArgument(f"max_operations must be at most {ENCRYPTIONS_PER_TERM_MAX}", field="max_operations")
         policy = await key_policy.load(transaction, _VAULT_POLICY if like_vault else None)
         await key_policy.store(transaction, msgspec.structs.replace(policy, **changes))
         outcome = await self._consensus.propose(transaction.batch(), timeout_s=reliable_commit.ATTEMPT_TIMEOUT_S)

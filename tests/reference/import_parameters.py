@@ -38,6 +38,7 @@ def source() -> str:
                 for name, own in sorted(schema.get("properties", {}).items())
                 if not own.get("deprecated")
             }
+            assert len({name.replace("_", "").lower() for name in kinds}) == len(kinds), f"{path} has ambiguous names"
             lines.append(f'    "{path}": {json.dumps(kinds)},\n')
     return f"{_HEADER}{''.join(lines)}}}\n"
 

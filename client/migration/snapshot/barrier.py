@@ -6,6 +6,7 @@ import base64
 import json
 import re
 from collections.abc import Callable, Mapping
+from typing import Any
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -62,6 +63,7 @@ class Barrier:
             envelope = self._read_required(_KEYRING)
             keyring = json.loads(_decrypt(_KEYRING, envelope, {int.from_bytes(envelope[:4]): root_key}))
             self._keys = {int(key["Term"]): AESGCM(base64.b64decode(key["Value"])) for key in keyring["Keys"]}
+            self.rotation_config: Mapping[str, Any] = dict(keyring.get("RotationConfig") or {})
         except DECODING_ERRORS:
             raise SnapshotError("the snapshot's keyring has an unknown format.") from None
 

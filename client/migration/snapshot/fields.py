@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from typing import Any, Self
@@ -69,11 +70,15 @@ class Fields:
             raise MalformedRecord("the record is not a JSON object")
         self._remaining = dict(stored)
         self._stored = stored
+        self._unused = dict(stored)
         self._declared = declared or {}
         self.parameters: dict[str, Any] = {}
 
     def take(self, name: str, default: Any = None) -> Any:
-        """Return a field, or `default` if it is absent or null, and mark it as handled."""
+        """Return a field, or `default` if it is absent or null, and mark it as handled.
+
+        If it is set and has the name of a declared parameter, `finish` still copies it, unless it is ignored.
+        """
         self._remaining.pop(name, None)
         value = self._stored.get(name)
         return default if value is None else value
@@ -83,6 +88,7 @@ class Fields:
         for parameter, name in ({name: name for name in names} | renamed).items():
             if (value := self.take(name)) is not None and (converted := function(value)) is not None:
                 self.parameters[parameter] = converted
+            self.ignore(name)
         return self
 
     def copy(self, /, *names: str, **renamed: str) -> Self:
@@ -105,6 +111,7 @@ class Fields:
         """Declare fields irrelevant."""
         for name in names:
             self._remaining.pop(name, None)
+            self._unused.pop(name, None)
         return self
 
     def finish(self, *, absent_flags: bool | None = None) -> dict[str, Any]:
@@ -112,12 +119,22 @@ class Fields:
 
         absent_flags: the value of the declared flags that are not stored, instead of their defaults.
         """
-        names = {_fold(name): name for name in self._remaining}
+        spellings = defaultdict[str, list[str]](list)
+        for name, value in self._unused.items():
+            if name in self._remaining or is_set(value):
+                spellings[_fold(name)].append(name)
         for parameter, kind in self._declared.items():
-            if parameter not in self.parameters and (name := names.get(_fold(parameter))):
-                self.convert(_CONVERSIONS[kind], **{parameter: name})
+            if parameter not in self.parameters and (names := spellings.get(_fold(parameter))):
+                self.convert(_CONVERSIONS[kind], **{parameter: self._choose(parameter, names)})
             if kind == "flag" and absent_flags is not None:
                 self.parameters.setdefault(parameter, absent_flags)
         if unknown := sorted(name for name, value in self._remaining.items() if is_set(value)):
             raise Unsupported(f"Holdfast cannot import these settings: {', '.join(unknown)}")
         return self.parameters
+
+    def _choose(self, parameter: str, names: list[str]) -> str:
+        """Return the spelling that holds a parameter's value. Raises Unsupported if several are set."""
+        chosen, *others = [name for name in names if is_set(self._stored[name])] or names[:1]
+        if others:
+            raise Unsupported(f"several settings could be {parameter}: {', '.join(sorted(names))}")
+        return chosen

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import cramjam
@@ -48,6 +48,11 @@ class Records:
     def peek(self) -> Records:
         """The same records, read without claiming them."""
         return Records(self._barrier, self.prefix, self._states, claiming=False)
+
+    @property
+    def rotation_config(self) -> Mapping[str, Any]:
+        """The settings of `sys/rotate/config`, which Vault stores in its keyring."""
+        return self._barrier.rotation_config
 
     def __contains__(self, name: str) -> bool:
         return self._archive.find(self.prefix + name) is not None

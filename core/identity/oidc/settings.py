@@ -27,6 +27,7 @@ from holdfast.core.identity.oidc.records import (
     Role,
     Store,
 )
+from holdfast.core.identity.oidc.tokens import default_issuer_base
 from holdfast.core.plugin import (
     Duration,
     FeatureLevel,
@@ -456,7 +457,7 @@ async def _show_provider(ctx: HandlerContext, store: Store, name: str) -> dict[s
     provider = await store.provider(name)
     if provider is None:
         return None
-    base = provider.issuer or (await store.config()).issuer or ctx.api_url
+    base = provider.issuer or await default_issuer_base(store, ctx, of_provider=True)
     return {
         "issuer": f"{base}/v1/{ctx.scope.path}identity/oidc/provider/{name}" if base else "",
         "allowed_client_ids": list(provider.allowed),

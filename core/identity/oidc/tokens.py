@@ -75,13 +75,20 @@ def as_json(body: Mapping[str, Any], status: int = 200) -> Response:
     return Response(raw=RawBody(content_type="application/json", body=encoded, status=status))
 
 
+async def default_issuer_base(store: Store, ctx: HandlerContext, *, of_provider: bool) -> str:
+    """Return the configured issuer, or else this node's API address. In Vault mode, providers prefer the address."""
+    if of_provider and ctx.vault_mode and ctx.api_url:
+        return ctx.api_url
+    return (await store.config()).issuer or ctx.api_url
+
+
 async def issuer_of(store: Store, ctx: HandlerContext, own: str = "", below: str = "") -> str:
     """Return the issuer URL. Its base defaults to this node's API address, as in Vault.
 
     own: an OIDC provider's own base URL, which overrides the issuer in the namespace's configuration.
     below: the path to append after `identity/oidc`, such as "/provider/<name>".
     """
-    base = own or (await store.config()).issuer or ctx.api_url
+    base = own or await default_issuer_base(store, ctx, of_provider=bool(below))
     if not base:
         raise FailedPrecondition(
             "no issuer is configured: write the address at which clients reach this cluster as issuer to"

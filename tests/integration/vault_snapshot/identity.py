@@ -3,6 +3,7 @@
 import base64
 import time
 from contextlib import ExitStack
+from datetime import datetime
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
@@ -127,7 +128,7 @@ class TestIdentity:
         actual, expected = (api.read(f"identity/entity/id/{held['ids'][name]}") for api in (cluster, vault))
         fields = "id name metadata policies disabled direct_group_ids inherited_group_ids merged_entity_ids"
         assert _select(actual, fields) == _select(expected, fields)
-        assert actual["creation_time"][:19] == expected["creation_time"][:19]
+        assert datetime.fromisoformat(actual["creation_time"]) == datetime.fromisoformat(expected["creation_time"])
         fields = "id name mount_accessor mount_path metadata custom_metadata"
         assert [_select(alias, fields) for alias in actual["aliases"]] == [_select(expected["aliases"][0], fields)]
 

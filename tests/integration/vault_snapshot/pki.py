@@ -138,10 +138,7 @@ class TestPki:
         assert not differences(vault, cluster, f"{MOUNT}/roles/{name}")
 
     def test_an_old_role_is_upgraded_as_vault_upgrades_it(self, vault: Api, cluster: Api) -> None:
-        assert differences(vault, cluster, f"{LEGACY}/roles/old") == {  # different spellings of the defaults
-            "serial_number_source": ("", "json-csr"),
-            "signature_bits": (256, 0),
-        }
+        assert differences(vault, cluster, f"{LEGACY}/roles/old") == {"signature_bits": (256, 0)}  # the same default
 
     def test_the_certificates_are_the_same(self, vault: Api, cluster: Api) -> None:
         assert set(cluster.list(f"{MOUNT}/certs")) >= set(vault.list(f"{MOUNT}/certs"))

@@ -56,8 +56,19 @@ def compare_imported(servers: Servers, files: Sequence[str], *, draw: random.Ran
 def _compare(vault: Api, cluster: Api, path: str) -> object:
     if vault.request("GET", path).status_code != 200:
         return None  # clearing a parameter can delete the object
-    response = cluster.request("GET", path)
-    return differences(vault, cluster, path) if response.status_code == 200 else response.text
+    token = vault.token if path.startswith("cubbyhole/") else cluster.token  # a cubbyhole belongs to its token
+    response = cluster.request("GET", path, token=token)
+    if response.status_code != 200:
+        return response.text
+    if token != cluster.token:
+        return None if response.json()["data"] == vault.read(path) else response.text
+    found = differences(vault, cluster, path, "running_plugin_version")  # each product reports its own version
+    return {name: pair for name, pair in found.items() if not _is_own_address(vault, cluster, *pair)}
+
+
+def _is_own_address(vault: Api, cluster: Api, expected: object, actual: object) -> bool:
+    """Return whether two values differ only in that each has the address of its server."""
+    return isinstance(expected, str) and expected.replace(vault.url, cluster.url) == actual
 
 
 class _Writer:

@@ -83,6 +83,23 @@ def test_an_unknown_field_is_unsupported_only_if_it_is_set() -> None:
         Fields(stored | {"bound_regions": ["eu"]}).seconds("ttl").ignore("Name").finish()
 
 
+def test_a_declared_field_is_copied_even_if_a_translator_has_read_it() -> None:
+    fields = Fields(
+        {"key_type": "ca", "MaxTTL": 10**9, "port": 22}, {"key_type": "value", "max_ttl": "duration", "port": "value"}
+    )
+    assert fields.take("key_type") == "ca"
+    assert fields.ignore("port").finish() == {"key_type": "ca", "max_ttl": 1}
+
+
+@pytest.mark.parametrize(("first", "second"), [("policies", "Policies"), ("Policies", "policies")])
+def test_a_parameter_is_copied_from_the_only_spelling_that_is_set(first: str, second: str) -> None:
+    declared = {"policies": "value"}
+    assert Fields({first: ["a"], second: []}, declared).finish() == {"policies": ["a"]}
+    assert Fields({first: [], second: ["a"]}, declared).finish() == {"policies": ["a"]}
+    with pytest.raises(Unsupported, match="several settings could be policies: Policies, policies"):
+        Fields({first: ["a"], second: ["b"]}, declared).finish()
+
+
 def test_a_decoding_error_never_quotes_the_record() -> None:
     def stage(scope: Scope) -> Iterator[Step]:
         with scope.translating("role", "web"):

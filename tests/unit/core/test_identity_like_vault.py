@@ -146,6 +146,15 @@ async def test_an_identity_token_is_active_from_its_nbf(offset: str, active: boo
     assert (b'"active":true' in response.raw.body) is active
 
 
+@pytest.mark.parametrize("enabled", [False, True])
+async def test_a_provider_uses_the_configured_issuer_only_without_vault_mode(enabled: bool) -> None:
+    node = await CoreNode(api_url="https://node.example.test").bootstrap()
+    await node.ask("update", "sys/config/vault-mode", {"enabled": enabled})
+    await node.ask("update", "identity/oidc/config", {"issuer": "https://id.example.test"})
+    issuer = (await node.ask("read", "identity/oidc/provider/default"))["issuer"]
+    assert issuer == f"https://{'node' if enabled else 'id'}.example.test/v1/identity/oidc/provider/default"
+
+
 @pytest.mark.parametrize(("enabled", "lenient"), [(False, True), (True, False), (True, True)])
 async def test_responses_change_only_on_vaults_api_in_vault_mode(enabled: bool, lenient: bool) -> None:
     node, like_vault = await CoreNode().bootstrap(), enabled and lenient

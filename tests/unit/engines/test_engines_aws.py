@@ -1,5 +1,6 @@
 """The AWS engine's TTL limits, renewals and handling of IAM's eventual consistency, with a scripted AWS."""
 
+import contextlib
 from collections import defaultdict
 from types import SimpleNamespace
 from typing import Any
@@ -24,7 +25,7 @@ WRITTEN = {
 _KEY = {"AccessKeyId": "second", "SecretAccessKey": "y", "SessionToken": "z"}
 _RESPONSE = {
     "AccessKey": _KEY, "Credentials": _KEY, "AccessKeyMetadata": [_KEY], "Groups": [], "PolicyNames": [],
-    "AttachedPolicies": [{"PolicyArn": "p"}],
+    "AttachedPolicies": [{"PolicyArn": "p"}], "AssumedRoleUser": {"Arn": "a"},
 }  # fmt: skip
 
 
@@ -119,3 +120,14 @@ async def test_a_renewal_checks_the_role_and_the_lease_configuration_again() -> 
     await rig.ask("delete", "aws/roles/user")
     with pytest.raises(FailedPrecondition, match="role has been deleted"):
         await rig.ask("update", "sys/leases/renew", renewal)
+
+
+@pytest.mark.parametrize("enabled", [False, True])
+async def test_a_role_written_with_arn_has_one_path_only_in_vault_mode(aws: ScriptedAws, enabled: bool) -> None:
+    rig = await started()
+    await rig.ask("update", "sys/config/vault-mode", {"enabled": enabled})
+    await rig.ask("update", "aws/roles/old", {"arn": "arn:aws:iam::123456789012:role/a"})
+    await rig.whole("read", "aws/sts/old")
+    with pytest.raises(InvalidArgument, match="only at sts/") if enabled else contextlib.nullcontext():
+        await rig.whole("read", "aws/creds/old")
+    assert len(aws.calls["assume_role"]) == (1 if enabled else 2)

@@ -8,11 +8,14 @@ from holdfast.client.migration.snapshot.fields import Fields
 from holdfast.client.migration.snapshot.scope import Scope, Step
 
 _AUTOPILOT_DURATIONS = "last_contact_threshold", "dead_server_last_contact_threshold", "server_stabilization_time"
+_DEFAULT_MAX_OPERATIONS = 3_865_470_566
 
 
 def translate(scope: Scope) -> Iterator[Step]:
     """Yield a step for each setting that the source has stored."""
     yield from _translate_autopilot(scope)
+    if not scope.namespace.path:
+        yield from _translate_key_rotation(scope)
     with scope.translating("UI header", ""):
         for name, values in ((scope.records.optional_json("sys/uiconfig") or {}).get("headers") or {}).items():
             yield scope.step("UI header", name, f"sys/config/ui/headers/{name}", {"values": values})
@@ -35,6 +38,17 @@ def _translate_autopilot(scope: Scope) -> Iterator[Step]:
         }
         if data:
             yield scope.step(kind, "", "sys/storage/raft/autopilot/configuration", data)
+
+
+def _translate_key_rotation(scope: Scope) -> Iterator[Step]:
+    kind = "key rotation configuration"
+    with scope.translating(kind, ""):
+        stored = Fields(scope.records.rotation_config).copy_if_set(max_operations="MaxOperations")
+        if stored.take("Disabled"):
+            scope.note(kind, "", "automatic rotation stays enabled, because a key must not encrypt without limit")
+        data = {name: value for name, value in stored.seconds(interval="Interval").finish().items() if value}
+        if data not in ({}, {"max_operations": _DEFAULT_MAX_OPERATIONS}):
+            yield scope.step(kind, "", "sys/rotate/config", data)
 
 
 def _to_duration(stored: int | str) -> str:

@@ -205,9 +205,9 @@ def _alias(scope: Scope, alias: Message) -> dict[str, Any]:
     }
 
 
-def _times(scope: Scope, message: Message, created: int, updated: int) -> dict[str, int]:
+def _times(scope: Scope, message: Message, created: int, updated: int) -> dict[str, str]:
     fields = {"created": created, "updated": updated}
-    return {name: int((message.time(number) or scope.now).timestamp()) for name, number in fields.items()}
+    return {name: (message.time(number) or scope.now).isoformat() for name, number in fields.items()}
 
 
 def _usable_name(scope: Scope, kind: str, object_id: str, name: str, taken: set[str]) -> str:

@@ -14,6 +14,7 @@ from holdfast.client.migration.snapshot.scope import Scope, Step
 
 _CONFIG = "oidc_tokens/config/"
 _PUBLIC_KEYS = "oidc_tokens/public_keys/"
+_NEW_ISSUER = "the issuer defaulted to Vault's api_addr: write that address as issuer, or verifiers see a new one"
 
 
 def translate(scope: Scope) -> Iterator[Step]:
@@ -21,9 +22,8 @@ def translate(scope: Scope) -> Iterator[Step]:
     issuer = (scope.records.optional_json(_CONFIG) or {}).get("issuer")
     if issuer:
         yield scope.step("OIDC issuer", "oidc/config", "oidc/config", {"issuer": issuer})
-    elif any(scope.records.names("oidc_tokens/roles/")) or any(scope.records.names("oidc_provider/client/")):
-        text = "the issuer defaulted to Vault's api_addr: write that address as issuer, or verifiers see a new one"
-        scope.note("OIDC issuer", "oidc/config", text)
+    elif any(scope.records.names("oidc_tokens/roles/")):
+        scope.note("OIDC issuer", "oidc/config", _NEW_ISSUER)
     yield from _translate(scope, "key", "oidc_tokens/named_keys/", "import/oidc/key/", partial(_key, scope))
     yield from _translate(scope, "role", "oidc_tokens/roles/", "oidc/role/", lambda role: role.seconds(ttl="token_ttl"))
     yield from _translate(scope, "scope", "oidc_provider/scope/", "oidc/scope/")
@@ -44,6 +44,8 @@ def _translate(
         with scope.translating(f"OIDC {kind}", f"oidc/{kind}/{name}"):
             fields = scope.fields(prefix + name, f"{path}*")
             convert(fields)
+            if kind == "provider" and not fields.take("issuer") and any(scope.records.names("oidc_provider/client/")):
+                scope.note("OIDC issuer", f"oidc/provider/{name}", _NEW_ISSUER)
             is_unused_default_key = (kind, name) == ("key", "default") and _is_unused(fields.finish())
             if (kind, name) != ("assignment", "allow_all") and not is_unused_default_key:
                 yield scope.step(f"OIDC {kind}", f"oidc/{kind}/{name}", path + name, fields.finish())

@@ -1,4 +1,6 @@
 mount: auth/kerberos
+setup:
+  config/ldap: {url: "ldaps://127.0.0.1:1"}  # without it, Vault rejects every login and an import withholds config
 objects:
   config:
     base: {service_account: vault, keytab: BQIAAAAzAAEAC0VYQU1QTEUuQ09NAAV2YXVsdAAAAAEAAAAAAQARABAAAAAAAAAAAAAAAAAAAAAA}

@@ -22,12 +22,7 @@ _BOUND = (
     "ami_id account_id ec2_instance_id iam_principal_arn iam_role_arn iam_instance_profile_arn region subnet_id vpc_id"
 )
 
-_RECORDS = {
-    "config/certificate/": "aws_public_cert type",
-    "config/sts/": "sts_role external_id",
-    "config/tidy/": "safety_buffer disable_periodic_tidy",
-}
-"""The fields of the records in each folder."""
+_FOLDERS = ("config/certificate/", "config/sts/", "config/tidy/")
 
 
 def translate(scope: Scope) -> Iterator[Step]:
@@ -35,13 +30,14 @@ def translate(scope: Scope) -> Iterator[Step]:
     yield from require_batches(scope, "EC2 instance", "import/identity-accesslist", "instances", _instances(scope))
     yield from require_batches(scope, "denied role tag", "import/roletag-denylist", "tags", _denied_tags(scope))
     yield from translate_config(scope, _identity_config, "config/identity")
-    for prefix, names in _RECORDS.items():
+    for prefix in _FOLDERS:
         for name in scope.records.names(prefix):
             with scope.translating(CONFIG, prefix + name):
-                data = Fields(scope.records.json(prefix + name)).copy(*names.split()).finish()
-                path = prefix + (name.replace("_", "-") if prefix == "config/tidy/" else name)
-                yield scope.step(CONFIG, prefix + name, path, data)
-    yield from translate_config(scope, _client_config, "config/client")
+                is_tidy = prefix == "config/tidy/"
+                path = prefix + (name.replace("_", "-") if is_tidy else name)
+                fields = scope.fields(prefix + name, path if is_tidy else f"{prefix}*")
+                yield scope.step(CONFIG, prefix + name, path, fields.copy("safety_buffer").finish())  # in seconds
+    yield from translate_config(scope, record="config/client")
     lookups: set[str] = set()
     yield from translate_roles(scope, partial(_role, lookups), path="import/role/")
     if lookups and not (scope.records.optional_json("config/client") or {}).get("access_key"):
@@ -49,14 +45,8 @@ def translate(scope: Scope) -> Iterator[Step]:
     scope.records.ignore("config/version")
 
 
-def _client_config(fields: Fields) -> None:
-    fields.copy("access_key", "secret_key", "endpoint", "iam_endpoint", "sts_endpoint", "sts_region", "role_arn")
-    fields.copy("iam_server_id_header_value", "allowed_sts_header_values", "use_sts_region_from_client")
-    fields.copy("max_retries", "disable_automated_rotation").seconds("identity_token_ttl")
-
-
 def _identity_config(fields: Fields) -> None:
-    fields.copy_if_set("iam_alias", "ec2_alias").convert(
+    fields.convert(
         lambda handler: handler["auth_metadata"],
         iam_metadata="iam_auth_metadata_handler",
         ec2_metadata="ec2_auth_metadata_handler",
@@ -66,10 +56,8 @@ def _identity_config(fields: Fields) -> None:
 def _role(lookups: set[str], fields: Fields) -> None:
     """Convert a role, and add the AWS services that its logins call to `lookups`."""
     fields.copy_if_written(**{f"bound_{name}": f"bound_{name}_list" for name in _BOUND.split()})
-    fields.copy_if_set("role_id", "auth_type", bound_ids="bound_iam_principal_id_list", tag_key="hmac_key")
-    fields.copy_if_set("inferred_entity_type", "inferred_aws_region", "role_tag")
-    fields.copy("resolve_aws_unique_ids", "allow_instance_migration", "disallow_reauthentication").ignore("version")
-    role = fields.parameters
+    fields.copy_if_set("role_id", bound_ids="bound_iam_principal_id_list", tag_key="hmac_key")
+    role = fields.ignore("version").finish()
     if role.get("auth_type") == "ec2" or "inferred_entity_type" in role:
         lookups.add("ec2")
     if any(arn.endswith("*") and arn.count("/") > 1 for arn in role.get("bound_iam_principal_arn", ())):

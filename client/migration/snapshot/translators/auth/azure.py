@@ -12,17 +12,10 @@ from holdfast.client.migration.snapshot.translators.auth.common import translate
 def translate(scope: Scope) -> Iterator[Step]:
     """Yield the configuration and the roles."""
     yield from translate_config(scope, _config)
-    yield from translate_roles(scope, _role)
+    yield from translate_roles(scope)
 
 
 def _config(fields: Fields) -> None:
-    fields.copy("tenant_id", "resource", "environment", "client_id", "client_secret", "disable_automated_rotation")
-    fields.copy("max_retries").seconds("max_retry_delay", "retry_delay", "identity_token_ttl", "root_password_ttl")
     fields.ignore("root_password_expiration_date", "client_secret_key_id")
     # After rotate-root, the previous secret stays valid until Vault switches to the new one.
     fields.ignore(*(f"new_client_secret{suffix}" for suffix in ("", "_created", "_expiration_date", "_key_id")))
-
-
-def _role(fields: Fields) -> None:
-    fields.copy_if_written("bound_service_principal_ids", "bound_group_ids", "bound_subscription_ids")
-    fields.copy_if_written("bound_resource_groups", "bound_scale_sets", "bound_locations")

@@ -27,7 +27,7 @@ _MAPPING = "policy mapping"
 def translate_ldap(scope: Scope) -> Iterator[Step]:
     """Yield the mappings and the configuration of an LDAP mount."""
     yield from _translate_ldap_mappings(scope, "config", {"group/": "groups/", "user/": "users/"})
-    yield from translate_config(scope, _ldap_login_config)
+    yield from translate_config(scope, _ldap_config)
 
 
 def translate_kerberos(scope: Scope) -> Iterator[Step]:
@@ -35,7 +35,7 @@ def translate_kerberos(scope: Scope) -> Iterator[Step]:
     yield from _translate_ldap_mappings(scope, "config/ldap", {"group/": "groups/"})
     yield from translate_config(scope, _ldap_config, "config/ldap")
     if "config/ldap" in scope.records:
-        yield from translate_config(scope, _kerberos_config)
+        yield from translate_config(scope)
     elif "config" in scope.records:
         scope.records.read("config")
         scope.withhold(CONFIG, "config", "without config/ldap, Vault rejects every login, but Holdfast would not")
@@ -84,28 +84,11 @@ def _translate_mappings(scope: Scope, prefix: str, path: str, *, case_sensitive:
 
 def _ldap_config(fields: Fields) -> None:
     copy_token_parameters(fields)
-    fields.copy("url", "starttls", "insecure_tls", "certificate", "tls_min_version", "tls_max_version")
-    fields.copy("binddn", "bindpass", "discoverdn", "upndomain", "dereference_aliases", "request_timeout")
-    fields.copy("userdn", "userattr", "userfilter", "username_as_alias", "max_page_size")
-    fields.copy("groupdn", "groupattr", "groupfilter", "use_token_groups", "anonymous_group_search")
-    fields.copy(
-        client_tls_cert="ClientTLSCert",
-        client_tls_key="ClientTLSKey",
-        enable_samaccountname_login="EnableSamaccountnameLogin",
-    )
+    fields.copy("request_timeout", "connection_timeout")  # stored in seconds
+    fields.copy("dereference_aliases")  # even if it is empty
     # Vault treats these two as true in a record that lacks them.
     fields.parameters["use_pre111_group_cn_behavior"] = fields.take("use_pre111_group_cn_behavior", default=True)
     fields.parameters["case_sensitive_names"] = fields.take("CaseSensitiveNames", default=True)
-    fields.copy("deny_null_bind", "connection_timeout")
-
-
-def _ldap_login_config(fields: Fields) -> None:
-    _ldap_config(fields)
-    fields.copy("password_policy", "rotation_url", "disable_automated_rotation")
-
-
-def _kerberos_config(fields: Fields) -> None:
-    fields.copy("keytab", "service_account", "add_group_aliases", "remove_instance_name")
 
 
 def _radius_config(fields: Fields) -> None:
@@ -116,4 +99,3 @@ def _github_config(fields: Fields) -> None:
     copy_token_parameters(fields, ("ttl", "max_ttl")).copy_if_set("organization", "organization_id")
     if "organization_id" not in fields.parameters:  # the cluster would ask GitHub, and stop the import if that fails
         raise Unsupported("Vault has not looked up organization_id yet: log in to Vault once, or write it to config")
-    fields.copy("base_url")

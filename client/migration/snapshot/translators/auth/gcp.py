@@ -19,8 +19,7 @@ def translate(scope: Scope) -> Iterator[Step]:
 
 
 def _config(fields: Fields) -> None:
-    fields.copy_if_set("iam_alias", "gce_alias", "credentials", "service_account_email", "disable_automated_rotation")
-    fields.seconds("identity_token_ttl").convert(
+    fields.copy_if_set("credentials").convert(
         lambda handler: handler["auth_metadata"],
         iam_metadata="iam_auth_metadata_handler",
         gce_metadata="gce_auth_metadata_handler",
@@ -37,8 +36,6 @@ def _role(fields: Fields) -> None:
         ("bound_instance_groups", "bound_instance_group"),
     ):
         fields.copy_if_set(**{parameter: legacy_name}).copy_if_set(parameter)
-    fields.copy_if_set("role_id", "bound_service_accounts", "add_group_aliases", type="role_type").seconds(
-        "max_jwt_exp"
-    )
+    fields.copy_if_set("role_id", "bound_service_accounts", type="role_type")
     fields.convert(lambda labels: [f"{key}:{value}" for key, value in labels.items()], "bound_labels")
     fields.parameters["allow_gce_inference"] = bool(fields.take("allow_gce_inference"))  # the default is true

@@ -17,11 +17,6 @@ from holdfast.client.migration.snapshot.translators.engines.objects import (
 
 _CONFIG, _ROOT = "aws configuration", "config/root"
 
-_ROLE = """
-    policy_document policy_arns role_arns iam_groups iam_tags session_tags external_id user_path
-    permissions_boundary_arn mfa_serial_number
-""".split()  # noqa: SIM905
-
 _NO_ROOT = "config/root was not imported, and without it Holdfast would use the AWS credentials of its own nodes"
 
 
@@ -30,7 +25,7 @@ def translate(scope: Scope) -> Iterator[Step]:
     yield from translate_config(scope, _CONFIG, _ROOT, _ROOT, partial(_convert_root, scope), restriction=True)
     if not scope.has_failed(_CONFIG, _ROOT) and not (scope.records.optional_json(_ROOT) or {}).get("access_key"):
         scope.note(_CONFIG, _ROOT, "there is no access key: give the Holdfast nodes the IAM role that Vault's have")
-    yield from translate_config(scope, _CONFIG, "config/lease", "config/lease", _convert_lease_config, restriction=True)
+    yield from translate_config(scope, _CONFIG, "config/lease", "config/lease", restriction=True)
     yield from translate_roles(scope, "aws role", "role", "roles", partial(_convert_role, scope))
     scope.records.ignore("static-creds/")
     convert = partial(_convert_static_role, scope)
@@ -39,13 +34,7 @@ def translate(scope: Scope) -> Iterator[Step]:
 
 def _convert_root(scope: Scope, root: Fields) -> dict[str, Any]:
     report_root_rotation(scope, _ROOT, root)
-    root.copy("access_key", "secret_key", "region", "iam_endpoint", "sts_endpoint", "sts_region", "max_retries")
-    root.copy_if_set("role_arn").seconds("identity_token_ttl")
-    return root.copy("sts_fallback_endpoints", "sts_fallback_regions", "username_template").finish()
-
-
-def _convert_lease_config(config: Fields) -> dict[str, Any]:
-    return config.seconds(lease="Lease", lease_max="LeaseMax").finish()
+    return root.finish()
 
 
 def _convert_role(scope: Scope, role: Fields) -> dict[str, Any]:
@@ -56,8 +45,10 @@ def _convert_role(scope: Scope, role: Fields) -> dict[str, Any]:
         raise Unsupported("config/lease, which limits the lifetime of the role's users, was not imported")
     if types == ["iam_user", "federation_token"]:  # Holdfast too serves these only at creds/ and sts/, respectively
         role.ignore("prohibit_flexible_cred_path")
-    role.copy(*_ROLE, credential_type="credential_types").seconds("default_sts_ttl", "max_sts_ttl")
-    return role.ignore("version").finish()
+    arns = [*role.take("policy_arns", ()), *role.take("role_arns", ())]
+    if len(types) == len(arns) == 1 and role.take("prohibit_flexible_cred_path"):  # written with the deprecated arn
+        return {**role.ignore("policy_arns", "role_arns", "version").finish(), "arn": arns[0]}
+    return role.copy(credential_type="credential_types").ignore("version").finish()
 
 
 def _convert_static_role(scope: Scope, role: Fields) -> dict[str, Any]:
@@ -68,7 +59,7 @@ def _convert_static_role(scope: Scope, role: Fields) -> dict[str, Any]:
         "password": f"{key['access_key']}:{key['secret_key']}",
         "next_rotation": format_time(key.get("expiration")),
     }
-    return {**role.copy("username", "id").seconds("rotation_period").finish(), **state}
+    return {**role.copy("id").finish(), **state}
 
 
 def convert_lease(scope: Scope, secret: Mapping[str, Any]) -> dict[str, Any]:

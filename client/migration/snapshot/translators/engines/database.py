@@ -23,7 +23,7 @@ _DETAILS = """
     tls_ca tls_certificate_key tls_certificate private_key tls_server_name tls_skip_verify
     disable_escaping use_private_ip
 """.split()  # noqa: SIM905
-"""The connection details that Holdfast implements."""
+"""The connection details that Holdfast implements. Vault stores any other parameter there too, without effect."""
 
 _HIDDEN_DETAILS = ("service_account_json",)
 """The credentials of cloud IAM authentication, which `auth_type` selects and the cluster rejects."""
@@ -39,7 +39,7 @@ def translate(scope: Scope) -> Iterator[Step]:
     static_log = rotations.read_log(scope, rotations.STATIC_ROTATION)
     for name in scope.records.names("static-role/"):
         with scope.translating(_STATIC_ROLE, name):
-            role = _convert_static_role(name, Fields(scope.records.json(f"static-role/{name}")), static_log)
+            role = _convert_static_role(name, scope.fields(f"static-role/{name}", "static-roles/*"), static_log)
             if _is_supported(scope, role["db_name"]):
                 yield scope.step(_STATIC_ROLE, name, f"import/static-roles/{name}", role, concurrent=True)
             else:
@@ -53,7 +53,7 @@ def _is_supported(scope: Scope, connection: str) -> bool:
 
 
 def _translate_connection(scope: Scope, name: str, log: rotations.LogEntries) -> Iterator[Step]:
-    config = Fields(scope.records.json(f"config/{name}"))
+    config = scope.fields(f"config/{name}", "config/*")
     if not _is_supported(scope, name):
         scope.leave_out(_CONNECTION, name, f"Holdfast does not support the plug-in {config.take('plugin_name')}")
         return
@@ -62,8 +62,7 @@ def _translate_connection(scope: Scope, name: str, log: rotations.LogEntries) ->
     details = Fields(stored).copy(*_DETAILS).parameters
     # Vault stores and returns every parameter that it does not know, such as those that Terraform and hvac repeat.
     details["details"] = {key: value for key, value in stored.items() if key not in (*_DETAILS, *_HIDDEN_DETAILS)}
-    config.copy("plugin_name", "allowed_roles", "password_policy", "verify_connection").ignore("plugin_version")
-    config.copy("skip_static_role_import_rotation", root_rotation_statements="root_credentials_rotate_statements")
+    config.copy(root_rotation_statements="root_credentials_rotate_statements").ignore("plugin_version")
     parameters = {**config.finish(), **details, "next_password": _find_next_password(name, details, log)}
     yield scope.step(_CONNECTION, name, f"import/config/{name}", parameters)
     if scope.has_failed(_CONNECTION, name) and parameters.get("username_template"):
@@ -98,14 +97,14 @@ def _convert_statements(role: Fields, *kinds: str) -> dict[str, Any]:
 
 def _convert_role(role: Fields) -> dict[str, Any]:
     statements = _convert_statements(role, "creation", "revocation", "rollback", "renewal")
-    return {**role.copy("db_name").seconds("default_ttl", "max_ttl").ignore("name").finish(), **statements}
+    return {**role.ignore("name").finish(), **statements}
 
 
 def _convert_static_role(name: str, role: Fields, log: rotations.LogEntries) -> dict[str, Any]:
     statements = _convert_statements(role, "rotation")
     account = rotations.convert_static_account(name, Fields(role.take("static_account")), log)
     account.copy("rotation_schedule").seconds("rotation_window").ignore("schedule")  # the parsed rotation_schedule
-    role.copy("db_name", "skip_import_rotation").ignore("name")
+    role.ignore("name")
     return {**role.finish(), **statements, **{name: value for name, value in account.finish().items() if value}}
 
 

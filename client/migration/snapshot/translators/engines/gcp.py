@@ -30,8 +30,7 @@ def translate(scope: Scope) -> Iterator[Step]:
 
 def _convert_config(scope: Scope, config: Fields) -> dict[str, Any]:
     report_root_rotation(scope, "config", config)
-    config.copy_if_set(service_account_email="ServiceAccountEmail").seconds("identity_token_ttl")
-    return config.copy_if_set(credentials="CredentialsRaw").seconds(ttl="TTL", max_ttl="MaxTTL").finish()
+    return config.copy_if_set(credentials="CredentialsRaw").finish()
 
 
 def _convert_roleset(roleset: Fields) -> dict[str, Any]:
@@ -45,7 +44,7 @@ def _convert_static(account: Fields) -> dict[str, Any]:
 
 def _convert_account(account: Fields) -> dict[str, Any]:
     """Convert what rolesets and static accounts have in common. `Bindings` is the parsed form of `RawBindings`."""
-    account.copy(secret_type="SecretType").copy_if_set(bindings="RawBindings").ignore("Name", "Bindings")  # noqa: S106
+    account.copy_if_set(bindings="RawBindings").ignore("Name", "Bindings")
     if generator := account.take("TokenGen"):
         account.parameters |= {
             "private_key": parse_json(base64.b64decode(generator["B64KeyJSON"]))["private_key"],
@@ -56,7 +55,7 @@ def _convert_account(account: Fields) -> dict[str, Any]:
 
 
 def _convert_impersonated(account: Fields) -> dict[str, Any]:
-    account.copy(service_account_email="EmailOrId", token_scopes="TokenScopes", ttl="Ttl")  # noqa: S106
+    account.copy(service_account_email="EmailOrId", ttl="Ttl")  # stored in seconds
     return account.ignore("Name", "Project").finish()
 
 

@@ -17,13 +17,6 @@ from holdfast.client.migration.snapshot.translators.engines.objects import (
 
 _STATIC_ROLE = "ldap static role"
 
-_CONNECTION = """
-    url binddn bindpass userdn userattr upndomain schema certificate insecure_tls starttls tls_min_version
-    tls_max_version request_timeout connection_timeout dereference_aliases anonymous_group_search groupdn groupfilter
-    groupattr use_token_groups use_pre111_group_cn_behavior max_page_size username_as_alias userfilter discoverdn
-    deny_null_bind
-""".split()  # noqa: SIM905
-
 _CREDENTIAL_TYPES = {1: "password", 2: "phrase"}
 
 
@@ -44,17 +37,16 @@ def translate(scope: Scope) -> Iterator[Step]:
 
 def _convert_config(scope: Scope, config: Fields) -> dict[str, Any]:
     report_root_rotation(scope, "config", config)
-    connection = Fields(config.take("LDAP")).convert(_CREDENTIAL_TYPES.get, "credential_type")
-    connection.copy(*_CONNECTION, client_tls_cert="ClientTLSCert", client_tls_key="ClientTLSKey")
-    connection.copy(case_sensitive_names="CaseSensitiveNames", enable_samaccountname_login="EnableSamaccountnameLogin")
+    connection = scope.fields(config.take("LDAP", {}), "config").convert(_CREDENTIAL_TYPES.get, "credential_type")
+    connection.copy("request_timeout", "connection_timeout")  # stored in seconds
+    connection.copy("dereference_aliases")  # even if it is empty
     connection.ignore("last_bind_password", "last_bind_password_rotation")
-    config.copy_if_set("password_policy", "length", "skip_static_role_import_rotation")
+    config.copy_if_set("length")
     return {**config.finish(), **connection.finish()}
 
 
 def _convert_role(role: Fields) -> dict[str, Any]:
-    role.copy("creation_ldif", "deletion_ldif", "rollback_ldif", "username_template").ignore("name")
-    return role.seconds("default_ttl", "max_ttl").finish()
+    return role.ignore("name").finish()
 
 
 def _convert_library(scope: Scope, library: Fields) -> dict[str, Any]:
@@ -63,7 +55,6 @@ def _convert_library(scope: Scope, library: Fields) -> dict[str, Any]:
         status = scope.records.json(f"checkout/{account}")
         if not status["is_available"]:
             checked_out[account] = status.get("borrower_entity_id", "")
-    library.copy("service_account_names", "disable_check_in_enforcement").seconds("ttl", "max_ttl")
     return {**library.finish(), "checked_out": checked_out}
 
 

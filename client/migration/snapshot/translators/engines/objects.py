@@ -42,6 +42,7 @@ def report_root_rotation(scope: Scope, name: str, config: Fields) -> None:
     """Report a schedule for rotating root credentials. The credentials themselves are imported without it."""
     config.copy_if_set("disable_automated_rotation")
     is_scheduled = [is_set(config.take(field)) for field in _ROOT_ROTATION]
+    config.ignore(*_ROOT_ROTATION)
     if not config.take("disable_automated_rotation") and any(is_scheduled):
         scope.leave_out("root rotation schedule", name, "Holdfast rotates root credentials only on request")
 

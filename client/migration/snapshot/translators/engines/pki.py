@@ -108,17 +108,20 @@ def _convert_auto_tidy(config: Fields) -> dict[str, Any]:
     config.ignore("tidy_invalid_certs", "page_size")  # OpenBao's
     revoked_s = to_seconds(config.take("revoked_safety_buffer", 0))  # OpenBao's separate buffer for CRL entries
     config.parameters["safety_buffer"] = max(config.parameters.get("safety_buffer", 0), revoked_s)
-    return {name: value for name, value in config.finish().items() if value}
+    config.convert(to_seconds, "interval_duration")
+    return {name: value for name, value in config.finish().items() if value or name == "interval_duration"}
 
 
 def _translate_crl_config(scope: Scope) -> Iterator[Step]:
     """Write config/crl even if Vault has the defaults, because that dates the next CRL after Vault's last one."""
     with scope.translating(_CONFIG, "config/crl"):
         config = scope.fields(scope.records.optional_json("config/crl") or {}, "config/crl")
-        parameters = config.ignore("version", "allow_expired_cert_revocation").finish()
-        yield scope.step(
-            _CONFIG, "config/crl", "config/crl", {name: value for name, value in parameters.items() if value}
-        )
+        if config.take("version"):  # in an older record, an empty duration means the default
+            config.copy("auto_rebuild_grace_period", "delta_rebuild_interval", "ocsp_expiry")
+        written = dict(config.parameters)
+        parameters = config.ignore("allow_expired_cert_revocation").finish()
+        data = {name: value for name, value in parameters.items() if value}
+        yield scope.step(_CONFIG, "config/crl", "config/crl", data | written)
 
 
 # --- certificates and revocations

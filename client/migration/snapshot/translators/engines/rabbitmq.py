@@ -14,26 +14,18 @@ _CONFIG = "rabbitmq configuration"
 
 def translate(scope: Scope) -> Iterator[Step]:
     """Yield the steps for a RabbitMQ mount."""
-    yield from translate_config(scope, _CONFIG, "config/lease", "config/lease", _convert_ttls, restriction=True)
+    yield from translate_config(scope, _CONFIG, "config/lease", "config/lease", restriction=True)
     if scope.has_failed(_CONFIG, "config/lease"):
         scope.records.ignore("config/connection")
         scope.withhold(_CONFIG, "config/connection", "config/lease, which limits the lifetime of users, is missing")
     else:
         yield from translate_config(scope, _CONFIG, "config/connection", "config/connection", _convert_connection)
-    yield from translate_roles(scope, "rabbitmq role", "role", "roles", _convert_role)
+    yield from translate_roles(scope, "rabbitmq role", "role", "roles")
 
 
 def _convert_connection(connection: Fields) -> dict[str, Any]:
     connection.copy("connection_uri", "username", "password", "password_policy", "username_template")
     return {**connection.finish(), "verify_connection": False}
-
-
-def _convert_ttls(config: Fields) -> dict[str, Any]:
-    return config.seconds("ttl", "max_ttl").finish()
-
-
-def _convert_role(role: Fields) -> dict[str, Any]:
-    return role.copy("tags").copy_if_written("vhosts", "vhost_topics").finish()
 
 
 def convert_lease(scope: Scope, secret: Mapping[str, Any]) -> dict[str, Any]:  # noqa: ARG001

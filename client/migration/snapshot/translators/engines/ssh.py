@@ -67,7 +67,7 @@ def _convert_role(default_issuer: tuple[str, ...], role: Fields) -> dict[str, An
         raise Unsupported("dynamic SSH keys are not supported: use a role with key_type ca or otp")
     if role.take("issuer_ref", "") not in ("", "default", *default_issuer):
         raise Unsupported("the role does not use the mount's default CA, which is the only one that is imported")
-    role.copy("key_type").convert(parse_duration, "ttl", "max_ttl")
+    role.convert(parse_duration, "ttl", "max_ttl")
     lengths = role.take("allowed_user_key_types_lengths") or role.take("allowed_user_key_lengths", {})
     not_before_s = to_seconds(role.take("not_before_duration", 0))
     if role.take("role_version", 0) < _NOT_BEFORE_SINCE_VERSION:
