@@ -9,6 +9,7 @@ from typing import TypeVar
 import structlog
 
 from holdfast.common.tracebacks import drop_traceback
+from holdfast.core.pipeline.call import HandOver
 from holdfast.proto.errors import Fatal, HoldfastError
 
 T = TypeVar("T")
@@ -52,7 +53,7 @@ class Shield:
                 result.set_exception(error)
             elif isinstance(error, Fatal):
                 self._on_fatal(error)
-            elif not isinstance(error, HoldfastError):
+            elif not isinstance(error, HoldfastError | HandOver):
                 log.exception("unexpected exception in a write whose client has gone")
         finally:
             if not result.done():  # the work itself was cancelled

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
+from structlog.testing import capture_logs
 from support.core_node import CoreNode, Recording, request_id
 from support.local_consensus import Fault, LocalConsensus
 from support.virtual_time import virtual
@@ -306,3 +307,28 @@ async def test_a_follower_audits_its_writes_and_forwards_those_that_it_cannot_au
     device.failing_from, pair.outcomes = 0, []
     await pair.follower.ask("update", SECRET, PUT)
     assert not pair.outcomes
+
+
+async def test_a_conflict_after_the_client_has_gone_is_not_logged_as_a_bug() -> None:
+    pair = await Pair(follower_audit=AuditBroker([Recording()])).start()
+
+    async def disconnect_and_conflict() -> None:
+        writing.cancel()
+        await pair.leader.ask("update", SECRET, PUT)
+
+    pair.in_transit = disconnect_and_conflict
+    with capture_logs() as logs:
+        writing = asyncio.create_task(pair.follower.ask("update", SECRET, PUT))
+        await asyncio.wait([writing])
+        await asyncio.gather(*pair.follower.core._shield._detached)
+    assert (len(pair.outcomes), pair.forwarded, logs) == (1, [], [])
+
+
+async def test_a_login_that_needs_mfa_is_left_to_the_leader() -> None:
+    pair = await Pair().start()
+    ask, login = pair.leader.ask, await pair.approle()
+    method = (await ask("update", "identity/mfa/method/totp", {"issuer": "test"}))["method_id"]
+    enforcement = {"mfa_method_ids": [method], "auth_method_types": ["approle"]}
+    await ask("update", "identity/mfa/login-enforcement/all", enforcement)
+    assert not (await pair.follower.auth(LOGIN, login, token=""))["client_token"]
+    assert (pair.outcomes, pair.forwarded) == ([], [LOGIN])
