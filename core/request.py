@@ -64,6 +64,9 @@ class PreparedData(Redacted, frozen=True):
 AuditedHeader = tuple[str, str, bool]
 """An HTTP header's lower-case name and value, and whether the audit log hashes the value."""
 
+URI_HEADER = ":path"
+"""In Vault mode, the audited header that holds the request's URI if it has a query. HTTP/2 has the same name for it."""
+
 
 class Request(msgspec.Struct, frozen=True, kw_only=True):
     """One operation on one path.
@@ -293,6 +296,7 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     act: an external side effect to run before responding. The operation must declare `writes`.
     follow_up: further writes before responding (`pipeline/follow_up.py`). For system engines only.
     audit_as_one_hash: the audit log records one hash of `data`. For large reports, whose values need no separate hash.
+    auth_entry: the `TokenEntry` that `auth` describes, for the audit log. It is not sent. For system engines only.
     """
 
     data: dict[str, Any] | None = None
@@ -316,6 +320,7 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     status: int = 0
     act: Act | None = None
     audit_as_one_hash: bool = False
+    auth_entry: Any = None
     follow_up: Any = None
 
     def __repr__(self) -> str:

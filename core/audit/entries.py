@@ -38,6 +38,8 @@ class VaultFields(msgspec.Struct, frozen=True, eq=False):
     """The encoded value of `auth.policy_results` if the request is allowed."""
     numbers: frozenset[str]
     """The names of the integers that are not hashed."""
+    not_found_phrase: str = ""
+    """Vault's error for a missing target, if the route has its own."""
 
 
 def audit_caller(
@@ -85,11 +87,12 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
     response: the hashed response data.
     network_rule: the staged network rule that would have denied the request.
     effects: the effects that the request has besides that of its own path, as pairs of name and canonical path.
-    vault: None unless the entry has Vault's fields. The next four apply only then.
+    vault: None unless the entry has Vault's fields. The next five apply only then.
     is_allowed: whether the request was authorized.
     phrase: Vault's text for the error. It is written as `error`, and the reason code as `error_code`.
     in_response: further encoded members of `response`.
     wrap_ttl_s: the requested wrapping TTL.
+    uri: the request's URI if it has a query, whose values are hashed.
     about: a cache of the encoded request part, which both entries of a request share.
     """
 
@@ -119,6 +122,7 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
     phrase: str = ""
     in_response: bytes = b""
     wrap_ttl_s: int = 0
+    uri: str = ""
     about: list[bytes] = []
 
     def encode(self) -> bytes:
@@ -207,6 +211,8 @@ def _encode_request(entry: AuditEntry, request_id: _Text, path: _Text, remote_ad
         return _ENCODER.encode(fields)[1:-1]
     if entry.wrap_ttl_s:
         fields["request"]["wrap_ttl"] = entry.wrap_ttl_s
+    if entry.uri:
+        fields["request"]["request_uri"] = entry.uri
     results = vault.policy_results if entry.is_allowed else b'{"allowed":false}'
     fields["auth"] = msgspec.Raw(b'%b,"policy_results":%b}' % (bytes(entry.caller.json)[:-1], results))
     return b"".join((_ENCODER.encode(fields)[1:-2], entry.caller.in_request, vault.mount, b"}"))

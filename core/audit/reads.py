@@ -14,6 +14,7 @@ from holdfast.core.audit.entries import AROUND_RESPONSE, AuditEntry, Hashed, enc
 from holdfast.core.audit.trail import (
     AuditContext,
     describe_headers,
+    describe_uri,
     hash_parameters,
     hashed,
     response_fields,
@@ -133,6 +134,7 @@ class ReadLines:
             data=request.data
             and hash_parameters(context.hasher, request.data, context.token, context.clear_keys[0], context.vault),
             vault=context.vault,
+            uri=describe_uri(context.hasher, request, context.vault, context.clear_keys[0]),
         )
 
 

@@ -24,7 +24,7 @@ from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.request_data import canonical_json, is_prepared
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.acl import Decision
-from holdfast.core.request import AuditedHeader, Operation, Request, Response, StoredJson
+from holdfast.core.request import URI_HEADER, AuditedHeader, Operation, Request, Response, StoredJson
 from holdfast.core.tokens import TokenEntry
 from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import HoldfastError
@@ -338,7 +338,8 @@ class AuditTrail:
         if vault is not None:
             if kind == "request":
                 self._is_allowed = not vault_format.is_denial(error)
-            outcome = vault_outcome(hasher, vault, error or response, self.clear_keys[1], is_allowed=self._is_allowed)
+            logged = response and vault_format.with_tokens(response, self._request, self.issued_token)
+            outcome = vault_outcome(hasher, vault, error or logged, self.clear_keys[1], is_allowed=self._is_allowed)
             if kind == "request" and self._is_allowed:
                 outcome = {}  # as in Vault, only a denial is an error of the request entry
         elif response is not None:
@@ -387,6 +388,7 @@ class AuditTrail:
             effects=self.effects,
             vault=vault,
             wrap_ttl_s=request.wrap_ttl_s,
+            uri=describe_uri(hasher, request, vault, self.clear_keys[0]),
             is_allowed=self._is_allowed,
             **outcome,
         )
@@ -450,7 +452,7 @@ def vault_outcome(
     if outcome is None:
         return {}
     if isinstance(outcome, HoldfastError):
-        phrase = vault_format.error_phrase(outcome, Operation(vault.operation), is_allowed=is_allowed)
+        phrase = vault_format.error_phrase(outcome, vault, is_allowed=is_allowed)
         return {"error": outcome.reason, "phrase": phrase}
     fields = response_fields(hasher, outcome, clear, vault.numbers)
     if outcome.auth or outcome.warnings:
@@ -481,8 +483,14 @@ def describe_headers(hasher: Hasher, headers: Sequence[AuditedHeader]) -> dict[s
     """Group the audited request headers by name, and hash the values that are configured to be hashed."""
     described: dict[str, list[str]] = {}
     for name, value, is_hashed in headers:
-        described.setdefault(name, []).append(hasher.hash(value) if is_hashed else value)
+        if name != URI_HEADER:
+            described.setdefault(name, []).append(hasher.hash(value) if is_hashed else value)
     return described
+
+
+def describe_uri(hasher: Hasher, request: Request, vault: VaultFields | None, clear: Sequence[str]) -> str:
+    """Return the request's URI if the entry has one. clear: the parameters that are recorded in plaintext."""
+    return vault_format.request_uri(hasher, request, vault, clear) if request.headers and vault is not None else ""
 
 
 class _Prehashed(dict[str, Any]):

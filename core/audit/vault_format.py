@@ -8,23 +8,37 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import re
 from collections.abc import Mapping, Sequence, Set
 from typing import Any
+from urllib.parse import unquote_plus
 
 import msgspec
 
 from holdfast.core.audit.entries import AuditCaller, VaultFields
-from holdfast.core.audit.hashing import Hasher
+from holdfast.core.audit.hashing import UNAUTHENTICATED, Hasher
 from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import Kind, Mount
 from holdfast.core.plugin.fields import Duration, Integer
 from holdfast.core.policy.acl import Decision
-from holdfast.core.request import Operation, Response
+from holdfast.core.request import URI_HEADER, Operation, Request, Response
 from holdfast.core.tokens import ROOT_POLICY, TokenEntry
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unauthenticated, Unimplemented
 
 _json = msgspec.json.Encoder().encode
+
+_FLAGS = frozenset(("list", "scan", "help"))
+_FLAG_VALUE = re.compile("[01]|t|f|true|false|yes|no|on|off", re.IGNORECASE)
+_NUMBER = re.compile("-?[0-9]{1,19}")
+_QUERY_VALUES_MAX = 32
+
+_TOKEN_NOT_FOUND = {
+    "lookup": "permission denied",
+    "lookup-accessor": "invalid accessor",
+    "renew-accessor": "invalid accessor",
+}
+"""By route of the token store, the error that Vault logs for an unknown token."""
 
 
 def vault_caller(
@@ -46,7 +60,7 @@ def vault_caller(
         entity_id=entry.entity_id,
         token_type=entry.type,
         token_ttl=entry.creation_ttl_s,
-        token_issue_time=f"{entry.created:%Y-%m-%dT%H:%M:%SZ}",
+        token_issue_time=_issue_time(entry),
         remaining_uses=entry.num_uses,
         token_namespace=namespace_id,
     )
@@ -56,6 +70,10 @@ def vault_caller(
         client_token_accessor=hasher.accessor("client_token_accessor", entry.accessor),
     )
     return AuditCaller(hashed_token, entry.policies, msgspec.Raw(_json(auth)), in_request)
+
+
+def _issue_time(entry: TokenEntry) -> str:
+    return f"{entry.created:%Y-%m-%dT%H:%M:%SZ}"
 
 
 def _client_id(policies: Sequence[str], namespace_id: str) -> str:
@@ -89,7 +107,30 @@ def vault_fields(
             mount_accessor=entry.accessor,
             mount_class="auth" if entry.kind is Kind.AUTH else "secret",
         )
-    return VaultFields(operation.value, described, _json(results), _public_numbers(found))
+    is_token_store = mount is not None and mount[1].type.removeprefix("ns_") == "token"
+    phrase = _TOKEN_NOT_FOUND.get(found.spec.pattern, "") if is_token_store and isinstance(found, MatchedPath) else ""
+    return VaultFields(operation.value, described, _json(results), _public_numbers(found), phrase)
+
+
+def request_uri(hasher: Hasher, request: Request, vault: VaultFields, clear: Sequence[str]) -> str:
+    """Return `request_uri`, or "". A query can contain secrets, so its values are hashed like those of `data`.
+
+    clear: the names of the parameters that the audit log records in plaintext.
+    """
+    uri = next((value for name, value, _ in request.headers if name == URI_HEADER), "")
+    path, mark, query = uri.partition("?")
+    if len(query) > UNAUTHENTICATED.name_chars_max or query.count("&") >= _QUERY_VALUES_MAX:
+        return f"{path}?{hasher.hash(query)}"
+
+    def scrub(pair: str) -> str:
+        name, _, value = pair.partition("=")
+        if not value.strip("="):  # the "name" may be a bare secret, with or without base64 padding
+            return hasher.hash(pair)
+        if (name in _FLAGS and _FLAG_VALUE.fullmatch(value)) or (name in vault.numbers and _NUMBER.fullmatch(value)):
+            return pair
+        return pair if name in clear else f"{name}={hasher.hash(unquote_plus(value))}"
+
+    return path + mark + "&".join(map(scrub, query.split("&")))
 
 
 def find_mount(path: str, mounts: Mapping[str, Mount]) -> tuple[str, Mount] | None:
@@ -130,11 +171,13 @@ def reveal_numbers(hashed: Any, data: Any, names: Set[str]) -> Any:
 
 def describe_response(hasher: Hasher, response: Response) -> bytes:
     """Encode the members `auth` and `warnings` of a response. Warnings can quote parameters, so they are hashed."""
-    auth = response.auth or {}
+    auth, entry = response.auth or {}, response.auth_entry
     issued = _present(
         client_token=hasher.hash(auth.get("client_token") or ""),
         accessor=hasher.accessor("accessor", auth.get("accessor") or ""),
         token_ttl=auth.get("lease_duration"),
+        display_name=entry and entry.display_name,
+        token_issue_time=entry and _issue_time(entry),
         **{name: auth.get(name) for name in _PUBLIC_AUTH},
     )
     return _members(auth=issued, warnings=[hasher.hash(warning) for warning in response.warnings])
@@ -143,12 +186,26 @@ def describe_response(hasher: Hasher, response: Response) -> bytes:
 _PUBLIC_AUTH = ("policies", "token_policies", "identity_policies", "metadata", "entity_id", "token_type", "num_uses")
 
 
+def with_tokens(response: Response, request: Request, issued: TokenEntry | None) -> Response:
+    """Return a response with what the audit log adds to its `auth`. issued: the token that a login created.
+
+    A renewal's response lacks the token, because responses may be stored. It is the one in the request.
+    """
+    auth = response.auth
+    if auth is None:
+        return response
+    if response.auth_entry is not None and not auth["client_token"] and not request.data.get("accessor"):
+        token = request.token if request.path.endswith("renew-self") else request.data.get("token")
+        auth = {**auth, "client_token": token if isinstance(token, str) else ""}
+    return msgspec.structs.replace(response, auth=auth, auth_entry=issued or response.auth_entry)
+
+
 def is_denial(error: HoldfastError | None) -> bool:
     """Return whether an error rejects the caller rather than the request."""
     return isinstance(error, PermissionDenied | Unauthenticated)
 
 
-def error_phrase(error: HoldfastError, operation: Operation, *, is_allowed: bool) -> str:
+def error_phrase(error: HoldfastError, vault: VaultFields, *, is_allowed: bool) -> str:
     """Return the text of `error`. It is never the error's message, which can quote the request.
 
     is_allowed: the request was authorized, so the error is its handler's.
@@ -159,7 +216,9 @@ def error_phrase(error: HoldfastError, operation: Operation, *, is_allowed: bool
         return "permission denied"
     if isinstance(error, NotFound) and error.details:
         return "unsupported path"
-    if isinstance(error, NotFound) and not operation.writes:
+    if isinstance(error, NotFound) and vault.not_found_phrase:
+        return vault.not_found_phrase
+    if isinstance(error, NotFound) and not Operation(vault.operation).writes:
         return ""  # Vault logs an empty response
     if isinstance(error, Unimplemented):
         return "unsupported operation"

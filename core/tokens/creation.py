@@ -112,13 +112,12 @@ async def create_token(ctx: HandlerContext, tree: StorageView, *, batch: BatchTo
         entry = msgspec.structs.replace(entry, entity_id=await _entity_of_alias(ctx, tree, role))
     identity_policies = (await token_scope.entity_of(ctx.scope, tree, entry))[1]
     if entry.type == TokenType.BATCH:
-        return Response(
-            auth=auth_of(entry, ctx.now, batch.seal(entry, ctx.scope), identity_policies), warnings=warnings
-        )
-    if chosen := ctx.data["id"]:
-        await _check_id(ctx, view, parent, chosen)
-    token = await store.create(view, entry, ctx.random_bytes, ctx.scope, chosen)
-    return Response(auth=auth_of(entry, ctx.now, token, identity_policies), warnings=warnings)
+        token = batch.seal(entry, ctx.scope)
+    else:
+        if chosen := ctx.data["id"]:
+            await _check_id(ctx, view, parent, chosen)
+        token = await store.create(view, entry, ctx.random_bytes, ctx.scope, chosen)
+    return Response(auth=auth_of(entry, ctx.now, token, identity_policies), auth_entry=entry, warnings=warnings)
 
 
 async def _entity_of_alias(ctx: HandlerContext, tree: Transaction, role: TokenRole | None) -> str:

@@ -343,7 +343,7 @@ def _apply_renewal(
     auth = auth_of(renewed, ctx.now, "", identity_policies)
     if ctx.like_vault and renewed.initial_uses:
         auth["num_uses"] = renewed.initial_uses
-    return Response(auth=auth, warnings=warnings)
+    return Response(auth=auth, auth_entry=renewed, warnings=warnings)
 
 
 async def _revoke_self(ctx: HandlerContext, tree: StorageView) -> Response:

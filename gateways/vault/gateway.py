@@ -10,10 +10,10 @@ from functools import partial
 
 from holdfast.common import json_worker
 from holdfast.core.mounts.table import NO_ROUTE, NOT_IN_MOUNT
-from holdfast.core.request import Operation, Request, Response
+from holdfast.core.request import URI_HEADER, Operation, Request, Response
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.gateways.common.bodies import BodyParser, is_large, receive_body
-from holdfast.gateways.common.call import VAULT_MODE, Call, address_of, request_of
+from holdfast.gateways.common.call import AUDITED_HEADERS, VAULT_MODE, Call, address_of, request_of
 from holdfast.gateways.common.elections import Elections
 from holdfast.gateways.common.encoding import is_expensive
 from holdfast.gateways.common.interceptor import Entry, Interceptor
@@ -114,8 +114,12 @@ class VaultGateway:
     ) -> VaultResponse | None:
         """Return the response, or None if it was already streamed."""
         method, path, source = scope["method"], path_of(scope["raw_path"]), (scope, headers)
-        if VAULT_MODE.get() and (clean := clean_path(scope["raw_path"], path)):
-            return VaultResponse(307, headers=((b"location", _with_query(clean, scope)),))
+        if VAULT_MODE.get():
+            if clean := clean_path(scope["raw_path"], path):
+                return VaultResponse(307, headers=((b"location", _with_query(clean, scope)),))
+            if scope["query_string"] or headers.get("content_type") == "application/ocsp-request":  # as in Vault
+                uri = _location("", scope).decode("latin-1")
+                AUDITED_HEADERS.set((*AUDITED_HEADERS.get(), (URI_HEADER, uri, True)))
         if path in SNAPSHOT_PATHS:
             stream = partial(serve_snapshot, self._snapshots, method, path, receive, query=scope["query_string"])
             return await self._interceptor.serve(SNAPSHOT_ENTRY, _call_of, source, stream, send)

@@ -17,9 +17,7 @@ _DATA = ("request.data.", "response.data.")
 _NOT_COMPARED = re.compile(
     r"re\w+\.mount_running_\w+"  # versions of Vault's plug-ins
     r"|request\.headers\..+"  # Holdfast records no header by default
-    r"|request\.request_uri"  # a query string can contain a secret
     r"|response\.(warnings|headers\..+|redirect)"  # each server has its own warnings
-    r"|response\.auth\.display_name"  # it is in `auth` of the same entry
     r"|(response\.)?auth\.entity_created"
 )
 _BY_TYPE = re.compile(r"time|.+_time|request\.(id|remote_port)|.+\.(mount_accessor|entity_id|lease_id)")
@@ -83,6 +81,8 @@ def compare_entries(holdfast: Any, vault: Any, control: Any, *, strict: bool, su
                 is_equal = field != "error" or is_allowed or _DENIED not in value or _DENIED in (own or "")
         elif not strict and own is None and _OF_ENGINE.fullmatch(field):
             continue
+        elif field == "request.request_uri":
+            is_equal = _is_same_uri(own, value) if value == other[field] else own is not None
         elif field == "error":  # Vault wraps its phrases in a list of errors
             is_equal = all(phrase in (own or "") for phrase in re.findall(r"\* (.+)", value) or [value])
         elif _is_hash(value) or value != other[field] or _BY_TYPE.fullmatch(field):
@@ -93,6 +93,12 @@ def compare_entries(holdfast: Any, vault: Any, control: Any, *, strict: bool, su
             yield f"{field}: Vault {value!r:.200}; Holdfast {own!r:.200}"
     if strict and "error" in ours and "error" not in vault:
         yield f"error: none in Vault; Holdfast {ours['error']!r}"
+
+
+def _is_same_uri(own: str | None, uri: str) -> bool:
+    """Return whether the URIs are equal, except for the query values that Holdfast hashes."""
+    pattern = "[^&]+".join(map(re.escape, re.split(f"{_HASH}[0-9a-f]+", own or "")))
+    return bool(re.fullmatch(pattern, uri))
 
 
 def _flatten(value: Any, field: str = "") -> Iterator[tuple[str, Any]]:
