@@ -15,8 +15,8 @@ pytestmark = pytest.mark.requires("vault")
 
 NOT_COMPARED = {
     "* sys/rekey/*": "Vault lets anybody start or cancel a rekey; Holdfast requires sudo",
-    "* sys/replication/*": "an Enterprise path, which is only a stub in this Vault",
     "* sys/namespaces/*": "an Enterprise path, which is only a stub in this Vault",
+    "GET sys/storage/raft/snapshot-auto/status/*": "an Enterprise path; Holdfast requires the right to save a snapshot",
     "POST sys/wrapping/*wrap": "Vault rejects a request without a wrapping token before it checks policies",
 }
 
@@ -34,7 +34,7 @@ def test_every_path_needs_the_same_capabilities(scope: str) -> None:
     explained = {pattern: fnmatch.filter(different, pattern) for pattern in NOT_COMPARED}
     unexplained = {request: different[request] for request in different.keys() - set().union(*explained.values())}
     assert not unexplained, "Holdfast and Vault differ: update core/mounts/vault_rights.py"
-    assert scope == "sample" or all(explained.values()), "remove the exception that no longer applies"
+    assert scope != "exhaustive" or all(explained.values()), "remove the exception that no longer applies"
 
 
 TEMPLATES = ["{{identity.entity.metadata.one}}", "{{identity.entity.metadata.two}}", "{{identity.entity.missing}}"]

@@ -25,8 +25,9 @@ CAPABILITIES = ("read", "list", "update", "create", "patch", "delete")
 _LIKELY = {"GET": ["read"], "LIST": ["list"], "POST": ["update", "create"], "PATCH": ["patch"], "DELETE": ["delete"]}
 _DISRUPTIVE = {"sys/seal", "sys/step-down"}
 """These are sent only with tokens that lack sudo, because they would stop the server."""
-_NOT_SENT = {"auth/token/revoke-self", "sys/monitor"}
-"""The first would revoke the probing tokens, and the second never ends."""
+_NOT_SENT = ("auth/token/revoke-self", "sys/monitor", "sys/replication/")
+"""Prefixes. The first would revoke the probing tokens, and the second never ends. The third would turn the node into a
+secondary, and is only a stub in this Vault."""
 _LDAP = {"url": "ldap://127.0.0.1:1", "binddn": "cn=admin", "bindpass": "secret"}
 _OBJECTS: dict[str, dict[str, Any]] = {
     "auth/aws/config/client": {"max_retries": 0},
@@ -109,6 +110,8 @@ def _mount_everything(ours: Api, vault: Api) -> None:
             api.write(f"sys/mounts/{name}", type=name, options={"version": "1"} if name == "kv" else {})
         for name in set(catalog["auth"]) - {"token"}:
             api.write(f"sys/auth/{name}", type=name)
+        # Repeated logins would lock out a user, whose 403 looks like a missing capability.
+        api.write("sys/auth/userpass/tune", user_lockout_config={"lockout_disable": True})
         if "secret/" not in api.read("sys/mounts"):
             api.write("sys/mounts/secret", type="kv", options={"version": "2"})
 
@@ -118,7 +121,7 @@ def _shared_operations(ours: Api, vault: Api) -> Iterator[Operation]:
     own, theirs = (list(operations(api.call("GET", "sys/internal/specs/openapi"))) for api in (ours, vault))
     for other in sorted(theirs, key=lambda one: (one.path, one.verb)):
         candidates = (one for one in own if one.path[:3] == other.path[:3])
-        if other.path not in _NOT_SENT and any(one.serves(other) for one in candidates):
+        if not other.path.startswith(_NOT_SENT) and any(one.serves(other) for one in candidates):
             yield other
 
 
