@@ -71,7 +71,7 @@ The `users/` policy mapping of that name then applies too, even if the user logg
 
 _PASSWORD_LENGTH = 64
 
-_LOGIN = {"password": Text("The user's password.", bytes_max=1024, required=True, secret=True)}
+_LOGIN = {"password": Text("The user's password in the directory.", bytes_max=1024, required=True, secret=True)}
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):

@@ -29,6 +29,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Effect, Via, vault_routes, with_effects
+from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.forms import After, common
 from holdfast.core.plugin.names import PAGING, read_page
 from holdfast.core.plugin.times import rfc3339
@@ -125,6 +126,9 @@ def _renewal_hook(ctx: HandlerContext, method: Engine | None) -> Any:
 _TOKEN: Mapping[str, Field] = {
     "token": Text("The token to operate on.", bytes_max=BATCH_CHARS_MAX, required=True, secret=True)
 }
+_TOKEN_OR_SELF: Mapping[str, Field] = {
+    "token": Text("The token to look up. It is required, except in Vault mode.", bytes_max=BATCH_CHARS_MAX, secret=True)
+}
 _ACCESSOR: Mapping[str, Field] = {"accessor": Text("Accessor of the token.", required=True)}
 _BATCH = "a batch token cannot be renewed or revoked: it expires at the end of its TTL or with its parent token"
 _OMITTED_IF_EMPTY = ("bound_cidrs", "identity_policies", "last_renewal", "last_renewal_time", "period", "role")
@@ -203,7 +207,7 @@ class TokenEngine:
                 {
                     Operation.READ: self_lookup,
                     Operation.UPDATE: OperationSpec(
-                        self._lookup, "Look up the properties of a token.", _TOKEN, in_turn=False
+                        self._lookup, "Look up the properties of a token.", _TOKEN_OR_SELF, in_turn=False
                     ),
                 },
                 "The properties of the given token or, for a read, of the calling token.",
@@ -288,6 +292,10 @@ class TokenEngine:
 
     async def _lookup(self, ctx: HandlerContext, tree: StorageView) -> Response:
         token, view = ctx.data["token"], token_scope.request_store(ctx, tree)
+        if not token:
+            if ctx.like_vault:
+                return await lookup_self(ctx, tree)
+            raise missing(_TOKEN["token"], "token")
         if token.startswith(BATCH_PREFIX):
             known = await self._batch.known(view, token, now=ctx.now, mounted=ctx.auth_mounts, scope=ctx.scope)
             if known is None:

@@ -101,6 +101,11 @@ CHANGES: Sequence[Change] = (
         "These and a few invalid requests get Vault's status, which is mostly 500. The message is the same.",
     ),
     Change(
+        "omitted token",
+        "`auth/token/lookup` and `identity/oidc/introspect` return 400 without the parameter `token`.",
+        "The first looks up the calling token, and the second reports an inactive token.",
+    ),
+    Change(
         "unset lists and maps",
         "They are `[]` or `{}`.",
         "They are null where they are in Vault: in roles, PKI issuers, `options`, SSH lookups and a rekey's status.",

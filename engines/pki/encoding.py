@@ -73,6 +73,8 @@ def read_certificate(block: str, field: str) -> x509.Certificate:
 
 def read_csr(text: str) -> x509.CertificateSigningRequest:
     """Parse a PEM CSR and verify its signature. Raise InvalidArgument if either step fails."""
+    if not text:
+        raise InvalidArgument("csr is missing: the certificate signing request, in PEM.", field="csr")
     labels = ("CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST")
     csr_blocks = [block for label, block in blocks(text, "csr") if label in labels]
     try:

@@ -33,7 +33,8 @@ ISSUE: Mapping[str, Field] = {
     **FORMAT,
     "issuer_ref": Text("The expected issuer. The path or the role selects the issuer, and any other is rejected."),
 }
-CSR = Text("The certificate signing request, in PEM.", bytes_max=forms.PEM_BYTES_MAX, required=True)
+CSR = Text("The certificate signing request, in PEM. It is required.", bytes_max=forms.PEM_BYTES_MAX)
+"""`forms.read_csr` rejects an empty one, because Vault reports a missing issuer first."""
 ISSUER = Text("The id or name of the signing issuer, unless the path names one.", default="default")
 SIGN: Mapping[str, Field] = {"csr": CSR, **ISSUE}
 SIGN_VERBATIM: Mapping[str, Field] = {
@@ -89,6 +90,12 @@ async def _load_role(ctx: HandlerContext, view: StorageView) -> Role:
     return role
 
 
+async def _check_issuer_first(ctx: HandlerContext, view: StorageView, role: Role, parameter: str) -> None:
+    """If a parameter is empty, raise the error for a missing issuer before that for the parameter, as Vault does."""
+    if ctx.like_vault and not ctx.data[parameter]:
+        await records.resolve_issuer(view, ctx.fields.get("issuer") or role.issuer_ref)
+
+
 async def issue(ctx: HandlerContext, view: StorageView) -> Response:
     """Generate a private key and issue a certificate for it."""
     role, data = await _load_role(ctx, view), ctx.data
@@ -96,6 +103,7 @@ async def issue(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument(
             "the role has key_type=any, so it cannot generate a key: sign a CSR with it instead", field="key_type"
         )
+    await _check_issuer_first(ctx, view, role, "common_name")
     cn = names.common_name(role, data["common_name"], ctx.caller)
     sans = names.names(
         role, names.parse_requested_sans(data), cn, ctx.caller, repeat_cn=not data["exclude_cn_from_sans"]
@@ -111,6 +119,7 @@ async def issue(ctx: HandlerContext, view: StorageView) -> Response:
 async def sign_csr(ctx: HandlerContext, view: StorageView) -> Response:
     """Sign a CSR, subject to the role's restrictions."""
     role, data = await _load_role(ctx, view), ctx.data
+    await _check_issuer_first(ctx, view, role, "csr")
     request = forms.read_csr(data["csr"])
     public = request.public_key()
     keys.check_public(public, "csr")
@@ -137,6 +146,7 @@ async def sign_verbatim(ctx: HandlerContext, view: StorageView) -> Response:
     if ctx.fields.get("role"):
         role = await ROLES.load(ctx, view)
         overrides |= {name: getattr(role, name) for name in _VERBATIM_FROM_ROLE}
+    await _check_issuer_first(ctx, view, msgspec.structs.replace(VERBATIM, **overrides), "csr")
     request = forms.read_csr(ctx.data["csr"])
     public = request.public_key()
     keys.check_public(public, "csr")

@@ -37,13 +37,16 @@ _REJECTIONS: Mapping[str, str] = {
     r".+/rotate-root": "the auth method has no key to rotate|no credentials are configured|no directory is configured",
     r".+/(?:backup|byok-export)/.+": "encryption key not found",
     r".+/(?:cert/(?:delta-)?crl|issuer/[^/]+/(?:revoke|sign-intermediate|sign-verbatim)|root/sign-intermediate"
-    r"|sign-verbatim(?:/[^/]+)?)": "no default issuer currently configured|unable to find PKI issuer",
+    r"|sign-verbatim(?:/[^/]+)?|(?:issue|sign)/[^/]+)": "no default issuer currently|unable to find PKI issuer",
     r".+/key/[^/]+": "key_ref names an issuer or key that does not exist",
     r"(?:.+/)?sys/plugins/reload/backend": "cannot fetch mount entry",
     # The request itself is invalid.
     r".+/keys/[^/]+/import(?:_version)?": "a key with this name already exists|this key's latest version was generated",
     r"(?:.+/)?auth/.+/roletag-(?:black|deny)list/.+": "role_tag is neither",
-    r"(?:.+/)?auth/.+/login": "role_id is missing",
+    r"(?:.+/)?auth/.+/login": "role_id is missing|token is missing: GitHub",
+    r"(?:.+/)?auth/.+/login/.+": "password is missing: the user's password in the directory",
+    r"(?:.+/)?sys/capabilities": "token is missing",
+    r"(?:.+/)?sys/decode-token": "encoded_token is missing|otp is missing|error xoring token",
     r"(?:.+/)?auth/.+/config": "tenant_id is missing",
     r".+/config": "binddn is missing",
     r".+/role/[^/]+": "creation_ldif is missing",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any
@@ -105,11 +106,24 @@ class InvalidToken(Exception):
     """A JWT is not valid. The message begins with Vault's phrase for the step that failed."""
 
 
+def _check_encoding(token: str) -> None:
+    """Raise InvalidToken unless a token consists of three parts in base64url."""
+    parts = [part.rstrip("=") for part in "".join(token.split()).split(".")]
+    if len(parts) != 3:
+        raise InvalidToken("error parsing token: go-jose/go-jose: compact JWS format must have three parts")
+    for part in parts:
+        illegal = re.search("[^A-Za-z0-9_-]", part)
+        if illegal or len(part) % 4 == 1:
+            offset = illegal.start() if illegal else len(part) - 1
+            raise InvalidToken(f"error parsing token: illegal base64 data at input byte {offset}")
+
+
 def verify(keys: Sequence[Key], token: str, now: datetime, **wanted: Any) -> dict[str, Any]:
     """Return the claims of a current JWT that one of the keys signed. Raises InvalidToken.
 
     wanted: arguments for `jwt.decode`, such as the expected `audience`.
     """
+    _check_encoding(token)
     try:
         key_id = jwt.get_unverified_header(token).get("kid")
     except jwt.InvalidTokenError:

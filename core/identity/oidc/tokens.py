@@ -25,7 +25,7 @@ from holdfast.core.policy.templates import Subject
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _TOKEN: Mapping[str, Field] = {
-    "token": Text("Identity token to verify.", bytes_max=65_536, required=True, secret=True),
+    "token": Text("Identity token to verify. It is required, except in Vault mode.", bytes_max=65_536, secret=True),
     "client_id": Text("Expected audience of the token. If omitted, any audience is accepted."),
 }
 
@@ -129,6 +129,8 @@ async def _role_keys(store: Store) -> list[Key]:
 
 
 async def _introspect(ctx: HandlerContext, view: StorageView) -> Response:
+    if not ctx.data["token"] and not ctx.like_vault:
+        raise InvalidArgument("token is missing: identity token to verify.", field="token")
     store, client_id = Store(view), ctx.data["client_id"]
     expected = {"audience": client_id} if client_id else {}
     if (await store.config()).issuer:

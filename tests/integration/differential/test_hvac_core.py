@@ -162,6 +162,8 @@ def test_identity(servers: Servers) -> None:
         each(call, "list_named_keys list_roles")
         call("generate_signed_id_token", "web", error="")  # the root token has no entity
         call("introspect_signed_id_token", "eyJhbGciOiJFUzI1NiJ9.e30.YWJj")  # an empty JWT with a wrong signature
+        for malformed in ("a.b.c", "a.b", "a.b.c.d", "aaaa.aaaaa.c", "e30.e3!0.aa", "e30.e30.!", "e3 0.e30.a", ""):
+            call("introspect_signed_id_token", malformed)
         call("rotate_named_key", "apps", "24h")
         call("delete_role", "web")
         call("delete_named_key", "apps")

@@ -13,6 +13,8 @@ UNCONFIGURED = (
     "auth/aws/roletag-denylist/absent",
     "auth/azure/rotate-root",
     "auth/gcp/config/rotate-root",
+    "auth/github/login",
+    "auth/ldap/login/ada",
     "cubbyhole/empty",
     "database/reset/absent",
     "database/rotate-root/absent",
@@ -20,12 +22,18 @@ UNCONFIGURED = (
     "ldap/rotate-root",
     "pki/issuer/absent/revoke",
     "pki/key/absent",
+    "sys/capabilities",
+    "sys/decode-token",
+)
+SIGNING = (
+    *("root/sign-intermediate", "sign-verbatim", "sign-verbatim/app", "sign/app", "sign/absent", "issue/app"),
+    *(f"issuer/default/{action}" for action in ("sign-intermediate", "sign-verbatim", "sign/app", "issue/app")),
 )
 
 
 def test_internal_errors(servers: Servers) -> None:
     with servers.compare("internal-errors") as api:
-        for name in ("approle", "aws", "azure", "gcp", "github", "kerberos", "ldap"):
+        for name in ("approle", "aws", "azure", "gcp", "github", "kerberos", "ldap", "userpass"):
             api.post(f"sys/auth/{name}", type=name)
         for name in ("database", "gcp", "ldap", "pki", "rabbitmq", "transit"):
             api.post(f"sys/mounts/{name}", type=name)
@@ -38,6 +46,13 @@ def test_internal_errors(servers: Servers) -> None:
         api.reject("auth/github/login", token="a")
         api.reject("auth/kerberos/login", authorization="Negotiate AAAA")
         api.reject("auth/ldap/login/ada", password="a")
+        api.reject("auth/userpass/login/ada")
+        api.reject("sys/decode-token", encoded_token="YQ")
+        api.reject("sys/decode-token", encoded_token="YQ", otp="ab")
+        api.post("sys/policies/acl/lookup", policy='path "auth/token/lookup" { capabilities = ["update"] }')
+        token = api.post("auth/token/create", policies=["lookup"], ttl="1h")["auth.client_token"]
+        api.request("POST", "auth/token/lookup", {}, token=token)
+        api.post("identity/oidc/introspect")
         api.reject("ldap/config", bindpass="a")
         api.reject("ldap/role/app", deletion_ldif="a")
         api.post("database/roles/orphan", db_name="absent", creation_statements="SELECT 1")
@@ -49,7 +64,14 @@ def test_internal_errors(servers: Servers) -> None:
         csr = api.post("other/intermediate/generate/internal", common_name="a", key_type="ec")["data.csr"]
         for path in ("root/sign-intermediate", "sign-verbatim", "issuer/a/sign-intermediate", "issuer/a/sign-verbatim"):
             api.reject(f"pki/{path}", csr=csr, common_name="a")
-        api.reject("pki/sign-verbatim")
+        api.post("pki/roles/app", allow_any_name=True)
+        for path in SIGNING:
+            api.reject(f"pki/{path}")
+        for server in servers.all:
+            root = {"common_name": "a", "key_type": "ec"}
+            assert server.send("POST", "pki/root/generate/internal", root).status == 200
+        for path in SIGNING:
+            api.reject(f"pki/{path}")
 
         api.reject("database/config/closed", **DATABASE)
         for server in servers.all:  # the warnings about these connections differ

@@ -179,6 +179,9 @@ async def test_responses_change_only_on_vaults_api_in_vault_mode(enabled: bool, 
     for kind in ("entity/name/Ann", "group/name/Ops", "entity-alias"):
         written = [await send(f"identity/{kind}", **(alias if "alias" in kind else {})) for _ in range(2)]
         assert [one.data is None for one in written] == [False, like_vault]
+    for path in ("auth/token/lookup", "identity/oidc/introspect"):
+        with nullcontext() if like_vault else pytest.raises(InvalidArgument, match="token is missing"):
+            await send(path)
     await send("identity/group-alias", **alias)
     with nullcontext() if like_vault else pytest.raises(NotFound):
         await send("identity/entity/name/ann", "read")
