@@ -108,7 +108,7 @@ class Barrier:
         if not keyring.succeeds(self._keyring):
             raise Corruption("the stored keyring belongs to another cluster's data: restore this node from its peers")
         if keyring.active_term != self._keyring.active_term:
-            self._encryptions = 0
+            self._encryptions = self.unreported_encryptions = 0
         earlier, self._keyring, self._fence = self._keyring, keyring, fence
         earlier.close()
 

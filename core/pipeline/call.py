@@ -127,6 +127,8 @@ class Evaluated(NamedTuple):
     """The random name of the lease that the evaluation registered."""
     needs_entry: bool = True
     """False for a login that issues a batch token and changes nothing, which needs no log entry."""
+    decided_s: float = 0.0
+    """For a remote evaluation, the Unix time at which it checked tokens and credentials for expiry."""
 
 
 @dataclass(slots=True, eq=False, repr=False)

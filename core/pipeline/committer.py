@@ -60,6 +60,8 @@ class Proposal(NamedTuple):
     """The name of the written object's lock; empty if the write takes none."""
     needs_entry: bool = True
     """False if the preconditions only have to be confirmed."""
+    decided_s: float = 0.0
+    """See `Evaluated`."""
 
 
 class Committer:
@@ -237,7 +239,8 @@ class Committer:
         if (key := self.queues.contended_key(call, batch)) is not None:
             return _Contended(key)
         fitted = batch if recorder is None else recorder.fit(batch)
-        match await self._propose(call, Proposal(fitted, settled_at, lock_key, evaluated.needs_entry)):
+        proposal = Proposal(fitted, settled_at, lock_key, evaluated.needs_entry, evaluated.decided_s)
+        match await self._propose(call, proposal):
             case Applied():
                 return evaluated
             case Duplicate(recorded):

@@ -27,6 +27,9 @@ T = TypeVar("T")
 CATCH_UP_S = 1.0
 """How long a write waits for this process to catch up. A follower that lags further forwards its writes."""
 
+DECISION_AGE_S_MAX = 2.0
+"""How long after its authorization the leader accepts a batch. Time is not a precondition, and tokens expire."""
+
 
 class Upstream(Protocol):
     """Carries submissions to the leader: `LeaderLink` or `MainProcess`."""
@@ -61,7 +64,8 @@ class RemoteCommitter(Committer):
 
     async def _send(self, call: Call, proposal: Proposal, timeout_s: float) -> Outcome:
         barrier, request = self._gate(), call.request
-        encryptions, expires_s = barrier.unreported_encryptions + 1, self._runtime.wall_clock() + timeout_s
+        encryptions = barrier.unreported_encryptions + 1
+        expires_s = min(self._runtime.wall_clock() + timeout_s, proposal.decided_s + DECISION_AGE_S_MAX)
         submission = Submission(
             proposal.batch, proposal.lock_key, proposal.needs_entry, encryptions, timeout_s, expires_s
         )
@@ -137,4 +141,4 @@ class RemoteWritePath(WritePath):
         evaluated = await super()._evaluate(write, login, txn, admitted)
         if write.call.is_public and write.call.trail.issued_token is None:  # the login needs MFA
             raise HandOver
-        return evaluated
+        return evaluated._replace(decided_s=admitted.context.now.timestamp())

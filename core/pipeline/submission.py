@@ -20,6 +20,9 @@ from holdfast.storage.redacted import Redacted
 REJECTED = Conflicted(b"")
 """The outcome of a batch that the leader did not propose."""
 
+UNLOCKED_BATCHES_MAX = 4096
+"""The limit on concurrent batches without an object, such as logins. It is separate, so they cannot block writes."""
+
 
 class Submission(Redacted, frozen=True, array_like=True):
     """A batch with all its preconditions. `lock_key` and `needs_entry` are those of `Proposal`."""
@@ -31,7 +34,7 @@ class Submission(Redacted, frozen=True, array_like=True):
     """The sender's encryptions that no leader has counted yet, including the proof's."""
     timeout_s: float
     expires_s: float
-    """The request's deadline on the leader's clock, in case the message is delayed."""
+    """The time on the leader's clock after which the evaluation is too old, in case the message is delayed."""
 
 
 _decode = msgspec.msgpack.Decoder(Submission).decode
@@ -64,6 +67,7 @@ class BatchReceiver:
         self._intake = intake
         self._consensus, self._committer, self._runtime = intake.consensus, intake.committer, intake.runtime
         self._locks = locks
+        self._slots = KeyedLocks(waiters_max=0, total_max=UNLOCKED_BATCHES_MAX)
         self._check_disk_space = check_disk_space
 
     async def receive(self, sender: str, payload: bytes) -> Outcome:
@@ -85,16 +89,19 @@ class BatchReceiver:
             return REJECTED
         if (submission := verify(payload, barrier, sender)) is None:
             return REJECTED
-        barrier.count_encryptions(submission.encryptions)
         batch, lock_key = submission.batch, submission.lock_key
         if barrier.fence is not None and barrier.fence not in batch.preconditions:
             return REJECTED
-        until_expiry_s = submission.expires_s - self._runtime.wall_clock()
-        timeout_s = min(submission.timeout_s - self._intake.waited_s(), until_expiry_s)
-        if timeout_s <= 0 or lock_key in self._locks or queues.contended_key(None, batch) is not None:
+        timeout_s = submission.timeout_s - self._intake.waited_s()
+        if timeout_s <= 0 or submission.expires_s <= self._runtime.wall_clock():
+            return REJECTED
+        if lock_key in self._locks or queues.contended_key(None, batch) is not None:
             return REJECTED
         if queues.has_reservations and queues.reservations_against(None, batch.written):
             return REJECTED
         self._check_disk_space()
-        async with self._locks.hold(lock_key or f"/{id(batch)}"):
-            return await self._committer.order(Proposal(batch, needs_entry=submission.needs_entry), timeout_s)
+        async with self._locks.hold(lock_key) if lock_key else self._slots.hold(str(id(batch))):
+            outcome = await self._committer.order(Proposal(batch, needs_entry=submission.needs_entry), timeout_s)
+        if not isinstance(outcome, Conflicted):  # otherwise the sender reports them again
+            barrier.count_encryptions(submission.encryptions)
+        return outcome

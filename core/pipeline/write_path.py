@@ -89,7 +89,7 @@ class WritePath:
             await self._stages.side_effects.earlier(call)
         write = Write(call)
         try:
-            response, intent, _, _ = await self._authorize_and_commit(write, begun)
+            response, intent, *_ = await self._authorize_and_commit(write, begun)
         except (Unavailable, OutcomeUnknown, Fatal):
             raise
         except HoldfastError as error:

@@ -54,8 +54,8 @@ MUTANTS = (
         "remote_batch_is_late",
         "a delayed batch is applied after its request id has expired",
         _SUBMISSION,
-        "min(submission.timeout_s - self._intake.waited_s(), until_expiry_s)",
-        "submission.timeout_s",
+        "timeout_s <= 0 or submission.expires_s <= self._runtime.wall_clock()",
+        "False",
         _unit("the_leader_rejects_a_batch_after_its_deadline"),
     ),
     Mutant(

@@ -108,8 +108,8 @@ MUTANTS = (
         "workers_encryptions_are_not_counted",
         "the data key is used beyond its nonce limit",
         "core/pipeline/submission.py",
-        "        barrier.count_encryptions(submission.encryptions)\n",
-        "",
+        "barrier.count_encryptions(submission.encryptions)",
+        "pass",
         _unit("a_worker_follows_a_key_rotation_and_its_encryptions_are_counted"),
     ),
     Mutant(

@@ -14,6 +14,7 @@ from support.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Applied, Outcome, Role
 from holdfast.core.audit import AuditBroker
+from holdfast.core.pipeline.call import Limits
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.pipeline.submission import REJECTED, Submission, sign
 from holdfast.core.request import Request, Response
@@ -332,3 +333,37 @@ async def test_a_login_that_needs_mfa_is_left_to_the_leader() -> None:
     await ask("update", "identity/mfa/login-enforcement/all", enforcement)
     assert not (await pair.follower.auth(LOGIN, login, token=""))["client_token"]
     assert (pair.outcomes, pair.forwarded) == ([], [LOGIN])
+
+
+async def test_a_delayed_renewal_does_not_revive_an_expired_token() -> None:
+    async def delay() -> None:
+        pair.leader.time += 25
+
+    pair = await Pair().start()
+    token = await pair.leader.token_by("auth/token/create", {"ttl": "3s"})
+    pair.in_transit = delay
+    with pytest.raises(Unauthenticated):
+        await pair.follower.auth("auth/token/renew-self", {"increment": "1h"}, token=token)
+
+
+async def test_rejected_batches_do_not_inflate_the_count_of_encryptions() -> None:
+    def check_disk_space() -> None:
+        if is_full:
+            raise NoSpace("the disk is full")
+
+    pair, is_full = await Pair(check_disk_space=check_disk_space).start(), True
+    leader = pair.leader.barrier
+    for _ in range(5):
+        await pair.follower.auth("auth/token/create")
+    is_full = False
+    await pair.follower.auth("auth/token/create")
+    assert leader.encryptions == leader.unreported_encryptions + pair.follower.barrier.encryptions
+
+
+async def test_remote_logins_do_not_use_the_write_slots_of_the_leader() -> None:
+    pair = await Pair(limits=Limits(writes_max=1)).start()
+    login = await pair.approle()
+    pair.leader.before_write(lambda: pair.leader.ask("update", SECRET, PUT))
+    await pair.follower.auth(LOGIN, login, token="")
+    assert not pair.forwarded
+    assert (await pair.leader.ask("read", SECRET))["metadata"]["version"] == 1
