@@ -115,6 +115,12 @@ class _Mappings(Entries):
         return await super()._read(ctx, view)
 
 
+_TEAMS = _Mappings("teams", _VALUE, "Assign policies to a GitHub team.", path="map/teams")
+_USERS = _Mappings(
+    "users", _VALUE, "Assign policies to a GitHub user, in addition to those of the user's teams.", path="map/users"
+)
+
+
 class Member(msgspec.Struct, frozen=True):
     """A member of the organization.
 
@@ -140,20 +146,18 @@ class GithubMethod:
     def paths(self) -> Sequence[PathSpec]:
         return (
             _SETTINGS.spec(),
-            *_Mappings("teams", _VALUE, "Assign policies to a GitHub team.", path="map/teams").paths(),
-            *_Mappings(
-                "users",
-                _VALUE,
-                "Assign policies to a GitHub user, in addition to those of the user's teams.",
-                path="map/users",
-            ).paths(),
+            *_TEAMS.paths(),
+            *_USERS.paths(),
             login_path(_REFUSED, _login, _LOGIN, "Log in with a GitHub personal access token."),
         )
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
-        """Report insecure settings."""
+        """Report insecure settings, and mappings that grant `root`."""
         for finding in await _SETTINGS.diagnose(view):
             yield finding
+        for mappings in (_TEAMS, _USERS):
+            async for finding in mappings.diagnose(view):
+                yield finding
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal, with the current policies of the teams at the last login."""

@@ -139,9 +139,7 @@ class KerberosMethod:
         return (
             _SETTINGS.spec(),
             _GROUPS.spec(),
-            *LdapEntries(
-                "groups", POLICIES, "Assign policies to LDAP groups.", _is_case_sensitive, flattens=False
-            ).paths(),
+            *_GROUP_MAPPINGS.paths(),
             dataclasses.replace(login, operations={**login.operations, Operation.READ: challenge}),
         )
 
@@ -156,10 +154,12 @@ class KerberosMethod:
         return None if groups is None else await _login_of(view, config, name, groups)
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
-        """Report problems of the stored LDAP configuration."""
+        """Report problems of the stored LDAP configuration and mappings."""
         if (groups := await _GROUPS.find(view)) is not None:
             for finding in diagnose_directory("config/ldap", groups.directory):
                 yield finding
+        async for finding in _GROUP_MAPPINGS.diagnose(view):
+            yield finding
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Remove expired entries from the replay cache."""
@@ -356,3 +356,6 @@ _GROUPS = _LdapSettings(
     risks=lambda groups: groups.directory.risks(),
     merges=True,
 )
+
+
+_GROUP_MAPPINGS = LdapEntries("groups", POLICIES, "Assign policies to LDAP groups.", _is_case_sensitive, flattens=False)

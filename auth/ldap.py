@@ -120,16 +120,8 @@ class LdapMethod:
                 },
                 "Rotate the password of binddn.",
             ),
-            *LdapEntries(
-                "users",
-                WITH_GROUPS,
-                "Assign policies and groups to a user, in addition to the user's LDAP groups.",
-                _is_case_sensitive,
-                flattens=True,
-            ).paths(),
-            *LdapEntries(
-                "groups", POLICIES, "Assign policies to LDAP groups.", _is_case_sensitive, flattens=True
-            ).paths(),
+            *_USER_MAPPINGS.paths(),
+            *_GROUP_MAPPINGS.paths(),
             PathSpec(
                 "login/{name}",
                 {
@@ -161,10 +153,13 @@ class LdapMethod:
         return msgspec.structs.replace(login, groups=None) if are_groups_inferred else login
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
-        """Report problems of the stored configuration."""
+        """Report problems of the stored configuration and mappings."""
         if (config := await _SETTINGS.find(view)) is not None:
             of_rotation = [risk for risk in config.risks() if risk not in config.directory.risks()]
             for finding in (*diagnose_directory("config", config.directory), *risk_findings("config", of_rotation)):
+                yield finding
+        for mappings in (_USER_MAPPINGS, _GROUP_MAPPINGS):
+            async for finding in mappings.diagnose(view):
                 yield finding
 
     async def _rotate_root(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -292,3 +287,15 @@ _SETTINGS = Settings(
     merges=True,
     vault_default=lambda: Config(directory=Directory(dereference_aliases="never", **VAULT_DEFAULTS)),
 )
+
+
+_USER_MAPPINGS = LdapEntries(
+    "users",
+    WITH_GROUPS,
+    "Assign policies and groups to a user, in addition to the user's LDAP groups.",
+    _is_case_sensitive,
+    flattens=True,
+)
+
+
+_GROUP_MAPPINGS = LdapEntries("groups", POLICIES, "Assign policies to LDAP groups.", _is_case_sensitive, flattens=True)

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import base64
+import functools
 import json
+import re
 from collections.abc import Mapping, Sequence
+from importlib import resources
 from typing import Any
 
 import msgspec
@@ -25,6 +28,13 @@ class Document(msgspec.Struct, frozen=True, rename="camel"):
     region: str
     image_id: str
     pending_time: str
+
+
+@functools.cache
+def built_in_certificates() -> tuple[str, ...]:
+    """Return the public certificates of AWS that Vault mode trusts without configuration, in PEM."""
+    text = resources.files("holdfast.auth.aws").joinpath("identity_certificates.pem").read_text(encoding="ascii")
+    return tuple(re.findall("-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", text, re.DOTALL))
 
 
 def verify_document(data: Mapping[str, Any], certificates: Sequence[str]) -> Document:

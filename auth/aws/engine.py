@@ -281,7 +281,8 @@ async def _principal(ctx: HandlerContext, view: StorageView) -> Login:
 
 async def _instance(ctx: HandlerContext, view: StorageView) -> Login:
     try:
-        document = documents.verify_document(ctx.data, await configuration.certificates(view))
+        built_in = documents.built_in_certificates() if ctx.vault_mode else ()
+        document = documents.verify_document(ctx.data, [*await configuration.certificates(view), *built_in])
     except LoginRejected as rejected:
         raise LoginUnverifiable(str(rejected)) from None
     name = (ctx.data["role"] or document.image_id).lower()

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Annotated, Any
 
 from holdfast.auth.aws import principals
-from holdfast.auth.common.roles import AnyRole, Constraints, never_matches
+from holdfast.auth.common.roles import AnyRole, Constraints, empty_risks, never_matches
 from holdfast.common.insecure import Risk
 from holdfast.core.plugin import Boolean, Field, Text, Texts
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written
@@ -102,10 +102,11 @@ class Role(AnyRole, frozen=True, kw_only=True):
             for name in _BINDINGS
             if any(_has_literal_wildcard(name, value) for value in getattr(self, name))
         ]
+        risks += [risk for name in _BINDINGS for risk in empty_risks(name, getattr(self, name))]
         if self.inferred_aws_region and self.bound_region and self.inferred_aws_region not in self.bound_region:
             risks.append(never_matches("bound_region", "it is not inferred_aws_region", "add that region"))
         name = "bound_iam_principal_arn"
-        if not all(map(principals.is_principal, exact_arns(self.bound_iam_principal_arn))):
+        if not all(principals.is_principal(arn) for arn in exact_arns(self.bound_iam_principal_arn) if arn):
             remedy = "use ARNs such as arn:aws:iam::123456789012:role/web"
             risks.append(never_matches(name, "it is not the ARN of a user or role", remedy))
         if any(map(principals.in_any_account, self.bound_iam_principal_arn)) and not any(

@@ -10,7 +10,7 @@ roles/<name>   the accepted identities and the token parameters
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from typing import Annotated, Any
 from urllib.parse import quote
 
@@ -21,7 +21,8 @@ from holdfast.auth.common import jwt_claims as claims
 from holdfast.auth.common import jwt_keys as key_source
 from holdfast.auth.common.http_client import fetch_json
 from holdfast.auth.common.rejections import LoginRejected, login_path
-from holdfast.auth.common.roles import AnyRole, Constraints, Roles
+from holdfast.auth.common.roles import AnyRole, Constraints, Roles, empty_risks
+from holdfast.common.insecure import Risk
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
@@ -31,6 +32,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written
+from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import InvalidArgument
@@ -89,6 +91,10 @@ class Role(AnyRole, frozen=True, kw_only=True):
     bound_locations: Annotated[tuple[str, ...], NULL_UNTIL_WRITTEN] = ()
     written: Written = ()
 
+    def risks(self) -> Sequence[Risk]:
+        """Return the bindings that no identity can satisfy."""
+        return [risk for name in _ROLE for risk in empty_risks(name, getattr(self, name))]
+
 
 class AzureMethod:
     """The `azure` auth method."""
@@ -110,6 +116,10 @@ class AzureMethod:
             *_ROLES.paths(),
             login_path(_REFUSED, _login, _LOGIN, "Log in with the access token of a managed identity."),
         )
+
+    def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
+        """Report problems of the stored roles."""
+        return _ROLES.diagnose(view)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Delete the key that a root rotation has replaced."""

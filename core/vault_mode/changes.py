@@ -96,8 +96,8 @@ CHANGES: Sequence[Change] = (
     ),
     Change(
         "internal errors",
-        "An unreachable database, directory, RabbitMQ, Kubernetes or GitHub causes status 503, and a missing"
-        " configuration, CA or key 400 or 404.",
+        "An unreachable database, directory, RabbitMQ, Kubernetes, GitHub, AWS or Google Cloud causes status 503, a"
+        " missing configuration, CA or key 400 or 404, and deleting a missing `ldap` static role 204.",
         "These and a few invalid requests get Vault's status, which is mostly 500. The message is the same.",
     ),
     Change(
@@ -230,5 +230,10 @@ CHANGES: Sequence[Change] = (
         "AWS logins",
         "Lookups in EC2 and IAM need `access_key` and `secret_key`, and an unreachable STS causes status 503.",
         "Without a key, the node's default AWS credential chain is used. The status is 400.",
+    ),
+    Change(
+        "EC2 identity documents",
+        "Only the certificates in `config/certificate` verify them.",
+        "AWS's public certificates are built in too.",
     ),
 )

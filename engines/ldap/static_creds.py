@@ -14,6 +14,7 @@ from holdfast.core.plugin import (
     Operation,
     OperationSpec,
     PathSpec,
+    Response,
     StorageView,
     Text,
 )
@@ -29,6 +30,7 @@ from holdfast.engines.ldap.records import (
     load_config,
     new_password,
 )
+from holdfast.proto.errors import FailedPrecondition
 
 _PARAMETERS: Mapping[str, Field] = {
     "username": Text("The name of an existing account. Cannot be changed later.", default=None),
@@ -122,3 +124,9 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
         again: datetime | None,  # noqa: ARG002
     ) -> None:
         await self._threads(self._directory.set_password, system, role.username, role.dn, password, until)
+
+    async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Delete a role. In Vault mode, deleting a missing role is an error, as in Vault."""
+        if ctx.like_vault and await self.find(ctx, view) is None:
+            raise FailedPrecondition("queue is empty: there is no such static role to delete")
+        return await super().delete(ctx, view)

@@ -16,7 +16,9 @@ from holdfast.proto.errors import (
 )
 
 _USES_BACKEND: Mapping[str, str] = {
+    "aws": r".+/(?:config/rotate-root|static-roles/[^/]+)",
     "database": r".+/(?:creds|rotate-root|rotate-role|static-roles)/[^/]+",
+    "gcp": r".+/config/rotate-root",
     "github": ".+",
     "kerberos": ".+",
     "kubernetes": r".+/creds/[^/]+",
@@ -25,7 +27,12 @@ _USES_BACKEND: Mapping[str, str] = {
 }
 """By mount type, the paths at which an unavailable external system is an internal error."""
 
-_CONNECTION = re.compile(r".+/config/[^/]+")
+_BLAMES_REQUEST: Mapping[str, str] = {
+    "aws": r".+/(?:creds|sts|role)/[^/]+",
+    "database": r".+/config/[^/]+",
+    "gcp": r".+/(?:(?:roleset|impersonated-account)/[^/]+|login)",
+}
+"""By mount type, the paths at which an unavailable external system is an invalid request (status 400)."""
 
 _NEEDS_CONFIGURATION = ("github", "kerberos", "ldap")
 """The auth methods for which a login without a configuration is an internal error."""
@@ -38,6 +45,7 @@ _REJECTIONS: Mapping[str, str] = {
     r".+/(?:backup|byok-export)/.+": "encryption key not found",
     r".+/(?:cert/(?:delta-)?crl|issuer/[^/]+/(?:revoke|sign-intermediate|sign-verbatim)|root/sign-intermediate"
     r"|sign-verbatim(?:/[^/]+)?|(?:issue|sign)/[^/]+)": "no default issuer currently|unable to find PKI issuer",
+    r".+/static-role/.+": "queue is empty",
     r".+/key/[^/]+": "key_ref names an issuer or key that does not exist",
     r"(?:.+/)?sys/plugins/reload/backend": "cannot fetch mount entry",
     # The request itself is invalid.
@@ -60,8 +68,9 @@ def failure_status(error: HoldfastError, path: str) -> int | None:
 
     A failure of the cluster itself keeps its status, which tells clients whether a write may have been committed.
     """
-    if error.details.get(FAILED_IN) == "database" and isinstance(error, Unavailable) and _CONNECTION.fullmatch(path):
-        return 400  # Vault blames the parameters
+    paths = _BLAMES_REQUEST.get(error.details.get(FAILED_IN, ""))
+    if paths and isinstance(error, Unavailable) and re.fullmatch(paths, path):
+        return 400
     return 500 if _is_internal(error, path) else None
 
 

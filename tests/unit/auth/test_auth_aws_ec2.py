@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 from botocore import exceptions
+from cryptography import x509
 from support.core_node import CoreNode
 
 from holdfast.auth.aws import api, configuration, documents, signed_request
@@ -201,3 +202,18 @@ def test_throttling_is_an_outage_and_not_a_missing_instance(
 def test_sts_and_iam_have_their_own_signing_regions(settings: dict[str, Any], sts: str, iam: str) -> None:
     client = configuration.Client(iam_endpoint="http://127.0.0.1:1", access_key="x", secret_key="x", **settings)
     assert (client.signing_region(), client.access("iam").region) == (sts, iam)
+
+
+@pytest.mark.parametrize("mode", [False, True], ids=["off", "on"])
+async def test_only_vault_mode_trusts_the_built_in_certificates(
+    aws: SimpleNamespace, monkeypatch: pytest.MonkeyPatch, mode: bool
+) -> None:
+    trusted = list[str]()
+    monkeypatch.setattr(documents, "verify_document", lambda _, pems: trusted.extend(pems) or aws.document)
+    node = await node_with(EC2)
+    if mode:
+        await node.ask("update", "sys/config/vault-mode", {"enabled": True})
+    await login(node)
+    subjects = [x509.load_pem_x509_certificate(pem.encode()).subject.rfc4514_string() for pem in trusted]
+    assert len(subjects) == (41 if mode else 0)
+    assert all("O=Amazon" in subject and "Root CA" not in subject for subject in subjects)

@@ -7,7 +7,10 @@ from support.core_node import CoreNode
 from support.feature_levels import set_level
 
 from holdfast.auth.aws import AwsMethod
+from holdfast.auth.azure import AzureMethod
 from holdfast.auth.gcp import GcpMethod
+from holdfast.auth.github import GithubMethod
+from holdfast.auth.kerberos import KerberosMethod
 from holdfast.auth.ldap import LdapMethod
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 from holdfast.storage.feature_level import FeatureLevel
@@ -72,3 +75,26 @@ async def test_what_an_older_node_would_misread_needs_level_3(method: Any, path:
         await node.ask("update", f"auth/cloud/{path}", data)
     await set_level(node, FeatureLevel.V0_4)
     await node.ask("update", f"auth/cloud/{path}", data)
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "data", "problem"),
+    [
+        (LdapMethod, "users/ada", {"policies": "root"}, "root"),
+        (LdapMethod, "groups/dev/ops", {"policies": "root"}, "root"),
+        (KerberosMethod, "groups/ops", {"policies": "root"}, "root"),
+        (GithubMethod, "map/teams/ops", {"value": "root"}, "root"),
+        (GithubMethod, "map/users/ada", {"value": "root"}, "root"),
+        (AzureMethod, "role/web", {"bound_group_ids": [""]}, "it is empty"),
+        (AwsMethod, "role/web", {"auth_type": "ec2", "bound_ami_id": [""]}, "it is empty"),
+        (AwsMethod, "role/web", {"bound_iam_principal_arn": [""], "resolve_aws_unique_ids": False}, "it is empty"),
+    ],
+)
+async def test_what_no_login_can_use_is_warned_of_and_diagnosed(
+    method: Any, path: str, data: dict[str, Any], problem: str
+) -> None:
+    node = await mounted(method())
+    written = await node.core.handle(node.request("update", f"auth/cloud/{path}", data))
+    assert sum(problem in warning for warning in written.warnings) == 1
+    findings = (await node.ask("read", "sys/diagnostics"))["findings"]
+    assert [problem in finding["problem"] for finding in findings if finding["path"] == f"auth/cloud/{path}"] == [True]

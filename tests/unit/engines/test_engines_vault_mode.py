@@ -1,6 +1,7 @@
-"""What Vault mode changes in the PKI, SSH and KV engines, in both modes."""
+"""What Vault mode changes in the PKI, SSH, LDAP and KV engines, in both modes."""
 
 import base64
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -9,9 +10,10 @@ from support.pki_node import parsed
 from support.pki_samples import request
 
 from holdfast.engines.kv import secret
+from holdfast.engines.ldap import LdapEngine
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.ssh import SshEngine, keys
-from holdfast.proto.errors import InvalidArgument, NotFound
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 pytestmark = pytest.mark.parametrize("mode", [False, True], ids=["off", "on"])
 
@@ -33,7 +35,7 @@ class VaultClient:
 
 
 async def mount(kind: str, *, mode: bool) -> VaultClient:
-    api = VaultClient(await CoreNode(engines=[PkiEngine(), SshEngine()]).bootstrap())
+    api = VaultClient(await CoreNode(engines=[PkiEngine(), SshEngine(), LdapEngine()]).bootstrap())
     if mode:
         await api.write("sys/config/vault-mode", enabled=True)
     await api.write("sys/mounts/m", type=kind)
@@ -120,3 +122,9 @@ async def test_kv_retains_no_more_than_the_limit(mode: bool, monkeypatch: pytest
     for number in range(3):
         await api.write("m/data/a", data={"key": number})
     assert list((await api.read("m/metadata/a"))["versions"]) == ["2", "3"]
+
+
+async def test_deleting_a_missing_ldap_static_role(mode: bool) -> None:
+    api = await mount("ldap", mode=mode)
+    with pytest.raises(FailedPrecondition, match="queue is empty") if mode else nullcontext():
+        await api.send("delete", "m/static-role/absent")
