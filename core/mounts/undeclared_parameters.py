@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from holdfast.common.durations import parse_seconds
 from holdfast.core.mounts.vault_parameters import Rejected, classify
-from holdfast.core.plugin.fields import Field, Object, repeats_path
+from holdfast.core.plugin.fields import Field, Object, OtherParameters, repeats_path
 from holdfast.core.plugin.helpers.batches import ITEMS_MAX, Batch
 from holdfast.proto.errors import InvalidArgument
 
@@ -53,7 +53,20 @@ def declared_only(
             value, nested = _declared_in_items(value, field.item_fields, endpoint, f"{within}{name}.")
             ignored += nested
         accepted[name] = value
+    if len(accepted) < len(data):
+        accepted |= _collected(data, declared, endpoint)
     return accepted, tuple(ignored)
+
+
+def _collected(data: Mapping[str, Any], declared: Mapping[str, Field], endpoint: Endpoint) -> dict[str, Any]:
+    """Return the value of an `OtherParameters` field, if there is one: the parameters that Vault does not know."""
+    return {
+        collector: {
+            name: value for name, value in data.items() if name not in declared and not classify(*endpoint, name)
+        }
+        for collector, field in declared.items()
+        if isinstance(field, OtherParameters) and collector not in data
+    }
 
 
 def _declared_in_items(

@@ -306,6 +306,11 @@ class Object(Field):
 
 
 @dataclass(frozen=True, kw_only=True)
+class OtherParameters(Object):
+    """An object that also receives the undeclared parameters that a request may ignore. They still cause a warning."""
+
+
+@dataclass(frozen=True, kw_only=True)
 class Json(Field):
     """Any JSON value except null; None if omitted."""
 

@@ -33,7 +33,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.declared import no_effect, parameters
 from holdfast.core.plugin.diagnostics import Finding
-from holdfast.core.plugin.fields import INTEGER_MAX
+from holdfast.core.plugin.fields import INTEGER_MAX, OtherParameters
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION
@@ -44,13 +44,14 @@ from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import ACT_S, ActContext, Deadline, NothingDone
 from holdfast.core.plugin.usage import combine_reports
+from holdfast.engines.database import unused_details
+from holdfast.engines.database.credential_types import CREDENTIAL_CONFIG, CREDENTIAL_TYPE, check_issuable, key_config
 from holdfast.engines.database.diagnostics import diagnose_mount
 from holdfast.engines.database.driver import Revocation, Tls, redact_url
 from holdfast.engines.database.drivers import Connections, check_allowed, is_allowed
 from holdfast.engines.database.passwords import new_password
 from holdfast.engines.database.records import (
     CONFIG,
-    CREDENTIAL_CONFIG,
     DELETED_ROLES,
     ROLES,
     SCRAM,
@@ -152,6 +153,9 @@ _CONFIG: Mapping[str, Field] = {
     "tls_skip_verify": Boolean("For MySQL: do not verify the server's certificate against tls_ca.", default=None),
     "disable_escaping": Boolean(no_effect("the username and the password are never inserted into the URL")),
     "use_private_ip": Boolean(no_effect("it applies only to cloud IAM authentication")),
+    "other_details": OtherParameters(
+        no_effect("it holds the unknown parameters of a request, except those that look like credentials")
+    ),
     **parameters(Config),
 }
 _UNUSED_DETAILS = ("auth_type", "self_managed", "disable_escaping", "use_private_ip")
@@ -180,7 +184,7 @@ _ROLE: Mapping[str, Field] = {
     "renew_statements": Statements("The SQL statements that extend the validity of {{name}} until {{expiration}}."),
     "default_ttl": Duration("The default TTL of a user's lease."),
     "max_ttl": Duration("The maximum TTL of a user's lease, including renewals."),
-    "credential_type": Text("The type of credential. Only password is supported.", choices=("password",), default=None),
+    "credential_type": CREDENTIAL_TYPE,
     "credential_config": CREDENTIAL_CONFIG,
 }
 _IMPORTED_CONFIG: Mapping[str, Field] = {
@@ -230,7 +234,7 @@ class _Roles(Folder[Role]):
     def to_response(self, name: str, record: Role) -> dict[str, Any]:
         """Describe a role in Vault's format."""
         data = super().to_response(name, record)
-        del data["password_policy"]
+        del data["password_policy"], data["key_config"]
         return data | credential_config(record)
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -348,7 +352,12 @@ class DatabaseEngine:
     async def _build_config(self, ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
         """Apply the request's parameters to a stored connection, if any, and validate the result."""
         sent = {key: value for key, value in ctx.data.items() if value is not None}
-        details = {**(before.details if before else {}), **sent.get("details", {})}
+        other = sent.pop("other_details", {})
+        if other.keys() & _CONFIG.keys():
+            raise InvalidArgument("other_details has a known parameter: send it by itself", field="other_details")
+        unused_details.check_restrictions(other)
+        details = (before.details if before else {}) | unused_details.storable(sent.get("details", {}) | other)
+        unused_details.check_size(details)
         details |= {name: sent.pop(name) for name in _UNUSED_DETAILS if name in sent}
         sent["details"] = details | {name: type(sent[name])() for name in _DETAILS if name in sent}
         if details.get("self_managed"):
@@ -412,8 +421,12 @@ class DatabaseEngine:
         """Create or update a role."""
         name = ctx.fields["name"]
         before = await find(view, ROLES, name, Role)
-        ctx = await with_credential_config(ctx, view)
-        sent = {key: value for key, value in ctx.data.items() if value is not None}
+        data = (await with_credential_config(ctx, view)).data
+        sent = {key: value for key, value in data.items() if value is not None}
+        credential_type = sent.get("credential_type", before.credential_type if before else "")
+        if credential_type not in ("", "password"):  # earlier versions would issue a password
+            (await view.feature_level()).require(FeatureLevel.V0_4, f"credential_type={credential_type}")
+            sent["key_config"] = key_config(credential_type, ctx.data["credential_config"] or {})
         if not sent.get("db_name", before is not None and "db_name" not in sent):
             raise InvalidArgument("db_name is missing: send the name of a connection under config/", field="db_name")
         if not fits_in_lease(sent.get("revocation_statements", ())):
@@ -429,6 +442,7 @@ class DatabaseEngine:
         role = await _ROLES.load(ctx, view)
         config = await connection(view, role.db_name)
         check_allowed(config, role_name)
+        check_issuable(role.credential_type)
         if not decode_statements(role.creation_statements):
             raise FailedPrecondition("the role has no creation_statements: write them to roles/<name>")
         template = config.username_template or (await self._connections.driver(config.plugin_name)).username_template

@@ -15,7 +15,7 @@ from typing import Any, ClassVar, TypeVar
 
 import msgspec
 
-from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, Object, StorageView, Text, records
+from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, StorageView, records
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 from holdfast.engines.database.driver import Target, Tls
@@ -88,6 +88,8 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
     max_ttl: int = 0
     credential_type: str = "password"
     password_policy: str = ""
+    key_config: dict[str, Any] = {}
+    """The `credential_config` of a type other than password."""
 
 
 class StaticRole(Rotated, frozen=True, kw_only=True):
@@ -129,12 +131,6 @@ class Statements(Field):
         return {"type": ["array", "string"], "items": {"type": "string"}}
 
 
-CREDENTIAL_CONFIG = Object(
-    "Options for the generated credentials.",
-    members={"password_policy": Text("The password policy for this role, instead of the connection's.", default=None)},
-)
-
-
 async def with_credential_config(ctx: HandlerContext, view: StorageView) -> HandlerContext:
     """Return the context of a role's write with `credential_config` replaced by the role's `password_policy`."""
     data = dict(ctx.data)
@@ -146,7 +142,9 @@ async def with_credential_config(ctx: HandlerContext, view: StorageView) -> Hand
 
 def credential_config(role: Role | StaticRole) -> dict[str, Any]:
     """Return a role's `credential_config` as response fields. Vault omits an empty one."""
-    return {"credential_config": {"password_policy": role.password_policy}} if role.password_policy else {}
+    if role.password_policy and role.credential_type in ("", "password"):
+        return {"credential_config": {"password_policy": role.password_policy}}
+    return {"credential_config": role.key_config} if isinstance(role, Role) and role.key_config else {}
 
 
 def fits_in_lease(statements: Sequence[str]) -> bool:

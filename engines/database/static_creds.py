@@ -27,11 +27,11 @@ from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.core.plugin.times import rfc3339_of
+from holdfast.engines.database.credential_types import CREDENTIAL_CONFIG, CREDENTIAL_TYPE, check_issuable
 from holdfast.engines.database.drivers import Connections, check_allowed
 from holdfast.engines.database.passwords import new_password
 from holdfast.engines.database.records import (
     CONFIG,
-    CREDENTIAL_CONFIG,
     STATIC,
     Config,
     Statements,
@@ -59,7 +59,7 @@ _PARAMETERS: Mapping[str, Field] = {
         "The SQL statements that set the password of {{name}} to {{password}}. If omitted, built-in statements"
         " are used."
     ),
-    "credential_type": Text("The type of credential. Only password is supported.", choices=("password",), default=None),
+    "credential_type": CREDENTIAL_TYPE,
     "credential_config": CREDENTIAL_CONFIG,
     "skip_import_rotation": Boolean(
         "Do not rotate the password when the role is created, but only when it is first due.", default=None
@@ -214,6 +214,7 @@ def _new_role(sent: Mapping[str, Any]) -> StaticRole:
 
 def _changed(role: StaticRole, sent: Mapping[str, Any]) -> StaticRole:
     """Return the role with the request's parameters applied. Raises InvalidArgument."""
+    check_issuable(sent.get("credential_type", ""))
     if sent.get("username", role.username) != role.username:
         raise InvalidArgument("the username of a static role cannot be changed: create another role", field="username")
     if sent.get("rotation_period") and sent.get("rotation_schedule"):

@@ -57,6 +57,7 @@ _REJECTIONS: Mapping[str, str] = {
     r"(?:.+/)?sys/decode-token": "encoded_token is missing|otp is missing|error xoring token",
     r"(?:.+/)?auth/.+/config": "tenant_id is missing",
     r".+/config": "binddn is missing",
+    r".+/static-roles/[^/]+": "unsupported credential_type",
     r".+/role/[^/]+": "creation_ldif is missing",
     r"(?:.+/)?cubbyhole/.+": "the data is empty",
 }

@@ -138,7 +138,6 @@ class TestDatabase:
     def test_what_cannot_be_imported_is_reported(self, imported: Any, held: Any) -> None:
         assert sorted((finding["name"], finding["severity"]) for finding in imported.findings(f"{MOUNT}/")) == [
             (held["of_withheld"]["lease_id"], "note"),
-            (f"{MOUNT}/keys", "withheld"),
             (f"{MOUNT}/mssql", "left_out"),
         ]
 
@@ -154,6 +153,11 @@ class TestActivatedDatabase:
         assert (
             details.items() >= {"username_template": "v-{{unix_time}}", "disable_escaping": True, "ttl": "1h"}.items()
         )
+
+    def test_a_role_keeps_its_credential_type(self, cluster: Api) -> None:
+        role = cluster.read(f"{MOUNT}/roles/keys")
+        assert role["credential_type"] == "rsa_private_key"
+        assert role["credential_config"] == {"format": "pkcs8", "key_bits": 2048}
 
     def test_a_renewal_extends_the_user_up_to_the_maximum_ttl(self, cluster: Api, held: Any) -> None:
         lease = held["renewed"]

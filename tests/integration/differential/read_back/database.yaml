@@ -11,12 +11,15 @@ objects:
       disable_escaping: true
       max_idle_connections: 0
       max_connection_lifetime: 5s
+      unknown_detail: {ports: [1, 2]}
+      unknown_empty: ""
       tls_ca: $CERTIFICATE
       username_template: "{{.RoleName}}-{{unix_time}}"
     values: {plugin_version: ""}
     skip: {"rotation_[psw]*": Enterprise only}
   roles/sample:
     base: {db_name: sample}
-    values: {credential_config: {password_policy: strong}, credential_type: password}
+    values: {credential_config: {password_policy: strong}, credential_type: rsa_private_key}
+    beside: {credential_type: {credential_config: {key_bits: 3072}}}
   static-roles/sample:
     skip: {"*": "it needs a database; see test_dynamic_secrets.py"}

@@ -25,6 +25,8 @@ _DETAILS = """
 """.split()  # noqa: SIM905
 """The connection details that Holdfast implements. Vault stores any other parameter there too, without effect."""
 
+_CREDENTIAL_TYPES = {1: "rsa_private_key", 2: "client_certificate"}
+
 _HIDDEN_DETAILS = ("service_account_json",)
 """The credentials of cloud IAM authentication, which `auth_type` selects and the cluster rejects."""
 
@@ -89,8 +91,10 @@ def _convert_statements(role: Fields, *kinds: str) -> dict[str, Any]:
         old = statements.take(parameter, "")
         parameters[parameter] = statements.take(kind) or old
     statements.finish()
-    if role.take("credential_type"):
-        raise Unsupported("Holdfast issues only passwords, not private keys or client certificates")
+    if credential_type := role.take("credential_type"):
+        if credential_type not in _CREDENTIAL_TYPES:
+            raise Unsupported("Holdfast does not know the role's credential_type")
+        parameters["credential_type"] = _CREDENTIAL_TYPES[credential_type]
     role.copy_if_set("credential_config")
     return parameters
 

@@ -1,0 +1,90 @@
+"""The credential types of roles. As with Vault's PostgreSQL and MySQL plug-ins, only passwords can be issued.
+
+A dynamic role of another type is validated and stored, so that configurations written for Vault apply.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
+from holdfast.core.plugin import Integer, Object, Text
+from holdfast.proto.errors import InvalidArgument
+
+_PEM_BYTES_MAX = 64 * 1024
+
+_KEY_BITS = {"rsa": (2048, 3072, 4096), "ec": (256, 224, 384, 521), "ed25519": (0,)}
+"""The sizes of each key type. The first is the default."""
+
+CREDENTIAL_TYPE = Text(
+    "The type of credential. The PostgreSQL and MySQL plug-ins issue only passwords.",
+    choices=("password", "rsa_private_key", "client_certificate"),
+    default=None,
+)
+CREDENTIAL_CONFIG = Object(
+    "Options for the generated credentials.",
+    members={
+        "password_policy": Text("The password policy for this role, instead of the connection's.", default=None),
+        "format": Text("For rsa_private_key: the format of the key, which must be pkcs8."),
+        "key_bits": Integer("For rsa_private_key and client_certificate: the size of the key."),
+        "key_type": Text("For client_certificate: rsa, ec or ed25519."),
+        "signature_bits": Integer("For client_certificate: 256, 384 or 512."),
+        "common_name_template": Text("For client_certificate: the template of the common name.", bytes_max=2048),
+        "ca_cert": Text("For client_certificate: the issuer's certificate, in PEM.", bytes_max=_PEM_BYTES_MAX),
+        "ca_private_key": Text(
+            "For client_certificate: the issuer's private key, in PEM. It is validated, but not stored.",
+            bytes_max=_PEM_BYTES_MAX,
+            secret=True,
+        ),
+    },
+)
+
+
+def check_issuable(credential_type: str) -> None:
+    """Raise InvalidArgument unless the drivers can issue credentials of this type."""
+    if credential_type not in ("", "password"):
+        raise InvalidArgument(
+            f'unsupported credential_type: "{credential_type}": the PostgreSQL and MySQL plug-ins issue only passwords',
+            field="credential_type",
+        )
+
+
+def key_config(credential_type: str, sent: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the `credential_config` to store for a key or certificate, with defaults. Raises InvalidArgument."""
+    if credential_type == "rsa_private_key":
+        key_format = sent.get("format") or "pkcs8"
+        if key_format.lower() != "pkcs8":
+            raise _invalid("invalid format: use pkcs8")
+        return {"format": key_format, "key_bits": _one_of(sent, "key_bits", _KEY_BITS["rsa"])}
+    if sent.get("key_type") not in _KEY_BITS:
+        raise _invalid("invalid key_type: use rsa, ec or ed25519")
+    for name in ("common_name_template", "ca_cert", "ca_private_key"):
+        if not sent[name]:
+            raise _invalid(f"missing required {name}")
+    try:
+        certificate = x509.load_pem_x509_certificate(sent["ca_cert"].encode())
+        key = load_pem_private_key(sent["ca_private_key"].encode(), None, unsafe_skip_rsa_key_validation=True)
+        is_pair = certificate.public_key() == key.public_key()
+    except (ValueError, TypeError, UnsupportedAlgorithm):
+        is_pair = False
+    if not is_pair:
+        raise _invalid("ca_cert and ca_private_key must be a certificate and its unencrypted key, in PEM")
+    config = {name: sent[name] for name in ("key_type", "common_name_template", "ca_cert")}
+    if sent["key_type"] != "ed25519":
+        config["key_bits"] = _one_of(sent, "key_bits", _KEY_BITS[sent["key_type"]])
+    return config | {"signature_bits": _one_of(sent, "signature_bits", (256, 384, 512))}
+
+
+def _one_of(sent: Mapping[str, Any], name: str, sizes: tuple[int, ...]) -> int:
+    size: int = sent.get(name) or sizes[0]
+    if size not in sizes:
+        raise _invalid(f"invalid {name}: use one of {', '.join(map(str, sorted(sizes)))}")
+    return size
+
+
+def _invalid(problem: str) -> InvalidArgument:
+    return InvalidArgument(f"credential_config validation failed: {problem}", field="credential_config")

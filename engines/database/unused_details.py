@@ -1,0 +1,61 @@
+"""The connection parameters that no driver uses. As in Vault, a read returns them in `connection_details`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+import msgspec
+
+from holdfast.proto.errors import InvalidArgument
+
+_BYTES_MAX = 64 * 1024
+
+_OMITTED = ("name", "service_account_json")
+"""The parameters that Vault does not return."""
+
+_CREDENTIAL_NAME = re.compile(r"pass|pwd|secret|token|key|cred(?!entials_rotate)|auth|json|pem|dsn", re.IGNORECASE)
+_CREDENTIAL_TEXT = re.compile(
+    r"PRIVATE KEY|(?:pass|pwd|secret|token|key)\w{0,16}\\?\"?\s?[=:]|:[^:@\s]+@", re.IGNORECASE
+)
+
+_TLS_NAME = re.compile(r"tls|ssl|x509|cert|verify|encrypt|(?:^|_)ca(?:_|$)", re.IGNORECASE)
+_RELAXING_NAME = re.compile("insecure|skip", re.IGNORECASE)
+
+
+def check_restrictions(details: Mapping[str, Any]) -> None:
+    """Raise InvalidArgument for a parameter that asks for TLS or verification, because it would not be enforced."""
+    for name, value in details.items():
+        is_set = bool(value) and str(value).lower() not in ("0", "false", "disable", "disabled")
+        if is_set and _TLS_NAME.search(name) and not _RELAXING_NAME.search(name):
+            raise InvalidArgument(  # an undeclared name is never repeated, because it may be a secret
+                "an unknown parameter looks like a TLS setting, which would not be enforced: remove it, and use"
+                " tls_ca, tls_certificate_key or an option in connection_url",
+                field="other_details",
+            )
+
+
+def storable(details: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the parameters that a read may return: none whose name or value looks like a credential."""
+    return {name: value for name, value in details.items() if name not in _OMITTED and _is_storable(name, value)}
+
+
+def check_size(details: Mapping[str, Any]) -> None:
+    """Raise InvalidArgument if the details that a connection has accumulated are too large."""
+    if len(msgspec.msgpack.encode(details)) > _BYTES_MAX:
+        raise InvalidArgument(
+            f"the connection's unknown parameters are over {_BYTES_MAX} bytes long: remove them, or set them to null",
+            field="other_details",
+        )
+
+
+def _is_storable(name: str, value: Any) -> bool:
+    try:
+        msgspec.msgpack.encode({name: value})
+        text = msgspec.json.encode(value).decode()
+    except (TypeError, ValueError, OverflowError, RecursionError):
+        return False
+    if not value or isinstance(value, bool):
+        return True
+    return len(text) <= _BYTES_MAX and not (_CREDENTIAL_NAME.search(name) or _CREDENTIAL_TEXT.search(text))

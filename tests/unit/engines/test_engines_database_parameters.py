@@ -1,0 +1,108 @@
+"""The credential types of database roles, and the connection parameters that no driver uses."""
+
+from typing import Any
+
+import pytest
+from support.core_node import CoreNode
+from support.database_samples import FakeDriver
+from support.feature_levels import set_level
+
+from holdfast.engines.database import DatabaseEngine
+from holdfast.engines.database.drivers import Connections
+from holdfast.engines.pki import PkiEngine
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.storage.feature_level import FeatureLevel
+
+CONFIG = {"plugin_name": "fake", "connection_url": "fake://db", "allowed_roles": "*", "verify_connection": False}
+ROLE = {"db_name": "main", "creation_statements": "make {{name}} {{password}}"}
+
+
+@pytest.fixture
+async def node() -> CoreNode:
+    node = await CoreNode(engines=[DatabaseEngine(Connections({"fake": FakeDriver()})), PkiEngine()]).bootstrap()
+    await node.ask("update", "sys/mounts/db", {"type": "database"})
+    await node.ask("update", "db/config/main", CONFIG)
+    return node
+
+
+async def configure(node: CoreNode, **data: Any) -> Any:
+    """Write the connection as Vault's API does."""
+    return await node.core.handle(node.request("update", "db/config/main", data, lenient=True))
+
+
+async def details(node: CoreNode) -> Any:
+    return (await node.ask("read", "db/config/main"))["connection_details"]
+
+
+async def test_unknown_parameters_are_merged_into_the_connection_details(node: CoreNode) -> None:
+    before = await details(node)
+    written = await configure(node, region="eu", ports=[1], empty="", name="main", plugin_version="", sslmode="disable")
+    assert "region" in written.warnings[0]
+    await configure(node, region=None, zone=2)
+    assert await details(node) == before | {"region": None, "ports": [1], "empty": "", "zone": 2, "sslmode": "disable"}
+    with pytest.raises(InvalidArgument):
+        await node.ask("update", "db/config/main", {"region": "eu"})
+
+
+@pytest.mark.parametrize(
+    "unknown",
+    [
+        {"service_account_json": "x"},
+        {"next_password": "x"},
+        {"API_KEY": 1234},
+        {"options": {"login": {"password": "x"}}},
+        {"replica": "postgresql://admin:x@db/app"},
+        {"replica": "host=db password=x"},
+        {"identity": "-----BEGIN EC PRIVATE KEY-----"},
+        {"large": 10**30},
+    ],
+)
+async def test_a_credential_or_an_unstorable_value_is_not_returned(node: CoreNode, unknown: dict[str, Any]) -> None:
+    before = await details(node)
+    await configure(node, **unknown)
+    assert await details(node) == before
+
+
+@pytest.mark.parametrize(
+    "unknown",
+    [{"sslmode": "verify-full"}, {"tls_min_version": "tls13"}, {"ca": "x"}, {"other_details": {"tls_ca": "x"}}],
+)
+async def test_an_unknown_tls_restriction_is_rejected(node: CoreNode, unknown: dict[str, Any]) -> None:
+    with pytest.raises(InvalidArgument) as raised:
+        await configure(node, **unknown)
+    assert raised.value.field == "other_details"
+
+
+async def test_a_role_for_private_keys_is_stored_at_level_3_and_issues_nothing(node: CoreNode) -> None:
+    role = {**ROLE, "credential_type": "rsa_private_key"}
+    await set_level(node, FeatureLevel.V0_3)
+    with pytest.raises(FailedPrecondition, match="feature level"):
+        await node.ask("update", "db/roles/app", role)
+    await set_level(node, FeatureLevel.V0_4)
+    for invalid in ({"key_bits": 1024}, {"format": "pem"}):
+        with pytest.raises(InvalidArgument, match="credential_config validation failed"):
+            await node.ask("update", "db/roles/app", {**role, "credential_config": invalid})
+    await node.ask("update", "db/roles/app", role)
+    await node.ask("update", "db/roles/app", {"credential_config": {"key_bits": "3072"}})
+    assert (await node.ask("read", "db/roles/app"))["credential_config"] == {"format": "pkcs8", "key_bits": 3072}
+    with pytest.raises(InvalidArgument, match='unsupported credential_type: "rsa_private_key"'):
+        await node.ask("read", "db/creds/app")
+    static = {"db_name": "main", "username": "app", "rotation_period": "1h", "credential_type": "rsa_private_key"}
+    with pytest.raises(InvalidArgument, match="unsupported credential_type"):
+        await node.ask("update", "db/static-roles/other", static)
+
+
+async def test_a_role_for_certificates_does_not_return_its_issuers_key(node: CoreNode) -> None:
+    await node.ask("update", "sys/mounts/pki", {"type": "pki"})
+    issuer = await node.ask("update", "pki/root/generate/exported", {"common_name": "Root", "key_type": "ec"})
+    role = {**ROLE, "credential_type": "client_certificate"}
+    config = {"key_type": "ec", "common_name_template": "app", "ca_cert": issuer["certificate"]}
+    for key in ("", "not a key"):
+        with pytest.raises(InvalidArgument, match="ca_private_key"):
+            await node.ask("update", "db/roles/app", {**role, "credential_config": {**config, "ca_private_key": key}})
+    sent = {**config, "ca_private_key": issuer["private_key"]}
+    await node.ask("update", "db/roles/app", {**role, "credential_config": sent})
+    stored = (await node.ask("read", "db/roles/app"))["credential_config"]
+    assert stored == {**config, "key_bits": 256, "signature_bits": 256}
+    with pytest.raises(InvalidArgument, match='unsupported credential_type: "client_certificate"'):
+        await node.ask("read", "db/creds/app")
