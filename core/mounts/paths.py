@@ -34,38 +34,44 @@ class Pattern:
 
     segments: a literal, or None for a capture whose name is in `names`.
     rest: the name of the capture for the remaining segments, or "".
+    suffix: the literals that follow that capture.
     """
 
     segments: tuple[str | None, ...]
     names: tuple[str, ...]
     rest: str
+    suffix: tuple[str, ...] = ()
 
     @classmethod
     def compile(cls, pattern: str) -> Pattern:
         """Compile a pattern. Raises ValueError if it is malformed, which is an engine bug detected at startup."""
         segments: list[str | None] = []
         names: list[str] = []
-        rest = ""
+        rest, suffix = "", list[str]()
         for segment in pattern.split("/") if pattern else ():
-            if rest:
-                raise ValueError(f"pattern {pattern!r}: only the last segment may capture the rest of the path")
             capture = _CAPTURE.fullmatch(segment)
+            if capture and rest:
+                raise ValueError(f"pattern {pattern!r}: only literals may follow a capture of several segments")
             if capture and capture[2]:
                 rest = capture[1]
             elif capture:
                 segments.append(None)
                 names.append(capture[1])
             elif segment and "{" not in segment and "}" not in segment:
-                segments.append(segment)
+                (suffix if rest else segments).append(segment)
             else:
                 raise ValueError(f"pattern {pattern!r}: a segment must be a literal, {{name}} or {{name...}}")
         if len({*names, rest}) != len(names) + 1:
             raise ValueError(f"pattern {pattern!r}: two captures have the same name")
-        return cls(tuple(segments), tuple(names), rest)
+        return cls(tuple(segments), tuple(names), rest, tuple(suffix))
 
     def match(self, path: Sequence[str], operation: Operation) -> Mapping[str, str] | None:
         """Return the captures for a path's segments, or None if it does not match. Only LIST allows an empty rest."""
         fixed = len(self.segments)
+        if self.suffix:
+            path, end = path[: -len(self.suffix)], path[-len(self.suffix) :]
+            if len(path) <= fixed or tuple(end) != self.suffix:
+                return None
         if len(path) < fixed or (len(path) > fixed and not self.rest):
             return None
         if self.rest and len(path) == fixed and operation is not Operation.LIST:
@@ -83,6 +89,8 @@ class Pattern:
 
     def matches_beside(self, path: Sequence[str]) -> bool:
         """Return whether the pattern matches this non-list path or one of its siblings."""
+        if self.suffix:
+            return self.match([*path[:-1], self.suffix[-1]], Operation.READ) is not None
         fixed = len(self.segments)
         if len(path) < fixed + bool(self.rest) or (len(path) > fixed and not self.rest):
             return False

@@ -263,7 +263,7 @@ class Router:
         path = route.path.split("/")
         for pattern, spec in self._patterns(self._engines[route.mount.kind, route.mount.type], route.mount.options):
             if spec is route.path_spec:
-                return bool(pattern.rest) and pattern.matches_beside(path)
+                return bool(pattern.rest) and not pattern.suffix and pattern.matches_beside(path)
             if pattern.matches_beside(path):
                 return False
         return False

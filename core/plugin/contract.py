@@ -117,9 +117,9 @@ class OperationSpec:
 class PathSpec:
     """A path pattern and its operations.
 
-    pattern: segments separated by "/", or "" for the mount itself. `{name}` captures one segment. `{name...}`, only at
-        the end, captures the rest, which may be empty only for LIST. The router rejects paths with an empty segment,
-        ".", ".." or a control character.
+    pattern: segments separated by "/", or "" for the mount itself. `{name}` captures one segment. `{name...}`
+        captures the rest, and only literals may follow it. At the end it may be empty, but only for LIST. The router
+        rejects paths with an empty segment, ".", ".." or a control character.
     operations: if only one of CREATE and UPDATE is declared, it serves both.
     captures: the help for each capture.
     sudo: the path also requires the "sudo" capability.

@@ -200,6 +200,11 @@ CHANGES: Sequence[Change] = (
         "It has `90`, `tls12` and the default filters, and an alias has `name`, `rawUsername` and `effectiveUsername`.",
     ),
     Change(
+        "LDAP libraries",
+        "A name has one segment.",
+        "It may contain `/`, so a policy that allows writing `library/team/*` also allows creating libraries there.",
+    ),
+    Change(
         "Omitted configuration parameters",
         "A write keeps the `aws` engine's `username_template`, the `ldap` engine's `length` and"
         " `credential_type`, and the retry settings and `root_password_ttl` of `azure`.",

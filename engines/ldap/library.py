@@ -7,7 +7,9 @@ until a delayed password change can no longer take effect.
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -16,6 +18,7 @@ from holdfast.core.plugin import (
     Act,
     Boolean,
     Duration,
+    FeatureLevel,
     Field,
     HandlerContext,
     NewLease,
@@ -28,6 +31,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials.managed_accounts import check_unmanaged, manage, release
 from holdfast.core.plugin.helpers.import_paths import import_path
@@ -44,7 +48,7 @@ from holdfast.engines.ldap.records import (
     load_config,
     new_password,
 )
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 _PARAMETERS: Mapping[str, Field] = {
     "service_account_names": Texts(
@@ -77,30 +81,36 @@ class Libraries(Folder[Library]):
 
     def __init__(self, directory: LdapClient, threads: Threads) -> None:
         super().__init__(
-            LIBRARY, Library, "library", "The name of the library, a set of service accounts that can be checked out."
+            LIBRARY,
+            Library,
+            "library",
+            "The name of the library. It has one segment unless Vault mode is on.",
+            tree=True,
         )
         self._directory = directory
         self._threads = threads
 
     def paths(self) -> Sequence[PathSpec]:
-        """Return the routes for libraries."""
-        return (
-            *self.record_paths(
-                OperationSpec(
-                    self.write, "Create or update the library. Omitted parameters keep their values.", _PARAMETERS
-                ),
-                "A library: a set of service accounts that can be checked out.",
-                several="Libraries: sets of service accounts that can be checked out.",
-                deletion="Delete the library. All its accounts must be checked in.",
+        """Return the routes for libraries. The first one that matches applies."""
+        specs = (
+            PathSpec(
+                "library/manage/{name...}/check-in",
+                {
+                    Operation.UPDATE: OperationSpec(
+                        self.check_in, "Check in accounts that any client checked out.", _CHECK_IN_PARAMETERS
+                    )
+                },
+                "Forces the check-in of accounts.",
+                captures=self.captures,
             ),
             PathSpec(
-                "library/{name}/status",
+                "library/{name...}/status",
                 {Operation.READ: OperationSpec(self.status, "Read which accounts are checked out, and by whom.")},
                 "The check-out status of a library's accounts.",
                 captures=self.captures,
             ),
             PathSpec(
-                "library/{name}/check-out",
+                "library/{name...}/check-out",
                 {
                     Operation.UPDATE: OperationSpec(
                         self.check_out, "Check out an account.", _CHECK_OUT_PARAMETERS, writes=True
@@ -110,7 +120,7 @@ class Libraries(Folder[Library]):
                 captures=self.captures,
             ),
             PathSpec(
-                "library/{name}/check-in",
+                "library/{name...}/check-in",
                 {
                     Operation.UPDATE: OperationSpec(
                         self.check_in, "Check in accounts that you checked out.", _CHECK_IN_PARAMETERS
@@ -119,17 +129,17 @@ class Libraries(Folder[Library]):
                 "Checks in accounts.",
                 captures=self.captures,
             ),
-            PathSpec(
-                "library/manage/{name}/check-in",
-                {
-                    Operation.UPDATE: OperationSpec(
-                        self.check_in, "Check in accounts that any client checked out.", _CHECK_IN_PARAMETERS
-                    )
-                },
-                "Forces the check-in of accounts.",
-                captures=self.captures,
+            *self.record_paths(
+                OperationSpec(
+                    self.write, "Create or update the library. Omitted parameters keep their values.", _PARAMETERS
+                ),
+                "A library: a set of service accounts that can be checked out.",
+                deletion="Delete the library. All its accounts must be checked in.",
             ),
-            import_path("library/{name}", self.import_library, "Import a library.", _IMPORT_PARAMETERS),
+        )
+        return (
+            *map(_nested_only_in_vault_mode, specs),
+            import_path("library/{name...}", self.import_library, "Import a library.", _IMPORT_PARAMETERS),
         )
 
     async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -158,6 +168,8 @@ class Libraries(Folder[Library]):
     async def import_library(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Store a library and its check-outs from a Vault snapshot, without changing any password."""
         library = _build_library(ctx, None)
+        if "/" in ctx.fields["name"]:
+            (await view.feature_level()).require(FeatureLevel.V0_4, 'a library name with "/"')
         await self._store(ctx, view, None, library)
         for account in library.service_account_names:
             if (entity_id := ctx.data["checked_out"].get(account)) is not None:
@@ -320,6 +332,25 @@ class Libraries(Folder[Library]):
         await self._threads.undo(self._directory.set_password, config, context.private["account"], "", password)
         if checkout.given or context.now.timestamp() >= checkout.since + LATE_S:
             view.delete(path)
+
+
+def _nested_only_in_vault_mode(spec: PathSpec) -> PathSpec:
+    """Restrict a route to names of one segment outside Vault mode.
+
+    Otherwise an existing grant on `library/team/*`, which is meant for check-outs, would allow creating libraries.
+    """
+
+    async def guarded(verb: Operation, handler: Handler, ctx: HandlerContext, view: StorageView) -> Response:
+        name = ctx.fields["name"]
+        if not ctx.vault_mode and ("/" in name or (name and verb is Operation.LIST)):
+            raise NotFound('there is no such path: a library\'s name can contain "/" only in Vault mode')
+        return await handler(ctx, view)
+
+    operations = {
+        verb: dataclasses.replace(operation, handler=partial(guarded, verb, operation.handler))
+        for verb, operation in spec.operations.items()
+    }
+    return dataclasses.replace(spec, operations=operations)
 
 
 def _build_library(ctx: HandlerContext, before: Library | None) -> Library:

@@ -43,7 +43,7 @@ class Operation:
 def operations(document: Json) -> Iterator[Operation]:
     for path, item in document["paths"].items():
         captures = item.get("parameters", [])
-        greedy = any("May contain slashes" in capture.get("description", "") for capture in captures)
+        greedy = path.endswith("}") and any("May contain slashes" in one.get("description", "") for one in captures)
         for verb in item.keys() & {"get", "post", "patch", "delete"}:
             schema = item[verb].get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
             if "$ref" in schema:

@@ -80,6 +80,13 @@ def test_ldap(servers: Servers, tmp_path: Path) -> None:
         api.reject("ldap/library/team/check-out", "No service accounts available for check-out")
         api.get("ldap/library/team/status")
         api.post("ldap/library/team/check-in")
+        api.delete("ldap/library/team")
+        api.post("ldap/library/org/team", service_account_names="bob")
+        api.list("ldap/library")
+        api.list("ldap/library/org")
+        api.post("ldap/library/org/team/check-out")
+        api.post("ldap/library/manage/org/team/check-in")
+        api.get("ldap/library/org/team/status")
 
 
 @pytest.mark.slow

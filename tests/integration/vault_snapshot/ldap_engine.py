@@ -53,7 +53,7 @@ def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
     held: dict[str, Any] = {"url": url, "token": create_token(vault, MOUNT), "other": create_token(vault, MOUNT)}
     held["dynamic"] = vault.call("GET", f"{MOUNT}/creds/team/dev")
     for name, account in (("returned", "shared1"), ("revoked", "shared2")):
-        library = f"{MOUNT}/library/{name}"
+        library = f"{MOUNT}/library/{'team/' * (name == 'revoked')}{name}"
         vault.write(library, service_account_names=account, ttl="1h", max_ttl="3h")
         held[f"stale_{name}"] = vault.call("POST", f"{library}/check-out", token=held["other"])
         vault.call("POST", f"{library}/check-in", token=held["other"])
@@ -103,4 +103,4 @@ class TestActivatedLdapEngine:
         cluster.write("auth/token/revoke", token=held["token"])
         eventually(lambda: not lease_exists(cluster, lease["lease_id"]), "the lease is revoked")
         assert not can_bind(held["url"], lease["data"])
-        assert cluster.read(f"{MOUNT}/library/revoked/status")["shared2"]["available"]
+        assert cluster.read(f"{MOUNT}/library/team/revoked/status")["shared2"]["available"]

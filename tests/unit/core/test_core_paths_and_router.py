@@ -51,7 +51,16 @@ def test_patterns_capture_segments_and_the_rest() -> None:
     assert Pattern.compile("config").match(["config", "x"], Operation.READ) is None
 
 
-@pytest.mark.parametrize("pattern", ["a//b", "{a...}/b", "a{b}", "{A}", "{a}/{a}", "{a}/{a...}", "{}"])
+def test_literals_may_follow_a_capture_of_several_segments() -> None:
+    pattern = Pattern.compile("sets/{name...}/status")
+    assert pattern.match(["sets", "a", "status", "status"], Operation.READ) == {"name": "a/status"}
+    for path in ("status", "sets/status", "sets/a/b", "other/a/status"):
+        assert pattern.match(path.split("/"), Operation.LIST) is None
+    assert pattern.matches_beside(["sets", "a", "b"])
+    assert not pattern.matches_beside(["sets", "a"])
+
+
+@pytest.mark.parametrize("pattern", ["a//b", "{a...}/{b}", "a{b}", "{A}", "{a}/{a}", "{a}/{a...}", "{}"])
 def test_malformed_patterns_are_found_when_the_node_starts(pattern: str) -> None:
     with pytest.raises(ValueError, match="pattern"):
         Pattern.compile(pattern)

@@ -128,3 +128,15 @@ async def test_deleting_a_missing_ldap_static_role(mode: bool) -> None:
     api = await mount("ldap", mode=mode)
     with pytest.raises(FailedPrecondition, match="queue is empty") if mode else nullcontext():
         await api.send("delete", "m/static-role/absent")
+
+
+@pytest.mark.parametrize(
+    ("operation", "path"),
+    [("update", "a/b"), ("read", "a/b/status"), ("update", "a/b/check-out"), ("update", "manage/a/b/check-in")],
+)
+async def test_ldap_library_names_with_slashes(mode: bool, operation: str, path: str) -> None:
+    api = await mount("ldap", mode=mode)
+    with pytest.raises(
+        InvalidArgument if mode else NotFound, match="unknown library|is missing" if mode else "Vault mode"
+    ):
+        await api.send(operation, f"m/library/{path}")
