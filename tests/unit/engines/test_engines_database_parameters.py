@@ -17,8 +17,7 @@ CONFIG = {"plugin_name": "fake", "connection_url": "fake://db", "allowed_roles":
 ROLE = {"db_name": "main", "creation_statements": "make {{name}} {{password}}"}
 
 
-@pytest.fixture
-async def node() -> CoreNode:
+async def configured() -> CoreNode:
     node = await CoreNode(engines=[DatabaseEngine(Connections({"fake": FakeDriver()})), PkiEngine()]).bootstrap()
     await node.ask("update", "sys/mounts/db", {"type": "database"})
     await node.ask("update", "db/config/main", CONFIG)
@@ -34,7 +33,8 @@ async def details(node: CoreNode) -> Any:
     return (await node.ask("read", "db/config/main"))["connection_details"]
 
 
-async def test_unknown_parameters_are_merged_into_the_connection_details(node: CoreNode) -> None:
+async def test_unknown_parameters_are_merged_into_the_connection_details() -> None:
+    node = await configured()
     before = await details(node)
     written = await configure(node, region="eu", ports=[1], empty="", name="main", plugin_version="", sslmode="disable")
     assert "region" in written.warnings[0]
@@ -57,7 +57,8 @@ async def test_unknown_parameters_are_merged_into_the_connection_details(node: C
         {"large": 10**30},
     ],
 )
-async def test_a_credential_or_an_unstorable_value_is_not_returned(node: CoreNode, unknown: dict[str, Any]) -> None:
+async def test_a_credential_or_an_unstorable_value_is_not_returned(unknown: dict[str, Any]) -> None:
+    node = await configured()
     before = await details(node)
     await configure(node, **unknown)
     assert await details(node) == before
@@ -67,13 +68,15 @@ async def test_a_credential_or_an_unstorable_value_is_not_returned(node: CoreNod
     "unknown",
     [{"sslmode": "verify-full"}, {"tls_min_version": "tls13"}, {"ca": "x"}, {"other_details": {"tls_ca": "x"}}],
 )
-async def test_an_unknown_tls_restriction_is_rejected(node: CoreNode, unknown: dict[str, Any]) -> None:
+async def test_an_unknown_tls_restriction_is_rejected(unknown: dict[str, Any]) -> None:
+    node = await configured()
     with pytest.raises(InvalidArgument) as raised:
         await configure(node, **unknown)
     assert raised.value.field == "other_details"
 
 
-async def test_a_role_for_private_keys_is_stored_at_level_3_and_issues_nothing(node: CoreNode) -> None:
+async def test_a_role_for_private_keys_is_stored_at_level_3_and_issues_nothing() -> None:
+    node = await configured()
     role = {**ROLE, "credential_type": "rsa_private_key"}
     await set_level(node, FeatureLevel.V0_3)
     with pytest.raises(FailedPrecondition, match="feature level"):
@@ -92,7 +95,8 @@ async def test_a_role_for_private_keys_is_stored_at_level_3_and_issues_nothing(n
         await node.ask("update", "db/static-roles/other", static)
 
 
-async def test_a_role_for_certificates_does_not_return_its_issuers_key(node: CoreNode) -> None:
+async def test_a_role_for_certificates_does_not_return_its_issuers_key() -> None:
+    node = await configured()
     await node.ask("update", "sys/mounts/pki", {"type": "pki"})
     issuer = await node.ask("update", "pki/root/generate/exported", {"common_name": "Root", "key_type": "ec"})
     role = {**ROLE, "credential_type": "client_certificate"}
