@@ -33,6 +33,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import InvalidArgument
@@ -177,7 +178,8 @@ def _resource(claims: Mapping[str, Any]) -> Mapping[str, str]:
 
 async def _located(ctx: HandlerContext, view: StorageView, config: Config, metadata: Mapping[str, str]) -> str:
     """Return the location of a virtual machine or scale set. Raises LoginRejected or Unavailable."""
-    if not (config.client_id and config.client_secret):
+    uses_node = ctx.vault_mode and not (config.client_secret or config.resource_manager_url)
+    if not (uses_node or (config.client_id and config.client_secret)):
         raise LoginRejected(
             "bound_locations needs access to Azure Resource Manager: write client_id and client_secret to config"
         )
@@ -187,7 +189,11 @@ async def _located(ctx: HandlerContext, view: StorageView, config: Config, metad
             "bound_locations applies to virtual machines and scale sets, but the token is for another resource type"
         )
     asking = await view.parsed("config", key_source.ProviderThrottles)
-    token = await asking.provider(ctx, access_token, config)
+    if uses_node:
+        resource = f"{config.url('resource_manager_url')}/"
+        token = await asking.provider(ctx, node_identity.azure_token, resource, config.client_id)
+    else:
+        token = await asking.provider(ctx, access_token, config)
     url = (
         f"{config.url('resource_manager_url').rstrip('/')}/subscriptions/{quote(metadata['subscription_id'])}"
         f"/resourceGroups/{quote(metadata['resource_group_name'])}/providers/{kind}/{quote(metadata['resource_name'])}"

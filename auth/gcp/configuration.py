@@ -83,6 +83,11 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
         """Return the base URL of one of Google's APIs."""
         return str(getattr(self, service) or _ENDPOINTS[service]).rstrip("/")
 
+    @property
+    def has_default_endpoints(self) -> bool:
+        """Whether every API that is sent an access token is Google's own."""
+        return all(self.endpoint(service) == _ENDPOINTS[service] for service in ("compute", "iam", "crm"))
+
     def alias_metadata(self, role_type: str, metadata: Mapping[str, str]) -> dict[str, str] | None:
         """Return the part of a login's metadata that its entity alias gets, or None for all of it."""
         name = f"{role_type}_metadata"

@@ -47,6 +47,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.declared import Stored
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_effects
+from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import InvalidArgument, Unavailable
@@ -243,9 +244,11 @@ def _token_requests(record: bytes | None) -> Mapping[str, ThrottledCall]:  # noq
 
 
 async def _access_token(ctx: HandlerContext, view: StorageView, config: Config, scope: str) -> str:
-    if config.credentials is None:
+    if config.credentials is None and not (ctx.vault_mode and config.has_default_endpoints):
         raise LoginRejected("the role needs Google's API: write credentials to config")
     request = (await view.parsed("config", _token_requests))[scope]
+    if config.credentials is None:
+        return str(await request(ctx, node_identity.google_token, (scope,)))
     return str(await request(ctx, gcp_instances.access_token, config.credentials, ctx.now, scope))
 
 

@@ -417,7 +417,7 @@ async def _validated_config(ctx: HandlerContext, view: StorageView, before: Conf
         trust_of(ca_pem, "jwks_pairs")
     if config.jwks_url or config.discovery_url:
         trust_of(config.ca_pem, used_ca)
-    providers.validate(config.provider_config)
+    providers.validate(config.provider_config, vault_mode=ctx.vault_mode)
     if config.jwks_pairs or config.provider_config or config.oidc_response_mode == "form_post":
         (await view.feature_level()).require(FeatureLevel.V0_4, "jwks_pairs, provider_config or form_post")
     for path in ("keys", *(f"keys-{index}" for index in range(len(before.jwks_pairs)))):

@@ -19,10 +19,13 @@ from holdfast.auth.common.jwt_claims import Role
 from holdfast.auth.common.jwt_keys import Config
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.plugin import HandlerContext, Redacted
+from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 GRAPH_URL = "https://graph.microsoft.com"
 DIRECTORY_URL = "https://admin.googleapis.com/admin/directory/v1"
+SIGNING_URL = "https://iamcredentials.googleapis.com/v1/projects/-/serviceAccounts"
+TOKEN_URL = "https://oauth2.googleapis.com/token"  # noqa: S105  (a URL)
 
 REQUESTS_MAX = 500
 """How many pages of Google groups one login may fetch."""
@@ -38,6 +41,7 @@ _SEPARATORS = {"ibmisam": " ", "secureauth": ","}
 _SCOPE = "https://www.googleapis.com/auth/admin.directory.{}.readonly"
 _KEY = "gsuite_service_account"
 _FIELD = "provider_config"
+_NEEDS_MODE = f"only Vault mode uses the node's own Google identity: set {_KEY}, and remove impersonate_principal"
 
 
 class _Provider(Redacted, frozen=True):
@@ -51,11 +55,16 @@ class _Provider(Redacted, frozen=True):
     user_custom_schemas: str = ""
     domain: str = ""
 
+    @property
+    def uses_node(self) -> bool:
+        """Whether Google is asked with the node's own identity, which needs Vault mode."""
+        return bool(self.impersonate_principal or not self.gsuite_service_account)
+
 
 class _ServiceAccount(Redacted, frozen=True):
     client_email: str
     private_key: str
-    token_uri: str = "https://oauth2.googleapis.com/token"  # noqa: S105  (a URL)
+    token_uri: str = TOKEN_URL
 
 
 class Additions(NamedTuple):
@@ -79,22 +88,23 @@ def _service_account(options: _Provider) -> _ServiceAccount:
         jwt.encode({}, account.private_key, "RS256")
     except (msgspec.MsgspecError, jwt.PyJWTError, ValueError, TypeError, AttributeError):
         raise InvalidArgument(
-            f"{_KEY} must be the JSON of a service account key: a node does not use its own files or credentials",
+            f"{_KEY} must be the JSON of a service account key: a node does not use its own files",
             field=_FIELD,
         ) from None
     check_http_url(account.token_uri, _FIELD)
     return account
 
 
-def validate(text: str) -> None:
+def validate(text: str, *, vault_mode: bool) -> None:
     """Raise InvalidArgument for a `provider_config` that logins could not use."""
     options = _parse(text)
     if json.loads(text or "{}") and options.provider not in ("azure", "gsuite", *_SEPARATORS):
         raise InvalidArgument("provider must be azure, gsuite, ibmisam or secureauth", field=_FIELD)
     if options.provider == "gsuite" and (options.fetch_groups or options.fetch_user_info):
-        if options.impersonate_principal:
-            raise InvalidArgument(f"impersonate_principal is not supported: use its key in {_KEY}", field=_FIELD)
-        _service_account(options)
+        if not options.uses_node:
+            _service_account(options)
+        elif not vault_mode:
+            raise InvalidArgument(_NEEDS_MODE, field=_FIELD)
 
 
 def without_secrets(text: str) -> dict[str, Any]:
@@ -108,6 +118,8 @@ async def additions(
     """Return what the provider adds to a verified token. Raises LoginRejected or Unavailable."""
     options = _parse(config.provider_config)
     if options.provider == "gsuite" and (options.fetch_user_info or (options.fetch_groups and role.groups_claim)):
+        if options.uses_node and not ctx.vault_mode:
+            raise LoginRejected(_NEEDS_MODE)
         user, now = jwt_claims.user(role, claims), int(ctx.now.timestamp())
         return await ctx.compute(_ask_google, options, user, bool(role.groups_claim), now)
     if not role.groups_claim:
@@ -175,14 +187,27 @@ def _ask_google(options: _Provider, user: str, wants_groups: bool, now: int) -> 
 
 
 def _google_access_token(options: _Provider, now: int) -> str:
-    account = _service_account(options)
     scopes = [_SCOPE.format(name) for name in ("group", "user")[: 1 + options.fetch_user_info]]
-    grant = {"iss": account.client_email, "aud": account.token_uri, "scope": " ".join(scopes), "iat": now}
-    subject = {"sub": options.gsuite_admin_impersonate} if options.gsuite_admin_impersonate else {}
-    assertion = jwt.encode({**grant, **subject, "exp": now + 300}, account.private_key, "RS256")
+    grant = {"scope": " ".join(scopes), "iat": now, "exp": now + 300}
+    grant |= {"sub": options.gsuite_admin_impersonate} if options.gsuite_admin_impersonate else {}
+    if principal := options.impersonate_principal:
+        url, assertion = TOKEN_URL, _signed_by(principal, {**grant, "iss": principal, "aud": TOKEN_URL})
+    elif options.uses_node:
+        return node_identity.google_token(scopes)
+    else:
+        account = _service_account(options)
+        url = account.token_uri
+        assertion = jwt.encode({**grant, "iss": account.client_email, "aud": url}, account.private_key, "RS256")
     form = urlencode({"grant_type": "urn:ietf:params:oauth:grant-type:jwt-bearer", "assertion": assertion})
     headers = (("Content-Type", "application/x-www-form-urlencoded"),)
-    return str(fetch_json("Google's token service", account.token_uri, "", form, headers).get("access_token"))
+    return str(fetch_json("Google's token service", url, "", form, headers).get("access_token"))
+
+
+def _signed_by(principal: str, claims: Mapping[str, Any]) -> str:
+    """Have Google sign a JWT as a service account that the node's own identity may impersonate."""
+    token = node_identity.google_token(("https://www.googleapis.com/auth/cloud-platform",))
+    url, body = f"{SIGNING_URL}/{quote(principal, safe='@')}:signJwt", json.dumps({"payload": json.dumps(claims)})
+    return str(fetch_json("Google IAM", url, "", body, (("Authorization", f"Bearer {token}"),)).get("signedJwt"))
 
 
 def _google_groups(get: Callable[..., dict[str, Any]], options: _Provider, user: str) -> tuple[str, ...]:

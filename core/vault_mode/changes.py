@@ -237,6 +237,11 @@ CHANGES: Sequence[Change] = (
         "Without a key, the node's default AWS credential chain is used. The status is 400.",
     ),
     Change(
+        "Google Cloud and Azure credentials",
+        "The `gcp` engine, `gcp` and `azure` logins and the `gsuite` provider use only configured credentials.",
+        "Without them they use the identity of the node's machine, whose rights a writer of the mount can then use.",
+    ),
+    Change(
         "EC2 identity documents",
         "Only the certificates in `config/certificate` verify them.",
         "AWS's public certificates are built in too.",

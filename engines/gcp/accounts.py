@@ -264,7 +264,7 @@ class Accounts(Folder[Account]):
         With `key_only`, only the key is replaced. If a roleset's new service account does not propagate in time, it is
         retained for SETTLED_S, and the same request continues with it.
         """
-        auth, now = (await load_config(view)).api_context(ctx.now), ctx.now.timestamp()
+        auth, now = (await load_config(view, allows_node=ctx.vault_mode)).api_context(ctx.now), ctx.now.timestamp()
         needs_account, unfinished = self.path == ROLESETS and not key_only, _unfinished_name(ctx, after)
         resumed = await _resume(view, unfinished, now) if needs_account else ""
         account_id = _account_id(ctx) if needs_account and not resumed else ""

@@ -47,7 +47,7 @@ class Cleanup:
 
         async def remove() -> None:
             nonlocal found
-            api_context = (await load_config(view)).api_context(context.now)
+            api_context = (await load_config(view, allows_node=True)).api_context(context.now)
             found = await self._threads(self._remove, api_context, deletion, revoked, retained, Deadline(ACT_S / 2))
 
         if not await succeeds(remove(), context, view, DOOMED, name, failure="removal_failed"):

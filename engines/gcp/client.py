@@ -17,10 +17,11 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.http_json import JsonResponse, RequestRejected, Server, quoted
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
 from holdfast.engines.gcp import bindings
-from holdfast.engines.gcp.keys import Credentials, certificate_fingerprint, grant, project_of
+from holdfast.engines.gcp.keys import NODE_IDENTITY, Credentials, certificate_fingerprint, grant, project_of
 from holdfast.proto.errors import FailedPrecondition, Unavailable
 
 DEFAULT_SCOPES = ("https://www.googleapis.com/auth/cloud-platform",)
@@ -173,11 +174,21 @@ class GoogleClient:
 
     def _service(self, api_context: ApiContext, service: str, until: Deadline) -> Callable[..., JsonResponse]:
         """Return a function that sends requests to a service, authenticated with the engine's access token."""
-        token = self.access_token(api_context.credentials, DEFAULT_SCOPES, api_context.now, until)["access_token"]
+        if api_context.credentials == NODE_IDENTITY:
+            token = _node_token()
+        else:
+            token = self.access_token(api_context.credentials, DEFAULT_SCOPES, api_context.now, until)["access_token"]
         server = Server(
             _NAME, api_context.endpoint.replace("{service}", service), headers={"Authorization": f"Bearer {token}"}
         )
         return partial(server.ask, until=until)
+
+
+def _node_token() -> str:
+    try:
+        return node_identity.google_token(DEFAULT_SCOPES)
+    except Unavailable as error:  # most often the engine is simply not configured yet
+        raise NothingDone(FailedPrecondition(error.message)) from None
 
 
 def _account_path(email: str) -> str:

@@ -62,7 +62,7 @@ class CredentialIssuer:
         """Generate an access token using the account's own key."""
         if account.secret_type != TOKEN:
             raise FailedPrecondition("this account generates keys, not access tokens: check its secret_type")
-        config = await load_config(view)
+        config = await load_config(view, allows_node=ctx.vault_mode)
         credentials = Credentials(
             client_email=account.email,
             private_key=account.private_key,
@@ -80,7 +80,7 @@ class CredentialIssuer:
 
     async def impersonated(self, ctx: HandlerContext, view: StorageView, account: Impersonated) -> Response:
         """Generate an access token by impersonating the account."""
-        auth = (await load_config(view)).api_context(ctx.now)
+        auth = (await load_config(view, allows_node=ctx.vault_mode)).api_context(ctx.now)
 
         async def do(context: ActContext) -> Mapping[str, Any]:
             response = await self._threads(
@@ -99,7 +99,7 @@ class CredentialIssuer:
         """Generate a leased service account key."""
         if account.secret_type != KEY:
             raise FailedPrecondition("this account generates access tokens, not keys: check its secret_type")
-        config, kind = await load_config(view), ctx.data["key_type"] or JSON_FILE
+        config, kind = await load_config(view, allows_node=ctx.vault_mode), ctx.data["key_type"] or JSON_FILE
         auth, private_key = config.api_context(ctx.now), await ctx.compute(self._new_key)
         max_ttl_s = config.max_ttl or ctx.mount_max_ttl_s or ctx.longest_ttl_s
         expires = ctx.now + timedelta(seconds=max_ttl_s, hours=1)
@@ -145,13 +145,13 @@ class CredentialIssuer:
             )
         if context.private.get("bindings") not in (None, _digest(account.bindings)):
             raise RenewalRejected("the lease cannot be renewed because its account's bindings have changed")
-        config = await load_config(view)
+        config = await load_config(view, allows_node=True)
         return limit_renewal(context, config.ttl, config.max_ttl)
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Delete the lease's key. A new key that Google does not find yet is scheduled for deletion."""
         email, public = context.private["email"], context.private["public"]
-        auth = (await load_config(view)).api_context(context.now)
+        auth = (await load_config(view, allows_node=True)).api_context(context.now)
         key_id = (await view.get(f"{KEY_IDS}/{public}") or b"").decode()
         found = await self._threads.undo(self._google.remove_key, auth, email, public, key_id)
         view.delete(f"{KEY_IDS}/{public}")

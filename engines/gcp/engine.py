@@ -39,7 +39,7 @@ from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import LATE_S, ActContext, Deadline, Threads
 from holdfast.engines.gcp.accounts import Accounts
 from holdfast.engines.gcp.cleanup import Cleanup
-from holdfast.engines.gcp.client import ApiContext, GoogleClient
+from holdfast.engines.gcp.client import ENDPOINT, ApiContext, GoogleClient
 from holdfast.engines.gcp.credential_issuer import IMPORTED_LEASE, CredentialIssuer, import_key
 from holdfast.engines.gcp.keys import certificate, fingerprint, is_rsa_key, new_key, read_credentials
 from holdfast.engines.gcp.records import (
@@ -63,7 +63,9 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 _ROOT_KEY_LIFETIME = timedelta(days=3650)
 
-_NO_CREDENTIALS = "the engine cannot issue secrets until credentials is set: the node's own credentials are never used"
+_NO_CREDENTIALS = (
+    "the engine cannot issue secrets until credentials is set: only Vault mode uses the node's own identity"
+)
 
 _CONFIG: Mapping[str, Field] = {
     "credentials": JsonText("The JSON key file of the engine's service account.", secret=True, default=None),
@@ -198,7 +200,7 @@ class GcpEngine:
             if "credentials" not in sent:
                 check_url(sent["endpoint"].replace("{service}", "iam"), "endpoint")
                 save(view, PENDING_CONFIG, PendingConfig(**sent))
-                return Response(warnings=(_NO_CREDENTIALS,))
+                return Response(warnings=() if ctx.vault_mode and sent["endpoint"] == ENDPOINT else (_NO_CREDENTIALS,))
             view.delete(PENDING_CONFIG)
         after = Config(**sent) if before is None else msgspec.structs.replace(before, **sent)
         check_url(after.endpoint.replace("{service}", "iam"), "endpoint")

@@ -57,6 +57,10 @@ class Credentials(msgspec.Struct, frozen=True, kw_only=True):
         return "<Credentials>"
 
 
+NODE_IDENTITY = Credentials(client_email="", private_key="")
+"""Stands for the identity of the node's machine. It is never stored."""
+
+
 def read_credentials(text: str, field: str) -> Credentials:
     """Parse a JSON key file. The private key is validated separately by `is_rsa_key`. Raises InvalidArgument."""
     document = json_codec.parse_object(text.encode(), field=field)

@@ -21,7 +21,7 @@ from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotati
 from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.gcp.client import DEFAULT_SCOPES, ENDPOINT, ApiContext
-from holdfast.engines.gcp.keys import Credentials
+from holdfast.engines.gcp.keys import NODE_IDENTITY, Credentials
 from holdfast.proto.errors import FailedPrecondition
 
 CONFIG, ROLESETS, STATIC, IMPERSONATED, DOOMED = (
@@ -136,9 +136,17 @@ def cancel_deletion(view: StorageView, name: str, due: str) -> None:
     view.delete(due)
 
 
-async def load_config(view: StorageView) -> Config:
-    """Return the configuration. Raises FailedPrecondition if the engine is not configured."""
+async def load_config(view: StorageView, *, allows_node: bool = False) -> Config:
+    """Return the configuration. Raises FailedPrecondition if the engine has no credentials.
+
+    allows_node: without credentials, use the node's own identity if the endpoint is Google's. Issuing does so only in
+        Vault mode. Renewal and cleanup always do, so that what was issued is removed after the mode is turned off.
+    """
     config = await find(view, CONFIG, Config)
+    if config is None and allows_node:
+        pending = await find(view, PENDING_CONFIG, PendingConfig) or PendingConfig()
+        if pending.endpoint == ENDPOINT:
+            return Config(**msgspec.structs.asdict(pending), credentials=NODE_IDENTITY)
     if config is None:
         raise FailedPrecondition("no credentials are configured: write a service account key to config")
     return config

@@ -14,6 +14,7 @@ from support.core_node import CoreNode
 
 from holdfast.auth.azure import AzureMethod
 from holdfast.auth.gcp.engine import GcpMethod
+from holdfast.common import http
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
 
 KEYS = {name: rsa.generate_private_key(65537, 2048) for name in ("cloud", "account")}
@@ -311,3 +312,40 @@ async def test_gcp_group_aliases_and_alias_metadata(cloud: Cloud) -> None:
     assert found["identity_policies"] == ["folder-7", "project-shop"]
     entity = await node.ask("read", f"identity/entity/id/{found['entity_id']}")
     assert entity["aliases"][0]["metadata"] == {"zone": "europe-west3-a"}
+
+
+@pytest.fixture
+def outside(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
+    """Replace the transport to all but the mock. Returns the host and the Authorization header of each request."""
+    requests, send = list[tuple[str, str]](), http.request
+
+    def request(method: str, url: str, *, headers: Any, **options: Any) -> http.Response:
+        if url.startswith(cloud.url):
+            return send(method, url, headers=headers, **options)
+        requests.append((url.split("/")[2], headers.get("Authorization", "")))
+        is_metadata = headers in ({"Metadata": "true"}, {"Metadata-Flavor": "Google"})
+        machine = {"id": "42", "labels": {"env": "prod"}, "location": "westeurope"}
+        return http.Response(200, {}, json.dumps({"access_token": "node"} if is_metadata else machine).encode())
+
+    monkeypatch.setattr(http, "request", request)
+    return requests
+
+
+async def test_only_vault_mode_uses_the_nodes_google_identity(cloud: Cloud, outside: list[tuple[str, str]]) -> None:
+    node = await gcp(cloud, type="gce", bound_projects="shop", bound_labels="env:prod")
+    assert "write credentials" in await refused(node, "gcp", instance(node))
+    await node.ask("update", "sys/config/vault-mode", {"enabled": True})
+    await login(node, "gcp", instance(node))
+    await node.ask("update", "auth/gcp/config", {"custom_endpoint": {"compute": "https://other.test"}})
+    assert "write credentials" in await refused(node, "gcp", instance(node))
+    assert outside == [("metadata.google.internal", ""), ("compute.googleapis.com", "Bearer node")]
+
+
+async def test_only_vault_mode_uses_the_nodes_azure_identity(cloud: Cloud, outside: list[tuple[str, str]]) -> None:
+    node = await azure(cloud, bound_locations="westeurope")
+    assert "write client_id" in await refused(node, "azure", identity(node))
+    await node.ask("update", "sys/config/vault-mode", {"enabled": True})
+    await login(node, "azure", identity(node))
+    await node.ask("update", "auth/azure/config", {"resource_manager_url": "https://other.test"})
+    assert "write client_id" in await refused(node, "azure", identity(node))
+    assert outside == [("169.254.169.254", ""), ("management.azure.com", "Bearer node")]

@@ -18,6 +18,7 @@ from holdfast.auth.common import jwt_keys
 from holdfast.auth.jwt import JwtMethod, providers
 from holdfast.auth.jwt.browser import COMMAND_URI
 from holdfast.common import http
+from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
 from holdfast.storage.feature_level import FeatureLevel
 
@@ -150,6 +151,37 @@ async def test_google_groups_and_custom_schemas(provider: Issuer, monkeypatch: p
         await node.ask(
             "update", "auth/jwt/config", config | {"provider_config": options | {"gsuite_service_account": "/key"}}
         )
+
+
+@pytest.mark.parametrize(("principal", "group"), [("", "Bearer node"), ("robot", "Bearer robot as admin")])
+async def test_only_vault_mode_asks_google_with_the_nodes_identity(
+    provider: Issuer, monkeypatch: pytest.MonkeyPatch, principal: str, group: str
+) -> None:
+    def google(request: Asked) -> tuple[int, bytes]:
+        body: dict[str, Any] = {"groups": [{"email": request.headers.get("Authorization")}]}
+        if request.path.startswith("/metadata"):
+            body = {"access_token": "node"}
+        elif request.path == "/robot:signJwt" and request.headers["Authorization"] == "Bearer node":
+            body = {"signedJwt": "{iss} as {sub}".format_map(json.loads(json.loads(request.body)["payload"]))}
+        elif request.path == "/token":
+            body = {"access_token": parse_qs(request.body.decode())["assertion"][0]}
+        return 200, json.dumps(body).encode()
+
+    with answering(google) as url:
+        monkeypatch.setattr(node_identity, "GOOGLE_URL", f"{url}/metadata")
+        for name, path in (("DIRECTORY_URL", ""), ("SIGNING_URL", ""), ("TOKEN_URL", "/token")):
+            monkeypatch.setattr(providers, name, url + path)
+        options = {"provider": "gsuite", "fetch_groups": True, "gsuite_admin_impersonate": "admin"}
+        keys = {"jwks_url": f"{provider.url}/keys"}
+        config = keys | {"provider_config": options | {"impersonate_principal": principal}}
+        node = await node_with(keys, groups_claim="groups")
+        with pytest.raises(InvalidArgument, match="only Vault mode"):
+            await node.ask("update", "auth/jwt/config", config)
+        await node.ask("update", "sys/config/vault-mode", {"enabled": True})
+        await node.ask("update", "auth/jwt/config", config)
+        assert await groups_of(node, token_of(node, provider)) == [group]
+        await node.ask("update", "sys/config/vault-mode", {"enabled": False})
+        assert "only Vault mode" in await groups_of(node, token_of(node, provider))
 
 
 @pytest.mark.parametrize("response_type", ["code", "id_token"])

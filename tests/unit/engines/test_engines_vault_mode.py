@@ -1,4 +1,4 @@
-"""What Vault mode changes in the PKI, SSH, LDAP and KV engines, in both modes."""
+"""What Vault mode changes in the PKI, SSH, LDAP, GCP and KV engines, in both modes."""
 
 import base64
 from contextlib import nullcontext
@@ -9,6 +9,8 @@ from support.core_node import CoreNode
 from support.pki_node import parsed
 from support.pki_samples import request
 
+from holdfast.common import http
+from holdfast.engines.gcp import GcpEngine
 from holdfast.engines.kv import secret
 from holdfast.engines.ldap import LdapEngine
 from holdfast.engines.pki import PkiEngine
@@ -35,7 +37,7 @@ class VaultClient:
 
 
 async def mount(kind: str, *, mode: bool) -> VaultClient:
-    api = VaultClient(await CoreNode(engines=[PkiEngine(), SshEngine(), LdapEngine()]).bootstrap())
+    api = VaultClient(await CoreNode(engines=[PkiEngine(), SshEngine(), LdapEngine(), GcpEngine()]).bootstrap())
     if mode:
         await api.write("sys/config/vault-mode", enabled=True)
     await api.write("sys/mounts/m", type=kind)
@@ -140,3 +142,25 @@ async def test_ldap_library_names_with_slashes(mode: bool, operation: str, path:
         InvalidArgument if mode else NotFound, match="unknown library|is missing" if mode else "Vault mode"
     ):
         await api.send(operation, f"m/library/{path}")
+
+
+async def test_gcp_uses_the_nodes_identity_only_for_googles_endpoint(
+    mode: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent = []
+
+    def request(_: object, method: str, target: str, *, headers: Any, **options: Any) -> http.Response:
+        sent.append(headers.get("Authorization", headers.get("Metadata-Flavor")))
+        body = b'{"access_token": "node", "accessToken": "app", "expireTime": "2099-01-01T00:00:00Z"}'
+        return http.Response(200, {}, body)
+
+    monkeypatch.setattr(http.Connection, "connect", lambda *_: None)
+    monkeypatch.setattr(http.Connection, "request", request)
+    api = await mount("gcp", mode=mode)
+    await api.write("m/impersonated-account/app", service_account_email="app@shop.iam.gserviceaccount.com")
+    with nullcontext() if mode else pytest.raises(FailedPrecondition, match="no credentials"):
+        assert (await api.read("m/impersonated-account/app/token"))["token"] == "app"
+    await api.write("m/config", endpoint="https://{service}.other.test")
+    with pytest.raises(FailedPrecondition, match="no credentials"):
+        await api.read("m/impersonated-account/app/token")
+    assert sent == (["Google", "Bearer node"] if mode else [])
