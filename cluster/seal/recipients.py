@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import binascii
 from collections.abc import Sequence
+from itertools import takewhile
 from typing import Any
 
 import msgspec
@@ -41,6 +42,14 @@ class Recipients(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return tuple(
             encrypt_to(text, key, number) for number, (text, key) in enumerate(zip(texts, self.keys, strict=True), 1)
         )
+
+
+def dearmor(message: str) -> bytes | None:
+    """Return the packets of an OpenPGP message from `Recipients.encrypt`, or None for any other text."""
+    if not message.startswith("-----BEGIN PGP MESSAGE-----"):
+        return None
+    lines = message.partition("\n\n")[2].split()
+    return base64.b64decode("".join(takewhile(lambda line: not line.startswith(("=", "-")), lines)) + "==")
 
 
 def validate_recipients(kind: str, keys: Sequence[str], count: int) -> Recipients:

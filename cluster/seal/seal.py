@@ -8,6 +8,7 @@ to consensus and the clock. All methods are called from the event loop thread.
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TypeVar
@@ -157,12 +158,18 @@ class SealManager:
         return lambda: self._listeners.remove(callback)
 
     async def initialize(
-        self, *, shares: int, threshold: int, bootstrap: Callable[[Transaction], Awaitable[T]]
+        self,
+        *,
+        shares: int,
+        threshold: int,
+        bootstrap: Callable[[Transaction], Awaitable[T]],
+        encrypt: Callable[[Sequence[str]], tuple[str, ...]] = tuple,
     ) -> tuple[Shares, T]:
         """Generate the cluster's keys. Return the only copy of the shares and the result of `bootstrap`.
 
         shares, threshold: 0 selects the defaults, 5 and 3.
         bootstrap: adds the initial records to the same batch, before anything is committed.
+        encrypt: encrypts the shares to their holders, also before anything is committed.
 
         The node remains sealed. Raises InvalidArgument; AlreadyInitialized; NotLeader, NoLeader or Overloaded if
         nothing was changed; or OutcomeUnknown, in which case the shares are lost (see the message). A request that is
@@ -180,6 +187,7 @@ class SealManager:
                 bootstrap=bootstrap,
                 random_bytes=self._runtime.random_bytes,
             )
+            delivered = dataclasses.replace(prepared.shares, texts=encrypt(prepared.shares.texts))
             try:
                 await initialize.commit(
                     self._consensus, prepared.batch, prepared.seal_record, wait_s=self._outcome_wait_s
@@ -191,7 +199,7 @@ class SealManager:
             except AlreadyInitialized:
                 await self.refresh()
                 raise self._already_initialized() from None
-            return prepared.shares, prepared.bootstrapped
+            return delivered, prepared.bootstrapped
 
     async def unseal(self, share: str) -> SealStatus:
         """Submit one share, and unseal the node if it reaches the threshold. Does nothing on an unsealed node.

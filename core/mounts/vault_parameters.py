@@ -60,8 +60,6 @@ _WORKLOAD_IDENTITY = Rejected("identity_token_audience", "workload identity fede
 
 CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
     "sys": (
-        Rejected("pgp_keys root_token_pgp_key recovery_pgp_keys", "keys are not encrypted with PGP on this path"),
-        Rejected("recovery_shares recovery_threshold", "use secret_shares and secret_threshold"),
         Harmless("stored_shares", "auto-unseal providers do not store key shares"),
         Rejected("migrate", "add or remove an auto-unseal provider instead of migrating the seal"),
         Rejected("entropy_source", "random bytes come from the operating system", accepts=("platform",)),

@@ -17,7 +17,7 @@ from holdfast.gateways.common.call import AUDITED_HEADERS, VAULT_MODE, Call, add
 from holdfast.gateways.common.elections import Elections
 from holdfast.gateways.common.encoding import is_expensive
 from holdfast.gateways.common.interceptor import Entry, Interceptor
-from holdfast.gateways.common.limits import RECEIVED_BYTES_MAX
+from holdfast.gateways.common.limits import RECEIVED_BYTES_MAX, UNAUTHENTICATED_BYTES_MAX
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.gateways.vault.differences import (
     adapt_fields,
@@ -64,7 +64,10 @@ _UNCOUNTED = frozenset((HEALTH_PATH, SEAL_STATUS_PATH, UNSEAL_PATH, "sys/leader"
 
 
 _PROBE_BYTES_MAX = 8 * 1024
-"""The largest body for the status, init and unseal paths, which need no token and bypass the request limit."""
+"""The largest body for the status and unseal paths, which need no token and bypass the request limit."""
+
+_BODY_BYTES_MAX = {**dict.fromkeys(_UNCOUNTED, _PROBE_BYTES_MAX), "sys/init": UNAUTHENTICATED_BYTES_MAX}
+"""The paths with a lower limit than RECEIVED_BYTES_MAX. `sys/init` takes an OpenPGP key for each share."""
 
 
 class VaultGateway:
@@ -137,9 +140,7 @@ class VaultGateway:
         return await self._interceptor.serve(_entry(parsed), _call_of, source, self._serve_request, parsed)
 
     async def _body(self, receive: Receive, path: str) -> bytes:
-        return await receive_body(
-            receive, self._interceptor.intake, _PROBE_BYTES_MAX if path in _UNCOUNTED else RECEIVED_BYTES_MAX
-        )
+        return await receive_body(receive, self._interceptor.intake, _BODY_BYTES_MAX.get(path, RECEIVED_BYTES_MAX))
 
     async def _serve_large(
         self, body: bytes, parse: Callable[[bytes], VaultRequest], head: VaultRequest, call: Call

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import base64
+from collections.abc import Sequence
 from typing import Any
 
 import msgspec
 
 from holdfast.cluster.seal.generate_root import RootStatus
 from holdfast.cluster.seal.key_policy import KeyPolicy
+from holdfast.cluster.seal.recipients import dearmor
 from holdfast.cluster.seal.reencryption import ReencryptionPass
 from holdfast.cluster.seal.rekey import RekeyStatus, ShareBackup
 from holdfast.core.plugin import (
@@ -57,12 +60,30 @@ def verification_response(status: RekeyStatus) -> Response:
     )
 
 
-def backup_response(backup: ShareBackup) -> Response:
-    """Return the encrypted key shares by fingerprint. Like those of a rekey, they are the same in both fields."""
-    keys: dict[str, list[str]] = {}
-    for fingerprint, text in zip(backup.fingerprints, backup.texts, strict=True):
-        keys.setdefault(fingerprint, []).append(text)
-    return Response(data={"nonce": backup.nonce, "keys": keys, "keys_base64": keys, "set_id": backup.set_id})
+def encode_shares(texts: Sequence[str], *, vault_api: bool) -> dict[str, list[str]]:
+    """Return the fields `keys` and `keys_base64`.
+
+    Vault's API has an OpenPGP message in hexadecimal and in base64. Any other share is the same text in both fields.
+    """
+    messages = [(text, dearmor(text) if vault_api else None) for text in texts]
+    return {
+        "keys": [packets.hex() if packets else text for text, packets in messages],
+        "keys_base64": [base64.b64encode(packets).decode() if packets else text for text, packets in messages],
+    }
+
+
+def encode_token(text: str, *, vault_api: bool) -> str:
+    """Return a token unchanged, unless it is an OpenPGP message, which Vault's API has in base64."""
+    return encode_shares([text], vault_api=vault_api)["keys_base64"][0]
+
+
+def backup_response(backup: ShareBackup, *, vault_api: bool) -> Response:
+    """Return the encrypted key shares by fingerprint."""
+    fields: dict[str, dict[str, list[str]]] = {}
+    for name, texts in encode_shares(backup.texts, vault_api=vault_api).items():
+        for fingerprint, text in zip(backup.fingerprints, texts, strict=True):
+            fields.setdefault(name, {}).setdefault(fingerprint, []).append(text)
+    return Response(data={"nonce": backup.nonce, **fields, "set_id": backup.set_id})
 
 
 def generate_root_response(status: RootStatus) -> Response:

@@ -42,6 +42,7 @@ from holdfast.proto.snapshot_file import OLD_KEYS_WARNING
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.key_answers import (
     backup_response,
+    encode_shares,
     moment,
     reencryption_response,
     rekey_response,
@@ -264,8 +265,7 @@ class KeyPaths:
             data={
                 "complete": True,
                 "nonce": ctx.data["nonce"],
-                "keys": list(made.texts),
-                "keys_base64": list(made.texts),
+                **encode_shares(made.texts, vault_api=ctx.request.lenient),
                 "pgp_fingerprints": list(made.fingerprints),
                 "backup": made.backup,
                 "verification_required": bool(made.verification_nonce),
@@ -284,7 +284,7 @@ class KeyPaths:
         backup = await self._rekey.backup()
         if backup is None:
             raise FailedPrecondition("no backed-up keys found: rekey with pgp_keys and backup=true to store them")
-        return backup_response(backup)
+        return backup_response(backup, vault_api=ctx.request.lenient)
 
     async def _delete_backup(self, ctx: ActionContext) -> Response:
         await self._rekey.delete_backup()

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
-from holdfast.cluster.seal.initialize import split_counts
 from holdfast.cluster.seal.key_sender import UnsealResult as MemberResult
 from holdfast.cluster.seal.providers.contract import Health
 from holdfast.cluster.seal.providers.health import ProviderStatus
@@ -19,7 +19,7 @@ from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
 from holdfast.core.imports.state import Phase
 from holdfast.core.mounts.router import SystemMount
-from holdfast.core.plugin import Boolean, Integer, Operation, PathSpec, Response
+from holdfast.core.plugin import Boolean, Operation, PathSpec, Response
 from holdfast.core.plugin.contract import ActionContext, Guard, act
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.gateways.common.health import HealthReport
@@ -27,6 +27,7 @@ from holdfast.proto.errors import InvalidArgument
 from holdfast.server.import_status import advise
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.drill import ADVICE as DRILL_ADVICE
+from holdfast.server.sys.initialization import INIT_FIELDS, initialize_cluster
 from holdfast.server.sys.providers import provider_health
 from holdfast.server.sys.token_ceremony import SHARE
 from holdfast.storage.transaction import Transaction
@@ -113,10 +114,6 @@ def _connection_to_leader(report: HealthReport, status: SealStatus) -> dict[str,
     }
 
 
-_INIT = {
-    "secret_shares": Integer("The number of key shares to generate. Default: 5.", default=0),
-    "secret_threshold": Integer("The number of key shares needed to unseal a node. Default: 3.", default=0),
-}
 _UNSEAL = {
     "key": dataclasses.replace(SHARE, required=False),
     "reset": Boolean("Discard the key shares submitted so far.", default=False),
@@ -181,9 +178,9 @@ class SealPaths:
         init = {
             read: act(self._initialized, "Read whether the cluster is initialized.", guard=public, on_leader=False),
             update: act(
-                self._init,
+                partial(initialize_cluster, self._seal, self._bootstrap),
                 "Initialize the cluster and return the key shares and the root token.",
-                _INIT,
+                INIT_FIELDS,
                 guard=public,
                 without_cluster=self._found_cluster,
             ),
@@ -220,14 +217,6 @@ class SealPaths:
 
     async def _initialized(self, ctx: ActionContext) -> Response:
         return Response(data={"initialized": self._seal.initialized})
-
-    async def _init(self, ctx: ActionContext) -> Response:
-        shares, threshold = split_counts(ctx.data["secret_shares"], ctx.data["secret_threshold"])
-        key_shares, root_token = await self._seal.initialize(
-            shares=shares, threshold=threshold, bootstrap=self._bootstrap
-        )
-        texts = list(key_shares.texts)
-        return Response(data={"keys": texts, "keys_base64": texts, "root_token": root_token})
 
     async def _status(self, ctx: ActionContext) -> Response:
         return Response(data=self._status_fields())

@@ -9,12 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 
+import msgspec
+
 from holdfast.cluster.seal.generate_root import GenerateRoot
 from holdfast.cluster.seal.recipients import KEY_CHARS_MAX, validate_recipients
 from holdfast.core.plugin import Operation, PathSpec, Response, Text
 from holdfast.core.plugin.contract import ActionContext, Guard, act
 from holdfast.gateways.common.limits import SHARE_CHARS_MAX
-from holdfast.server.sys.key_answers import generate_root_response
+from holdfast.server.sys.key_answers import encode_token, generate_root_response
 
 SHARE = Text(
     "A key share, as printed by init or rekey.",
@@ -83,7 +85,8 @@ class TokenCeremony:
         status = await self._ceremony.submit_share(ctx.data["nonce"], ctx.data["key"])
         if status.complete:
             self._generated()
-        response = generate_root_response(status)
+        encoded = encode_token(status.encoded, vault_api=ctx.request.lenient)
+        response = generate_root_response(msgspec.structs.replace(status, encoded=encoded))
         if ctx.request.lenient:  # Vault's last response still describes the attempt
             return Response(data={**(response.data or {}), "started": True, "nonce": ctx.data["nonce"]})
         return response

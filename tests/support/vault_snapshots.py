@@ -98,8 +98,8 @@ class RaftVault(Api):
             {self._seal}
         """)
 
-    def start(self, program: str) -> None:
-        """Start a program on the data directory, initialize it the first time, and wait until it serves."""
+    def launch(self, program: str) -> None:
+        """Start a program on the data directory, and wait until it listens."""
         environment = {"HOME": str(self.directory), "PATH": os.environ["PATH"], "CHECKPOINT_DISABLE": "1"}
         environment["TZ"] = "UTC"  # Vault evaluates rotation schedules in local time
         # As in `vault_server`, nothing may reach a metadata service or a remote host.
@@ -109,6 +109,10 @@ class RaftVault(Api):
             command = [program, "server", f"-config={self.config_file}"]
             self._process = subprocess.Popen(command, env=environment, cwd=self.directory, stdout=log, stderr=log)
         eventually(lambda: self._status("sys/seal-status") == 200, "Vault listens")
+
+    def start(self, program: str) -> None:
+        """Start a program on the data directory, initialize it the first time, and wait until it serves."""
+        self.launch(program)
         if not self.keys:
             kind = "recovery" if self._seal else "secret"
             created = self.write("sys/init", **{f"{kind}_shares": 3, f"{kind}_threshold": 2})

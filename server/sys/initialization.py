@@ -1,0 +1,72 @@
+"""A write to `sys/init`, with Vault's recovery parameters and OpenPGP keys.
+
+The response contains key shares and the root token. Never log or quote it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+
+from holdfast.cluster.seal.initialize import split_counts
+from holdfast.cluster.seal.recipients import KEY_CHARS_MAX, validate_recipients
+from holdfast.cluster.seal.seal import SealManager
+from holdfast.core.plugin import Integer, Response, Text, Texts
+from holdfast.core.plugin.contract import ActionContext
+from holdfast.proto.errors import InvalidArgument
+from holdfast.server.sys.key_answers import encode_shares, encode_token
+from holdfast.storage.transaction import Transaction
+
+INIT_FIELDS = {
+    "secret_shares": Integer("The number of key shares to generate. Default: 5.", default=0),
+    "secret_threshold": Integer("The number of key shares needed to unseal a node. Default: 3.", default=0),
+    "pgp_keys": Texts("OpenPGP public keys to encrypt the key shares to, one for each share.", distinct=False),
+    "root_token_pgp_key": Text("An OpenPGP public key to encrypt the root token to.", bytes_max=KEY_CHARS_MAX),
+    "recovery_shares": Integer("Replaces `secret_shares`, and returns the key shares as recovery keys.", default=0),
+    "recovery_threshold": Integer("Replaces `secret_threshold` for recovery keys.", default=0),
+    "recovery_pgp_keys": Texts("Replaces `pgp_keys` for recovery keys.", distinct=False),
+}
+
+_RECOVERY_WARNING = "the recovery keys are the cluster's only key shares: unseal it with them now, and keep them"
+
+
+async def initialize_cluster(
+    seal: SealManager, bootstrap: Callable[[Transaction], Awaitable[str]], ctx: ActionContext
+) -> Response:
+    """Initialize the cluster. Everything is encrypted before the commit, so an unusable key changes nothing."""
+    data, vault_api = ctx.data, ctx.request.lenient
+    recovery = bool(data["recovery_shares"] or data["recovery_threshold"] or data["recovery_pgp_keys"])
+    if recovery and data["pgp_keys"]:
+        raise InvalidArgument(
+            "pgp_keys is not applicable to recovery keys, because there is one set of key shares: use"
+            " recovery_pgp_keys, or omit the recovery parameters",
+            field="pgp_keys",
+        )
+    kind, keys_field = ("recovery", "recovery_pgp_keys") if recovery else ("secret", "pgp_keys")
+    shares, threshold = split_counts(data[f"{kind}_shares"] or len(data[keys_field]), data[f"{kind}_threshold"])
+
+    async def create_root_token(transaction: Transaction) -> str:
+        token, key = await bootstrap(transaction), data["root_token_pgp_key"]
+        return _encrypt("root_token_pgp_key", [key] if key else [], [token])[0]
+
+    created, root_token = await seal.initialize(
+        shares=shares,
+        threshold=threshold,
+        bootstrap=create_root_token,
+        encrypt=partial(_encrypt, keys_field, data[keys_field]),
+    )
+    fields = encode_shares(created.texts, vault_api=vault_api)
+    if recovery:
+        fields = {name: [] for name in fields} | {f"recovery_{name}": texts for name, texts in fields.items()}
+    return Response(
+        data={**fields, "root_token": encode_token(root_token, vault_api=vault_api)},
+        warnings=(_RECOVERY_WARNING,) if recovery else (),
+    )
+
+
+def _encrypt(field: str, keys: Sequence[str], texts: Sequence[str]) -> tuple[str, ...]:
+    """Encrypt each text to its key in the parameter `field`. Without keys, return the texts."""
+    try:
+        return validate_recipients("pgp", keys, len(texts)).encrypt(texts) if keys else tuple(texts)
+    except InvalidArgument as error:
+        raise InvalidArgument(f"{field}: {error.message}", field=field) from None
