@@ -71,6 +71,7 @@ _REKEY = {
     "pgp_keys": Texts("OpenPGP public keys to encrypt the key shares to, one for each share.", distinct=False),
     "age_recipients": Texts("age recipients to encrypt the key shares to, one for each share.", distinct=False),
     "backup": Boolean("Store the key shares, encrypted to `pgp_keys`, at sys/rekey/backup.", default=False),
+    "Backup": Boolean("The same as `backup`, as the `vault` command spells it.", default=False),
     "rotate_root_key": Boolean(
         "Also replace the root key, and invalidate all batch tokens. Implies `require_verification`.", default=False
     ),
@@ -229,7 +230,8 @@ class KeyPaths:
             raise InvalidArgument("use OpenPGP keys or age recipients, not both", field="age_recipients")
         kind, keys = next(((kind, keys) for kind, keys in kinds.items() if keys), ("", ()))
         shares, threshold = split_counts(ctx.data["secret_shares"] or len(keys), ctx.data["secret_threshold"])
-        if ctx.data["backup"] and kind != "pgp":
+        backup = ctx.data["backup"] or ctx.data["Backup"]
+        if backup and kind != "pgp":
             raise InvalidArgument(
                 "cannot request a backup of the new keys without providing PGP keys for encryption", field="backup"
             )
@@ -240,7 +242,7 @@ class KeyPaths:
             verify=ctx.data["require_verification"],
             recipients=recipients,
             rotate_root_key=ctx.data["rotate_root_key"],
-            backup=ctx.data["backup"],
+            backup=backup,
             protected=await self._like_vault(ctx),
         )
         return Response(
