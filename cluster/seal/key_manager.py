@@ -152,8 +152,8 @@ class KeyManager:
         term = rotation.key_term(self._seal)
         if reserved + self._block > policy.effective_max_encryptions:
             return "count"
-        age_ms = self._runtime.now_ms() - term.installed_ms
-        return "age" if policy.interval_s and term.installed_ms and age_ms > policy.interval_s * 1000 else ""
+        age_ms, interval_s = self._runtime.now_ms() - term.installed_ms, policy.effective_interval_s
+        return "age" if interval_s and term.installed_ms and age_ms > interval_s * 1000 else ""
 
 
 def _pause_s(rewritten: int | None, policy: KeyPolicy) -> float:

@@ -41,10 +41,19 @@ class KeyPolicy(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     reencrypt: bool = True
     rate: int = 500
     keep_terms: int = 10
+    disabled: bool | msgspec.UnsetType = msgspec.UNSET
+    """Suspends `interval_s` and `max_encryptions`. Stored only if true, because earlier releases reject the field."""
+
+    @property
+    def effective_interval_s(self) -> int:
+        """The age at which the key is rotated, or 0."""
+        return 0 if self.disabled else self.interval_s
 
     @property
     def effective_max_encryptions(self) -> int:
-        """The number of encryptions before which the key is rotated."""
+        """The number of encryptions before which the key is rotated. The limit of AES-GCM always applies."""
+        if self.disabled:
+            return envelope.ENCRYPTIONS_PER_TERM_MAX
         return min(self.max_encryptions, envelope.ENCRYPTIONS_PER_TERM_MAX)
 
 
@@ -61,8 +70,10 @@ async def store(transaction: Transaction, policy: KeyPolicy) -> None:
     if policy.interval_s and not INTERVAL_S_MIN <= policy.interval_s < 2**40:
         raise InvalidArgument("interval must be at least one hour, or 0 to disable rotation by age", field="interval")
     _check(policy.max_encryptions, ENCRYPTIONS_MIN, VAULT_ENCRYPTIONS_MAX, "max_encryptions")
-    if policy.max_encryptions > policy.effective_max_encryptions:  # earlier releases would apply it
+    if policy.max_encryptions > envelope.ENCRYPTIONS_PER_TERM_MAX:  # earlier releases would apply it
         (await transaction.feature_level()).require(FeatureLevel.V0_4, "a limit of over 2^31 encryptions")
+    if policy.disabled:
+        (await transaction.feature_level()).require(FeatureLevel.V0_4, "disabling automatic key rotation")
     _check(policy.rate, 1, RATE_MAX, "rate")
     _check(policy.keep_terms, 1, KEEP_TERMS_MAX, "keep_terms")
     shared = await transaction.feature_level() >= FeatureLevel.V0_3

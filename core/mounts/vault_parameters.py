@@ -62,10 +62,12 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
     "sys": (
         Harmless("stored_shares", "auto-unseal providers do not store key shares"),
         Rejected("migrate", "add or remove an auto-unseal provider instead of migrating the seal"),
-        Rejected("entropy_source", "random bytes come from the operating system", accepts=("platform",)),
         Harmless("plugin_name plugin_version", "type selects the plug-in, and a node has one version of each"),
         Rejected("namespace", "send the namespace in the X-Vault-Namespace header", paths="capabilities-self"),
         Rejected("secondary_rate", "requests cannot be grouped by entity"),
+        Harmless(
+            "default_report_months enabled retention_months", "it applies only to writes", paths="internal/counters/*"
+        ),
         Harmless("context generic_mount_paths", "it affects only names in the document", paths="internal/specs/*"),
     ),
     "cubbyhole": (_SNAPSHOT_READ,),

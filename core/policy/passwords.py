@@ -16,8 +16,10 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.names import all_names
-from holdfast.core.policy.store import encode_policy, policy_name, policy_text
+from holdfast.core.policy.store import policy_name
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
+from holdfast.storage.decoding import FORMAT, decode_record
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 LENGTH_MIN, LENGTH_MAX = 4, 100
@@ -47,6 +49,21 @@ class PasswordPolicy(msgspec.Struct, frozen=True):
         drawn = [_choose(charset.characters, random_bytes) for charset in self.charsets for _ in range(charset.minimum)]
         drawn += [_choose(alphabet, random_bytes) for _ in range(self.length - len(drawn))]
         return "".join(drawn.pop(_random_below(len(drawn), random_bytes)) for _ in range(self.length))
+
+
+class _Stored(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    format: int
+    text: str
+    entropy_source: str = ""
+
+    def usable_policy(self) -> PasswordPolicy:
+        """Return the parsed policy. Raises InvalidArgument if its entropy source is not available."""
+        if self.entropy_source == "seal":
+            raise InvalidArgument(
+                "unsupported entropy source: seal. Random bytes come from the operating system: write the password"
+                " policy with entropy_source=platform"
+            )
+        return read(self.text)
 
 
 def read(text: str) -> PasswordPolicy:
@@ -114,10 +131,10 @@ async def generate_password(
     txn: Transaction, scope: Scope, random_bytes: Callable[[int], bytes], name: str, *, without: str = ""
 ) -> str:
     """Generate a password from a stored password policy. Implements MakePassword."""
-    text = policy_text("", await txn.view(scope.shared(_FOLDER)).get(policy_name(name)))
-    if text is None:
+    stored = await _find(txn.view(scope.shared(_FOLDER)), name)
+    if stored is None:
         raise FailedPrecondition("the configured password policy does not exist: see sys/policies/password")
-    policy = read(text)
+    policy = stored.usable_policy()
     if any(set(without).intersection(charset.characters) for charset in policy.charsets):
         raise FailedPrecondition(
             f"passwords for this engine cannot contain {' '.join(without)}: remove those characters from the"
@@ -138,6 +155,11 @@ class PasswordPolicies:
         text = Text(
             "Policy document in HCL or JSON, optionally base64-encoded.", bytes_max=2 * TEXT_BYTES_MAX, required=True
         )
+        source = Text(
+            "The source of random bytes. As in Vault's open edition, a policy with `seal` generates no passwords.",
+            choices=("platform", "seal"),
+        )
+        fields = {"policy": text, "entropy_source": source}
         name = {"name": "Name of the password policy."}
         return (
             PathSpec("", {Operation.READ: listing, Operation.LIST: listing}, "The names of the password policies."),
@@ -145,7 +167,7 @@ class PasswordPolicies:
                 "{name}",
                 {
                     Operation.READ: OperationSpec(_read, "Read a password policy."),
-                    Operation.UPDATE: OperationSpec(_write, "Create or update a password policy.", {"policy": text}),
+                    Operation.UPDATE: OperationSpec(_write, "Create or update a password policy.", fields),
                     Operation.DELETE: OperationSpec(_delete, "Delete a password policy."),
                 },
                 "A password policy.",
@@ -170,7 +192,9 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: AR
 
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
-    return Response(data={"policy": await _load_text(ctx, view)})
+    stored = await _load(ctx, view)
+    source = {"entropy_source": stored.entropy_source} if stored.entropy_source else {}
+    return Response(data={"policy": stored.text, **source})
 
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
@@ -178,7 +202,10 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if len(text.encode()) > TEXT_BYTES_MAX:
         raise InvalidArgument(f"a password policy must be at most {TEXT_BYTES_MAX} bytes", field="policy")
     read(text)
-    view.put(policy_name(ctx.fields["name"]), encode_policy(text))
+    stored = _Stored(format=FORMAT, text=text, entropy_source=ctx.data["entropy_source"])
+    if stored.entropy_source == "seal":  # earlier releases would ignore it
+        (await view.feature_level()).require(FeatureLevel.V0_4, "entropy_source=seal")
+    view.put(policy_name(ctx.fields["name"]), msgspec.msgpack.encode(stored))
     return Response()
 
 
@@ -190,11 +217,14 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
-    return Response(data={"password": read(await _load_text(ctx, view)).make(ctx.random_bytes)})
+    return Response(data={"password": (await _load(ctx, view)).usable_policy().make(ctx.random_bytes)})
 
 
-async def _load_text(ctx: HandlerContext, view: StorageView) -> str:
-    name = policy_name(ctx.fields["name"])
-    if (text := policy_text("", await view.get(name))) is None:
+async def _load(ctx: HandlerContext, view: StorageView) -> _Stored:
+    if (stored := await _find(view, ctx.fields["name"])) is None:
         raise NotFound("no such password policy: see sys/policies/password")
-    return text
+    return stored
+
+
+async def _find(view: StorageView, name: str) -> _Stored | None:
+    return decode_record(await view.get(policy_name(name)), _Stored, "a password policy's record")

@@ -513,7 +513,7 @@ _SETTINGS = (
     ),
     _path(
         "tidy",
-        "Removes expired certificates and revocations.",
+        "Removes expired certificates, revocations and issuers.",
         update=_update(tidying.begin, "Start a tidy operation.", tidying.TIDY_FIELDS),
     ),
     _path(

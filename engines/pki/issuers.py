@@ -270,13 +270,29 @@ async def remove(ctx: HandlerContext, view: StorageView) -> Response:
     if not issuer_id:
         return Response()
     await effects.authorize_issuer(ctx, effects.DELETE_ISSUER, index, issuer_id)
-    view.delete(f"issuers/{issuer_id}")
-    remaining = {other_id: entry for other_id, entry in index.issuers.items() if other_id != issuer_id}
-    was_default = index.issuer == issuer_id
-    _update_index(view, index, issuers=remaining, issuer="" if was_default else index.issuer)
-    await _rebuild_chains(view, await records.load_index(view))
+    await _delete(view, index, [issuer_id])
     warning = "the default issuer was deleted: choose another one at config/issuers"
-    return Response(warnings=(warning,) if was_default and remaining else ())
+    return Response(warnings=(warning,) if index.issuer == issuer_id and len(index.issuers) > 1 else ())
+
+
+async def remove_expired(view: StorageView, before: int) -> Sequence[str]:
+    """Delete the issuers that expired before a Unix time, except the default, and return their ids. Keys remain."""
+    index, expired = await records.load_index(view), list[str]()
+    for issuer_id in index.issuers:
+        certificate = x509.load_der_x509_certificate((await _load(view, issuer_id)).certificate)
+        if issuer_id != index.issuer and certificate.not_valid_after_utc.timestamp() < before:
+            expired.append(issuer_id)
+    if expired:
+        await _delete(view, index, expired)
+    return expired
+
+
+async def _delete(view: StorageView, index: Index, issuer_ids: Sequence[str]) -> None:
+    for issuer_id in issuer_ids:
+        view.delete(f"issuers/{issuer_id}")
+    remaining = {other_id: entry for other_id, entry in index.issuers.items() if other_id not in issuer_ids}
+    _update_index(view, index, issuers=remaining, issuer="" if index.issuer in issuer_ids else index.issuer)
+    await _rebuild_chains(view, await records.load_index(view))
 
 
 async def remove_all(ctx: HandlerContext, view: StorageView) -> Response:

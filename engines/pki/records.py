@@ -90,7 +90,6 @@ class _GoDuration(Duration):
         return f"{seconds * 1000:g}ms"
 
 
-_ISSUERS_RETAINED = no_effect("expired issuers are retained until they are deleted")
 _NO_SUCH_DATA = no_effect("no such data is stored")
 _PACED = no_effect("tidy paces itself")
 _NOT_COUNTED = no_effect("stored certificates are not counted")
@@ -120,8 +119,10 @@ class AutoTidy(msgspec.Struct, frozen=True, kw_only=True):
         Duration("How long after the expiry of its certificates an ACME account is removed."),
         Stored(parameter="acme_account_safety_buffer"),
     ] = 30 * 86_400
-    tidy_expired_issuers: Annotated[bool, Boolean(_ISSUERS_RETAINED)] = False
-    issuer_safety_buffer: Annotated[int, Duration(_ISSUERS_RETAINED)] = 365 * 86_400
+    tidy_expired_issuers: Annotated[bool, Boolean("Remove expired issuers, except the default. Their keys remain.")] = (
+        False
+    )
+    issuer_safety_buffer: Annotated[int, Duration("How long after its expiry an issuer is removed.")] = 365 * 86_400
     tidy_cert_metadata: Annotated[bool, Boolean(_NO_SUCH_DATA)] = False
     tidy_cmpv2_nonce_store: Annotated[bool, Boolean(_NO_SUCH_DATA)] = False
     tidy_cross_cluster_revoked_certs: Annotated[bool, Boolean(_NO_SUCH_DATA)] = False

@@ -1,4 +1,4 @@
-"""The tidy operation, which removes expired certificates, their revocation entries and unused ACME accounts.
+"""The tidy operation, which removes expired certificates and issuers, revocation entries and unused ACME accounts.
 
 A request or auto-tidy starts the operation. It then runs in the background, one page at a time.
 """
@@ -11,15 +11,16 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import Boolean, Field, HandlerContext, Response, StorageView
+from holdfast.core.plugin import Boolean, FeatureLevel, Field, HandlerContext, Response, StorageView
 from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.plugin.walking import walk
-from holdfast.engines.pki import records
+from holdfast.engines.pki import effects, issuers, records
 from holdfast.engines.pki.acme import accounts
 from holdfast.engines.pki.records import AutoTidy, Certificate, Record
 from holdfast.engines.pki.revocation import RevocationPage, Revocations
+from holdfast.proto.errors import InvalidArgument
 
 PAGE = 200
 """The number of certificates that one step examines."""
@@ -37,6 +38,10 @@ TIDY_FIELDS: Mapping[str, Field] = {
     "tidy_revocation_list": Boolean("The former name of tidy_revoked_certs.", deprecated="tidy_revoked_certs"),
 }
 _ACCEPTED = 202
+
+_ISSUERS_LEVEL = FeatureLevel.V0_4
+"""A node of an earlier release could not continue an operation with the stage for issuers."""
+_ISSUERS_RETAINED = "tidy_expired_issuers has no effect below feature level 3: see sys/feature-level"
 
 # Vault's clients read the following fields. They describe work that Holdfast does not do.
 _UNUSED_STATUS: Mapping[str, Any] = {
@@ -76,7 +81,7 @@ class TidyOperation(Record, frozen=True, kw_only=True):
     accounts_removed: int = 0
     accounts_examined: int = 0
     requested: AutoTidy = AutoTidy()
-    """The parameters, for those that are only reported."""
+    """All parameters, including those without an attribute above."""
 
 
 async def begin(ctx: HandlerContext, view: StorageView) -> Response:
@@ -85,13 +90,23 @@ async def begin(ctx: HandlerContext, view: StorageView) -> Response:
     if latest is not None and not latest.finished:
         return Response(warnings=("a tidy operation is already running: see tidy-status",), status=_ACCEPTED)
     revoked = data["tidy_revoked_certs"] or data["tidy_revocation_list"]
-    started = _new_operation(updated(AutoTidy, {**data, "tidy_revoked_certs": bool(revoked)}), ctx.now)
-    if not started.left:
-        return Response(
-            warnings=("nothing to do: set tidy_cert_store, tidy_revoked_certs or tidy_acme to true",), status=_ACCEPTED
-        )
-    records.save(view, "tidy", started)
-    return Response(warnings=("the tidy operation has started in the background: see tidy-status",), status=_ACCEPTED)
+    requested, level = updated(AutoTidy, {**data, "tidy_revoked_certs": bool(revoked)}), await view.feature_level()
+    warnings, started = _check_issuer_settings(requested, level), _new_operation(requested, ctx.now, level)
+    if started.left:
+        records.save(view, "tidy", started)
+        outcome = "the tidy operation has started in the background: see tidy-status"
+    else:
+        outcome = "nothing to do: set tidy_cert_store, tidy_revoked_certs, tidy_expired_issuers or tidy_acme to true"
+    return Response(warnings=(outcome, *warnings), status=_ACCEPTED)
+
+
+def _check_issuer_settings(settings: AutoTidy, level: FeatureLevel) -> tuple[str, ...]:
+    """Return the warnings about tidying issuers. Raises InvalidArgument."""
+    if not settings.tidy_expired_issuers:
+        return ()
+    if settings.issuer_safety_buffer < 1:
+        raise InvalidArgument("issuer_safety_buffer must be greater than zero", field="issuer_safety_buffer")
+    return () if level >= _ISSUERS_LEVEL else (_ISSUERS_RETAINED,)
 
 
 async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
@@ -107,7 +122,8 @@ async def status(ctx: HandlerContext, view: StorageView) -> Response:
     """Return the progress of the latest tidy operation."""
     latest = await records.find(view, "tidy", TidyOperation)
     if latest is None:
-        data = dict.fromkeys(_operation_to_response(_new_operation(AutoTidy(), ctx.now))) | {"state": "Inactive"}
+        data = dict.fromkeys(_operation_to_response(_new_operation(AutoTidy(), ctx.now, _ISSUERS_LEVEL)))
+        data["state"] = "Inactive"
     else:
         data = _operation_to_response(latest)
     if ctx.like_vault:
@@ -147,8 +163,9 @@ async def write_auto_tidy(ctx: HandlerContext, view: StorageView) -> Response:
     """Update the auto-tidy configuration."""
     settings = await records.load_settings(view)
     changed = msgspec.structs.replace(settings, tidy=updated(settings.tidy, ctx.data))
+    warnings = _check_issuer_settings(changed.tidy, await view.feature_level())
     records.save(view, "settings", changed)
-    return await read_auto_tidy(ctx, view)
+    return Response(data=response(changed.tidy), warnings=warnings)
 
 
 async def run_tidy_step(context: PeriodicContext, view: StorageView) -> bool:
@@ -156,12 +173,11 @@ async def run_tidy_step(context: PeriodicContext, view: StorageView) -> bool:
     latest, automatic = await records.find(view, "tidy", TidyOperation), (await records.load_settings(view)).tidy
     if latest is None or latest.finished:
         due = (latest.started if latest else 0) + automatic.interval_s
-        new_operation = _new_operation(automatic, context.now)
+        new_operation = _new_operation(automatic, context.now, await view.feature_level())
         if not (automatic.enabled and new_operation.left) or context.now.timestamp() < due:
             return False
         latest = new_operation
-    cutoff = int(context.now.timestamp()) - latest.safety_s
-    changed = await _STAGES[latest.left[0]](latest, cutoff, view)
+    changed = await _STAGES[latest.left[0]](latest, context, view)
     if not changed.after:  # the stage is complete
         changed = msgspec.structs.replace(changed, left=changed.left[1:])
     if not changed.left:
@@ -170,7 +186,8 @@ async def run_tidy_step(context: PeriodicContext, view: StorageView) -> bool:
     return not changed.finished
 
 
-async def _certificates(tidying: TidyOperation, before: int, view: StorageView) -> TidyOperation:
+async def _certificates(tidying: TidyOperation, context: PeriodicContext, view: StorageView) -> TidyOperation:
+    before = int(context.now.timestamp()) - tidying.safety_s
     names = await view.list("certs", after=tidying.after, limit=PAGE)
     removed = 0
     for name in names:
@@ -182,7 +199,8 @@ async def _certificates(tidying: TidyOperation, before: int, view: StorageView) 
     return msgspec.structs.replace(tidying, removed=tidying.removed + removed, after=after)
 
 
-async def _revocations(tidying: TidyOperation, before: int, view: StorageView) -> TidyOperation:
+async def _revocations(tidying: TidyOperation, context: PeriodicContext, view: StorageView) -> TidyOperation:
+    before = int(context.now.timestamp()) - tidying.safety_s
     (path,) = await walk(view, "taken", after=tidying.after, limit=1) or ("",)
     if not path:
         return msgspec.structs.replace(tidying, after="")
@@ -198,7 +216,7 @@ async def _revocations(tidying: TidyOperation, before: int, view: StorageView) -
     return msgspec.structs.replace(tidying, unlisted=unlisted, after=path)
 
 
-async def _accounts(tidying: TidyOperation, _before: int, view: StorageView) -> TidyOperation:
+async def _accounts(tidying: TidyOperation, _context: PeriodicContext, view: StorageView) -> TidyOperation:
     after, examined, removed = await accounts.tidy(view, tidying.after, tidying.started, tidying.account_safety_s)
     return msgspec.structs.replace(
         tidying,
@@ -208,11 +226,19 @@ async def _accounts(tidying: TidyOperation, _before: int, view: StorageView) -> 
     )
 
 
-_STAGES = {"certificates": _certificates, "revocations": _revocations, "accounts": _accounts}
+async def _issuers(tidying: TidyOperation, context: PeriodicContext, view: StorageView) -> TidyOperation:
+    before = int(context.now.timestamp()) - tidying.requested.issuer_safety_buffer
+    for issuer_id in await issuers.remove_expired(view, before):
+        context.audit(effects.DELETE_ISSUER, {"issuer": issuer_id})
+    return tidying
 
 
-def _new_operation(what: AutoTidy, now: datetime) -> TidyOperation:
+_STAGES = {"certificates": _certificates, "revocations": _revocations, "accounts": _accounts, "issuers": _issuers}
+
+
+def _new_operation(what: AutoTidy, now: datetime, level: FeatureLevel) -> TidyOperation:
     wanted = {"certificates": what.certificates, "revocations": what.revoked, "accounts": what.accounts}
+    wanted["issuers"] = what.tidy_expired_issuers and level >= _ISSUERS_LEVEL
     return TidyOperation(
         left=tuple(stage for stage, on in wanted.items() if on),
         certificates=what.certificates,

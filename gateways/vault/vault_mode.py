@@ -37,7 +37,7 @@ def adapt_response(response: Response, operation: Operation, path: str) -> Respo
     if response.data is None or response.mount_type not in ("", "system"):
         return response
     if (pattern := _WITHOUT_RESULT.get(operation)) and pattern.fullmatch(path) and not response.status:
-        return Response()
+        return Response(warnings=response.warnings if path == "sys/rotate/config" else ())
     if path == _REKEY_VERIFICATION and operation is Operation.READ and not response.data["rekey"]["started"]:
         raise FailedPrecondition("no rekey configuration found: start a rekey at sys/rekey/init")
     if path.startswith("sys/rekey/") and response.data.get("pgp_fingerprints") == []:

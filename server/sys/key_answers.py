@@ -6,8 +6,6 @@ import base64
 from collections.abc import Sequence
 from typing import Any
 
-import msgspec
-
 from holdfast.cluster.seal.generate_root import RootStatus
 from holdfast.cluster.seal.key_policy import KeyPolicy
 from holdfast.cluster.seal.recipients import dearmor
@@ -106,7 +104,7 @@ def generate_root_response(status: RootStatus) -> Response:
 
 def rotation_policy_fields(policy: KeyPolicy) -> dict[str, Any]:
     """Return the fields of a rotation policy that need no conversion."""
-    fields = {name: value for name, value in msgspec.structs.asdict(policy).items() if name != "interval_s"}
+    fields = {name: getattr(policy, name) for name in ("reencrypt", "rate", "keep_terms")}
     return fields | {"max_encryptions": policy.effective_max_encryptions}
 
 

@@ -20,6 +20,7 @@ from holdfast.cluster.seal.rekey import NewShares, Rekey
 from holdfast.cluster.seal.root_rotation import RootRotation
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
+from holdfast.common import insecure
 from holdfast.core.imports.state import Phase, import_state
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import (
@@ -84,12 +85,17 @@ _POLICY = {
         minimum=key_policy.ENCRYPTIONS_MIN,
         maximum=key_policy.VAULT_ENCRYPTIONS_MAX,
     ),
-    "enabled": Boolean("Always true: automatic rotation by number of encryptions cannot be disabled."),
+    "enabled": Boolean("Whether `interval` and `max_operations` apply. The limit of 2^31 encryptions always does."),
     "reencrypt": Boolean("Whether data under old key terms is re-encrypted."),
     "rate": Integer("The maximum number of records re-encrypted per second."),
     "keep_terms": Integer("How many of the newest key terms are retained even if no data uses them."),
 }
 _VAULT_POLICY = key_policy.KeyPolicy(max_encryptions=key_policy.VAULT_ENCRYPTIONS_MAX)
+_ROTATION_DISABLED = insecure.Risk(
+    "enabled",
+    "automatic rotation is disabled, so the data key is rotated only before 2^31 encryptions, which AES-GCM requires",
+    "set enabled=true to apply interval and max_operations",
+)
 _CANCEL = {"nonce": Text("The rekey's nonce. In Vault mode, Vault's API requires it for the first ten minutes.")}
 
 _REKEY_POLICY = Operation.UPDATE, "sys/rekey/init"
@@ -328,7 +334,7 @@ class KeyPaths:
                 "encryptions": await usage.reserved(transaction, term.term),
                 "terms": term.terms,
                 "oldest_term": term.oldest,
-                "policy": {"interval_seconds": policy.interval_s, **rotation_policy_fields(policy)},
+                "policy": {"interval_seconds": policy.effective_interval_s, **rotation_policy_fields(policy)},
                 "reencryption": None if progress is None else reencryption_response(progress),
             }
         )
@@ -343,30 +349,30 @@ class KeyPaths:
                 "interval": 0 if like_vault and not policy.interval_s else go_duration(policy.interval_s),
                 "max_operations": policy.max_encryptions,
                 "effective_max_operations": fields.pop("max_encryptions"),
-                "enabled": True,
+                "enabled": not policy.disabled,
                 **fields,
             }
         )
 
     async def _set_policy(self, ctx: ActionContext) -> Response:
-        if ctx.data["enabled"] is False:
-            raise InvalidArgument(
-                "enabled must be true: automatic rotation by number of encryptions cannot be disabled", field="enabled"
-            )
         names = {"interval": "interval_s", "max_operations": "max_encryptions"}
         updates = {name: value for name, value in ctx.data.items() if value is not None and name != "enabled"}
         changes = {names.get(name, name): value for name, value in updates.items()}
+        if ctx.data["enabled"] is not None:
+            changes["disabled"] = msgspec.UNSET if ctx.data["enabled"] else True
         transaction = Transaction(self._consensus, self._seal.barrier)
         is_import = (await import_state(transaction)).phase is Phase.IMPORTING  # it sends Vault's values over gRPC
         like_vault = await self._like_vault(ctx) or (is_import and await is_vault_mode(transaction))
         if not (ctx.request.lenient or like_vault) and changes.get("max_encryptions", 0) > ENCRYPTIONS_PER_TERM_MAX:
             raise InvalidArgument(f"max_operations must be at most {ENCRYPTIONS_PER_TERM_MAX}", field="max_operations")
         policy = await key_policy.load(transaction, _VAULT_POLICY if like_vault else None)
-        await key_policy.store(transaction, msgspec.structs.replace(policy, **changes))
+        policy = msgspec.structs.replace(policy, **changes)
+        warnings = insecure.accept([_ROTATION_DISABLED] if policy.disabled else [])
+        await key_policy.store(transaction, policy)
         outcome = await self._consensus.propose(transaction.batch(), timeout_s=reliable_commit.ATTEMPT_TIMEOUT_S)
         if not isinstance(outcome, Applied):
             raise Conflict("the rotation settings were changed concurrently: read them and retry")
-        return await self._key_status(ctx)
+        return Response(data=(await self._key_status(ctx)).data, warnings=warnings)
 
     async def _like_vault(self, ctx: ActionContext) -> bool:
         return ctx.request.lenient and await is_vault_mode(Transaction(self._consensus, self._seal.barrier))

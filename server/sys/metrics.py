@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import sys
 from collections.abc import Awaitable, Callable, Sequence
+from typing import Any
 
 import msgspec
 
@@ -20,8 +21,11 @@ from holdfast.server.sys import sys_mount
 from holdfast.server.sys.monitor import LogMonitor
 from holdfast.server.telemetry.metrics import CONTENT_TYPE, Metrics
 
+_TRACE = logging.DEBUG - 5
+"""Logs the same lines as DEBUG, but reads back as "trace"."""
+
 _LEVELS = {
-    "trace": logging.DEBUG,
+    "trace": _TRACE,
     "debug": logging.DEBUG,
     "info": logging.INFO,
     "notice": logging.INFO,
@@ -32,9 +36,26 @@ _LEVELS = {
 }
 """Vault's log level names."""
 
-_NAMES = {logging.DEBUG: "debug", logging.INFO: "info", logging.WARNING: "warn", logging.ERROR: "error"}
+_NAMES = {_LEVELS[name]: name for name in ("trace", "debug", "info", "warn", "error")}
 
 _OURS = "holdfast"
+
+_VAULT_LOGGERS = {
+    "audit": "holdfast.core.audit",
+    "core": "holdfast.core",
+    "expiration": "holdfast.core.leases",
+    "identity": "holdfast.core.identity",
+    "policy": "holdfast.core.policy",
+    "token": "holdfast.core.tokens",
+}
+"""Vault's names for the loggers that have a counterpart."""
+
+
+class _Level(Text):
+    """A log level, in any letter case."""
+
+    def read(self, value: Any, name: str) -> Any:
+        return super().read(value.lower() if isinstance(value, str) else value, name)
 
 
 async def _render(metrics: Metrics, runtime: Runtime, *, prometheus: bool) -> RawBody:
@@ -91,14 +112,14 @@ class ObservingPaths:
         }
         metrics = act(self._read_metrics, "Read this node's metrics.", form, on_leader=False, alone=True)
         level = {
-            "level": Text("The log level: trace, debug, info, warn or error.", required=True, choices=tuple(_LEVELS))
+            "level": _Level("The log level: trace, debug, info, warn or error.", required=True, choices=tuple(_LEVELS))
         }
         every = {
             read: act(self._read_loggers, "Read the log levels.", on_leader=False),
             update: act(self._set_loggers, "Set the log level until the node restarts.", level, on_leader=False),
             delete: act(self._reset_loggers, "Reset the log level to the configured one.", on_leader=False),
         }
-        captures = {"name": "The logger's name, such as holdfast.core."}
+        captures = {"name": "The logger's name, such as holdfast.core.audit, or Vault's name for it, such as audit."}
         calls = act(self._read_calls, "Read the in-flight requests.", on_leader=False, alone=True)
         state = act(self._read_config, "Read this node's configuration, without secrets.", on_leader=False)
         return [
@@ -139,8 +160,9 @@ class ObservingPaths:
         )
 
     async def _read_loggers(self, ctx: ActionContext) -> Response:
-        names = [_existing(ctx.fields["name"])] if "name" in ctx.fields else _names()
-        return Response(data={name: _level(logging.getLogger(name)) for name in names})
+        if name := ctx.fields.get("name"):
+            return Response(data={name: _level(logging.getLogger(_existing(name)))})
+        return Response(data={name: _level(logging.getLogger(name)) for name in _names()})
 
     async def _set_loggers(self, ctx: ActionContext) -> Response:
         _set(ctx, _LEVELS[ctx.data["level"]])
@@ -174,6 +196,7 @@ def _names() -> list[str]:
 
 
 def _existing(name: str) -> str:
+    name = _VAULT_LOGGERS.get(name, name)
     if name not in _names() and not (name.startswith(f"{_OURS}.") and name in sys.modules):
         raise NotFound("there is no such logger: see sys/loggers", details={"field": "name"})
     return name

@@ -62,7 +62,7 @@ def test_keys_are_rotated_and_their_policy_is_set_by_path(running: Running) -> N
         write(client, "rotate/config", interval="4320h", max_operations=2_000_000_000)
         config = read(client, "rotate/config")
         assert (config["interval"], config["max_operations"], config["enabled"]) == ("4320h0m0s", 2_000_000_000, True)
-        for wrong in ({"max_operations": 1}, {"enabled": False}, {"interval": "1s"}):
+        for wrong in ({"max_operations": 1}, {"interval": "1s"}):
             with pytest.raises(errors.InvalidArgument) as refused:
                 write(client, "rotate/config", **wrong)
             assert refused.value.field == next(iter(wrong))

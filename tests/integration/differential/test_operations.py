@@ -22,9 +22,35 @@ def test_operations() -> None:
         api.get("sys/health?standbyok=true&drsecondaryok=true&unknown=1")
         api.get("sys/storage/raft/autopilot/configuration")
         api.configure("sys/storage/raft/autopilot/configuration", min_quorum=3, last_contact_threshold="90s")
+        compare_rotation_settings(api)
+        compare_client_counting(api)
         compare_operator_calls(api)
         compare_root_generation(api, shares)
         compare_rekey_backup(api, shares)
+
+
+def compare_rotation_settings(api: Session) -> None:
+    for enabled, interval in ((False, "48h"), (True, "72h"), (False, "96h")):
+        assert (
+            api.configure("sys/rotate/config", enabled=enabled, interval=interval).values("data.enabled")[0] is enabled
+        )
+    assert api.configure("sys/rotate/config", enabled=True).values("data.enabled") == [True, False, False]
+
+
+def compare_client_counting(api: Session) -> None:
+    config = "sys/internal/counters/config"
+    api.get(config)
+    for report in ("activity", "activity/monthly", "activity/export"):
+        assert api.get(f"sys/internal/counters/{report}").responses[0].status == 204
+    for change in ({"enabled": "disable"}, {"retention_months": 61}, {"default_report_months": 3}):
+        assert len({response.status for response in api.post(config, **change).responses}) == 1
+        api.get(config)
+    api.reject(config, "enabled must be one of", enabled="yes")
+    api.reject(config, "retention_months must be", retention_months=-1)
+    assert "does not count clients" in api.post(config, enabled="enable").values("warnings.0")[0]
+    assert api.get("sys/internal/counters/activity/monthly").responses[0].status == 204
+    api.get(config)
+    api.configure(config, enabled="default")
 
 
 def compare_root_generation(api: Session, shares: Sequence[str]) -> None:

@@ -170,4 +170,5 @@ def describe_certificate(pem: str) -> tuple[object, ...]:
 def tidy(api: Session) -> None:
     api.get("pki/tidy-status")
     api.post("pki/tidy-cancel")
+    api.reject("pki/tidy", "must be greater than zero", tidy_expired_issuers=True, issuer_safety_buffer=0)
     api.post("pki/tidy", tidy_cert_store=True)

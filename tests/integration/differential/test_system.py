@@ -21,6 +21,7 @@ def test_system(servers: Servers, tmp_path: Path) -> None:
         api.crud("sys/quotas/rate-limit", {"rate": 900, "path": "kv"}, {"rate": 800, "path": "kv/a/"})
         compare_optional_features(api)
         compare_reloads(api)
+        compare_loggers(api)
         api.configure("sys/quotas/config", enable_rate_limit_response_headers=False)
         api.get("sys/audit")
         api.reject("sys/audit-hash/absent", "unknown audit backend", input="x")
@@ -69,6 +70,15 @@ def compare_optional_features(api: Session) -> None:
     api.reject("sys/config/ui/headers/X-Empty", "header and values must be specified", values=[])
 
 
+def compare_loggers(api: Session) -> None:
+    for level in ("trace", "DEBUG", "notice", "warning", "err"):
+        api.post("sys/loggers", level=level)
+        api.get("sys/loggers/core")
+    for name in ("audit", "core", "expiration", "identity", "policy", "token"):
+        api.configure(f"sys/loggers/{name}", level="trace")
+    api.delete("sys/loggers")
+
+
 def compare_reloads(api: Session) -> None:
     for body in ({"plugin": "kv"}, {"plugin": "absent"}, {"mounts": "kv/,auth/userpass,sys"}):
         api.post("sys/plugins/reload/backend", **body)
@@ -100,6 +110,10 @@ def compare_policies(api: Session) -> None:
     api.crud("sys/policies/password", {"policy": PASSWORD_POLICY}, {"policy": PASSWORD_POLICY + "\n"})
     api.post("sys/policies/password/letters", policy=PASSWORD_POLICY)
     api.get("sys/policies/password/letters/generate")
+    for source in ("platform", "", "seal"):
+        api.configure("sys/policies/password/letters", policy=PASSWORD_POLICY, entropy_source=source)
+    api.get("sys/policies/password/letters/generate", error="unsupported entropy source: seal")
+    api.reject("sys/policies/password/letters", policy=PASSWORD_POLICY, entropy_source="other")
 
 
 def compare_wrapping(api: Session) -> None:

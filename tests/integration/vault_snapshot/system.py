@@ -41,7 +41,8 @@ def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
     default = vault.read("sys/policies/acl/default")["policy"] + '\npath "system-kv/no" { capabilities = ["deny"] }'
     for name, policy in {**POLICIES, "default": default}.items():
         vault.write(f"sys/policies/acl/{name}", policy=policy)
-    vault.write("sys/policies/password/system", policy=PASSWORD_POLICY)
+    vault.write("sys/policies/password/system", policy=PASSWORD_POLICY, entropy_source="platform")
+    vault.write("sys/internal/counters/config", enabled="disable", retention_months=50)
     exempt = {"rate_limit_exempt_paths": ["system-kv/a"], "absolute_rate_limit_exempt_paths": ["system-kv/slow/free"]}
     vault.write("sys/quotas/config", enable_rate_limit_response_headers=True, **exempt)
     autopilot = {"cleanup_dead_servers": True, "min_quorum": 3, "server_stabilization_time": "90s"}
@@ -135,6 +136,8 @@ class TestSystem:
             "storage/raft/autopilot/configuration",
             "config/ui/headers/X-Environment?multivalue=true",
             "activation-flags",
+            "internal/counters/config",
+            "policies/password/system",
         ):
             before, after = (api.read(f"sys/{path}") for api in (vault, cluster))
             assert {name: after.get(name) for name in before} == before

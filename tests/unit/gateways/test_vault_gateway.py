@@ -93,7 +93,7 @@ async def test_what_vault_has_and_holdfast_lacks_is_refused_and_not_taken_for_em
     async def handle(request: Request) -> Response:
         raise NotFound("nothing", details=NO_ROUTE)
 
-    status, body = await told(handle, "GET", "sys/internal/counters/activity")
+    status, body = await told(handle, "GET", "sys/internal/counters/requests")
     assert (status, "see sys/metrics" in body["errors"][0]) == (405, True)
 
 

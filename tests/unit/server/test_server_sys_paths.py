@@ -10,8 +10,11 @@ import pytest
 from openapi_spec_validator import OpenAPIV31SpecValidator
 from support.front_end import FrontEndNode, serving_node, two_nodes
 
+from holdfast.cluster.seal.key_policy import KeyPolicy
+from holdfast.common import insecure
 from holdfast.core.request import Operation, RawBody, Request
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
+from holdfast.storage.decoding import encode_after_format
 
 PATHS = {
     "sys/config/state": ["sanitized"],
@@ -153,7 +156,6 @@ async def test_who_may_begin_a_rekey_may_give_it_up_and_who_may_save_snapshots_m
         ("rekey/update", {"nonce": "a b", "key": "hfs1.x"}, "nonce"),
         ("unseal", {}, "key"),
         ("init", {"secret_shares": 3, "secret_threshold": 9}, "secret_threshold"),
-        ("rotate/config", {"enabled": False}, "enabled"),
         ("rotate/config", {"max_operations": 5}, "max_operations"),
         (
             "storage/raft/join",
@@ -230,6 +232,23 @@ async def test_metrics_are_reported_as_vaults_and_as_prometheus_reads_them() -> 
         assert b'holdfast_requests_total{method="Vault/read",outcome="OK"} 1.0' in text.body
         with pytest.raises(Unauthenticated):
             await ask(node, "read", "metrics", token="")
+
+
+async def test_disabled_rotation_keeps_only_the_encryption_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with serving_node() as node:
+        await ask(node, "update", "rotate/config", {"interval": "48h", "max_operations": 10**9})
+        for enabled, limits in ((False, (0, 2**31)), (True, (48 * 3600, 10**9))):
+            policy = (await ask(node, "update", "rotate/config", {"enabled": enabled}))["policy"]
+            assert (policy["interval_seconds"], policy["max_encryptions"]) == limits
+            config = await ask(node, "read", "rotate/config")
+            assert (config["enabled"], config["interval"], config["max_operations"]) == (enabled, "48h0m0s", 10**9)
+        monkeypatch.setattr(insecure, "is_forbidden", lambda: True)
+        with pytest.raises(InvalidArgument, match="insecure_settings"):
+            await ask(node, "update", "rotate/config", {"enabled": False})
+
+
+def test_enabled_rotation_policy_has_only_the_fields_of_earlier_releases() -> None:
+    assert b"disabled" not in encode_after_format(KeyPolicy())
 
 
 async def test_a_node_logs_more_or_less_while_it_runs() -> None:

@@ -1,4 +1,4 @@
-"""Imports the settings of the whole cluster: autopilot, the web UI's headers and the activation flags."""
+"""Imports the settings of the whole cluster: autopilot, UI headers, activation flags and client counting."""
 
 from __future__ import annotations
 
@@ -23,6 +23,10 @@ def translate(scope: Scope) -> Iterator[Step]:
         for name, is_active in (scope.records.optional_json("sys/activation-flags") or {}).items():
             if is_active:
                 yield scope.step("activation flag", name, f"sys/activation-flags/{name}/activate", {})
+    with scope.translating("client count configuration", ""):
+        if stored := scope.records.optional_json("sys/counters/activity/config"):
+            data = Fields(stored).copy("enabled", "retention_months").parameters
+            yield scope.step("client count configuration", "", "sys/internal/counters/config", data)
 
 
 def _translate_autopilot(scope: Scope) -> Iterator[Step]:

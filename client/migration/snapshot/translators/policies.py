@@ -27,7 +27,8 @@ def translate(scope: Scope) -> Iterator[Step]:
         yield _block(scope, name)
     for name in records.names("sys/password_policy/"):
         with scope.translating("password policy", name):
-            data = Fields(records.json(f"sys/password_policy/{name}")).copy("policy").finish()
+            stored = Fields(records.json(f"sys/password_policy/{name}"))
+            data = stored.copy("policy").copy_if_set("entropy_source").finish()
             yield scope.step("password policy", name, f"sys/policies/password/{name}", data, concurrent=True)
 
 

@@ -1,5 +1,5 @@
 mount: sys
-paths: [auth/*, mounts/*, config/*, quotas/*, rotate/config, policy/*, policies/acl/*]
+paths: [auth/*, mounts/*, config/*, quotas/*, rotate/config, policy/*, policies/*, loggers*, internal/counters/config]
 setup:
   mounts/tuned: {type: transit}
   auth/tuned: {type: userpass}
@@ -30,7 +30,13 @@ objects:
     beside: {role: {path: auth/roles}}
     skip: {secondary_rate: only in Vault Enterprise}
   rotate/config:
-    values: {interval: 48h, max_operations: 3000000000}
-    skip: {enabled: "Holdfast rejects false, because a key must not encrypt without limit"}
+    values: {interval: 48h, max_operations: 3000000000, enabled: false}
+    beside: {enabled: {interval: 96h}}  # Vault stores it only together with another change
+  loggers: {read: loggers/core, values: {level: warn}}  # the products have different sets of loggers
+  loggers/sample: {path: loggers/core, values: {level: error}}
+  policies/password/sample:
+    base: {policy: "length = 20\nrule \"charset\" { charset = \"abc\" }"}
+    values: {entropy_source: seal}
+  internal/counters/config: {values: {enabled: disable}}
   polic*:
     base: {policy: 'path "secret/*" { capabilities = ["read"] }'}
