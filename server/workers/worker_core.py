@@ -93,6 +93,8 @@ class WorkerCore:
         # Only the main process has the node's operations, and knows whether a retry's first attempt can be found.
         if request.path.startswith("sys/") or is_retry or request.authenticate_only:
             return await self.main.handle(request)
+        if "/login" in request.path and "auth/" in request.path and not await self._core.inspector.route(request):
+            return await self.main.handle(request)  # uncounted: only its auth method knows the role for a rate limit
         if request.consistency is Consistency.STALE:
             await self.main.synchronize()  # a paused or sealed node serves nothing, not even stale data
         return await self._core.handle(request)

@@ -14,6 +14,7 @@ from support.local_consensus import Fault
 from support.virtual_time import virtual
 from support.worker_rig import WorkerRig, worker_rig
 
+from holdfast.auth.approle import ApproleMethod
 from holdfast.client.cli.audit_chain import Chains
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Role
 from holdfast.cluster.runtime import Runtime
@@ -501,3 +502,20 @@ async def test_logins_renewals_and_token_creation_run_in_a_worker() -> None:
         await node.ask("delete", "auth/approle/role/app")
         with pytest.raises(FailedPrecondition, match="no longer accepts"):
             await worker.ask("update", "auth/token/renew-self", token=auth["client_token"])
+
+
+async def test_the_role_quota_of_an_auth_method_that_workers_lack_applies_to_them() -> None:
+    class PluginMethod(ApproleMethod):
+        type = "plugin"
+
+    async with worker_rig(methods=[PluginMethod()]) as rig:
+        worker, node = rig.workers[0], rig.node
+        await node.ask("update", "sys/auth/plugin", {"type": "plugin"})
+        await node.ask("update", "auth/plugin/role/app", {})
+        login = await node.ask("read", "auth/plugin/role/app/role-id")
+        login["secret_id"] = (await node.ask("update", "auth/plugin/role/app/secret-id"))["secret_id"]
+        quota = {"path": "auth/plugin/", "role": "app", "rate": 1, "interval": "1h"}
+        await node.ask("update", "sys/quotas/rate-limit/q", quota)
+        await worker.ask("update", "auth/plugin/login", login, token="")
+        with pytest.raises(Overloaded):
+            await worker.ask("update", "auth/plugin/login", login, token="")
