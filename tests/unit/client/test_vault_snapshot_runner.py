@@ -13,6 +13,7 @@ from holdfast.client.cli.migrate.snapshot_output import exit_code
 from holdfast.client.migration.snapshot import importer
 from holdfast.client.migration.snapshot.errors import SnapshotError, Unsupported
 from holdfast.client.migration.snapshot.fields import Fields
+from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.snapshot.report import Report
 from holdfast.client.migration.snapshot.scope import Scope, Step
 from holdfast.client.migration.snapshot.translators import kv
@@ -190,3 +191,10 @@ def test_a_setting_that_vault_overrides_with_the_mounts_is_imported_as_written()
     [secret] = step.data["secrets"]
     assert (secret["max_versions"], secret["delete_version_after"]) == (2, 3600)
     assert not findings(report)
+
+
+def test_disabled_key_rotation_is_imported() -> None:
+    stored = {"Disabled": True, "MaxOperations": 3_865_470_566, "Interval": 0}
+    with mock.patch.object(Records, "rotation_config", stored):
+        steps = translate(SnapshotWriter())[1]
+    assert [step.data["enabled"] for step in steps if step.path == "sys/rotate/config"] == [False]

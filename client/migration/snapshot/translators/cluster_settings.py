@@ -48,9 +48,10 @@ def _translate_key_rotation(scope: Scope) -> Iterator[Step]:
     kind = "key rotation configuration"
     with scope.translating(kind, ""):
         stored = Fields(scope.records.rotation_config).copy_if_set(max_operations="MaxOperations")
-        if stored.take("Disabled"):
-            scope.note(kind, "", "automatic rotation stays enabled, because a key must not encrypt without limit")
+        is_disabled = stored.take("Disabled")
         data = {name: value for name, value in stored.seconds(interval="Interval").finish().items() if value}
+        if is_disabled:
+            data["enabled"] = False
         if data not in ({}, {"max_operations": _DEFAULT_MAX_OPERATIONS}):
             yield scope.step(kind, "", "sys/rotate/config", data)
 
