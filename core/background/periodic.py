@@ -28,6 +28,7 @@ from holdfast.core.plugin import Engine
 from holdfast.core.plugin.names import BATCH
 from holdfast.core.plugin.periodic import PERIOD_S_MIN, PERIODIC_CALL_S, PeriodicContext
 from holdfast.core.policy.passwords import generate_password
+from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import Fatal
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
@@ -208,6 +209,7 @@ class PeriodicWork:
             compute=Memo(self._workers),
             make_password=partial(generate_password, txn, scope, self._runtime.random_bytes),
             audit=lambda effect, captures: effects.append((effect.name, mount_path + effect.path(captures))),
+            vault_mode=await is_vault_mode(txn),
         )
         async with asyncio.timeout(PERIODIC_CALL_S):
             more = bool(await step(context, txn.view(mount.records(scope))))

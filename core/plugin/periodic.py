@@ -31,6 +31,7 @@ class PeriodicContext:
     compute: runs expensive work in a thread.
     make_password: generates a password from one of the namespace's password policies.
     audit: reports an effect on the object with these captures. The audit log records it once the step has committed.
+    vault_mode: whether Vault mode is on.
     """
 
     now: datetime
@@ -39,6 +40,7 @@ class PeriodicContext:
     compute: Compute = inline
     make_password: MakePassword = no_password
     audit: Callable[[Effect, Mapping[str, str]], None] = _no_audit
+    vault_mode: bool = False
 
 
 class Periodic(Protocol):

@@ -78,6 +78,11 @@ CHANGES: Sequence[Change] = (
         "It resets them, including the name and `usage`. PATCH keeps them.",
     ),
     Change(
+        "PKI tidy",
+        "`tidy_expired_issuers` has no effect.",
+        "It deletes expired issuers, so a policy that allows `tidy` or `config/auto-tidy` also allows that.",
+    ),
+    Change(
         "PKI responses",
         "A missing issuer or key has status 404, `issuer/NAME/crl/delta` is DER, and deleting an EAB key returns 204.",
         "The status is 500, which Terraform needs, the CRL is JSON, and the deletion returns 200. A new root and"

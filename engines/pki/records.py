@@ -119,9 +119,9 @@ class AutoTidy(msgspec.Struct, frozen=True, kw_only=True):
         Duration("How long after the expiry of its certificates an ACME account is removed."),
         Stored(parameter="acme_account_safety_buffer"),
     ] = 30 * 86_400
-    tidy_expired_issuers: Annotated[bool, Boolean("Remove expired issuers, except the default. Their keys remain.")] = (
-        False
-    )
+    tidy_expired_issuers: Annotated[
+        bool, Boolean("In Vault mode: remove expired issuers, except the default. Their keys remain.")
+    ] = False
     issuer_safety_buffer: Annotated[int, Duration("How long after its expiry an issuer is removed.")] = 365 * 86_400
     tidy_cert_metadata: Annotated[bool, Boolean(_NO_SUCH_DATA)] = False
     tidy_cmpv2_nonce_store: Annotated[bool, Boolean(_NO_SUCH_DATA)] = False

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import Boolean, FeatureLevel, Field, HandlerContext, Response, StorageView
+from holdfast.core.plugin import Boolean, Field, HandlerContext, Response, StorageView
 from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.times import rfc3339
@@ -39,9 +39,8 @@ TIDY_FIELDS: Mapping[str, Field] = {
 }
 _ACCEPTED = 202
 
-_ISSUERS_LEVEL = FeatureLevel.V0_4
-"""A node of an earlier release could not continue an operation with the stage for issuers."""
-_ISSUERS_RETAINED = "tidy_expired_issuers has no effect below feature level 3: see sys/feature-level"
+_ISSUERS_RETAINED = "tidy_expired_issuers has an effect only in Vault mode: delete expired issuers at issuer/<name>"
+"""Otherwise an existing grant on `tidy` would allow deleting issuers."""
 
 # Vault's clients read the following fields. They describe work that Holdfast does not do.
 _UNUSED_STATUS: Mapping[str, Any] = {
@@ -90,8 +89,9 @@ async def begin(ctx: HandlerContext, view: StorageView) -> Response:
     if latest is not None and not latest.finished:
         return Response(warnings=("a tidy operation is already running: see tidy-status",), status=_ACCEPTED)
     revoked = data["tidy_revoked_certs"] or data["tidy_revocation_list"]
-    requested, level = updated(AutoTidy, {**data, "tidy_revoked_certs": bool(revoked)}), await view.feature_level()
-    warnings, started = _check_issuer_settings(requested, level), _new_operation(requested, ctx.now, level)
+    requested = updated(AutoTidy, {**data, "tidy_revoked_certs": bool(revoked)})
+    warnings = _check_issuer_settings(requested, vault_mode=ctx.vault_mode)
+    started = _new_operation(requested, ctx.now, vault_mode=ctx.vault_mode)
     if started.left:
         records.save(view, "tidy", started)
         outcome = "the tidy operation has started in the background: see tidy-status"
@@ -100,13 +100,15 @@ async def begin(ctx: HandlerContext, view: StorageView) -> Response:
     return Response(warnings=(outcome, *warnings), status=_ACCEPTED)
 
 
-def _check_issuer_settings(settings: AutoTidy, level: FeatureLevel) -> tuple[str, ...]:
+def _check_issuer_settings(settings: AutoTidy, *, vault_mode: bool) -> tuple[str, ...]:
     """Return the warnings about tidying issuers. Raises InvalidArgument."""
     if not settings.tidy_expired_issuers:
         return ()
+    if not vault_mode:
+        return (_ISSUERS_RETAINED,)
     if settings.issuer_safety_buffer < 1:
         raise InvalidArgument("issuer_safety_buffer must be greater than zero", field="issuer_safety_buffer")
-    return () if level >= _ISSUERS_LEVEL else (_ISSUERS_RETAINED,)
+    return ()
 
 
 async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
@@ -122,7 +124,7 @@ async def status(ctx: HandlerContext, view: StorageView) -> Response:
     """Return the progress of the latest tidy operation."""
     latest = await records.find(view, "tidy", TidyOperation)
     if latest is None:
-        data = dict.fromkeys(_operation_to_response(_new_operation(AutoTidy(), ctx.now, _ISSUERS_LEVEL)))
+        data = dict.fromkeys(_operation_to_response(_new_operation(AutoTidy(), ctx.now, vault_mode=ctx.vault_mode)))
         data["state"] = "Inactive"
     else:
         data = _operation_to_response(latest)
@@ -163,7 +165,7 @@ async def write_auto_tidy(ctx: HandlerContext, view: StorageView) -> Response:
     """Update the auto-tidy configuration."""
     settings = await records.load_settings(view)
     changed = msgspec.structs.replace(settings, tidy=updated(settings.tidy, ctx.data))
-    warnings = _check_issuer_settings(changed.tidy, await view.feature_level())
+    warnings = _check_issuer_settings(changed.tidy, vault_mode=ctx.vault_mode)
     records.save(view, "settings", changed)
     return Response(data=response(changed.tidy), warnings=warnings)
 
@@ -173,7 +175,7 @@ async def run_tidy_step(context: PeriodicContext, view: StorageView) -> bool:
     latest, automatic = await records.find(view, "tidy", TidyOperation), (await records.load_settings(view)).tidy
     if latest is None or latest.finished:
         due = (latest.started if latest else 0) + automatic.interval_s
-        new_operation = _new_operation(automatic, context.now, await view.feature_level())
+        new_operation = _new_operation(automatic, context.now, vault_mode=context.vault_mode)
         if not (automatic.enabled and new_operation.left) or context.now.timestamp() < due:
             return False
         latest = new_operation
@@ -236,9 +238,9 @@ async def _issuers(tidying: TidyOperation, context: PeriodicContext, view: Stora
 _STAGES = {"certificates": _certificates, "revocations": _revocations, "accounts": _accounts, "issuers": _issuers}
 
 
-def _new_operation(what: AutoTidy, now: datetime, level: FeatureLevel) -> TidyOperation:
+def _new_operation(what: AutoTidy, now: datetime, *, vault_mode: bool) -> TidyOperation:
     wanted = {"certificates": what.certificates, "revocations": what.revoked, "accounts": what.accounts}
-    wanted["issuers"] = what.tidy_expired_issuers and level >= _ISSUERS_LEVEL
+    wanted["issuers"] = vault_mode and what.tidy_expired_issuers and what.issuer_safety_buffer > 0
     return TidyOperation(
         left=tuple(stage for stage, on in wanted.items() if on),
         certificates=what.certificates,

@@ -13,13 +13,11 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from support.core_node import CoreNode
-from support.feature_levels import set_level
 from support.pki_node import WEB, crl, issued, parsed, pki, work
 from support.pki_samples import request
 
 from holdfast.engines.pki import revocation as revoking
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
-from holdfast.storage.feature_level import FeatureLevel
 
 
 def names(certificate: x509.Certificate) -> list[str]:
@@ -472,20 +470,21 @@ async def test_tidying_removes_what_has_ended_and_nothing_else() -> None:
 
 
 @pytest.mark.parametrize("path", ["tidy", "config/auto-tidy"])
-@pytest.mark.parametrize("level", [FeatureLevel.V0_3, FeatureLevel.V0_4])
-async def test_tidy_removes_issuers_after_the_safety_buffer_except_the_default(path: str, level: FeatureLevel) -> None:
+@pytest.mark.parametrize("mode", [False, True], ids=["off", "on"])
+async def test_tidy_removes_expired_issuers_except_the_default_only_in_vault_mode(path: str, mode: bool) -> None:
     node = await pki()
     await node.ask("delete", "pki/root")
     for name, ttl in (("first", "1h"), ("expired", "1h"), ("recent", "40h"), ("valid", "700h")):
         root = {"common_name": name, "issuer_name": name, "key_type": "ec", "ttl": ttl}
         await node.ask("update", "pki/root/generate/internal", root)
-    await set_level(node, level)
+    if mode:
+        await node.ask("update", "sys/config/vault-mode", {"enabled": True})
     node.time += 48 * 3600
     settings = {"tidy_expired_issuers": True, "issuer_safety_buffer": "24h"}
     await node.ask("update", f"pki/{path}", settings if path == "tidy" else {**settings, "enabled": True})
     await work(node)
     remaining = {info["issuer_name"] for info in (await node.ask("list", "pki/issuers"))["key_info"].values()}
-    assert remaining == {"first", "recent", "valid"} | ({"expired"} if level < FeatureLevel.V0_4 else set())
+    assert remaining == {"first", "recent", "valid"} | (set() if mode else {"expired"})
     assert len((await node.ask("list", "pki/keys"))["keys"]) == 4
 
 
