@@ -155,7 +155,7 @@ class KeyPaths:
             read: act(_no_recovery_keys, "Report that there are no recovery keys."),
             delete: act(_nothing_to_delete, "Do nothing, because there are no recovery keys."),
         }
-        root = TokenCeremony(self._root, lambda: self._event("root_token_generated"))
+        root = TokenCeremony(self._root, lambda: self._event("root_token_generated"), self._like_vault)
 
         def rotation_policy(alias_of: str = "") -> dict[Operation, OperationSpec]:
             return {
@@ -259,21 +259,27 @@ class KeyPaths:
         return rekey_response(await self._rekey.status())
 
     async def _rekey_update(self, ctx: ActionContext) -> Response:
+        like_vault = await self._like_vault(ctx)  # first, because nothing may fail once the shares exist
         step = await self._rekey.submit_share(ctx.data["nonce"], ctx.data["key"], deadline=_response_deadline(ctx))
-        return self._new_shares_response(ctx, step) if isinstance(step, NewShares) else rekey_response(step)
+        return (
+            self._new_shares_response(ctx, step, like_vault=like_vault)
+            if isinstance(step, NewShares)
+            else rekey_response(step)
+        )
 
     async def _rekey_recover(self, ctx: ActionContext) -> Response:
+        like_vault = await self._like_vault(ctx)
         root_key = await self._recover(ctx.data["provider"])
         shares = await self._rekey.recover(ctx.data["nonce"], root_key, deadline=_response_deadline(ctx))
-        return self._new_shares_response(ctx, shares, provider=ctx.data["provider"])
+        return self._new_shares_response(ctx, shares, like_vault=like_vault, provider=ctx.data["provider"])
 
-    def _new_shares_response(self, ctx: ActionContext, made: NewShares, **facts: str) -> Response:
+    def _new_shares_response(self, ctx: ActionContext, made: NewShares, *, like_vault: bool, **facts: str) -> Response:
         self._event("rekey_shares_made", set_id=made.set_id, in_force=made.in_force, **facts)
         return Response(
             data={
                 "complete": True,
                 "nonce": ctx.data["nonce"],
-                **encode_shares(made.texts, vault_api=ctx.request.lenient),
+                **encode_shares(made.texts, vault_api=like_vault),
                 "pgp_fingerprints": list(made.fingerprints),
                 "backup": made.backup,
                 "verification_required": bool(made.verification_nonce),
@@ -292,7 +298,7 @@ class KeyPaths:
         backup = await self._rekey.backup()
         if backup is None:
             raise FailedPrecondition("no backed-up keys found: rekey with pgp_keys and backup=true to store them")
-        return backup_response(backup, vault_api=ctx.request.lenient)
+        return backup_response(backup, vault_api=await self._like_vault(ctx))
 
     async def _delete_backup(self, ctx: ActionContext) -> Response:
         await self._rekey.delete_backup()
