@@ -11,6 +11,7 @@ from support.running import Running, eventually, running_cluster
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LocalNode, free_ports
+from holdfast.client.migration.snapshot.importer import check_cluster
 from holdfast.storage.feature_level import NEWEST_LEVEL
 
 pytestmark = pytest.mark.slow
@@ -94,6 +95,8 @@ def test_a_release_opens_an_upgraded_folder_until_the_level_is_raised(
     restart(old, node, release)
     with old.client() as client:
         assert eventually(lambda: client.kv.get("app"), "the release serves").data == {"written": "before raising"}
+        with pytest.raises(errors.FailedPrecondition, match=r"upgrade it to Holdfast 0\.4"):
+            check_cluster(client)
 
     restart(old, node, None)
     assert "node-1" in Holdfast(old)("operator feature-level raise")

@@ -15,7 +15,7 @@ from holdfast.client.migration.snapshot.report import Report, Severity
 from holdfast.client.migration.snapshot.runner import run_translators
 from holdfast.client.migration.snapshot.scope import Step
 from holdfast.client.migration.snapshot.seals import Seal, SealConfig
-from holdfast.proto.errors import FailedPrecondition, NotFound
+from holdfast.proto.errors import FailedPrecondition
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
@@ -51,10 +51,9 @@ def plan_import(barrier: Barrier, progress: Progress = lambda _: None) -> Report
 
 def check_cluster(client: Client) -> None:
     """Raise unless the cluster is reachable, accepts the token, and can still receive an import."""
-    try:
-        state = (client.logical.read("sys/import").data or {})["state"]
-    except NotFound:
-        raise FailedPrecondition("this cluster cannot import snapshots: upgrade it to Holdfast 0.3 or later") from None
+    if client.sys.seal_status().version.startswith(("0.1.", "0.2.", "0.3.")):
+        raise FailedPrecondition("this cluster would reject parts of the import: upgrade it to Holdfast 0.4 or later")
+    state = (client.logical.read("sys/import").data or {})["state"]
     if state not in ("none", "importing"):
         raise FailedPrecondition("this cluster has already completed an import: initialize a new cluster")
 
