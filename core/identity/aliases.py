@@ -59,7 +59,9 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     entity = await directory(view).entity_of_alias_id(ctx.fields["id"])
     if entity is None:
         raise NotFound("no such alias: see identity/entity-alias/id")
-    alias = fields.alias_to_response(_alias_by_id(entity, ctx.fields["id"]), entity.id, await alias_mounts(ctx, view))
+    alias = fields.alias_to_response(
+        ctx, _alias_by_id(entity, ctx.fields["id"]), entity.id, await alias_mounts(ctx, view)
+    )
     return Response(data={**alias, "namespace_id": ctx.scope.id})
 
 
@@ -92,8 +94,10 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
         changes["name"] = name
     if accessor:
         changes["mount_accessor"] = accessor
-    if ctx.data["custom_metadata"] is not None:
-        changes["custom_metadata"] = ctx.data["custom_metadata"]
+    if existing is None:
+        changes["custom_metadata_written"] = True
+    if ctx.data["custom_metadata"] not in (None, alias.custom_metadata):
+        changes |= {"custom_metadata": ctx.data["custom_metadata"], "custom_metadata_written": True}
     alias = msgspec.structs.replace(alias, **changes)
     if existing is not None:
         await effects.authorize_alias_write(ctx, effects.WRITE_ENTITY_ALIAS, existing.id)
@@ -146,7 +150,7 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
     entities, table = directory(view), await alias_mounts(ctx, view)
 
     def info(id_: str, entity: Entity) -> dict[str, Any]:
-        return fields.alias_data(_alias_by_id(entity, id_), entity.id, table)
+        return fields.alias_data(ctx, _alias_by_id(entity, id_), entity.id, table)
 
     return await listing.by_id(ctx, entities, "alias", find=entities.entity_of_alias_id, info=info, what="aliases")
 

@@ -126,7 +126,7 @@ async def to_response(ctx: HandlerContext, entity: Entity, entities: Directory, 
         "metadata": fields.metadata_as_written(ctx, entity),
         "policies": sorted(fields.policies_as_written(entity)),
         "disabled": entity.disabled,
-        "aliases": [fields.alias_to_response(alias, entity.id, table) for alias in entity.aliases],
+        "aliases": [fields.alias_to_response(ctx, alias, entity.id, table) for alias in entity.aliases],
         "direct_group_ids": [group.id for group in direct],
         "inherited_group_ids": [group.id for group in inherited],
         "group_ids": [group.id for group in (*direct, *inherited)],
@@ -225,7 +225,7 @@ async def _merge(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _list_ids(ctx: HandlerContext, view: StorageView) -> Response:
     def info(_: str, entity: Entity) -> dict[str, Any]:
-        return {"name": entity.name, "aliases": [fields.alias_summary(alias, table) for alias in entity.aliases]}
+        return {"name": entity.name, "aliases": [fields.alias_summary(ctx, alias, table) for alias in entity.aliases]}
 
     entities, table = directory(view), await alias_mounts(ctx, view)
     return await listing.by_id(ctx, entities, "entity", find=entities.entity, info=info, what="entities")

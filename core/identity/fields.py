@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
@@ -101,6 +101,11 @@ def metadata_as_written(ctx: HandlerContext, owner: Entity | Group) -> dict[str,
     return owner.metadata or ({} if owner.metadata_cleared and ctx.like_vault else None)
 
 
+def null_until_written(ctx: HandlerContext, value: Collection[str], *, written: bool) -> Collection[str] | None:
+    """Return a list or a map for a response. In Vault mode, an empty one that no client has written is null."""
+    return value if value or written or not ctx.like_vault else None
+
+
 def policy_attributes(written: Sequence[str] | None) -> dict[str, tuple[str, ...]]:
     """Return the attributes of an entity or a group for an `IdentityPolicies` parameter, if it was sent."""
     if written is None:
@@ -131,20 +136,20 @@ class Ids(Texts):
 ALIAS_NAME = Text("Name of the user or group in the auth method, such as a username.", bytes_max=ALIAS_NAME_BYTES_MAX)
 
 
-def alias_data(alias: Alias, canonical_id: str, table: MountTable) -> dict[str, Any]:
+def alias_data(ctx: HandlerContext, alias: Alias, canonical_id: str, table: MountTable) -> dict[str, Any]:
     """Return an alias's `key_info` for a list response."""
-    full = alias_to_response(alias, canonical_id, table)
+    full = alias_to_response(ctx, alias, canonical_id, table)
     names = "name canonical_id mount_accessor mount_path mount_type metadata custom_metadata local"
     return {name: full[name] for name in names.split()}
 
 
-def alias_summary(alias: Alias, table: MountTable) -> dict[str, Any]:
+def alias_summary(ctx: HandlerContext, alias: Alias, table: MountTable) -> dict[str, Any]:
     """Return an alias as part of its entity's or group's `key_info`."""
-    full = alias_to_response(alias, "", table)
+    full = alias_to_response(ctx, alias, "", table)
     return {name: full[name] for name in ("id", "name", "mount_accessor", "mount_path", "mount_type")}
 
 
-def alias_to_response(alias: Alias, canonical_id: str, table: MountTable) -> dict[str, Any]:
+def alias_to_response(ctx: HandlerContext, alias: Alias, canonical_id: str, table: MountTable) -> dict[str, Any]:
     """Return an alias in Vault's response format."""
     path, mount = mounted(table, alias.mount_accessor) or ("", None)
     return {
@@ -155,7 +160,7 @@ def alias_to_response(alias: Alias, canonical_id: str, table: MountTable) -> dic
         "mount_path": path,
         "mount_type": "" if mount is None else mount.type,
         "metadata": alias.metadata or None,
-        "custom_metadata": alias.custom_metadata,
+        "custom_metadata": null_until_written(ctx, alias.custom_metadata, written=alias.custom_metadata_written),
         "creation_time": rfc3339(alias.created),
         "last_update_time": rfc3339(alias.updated),
         "local": False,

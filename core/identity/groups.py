@@ -105,6 +105,10 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def to_response(ctx: HandlerContext, group: Group, groups: Directory, table: MountTable) -> Response:
     """Return a group in Vault's response format."""
+    entity_ids = await groups.all_members(group.id)
+    alias = {} if group.alias is None else fields.alias_to_response(ctx, group.alias, group.id, table)
+    if alias.get("custom_metadata") is None:
+        alias.pop("custom_metadata", None)  # as in Vault
     return Response(
         data={
             "id": group.id,
@@ -112,12 +116,14 @@ async def to_response(ctx: HandlerContext, group: Group, groups: Directory, tabl
             "namespace_id": ctx.scope.id,
             "type": group.type.value,
             "metadata": fields.metadata_as_written(ctx, group),
-            "policies": fields.policies_as_written(group),
+            "policies": fields.null_until_written(
+                ctx, fields.policies_as_written(group), written=group.policies_written
+            ),
             "modify_index": group.modify_index,
-            "member_entity_ids": await groups.all_members(group.id),
+            "member_entity_ids": fields.null_until_written(ctx, entity_ids, written=group.entities_written),
             "member_group_ids": list(group.members) or None,
             "parent_group_ids": list(group.parents) or None,
-            "alias": {} if group.alias is None else fields.alias_to_response(group.alias, group.id, table),
+            "alias": alias,
             "creation_time": rfc3339(group.created),
             "last_update_time": rfc3339(group.updated),
         },
@@ -145,6 +151,8 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if before is not None and requested_name:
         changes["name"] = fields.checked_name(requested_name, slashes=True)
     changes |= fields.metadata_attributes(ctx.data["metadata"]) | fields.policy_attributes(ctx.data["policies"])
+    changes["policies_written"] = group.policies_written or ctx.data["policies"] is not None
+    changes["entities_written"] = group.entities_written or ctx.data["member_entity_ids"] is not None
     group = msgspec.structs.replace(group, **changes)
     await effects.authorize_write(ctx, effects.WRITE_GROUP, before, group)
     await groups.put_group(group, before)
@@ -220,7 +228,7 @@ async def _list_ids(ctx: HandlerContext, view: StorageView) -> Response:
             "name": group.name,
             "num_member_groups": len(group.members),
             "num_parent_groups": len(group.parents),
-            **({} if group.alias is None else {"alias": fields.alias_summary(group.alias, table)}),
+            **({} if group.alias is None else {"alias": fields.alias_summary(ctx, group.alias, table)}),
         }
 
     groups, table = directory(view), await alias_mounts(ctx, view)
@@ -248,7 +256,7 @@ async def _read_alias(ctx: HandlerContext, view: StorageView) -> Response:
     group = await directory(view).group_of_alias_id(ctx.fields["id"])
     if group is None or group.alias is None:
         raise NotFound("no such group alias: see identity/group-alias/id")
-    alias = fields.alias_to_response(group.alias, group.id, await alias_mounts(ctx, view))
+    alias = fields.alias_to_response(ctx, group.alias, group.id, await alias_mounts(ctx, view))
     return Response(data={**alias, "namespace_id": ctx.scope.id})
 
 
@@ -310,7 +318,7 @@ async def _list_aliases(ctx: HandlerContext, view: StorageView) -> Response:
 
     def info(_: str, group: Group) -> dict[str, Any]:
         assert group.alias is not None, "the index of group aliases leads to a group with that alias"
-        return fields.alias_data(group.alias, group.id, table)
+        return fields.alias_data(ctx, group.alias, group.id, table)
 
     return await listing.by_id(
         ctx, groups, "group-alias", find=groups.group_of_alias_id, info=info, what="group aliases"

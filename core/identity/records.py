@@ -49,6 +49,8 @@ class Alias(msgspec.Struct, frozen=True, kw_only=True):
     updated: datetime
     metadata: dict[str, str] = {}
     custom_metadata: dict[str, str] = {}
+    custom_metadata_written: bool = False
+    """Whether a client created the alias or changed `custom_metadata`. Otherwise Vault mode returns null for none."""
 
     def __repr__(self) -> str:
         return f"<Alias {self.id}>"
@@ -110,6 +112,9 @@ class Group(msgspec.Struct, frozen=True, kw_only=True):
     """The client's spelling of `policies`, if it differs."""
     metadata_cleared: bool = False
     """Whether the client wrote empty metadata, which a read returns as an empty object instead of null."""
+    policies_written: bool = False
+    entities_written: bool = False
+    """Whether a client wrote `policies`, and `member_entity_ids`. Otherwise Vault mode returns null for none."""
     modify_index: int = 1
     """The number of writes to the group and its alias. Logins that join or leave the group do not count."""
     format: int = FORMAT

@@ -19,7 +19,7 @@ from holdfast.core.mounts.undeclared_parameters import Endpoint, declared_only
 from holdfast.core.mounts.vault_rights import vault_rights, with_rights
 from holdfast.core.plugin import Engine, Operation, OperationSpec, PathSpec
 from holdfast.core.plugin.contract import Action
-from holdfast.core.plugin.fields import Field, parse
+from holdfast.core.plugin.fields import Field, nulls_as_empty, parse
 from holdfast.core.plugin.helpers.pagination import with_paging
 from holdfast.core.request import Request
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unimplemented
@@ -181,7 +181,7 @@ class Router:
         """
         return self.resolve(self.find(table, request.path, request.operation, scope), request)
 
-    def resolve(self, found: MatchedPath, request: Request) -> Route:
+    def resolve(self, found: MatchedPath, request: Request, *, vault_mode: bool = False) -> Route:
         """Select the operation of a matched path and parse its parameters. Raises the same errors as `route`."""
         if request.needs and request.needs != found.spec.serves:
             raise FailedPrecondition(
@@ -190,6 +190,8 @@ class Router:
                 " KV version 1 mount, run `holdfast kv enable-versioning`"
             )
         operation = _operation(found.spec, request)
+        if vault_mode:
+            request = with_nulls_cleared(request, operation, found.spec, found.mount_path)
         data, ignored = parse_parameters(request, operation.fields, found.endpoint, free_form=operation.free_form)
         return found.route(operation, data, ignored)
 
@@ -291,6 +293,16 @@ def parse_parameters(
     if (request.lenient or request.ignore_unknown) and not free_form:
         data, ignored = declared_only(data, declared, endpoint, path=request.path)
     return parse(data, declared, free_form=free_form, path=request.path), ignored
+
+
+def with_nulls_cleared(request: Request, operation: OperationSpec, path: PathSpec, mount_path: str) -> Request:
+    """Return a request as Vault reads it: null clears a parameter of a stored object, but not of an action."""
+    if not (request.lenient and request.operation in _FALLBACK and None in request.data.values()):
+        return request
+    is_object = Operation.READ in path.operations or path.pattern.endswith("/config") or mount_path == "identity/"
+    if not is_object or mount_path.startswith("sys/") or "creation_ldif" in operation.fields:
+        return request  # Vault decodes the LDAP engine's dynamic roles differently, and sys/ in many ways
+    return msgspec.structs.replace(request, data=nulls_as_empty(request.data, operation.fields))
 
 
 class MatchedPath(msgspec.Struct, frozen=True):

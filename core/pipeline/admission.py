@@ -19,7 +19,7 @@ from holdfast.core.drill import check_not_drill
 from holdfast.core.identity import with_identity
 from holdfast.core.imports.access import check_import_operation, check_importer
 from holdfast.core.imports.state import Phase, import_state
-from holdfast.core.mounts.router import MatchedPath, Route, Router, parse_parameters
+from holdfast.core.mounts.router import MatchedPath, Route, Router, parse_parameters, with_nulls_cleared
 from holdfast.core.mounts.table import NO_ROUTE, mount_table
 from holdfast.core.namespaces import NamespacePath, Namespaces, api_lock
 from holdfast.core.namespaces.table import stored_namespaces
@@ -472,8 +472,11 @@ class Admission:
         call.mount_type, call.vault_mode = route.mount_type, cached.admitted.context.vault_mode
         data, call.ignored = None if request.data else cached.defaults, ()
         if data is None:
+            sent = request
+            if call.vault_mode:
+                sent = with_nulls_cleared(request, route.spec, route.path_spec, route.mount_path)
             data, call.ignored = parse_parameters(
-                request, route.spec.fields, route.endpoint, free_form=route.spec.free_form
+                sent, route.spec.fields, route.endpoint, free_form=route.spec.free_form
             )
         compute = self.contexts.compute(call, route)
         subrequest = partial(self.subrequest, call, txn, token)
@@ -543,7 +546,7 @@ class Admission:
         assert call.match is not None, "identify() must be called first"
         if isinstance(call.match, HoldfastError):
             raise call.match
-        return self.router.resolve(call.match, call.request)
+        return self.router.resolve(call.match, call.request, vault_mode=call.vault_mode)
 
     def context_of(
         self, call: Call, txn: Transaction, route: Route, token: AuthenticatedToken, auth_mounts: Container[str]
@@ -588,7 +591,7 @@ class Admission:
         _check_listed(call, found, operation)
         if call.guarded:
             await self._check_network(call, txn, target.path, found)
-        route = self.router.resolve(found, request)
+        route = self.router.resolve(found, request, vault_mode=call.vault_mode)
         special = route.mount is None or route.path_spec.sudo or route.path_spec.caseless or route.spec.imports
         if special or (operation.writes and not route.spec.reads):
             raise FailedPrecondition(

@@ -2,8 +2,8 @@
 
 A `Field` converts a request value for the handler as leniently as Vault does: the CLI sends everything as a string,
 hvac and Kubernetes operators send "" for unset values, and HCL encodes a map as a list of maps. null is the same as an
-omitted parameter, which gets the field's `default`. Every error is an InvalidArgument that names the declared parameter
-and never includes the value.
+omitted parameter, which gets the field's `default`; for Vault mode, see `nulls_as_empty`. Every error is an
+InvalidArgument that names the declared parameter and never includes the value.
 """
 
 from __future__ import annotations
@@ -392,6 +392,20 @@ def parse(
             raise missing(spec, name, within)
         parsed[name] = value
     return parsed
+
+
+def nulls_as_empty(data: Mapping[str, Any], declared: Mapping[str, Field]) -> dict[str, Any]:
+    """Replace each null of an optional parameter with its type's empty value, as Vault does except for durations."""
+    result = dict(data)
+    for name, spec in declared.items():
+        if name in data and data[name] is None and not spec.required and not isinstance(spec, Duration):
+            types = spec.schema().get("type", "")
+            empty = _EMPTY.get(types if isinstance(types, str) else types[0])
+            result[name] = None if empty is None else empty()
+    return result
+
+
+_EMPTY: Mapping[str, type] = {"string": str, "integer": int, "boolean": bool, "array": list, "object": dict}
 
 
 def repeats_path(path: str, value: Any) -> bool:

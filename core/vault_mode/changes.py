@@ -155,6 +155,16 @@ CHANGES: Sequence[Change] = (
         "An update returns the ID, a name matches only its own letter case, and a group alias can be written twice.",
         "An update returns 204, a name matches in any letter case, and a group alias is updated only by its ID.",
     ),
+    Change(
+        "null",
+        "A parameter that is `null` counts as omitted. A group without members or policies has empty lists.",
+        "It clears a parameter of a stored object outside `sys/`, except a duration. Such lists begin as `null`.",
+    ),
+    Change(
+        "OpenPGP messages",
+        "A rekey, its backup and `generate-root` return them ASCII-armored.",
+        "They are in base64, and in `keys` hexadecimal.",
+    ),
     Change("OIDC issuers", "Setting one returns 204.", "It returns 200 with a warning."),
     Change(
         "KV mounts",

@@ -56,7 +56,8 @@ def test_general(servers: Servers) -> None:
         for metadata in ([{"a": "b"}, {"c": "d"}], {"number": 7, "flag": True}, ["a=b"]):
             api.configure(entity, metadata=metadata)
             api.delete(entity)
-        api.configure("identity/group/name/empty")
+        for settings in ({"policies": [], "member_entity_ids": []}, {"metadata": {"a": "b"}}):
+            api.configure("identity/group/name/empty", **settings)  # in Vault, the second write changes [] to null
         alias = {"name": "ada", "mount_accessor": api.get("sys/auth/approle")["data.accessor"]}
         created = api.post("identity/entity-alias", **alias)
         for _ in range(2):  # in Vault, writing the entity changes the alias's custom_metadata from {} to null

@@ -130,3 +130,34 @@ def compare_oidc(api: Session, entity: str, group: str) -> None:
     assert api.list(f"{oidc}/provider?allowed_client_id=mine").values("data.keys") == [["default"]] * 3
     api.delete(f"{oidc}/provider/closed")
     api.delete(f"{oidc}/key/apps")
+
+
+def test_fields_are_null_until_written(servers: Servers) -> None:
+    """The accepted difference for fields that were written empty would hide a difference in these."""
+    with servers.compare("identity-nulls") as api:
+
+        def check(path: str, **expected: Any) -> None:
+            result = api.get(f"identity/{path}")
+            for field, value in expected.items():
+                assert result.values(f"data.{field}") == [value] * 3, (path, field)
+
+        api.post("sys/auth/nulls", type="userpass")
+        accessor = api.get("sys/auth/nulls")["data.accessor"]
+        api.post("identity/group/name/unset")
+        check("group/name/unset", policies=None, member_entity_ids=None)
+        api.post("identity/group/name/unset", policies=[])
+        check("group/name/unset", policies=[], member_entity_ids=None)
+        api.post("identity/group/name/written", policies=[], member_entity_ids=[])
+        check("group/name/written", policies=[], member_entity_ids=[])
+        alias = api.post("identity/group-alias", name="nulls", mount_accessor=accessor)["data.id"]
+        check(f"group-alias/id/{alias}", custom_metadata=None)
+        alias = api.post("identity/entity-alias", name="created", mount_accessor=accessor)["data.id"]
+        check(f"entity-alias/id/{alias}", custom_metadata={})
+
+        api.post("auth/nulls/users/ann", password="long secret")
+        entity = api.request("POST", "auth/nulls/login/ann", {"password": "long secret"}, token="")["auth.entity_id"]
+        path = "entity-alias/id/" + api.get(f"identity/entity/id/{entity}")["data.aliases.0.id"]
+        check(path, custom_metadata=None)
+        for metadata in ({"a": "b"}, {}):
+            api.post(f"identity/{path}", custom_metadata=metadata)
+            check(path, custom_metadata=metadata)

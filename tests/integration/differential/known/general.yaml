@@ -1,7 +1,7 @@
 - requests: ["* identity/*"]
   fields: ["*custom_metadata is empty for null", data.member_entity_ids is empty for null, data.policies is empty for null]
-  difference: An alias without custom metadata has `{}`, and a group without members or policies has `[]`. Vault returns these or `null`.
-  reason: "Necessity: Vault's choice is a state of its memory. For example, an alias's `{}` becomes `null` when another write copies its entity."
+  difference: Empty custom metadata, members or policies that a client wrote stay `{}` or `[]`, as does the custom metadata of an alias that a client created. In Vault they become `null` after another write or an unseal.
+  reason: "Necessity: the change is a state of one Vault process's memory, not of its data. Every Holdfast node serves reads and must return the same value, also after a restart."
 - requests: ["* sys/*"]
   fields: ["*running_plugin_version", version]
   difference: The versions of the server and of its built-in plug-ins contain Holdfast's version.
