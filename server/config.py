@@ -8,7 +8,7 @@ from __future__ import annotations
 import ipaddress
 import os
 import re
-from typing import Annotated, Literal, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple
 
 import msgspec
 
@@ -19,12 +19,14 @@ from holdfast.cluster.seal.providers.credentials import Credentials
 from holdfast.common.durations import seconds
 from holdfast.common.proxy import Proxy, from_environment
 from holdfast.common.references import resolve
-from holdfast.core.assembly import Settings
 from holdfast.core.plugin.helpers.sizes import size
 from holdfast.gateways.aws.names import AwsConfig
 from holdfast.gateways.azure.config import AzureConfig
 from holdfast.gateways.http.settings import ListenerSettings
 from holdfast.server.snapshots.snapshot_config import SnapshotSettings
+
+if TYPE_CHECKING:
+    from holdfast.core.assembly import Settings
 
 # A throw-away cluster belongs to the chaos harness or to a drill. Only there may the node's user inspect its process
 # (`process.py`). node.yaml and the data folder (`identity.py`) must agree, so a configuration change cannot turn a
@@ -437,6 +439,8 @@ def cache_bytes(config: NodeConfig) -> int:
 
 def core_settings(config: NodeConfig) -> Settings:
     """Return the settings of the request path, which the main process and the workers must share."""
+    from holdfast.core.assembly import Settings
+
     return Settings(
         longest_ttl_s=longest_ttl_s(config),
         default_ttl_s=default_ttl_s(config),
