@@ -41,11 +41,16 @@ def test_restore_over_http_and_the_command_name_the_copy(tmp_path: Path) -> None
         url = f"https://{running.cluster.nodes[0].api_address}/v1/sys/storage/raft/snapshot"
         context = ssl.create_default_context(cafile=running.cluster.ca_file)
 
+        def key_term() -> int:
+            return client.logical.read("sys/key-status").data["term"]
+
         def restore(query: str) -> str | None:
             request = Request(url + query, file.read_bytes(), {"X-Vault-Token": running.token})
+            term = key_term()
             with urlopen(request, context=context, timeout=DEADLINE_S) as response:
                 assert (response.status, response.read()) == (204, b"")
-                return response.headers["X-Holdfast-Safety-Copy"]
+            eventually(lambda: key_term() > term, "the key rotation, which would conflict with another restore")
+            return response.headers["X-Holdfast-Safety-Copy"]
 
         assert restore("?skip_safety_copy=true") is None
         header = unquote(restore("") or "")
