@@ -118,11 +118,14 @@ def test_a_leader_that_cannot_audit_hands_leadership_on(running: Running, logs: 
     folder.rename(folder.with_name("away"))
     try:
         with running.client() as client:
-            # Each check writes: a node that is elected again steps down only when it fails to audit a request.
-            eventually(
-                lambda: client.kv.put("after", {"n": 1}) and running.cluster.leader() not in (None, before),
-                "another node takes the write and leads",
-            )
+
+            def another_node_leads() -> bool:
+                # A leader steps down only when it fails to audit a request. Unlike a secret, a policy reaches it.
+                client.logical.write("sys/policies/acl/after", {"policy": 'path "x" { capabilities = ["read"] }'})
+                return running.cluster.leader() not in (None, before)
+
+            eventually(another_node_leads, "another node takes the write and leads")
+            eventually(lambda: client.kv.put("after", {"n": 1}), "a secret is written")
     finally:
         folder.with_name("away").rename(folder)
     with running.client(before.api_address) as client:
