@@ -26,7 +26,7 @@ from holdfast.client.migration.vault import VaultSource
 from holdfast.common.default_policy import DEFAULT_TEXT
 from holdfast.proto.errors import NotFound
 
-PAGE = Path(__file__).parents[2] / "docs/getting-started/migrating.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/migration.md"
 POLICY = 'path "secret/data/web/*" {\n  capabilities = ["read"]\n}\n'
 
 

@@ -11,7 +11,7 @@ from support.command import Ended, carry_out
 
 from holdfast.client.scanning import files
 
-PAGE = Path(__file__).parents[3] / "docs/getting-started/migrating.md"
+PAGE = Path(__file__).parents[3] / "docs/reference/migration.md"
 VALUE = "Tr0ub4dor" + "-and-3"
 
 
