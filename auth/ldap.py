@@ -40,7 +40,6 @@ from holdfast.auth.common.settings import Settings
 from holdfast.common import insecure
 from holdfast.common.random_text import random_text
 from holdfast.core.plugin import (
-    Act,
     FeatureLevel,
     HandlerContext,
     Login,
@@ -48,6 +47,7 @@ from holdfast.core.plugin import (
     OperationSpec,
     PathSpec,
     Response,
+    SideEffect,
     StorageView,
     Text,
 )
@@ -58,7 +58,7 @@ from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_
 from holdfast.core.plugin.helpers.ldap import VAULT_DEFAULTS
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.records import save
-from holdfast.core.plugin.side_effects import ActContext, Threads
+from holdfast.core.plugin.side_effects import SideEffectContext, Threads
 from holdfast.proto.errors import FailedPrecondition
 
 _REFUSED = "invalid username or password, or login is not allowed from this address"
@@ -179,7 +179,7 @@ class LdapMethod:
         pending = _with_passwords(config, next_bindpass=password)
         save(view, "config", pending)
 
-        async def do(context: ActContext) -> None:
+        async def do(context: SideEffectContext) -> None:
             await self._threads(set_bind_password, pending.rotation_directory, context.until)
 
         async def record(view: StorageView) -> None:
@@ -187,11 +187,11 @@ class LdapMethod:
             if stored is not None and stored.directory.next_bindpass == password:
                 save(view, "config", _with_passwords(stored, bindpass=password, next_bindpass=""))
 
-        async def forget(view: StorageView) -> None:
+        async def discard_intent(view: StorageView) -> None:
             if await _SETTINGS.find(view) == pending:
                 save(view, "config", config)
 
-        return Response(act=Act(do=do, record=record, forget=forget))
+        return Response(act=SideEffect(do=do, record=record, forget=discard_intent))
 
 
 def _with_passwords(config: Config, **passwords: str) -> Config:

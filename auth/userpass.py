@@ -171,7 +171,7 @@ class _Users(Records[_User]):
         warnings = _advice(ctx.data["password"]) if has_password else (_NO_PASSWORD,)
         return msgspec.structs.replace(user, params=user.params.changed(ctx.data, aliases=_OLDER)), warnings
 
-    async def forget(self, ctx: HandlerContext, view: StorageView, record: _User) -> None:
+    async def delete_dependents(self, ctx: HandlerContext, view: StorageView, record: _User) -> None:
         if record.bcrypt_hash:
             view.delete(_bcrypt_index_path(_name(ctx), record))
 
@@ -237,7 +237,7 @@ def _pad_rejection(password: str, checked_bcrypt_hash: str, highest_cost: int) -
 
 async def _with_new_password(ctx: HandlerContext, view: StorageView, user: _User) -> _User:
     """Return the user with an Argon2id hash of the request's password, which replaces any imported hash."""
-    await _USERS.forget(ctx, view, user)
+    await _USERS.delete_dependents(ctx, view, user)
     hashed = await ctx.compute(passwords.make, ctx.data["password"], ctx.random_bytes(passwords.SALT_BYTES))
     return msgspec.structs.replace(user, password=hashed, bcrypt_hash="")
 
@@ -251,7 +251,7 @@ async def _with_credentials(ctx: HandlerContext, view: StorageView, user: _User)
             '"password" and "password_hash" cannot be supplied together: send only one', field="password_hash"
         )
     (await view.feature_level()).require(FeatureLevel.V0_3, "password_hash")
-    await _USERS.forget(ctx, view, user)
+    await _USERS.delete_dependents(ctx, view, user)
     user = msgspec.structs.replace(user, password=passwords.UNKNOWN, bcrypt_hash=ctx.data["password_hash"])
     view.put(_bcrypt_index_path(_name(ctx), user), b"")
     return user
@@ -261,7 +261,7 @@ async def _import_user(ctx: HandlerContext, view: StorageView) -> Response:
     if not ctx.data["password_hash"]:
         raise missing(_HASH, "password_hash")
     if (before := await _USERS.load(view, _name(ctx))) is not None:
-        await _USERS.forget(ctx, view, before)
+        await _USERS.delete_dependents(ctx, view, before)
     user, _ = await _USERS.build_record(ctx, view, None)
     _USERS.put(view, _name(ctx), user)
     return Response()

@@ -137,7 +137,7 @@ class CachedKv:
     def forget(self, path: str | None = None, *, mount: str = "secret") -> None:
         """Evict a secret, as after writing it, or everything if `path` is None. Reads in flight are not cached."""
         with self._lock:
-            self._entries.forget(path, mount)
+            self._entries.evict(path, mount)
 
     def _fetch(self, key: Key, generation: int, flight: Future[KvSecret]) -> None:
         requested_at = self._clock()
@@ -231,7 +231,7 @@ class AsyncCachedKv:
 
     def forget(self, path: str | None = None, *, mount: str = "secret") -> None:
         """Evict a secret, as after writing it, or everything if `path` is None. Reads in flight are not cached."""
-        self._entries.forget(path, mount)
+        self._entries.evict(path, mount)
 
     async def _fetch(self, key: Key, generation: int) -> KvSecret:
         requested_at = self._clock()

@@ -96,7 +96,7 @@ class Entries:
             self._kept.popitem(last=False)
         return True
 
-    def forget(self, path: str | None, mount: str) -> None:
+    def evict(self, path: str | None, mount: str) -> None:
         """Evict every version of a secret, or everything if `path` is None. Reads in flight will not be cached."""
         self.generation += 1
         if path is None:

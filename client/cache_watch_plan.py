@@ -105,9 +105,9 @@ class Coverage:
         elif event.kind is KvEventKind.RESYNCHRONIZE:
             lane.from_s = now
             for path in lane.paths:
-                self._entries.forget(path, lane.mount)
+                self._entries.evict(path, lane.mount)
         else:
-            self._entries.forget(event.path, lane.mount)
+            self._entries.evict(event.path, lane.mount)
         lane.revision, lane.contact_s = event.revision, now
         return replaced
 
@@ -121,7 +121,7 @@ class Coverage:
             self._refused_until = now + REFUSED_S
         elif error is not None and not isinstance(error, Unavailable):
             for path in lane.paths:
-                self._entries.forget(path, lane.mount)
+                self._entries.evict(path, lane.mount)
 
     def end(self) -> Sequence[Lane]:
         """Forget all watches, and return them for the caller to stop."""

@@ -79,7 +79,7 @@ class Core:
     barrier: returns the open barrier; raises Uninitialized or Sealed.
     submitter: sends batches to the leader. Without it, a follower forwards every write.
     main: given in a worker process (server/workers/DESIGN.md), to serve what needs the state of the whole node.
-    on_forget: called when the caches are cleared, so that worker processes clear theirs.
+    on_clear: called when the caches are cleared, so that worker processes clear theirs.
     """
 
     def __init__(
@@ -96,11 +96,11 @@ class Core:
         forwarder: Forwarder,
         submitter: Submitter | None = None,
         main: MainProcess | None = None,
-        on_forget: Callable[[], None] = lambda: None,
+        on_clear: Callable[[], None] = lambda: None,
     ) -> None:
         self._node_id, self._consensus, self._barrier, self._runtime = node_id, consensus, barrier, runtime
         self._plugins, self._guards, self._settings = plugins, guards, settings
-        self._on_forget = on_forget
+        self._on_clear = on_clear
         self._role = ClusterRole()
         self._in_flight = 0
         self._batch_tokens = BatchTokens(self._gate)
@@ -402,14 +402,14 @@ class Core:
         audit.create_key(txn.view(audit.AUDIT_PREFIX), self._runtime.random_bytes)
         return await self.create_root_token(txn)
 
-    def forget(self) -> None:
+    def clear_caches(self) -> None:
         """Clear all caches of decrypted data. Call this when the node is sealed or its state is replaced."""
-        self._cache.forget()
-        self._admission.forget()
-        self._actions.forget()
-        self._guards.lease_quotas.forget()
-        self._stages.logins.failures.forget()
-        self._on_forget()
+        self._cache.clear()
+        self._admission.clear_caches()
+        self._actions.clear_caches()
+        self._guards.lease_quotas.clear_caches()
+        self._stages.logins.failures.clear_all()
+        self._on_clear()
 
     @property
     def role(self) -> ClusterRole:
@@ -420,7 +420,7 @@ class Core:
         """Adopt a new replication role."""
         before, self._role = self._role, role
         if role.check_serving != before.check_serving:
-            self.forget()
+            self.clear_caches()
 
     def check_serving(self) -> None:
         """Raise Unavailable while this cluster serves no requests, as on a disaster recovery secondary."""
@@ -432,5 +432,5 @@ class Core:
         try:
             return self._barrier()
         except Unavailable:
-            self.forget()
+            self.clear_caches()
             raise

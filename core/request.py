@@ -144,10 +144,10 @@ class NewLease(msgspec.Struct, frozen=True, kw_only=True):
         return f"<NewLease ttl_s={self.ttl_s}>"
 
 
-class Act(Redacted, frozen=True, kw_only=True):
+class SideEffect(Redacted, frozen=True, kw_only=True):
     """An external side effect, run at most once by the leader after its intent is committed (`plugin/side_effects.py`).
 
-    do: performs the side effect. It receives an `ActContext`, raises on failure, and may return extra response fields.
+    do: performs it. It receives a `SideEffectContext`, raises on failure, and may return extra response fields.
     record: stores the result in the engine's view. May be called more than once.
     forget: removes the intent from the view when it is certain that nothing was done. May be called more than once.
     """
@@ -259,7 +259,7 @@ class StoredJson:
         return hash(self.text)
 
 
-class StoredMember(Redacted, frozen=True):
+class StoredField(Redacted, frozen=True):
     """The location, in the engine's view, of the `StoredJson` field of a read response. It makes the response
     cacheable.
 
@@ -316,9 +316,9 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     mount_type: str = ""
     derived: dict[Any, Any] | None = None
     stored_data: StoredJson | None = None
-    stored: StoredMember | None = None
+    stored: StoredField | None = None
     status: int = 0
-    act: Act | None = None
+    act: SideEffect | None = None
     audit_as_one_hash: bool = False
     auth_entry: Any = None
     follow_up: Any = None

@@ -23,7 +23,7 @@ from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.peer.tls import Kind, PeerTls
 from holdfast.cluster.raft.consensus import Consensus, Member, Role
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication.heirs import check_dr_secondaries_current
+from holdfast.cluster.replication.downstream import check_dr_secondaries_current
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
@@ -414,7 +414,7 @@ class Node:
             settings=core_settings(config),
             forwarder=forwarder,
             submitter=forwarder,
-            on_forget=self._workers.forget,
+            on_clear=self._workers.clear_caches,
         )
         self._watches = Watches(
             self._consensus,
@@ -577,7 +577,7 @@ class Node:
 
     def _state_replaced(self, keys_replaced: bool) -> None:  # noqa: FBT001 - a listener's form
         """Invalidate cached state after a restore or snapshot install, and seal if the keys were replaced."""
-        self._core.forget()
+        self._core.clear_caches()
         self._watches.disturbed()
         if keys_replaced:
             self._seal.seal(reason_for_sealing(self._raft.state))
@@ -794,8 +794,8 @@ class Node:
     def _seal_changed(self, status: SealStatus) -> None:
         if status.sealed:
             self._workers.sealed(status.last_seal_reason)
-            self._core.forget()
-            self._upkeep.forget()
+            self._core.clear_caches()
+            self._upkeep.clear_caches()
             self._watches.disturbed()
             if self._hsm is not None:
                 self._hsm.close()

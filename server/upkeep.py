@@ -84,9 +84,9 @@ class Upkeep:
             check_side_effects=replication.fence.check_side_effects,
         )
 
-    def forget(self) -> None:
+    def clear_caches(self) -> None:
         """Drop the decrypted mount and namespace tables. Call this when the node is sealed."""
-        self._index.forget()
+        self._index.clear()
 
     def loops(self, loop: Callable[..., LeaderLoop]) -> Sequence[LeaderLoop]:
         """Return the jobs. loop: creates a LeaderLoop from a name, a step and an optional `rest` function."""

@@ -100,7 +100,7 @@ class _EvictionQueue:
 class RecordCache:
     """The cache of one node.
 
-    Call `applied` on every apply, before its changes become visible. Call `forget` when the whole state is replaced or
+    Call `applied` on every apply, before its changes become visible. Call `clear` when the whole state is replaced or
     the keys are dropped.
 
     budget_bytes: the approximate limit on the memory of all cached values. The oldest value that was not used since the
@@ -231,13 +231,13 @@ class RecordCache:
         """The estimated memory of everything that is cached."""
         return self._core.size_bytes + self._engines.size_bytes + self._sealed_bytes
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Invalidate all values, including those in use or being computed."""
         self.applies += 1
         for watch in self._watches.values():
             watch.changed = True
         self._watches.clear()
-        self.folders.forget()
+        self.folders.clear()
         self._values.clear()
         self._candidates.clear()
         self._core, self._engines = _EvictionQueue(), _EvictionQueue()

@@ -66,7 +66,7 @@ class FolderCache:
                     if len(folder.touched) > TOUCHED_MAX:
                         del self._folders[parent]
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Drop all names."""
         self._folders.clear()
 

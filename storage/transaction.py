@@ -266,10 +266,10 @@ class Transaction:
         return result
 
     def read_mark(self) -> tuple[int, int, int]:
-        """Return a mark of the reads so far, for `forget_reads`."""
+        """Return a mark of the reads so far, for `discard_reads`."""
         return len(self._read), len(self._relied_on), len(self._listings)
 
-    def forget_reads(self, mark: tuple[int, int, int]) -> None:
+    def discard_reads(self, mark: tuple[int, int, int]) -> None:
         """Forget the reads since a mark, as `unchecked` does. No write that remains may depend on them."""
         while len(self._read) > mark[0]:
             self._read.popitem()

@@ -134,7 +134,7 @@ class _Roles(Records[Role]):
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:  # noqa: ARG002
         return _role_response(ctx, record)
 
-    async def forget(self, ctx: HandlerContext, view: StorageView, record: Role) -> None:  # noqa: ARG002
+    async def delete_dependents(self, ctx: HandlerContext, view: StorageView, record: Role) -> None:  # noqa: ARG002
         view.delete(f"owner/{record.uuid}")
         view.delete((await hashes(view)).role_id(record.role_id))
         for hashed in await secret_ids_of(view, record).list(f"secret/{record.uuid}/id", limit=DELETED_WITH_ROLE_MAX):

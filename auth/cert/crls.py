@@ -179,7 +179,7 @@ class _Lists(Records[CrlMetadata]):
         serials: dict[str, Any] = {number: {} for number in numbers}
         return {"cdp": place, "serials": serials, "fail_open": record.fail_open}
 
-    async def forget(self, ctx: HandlerContext, view: StorageView, record: CrlMetadata) -> None:  # noqa: ARG002
+    async def delete_dependents(self, ctx: HandlerContext, view: StorageView, record: CrlMetadata) -> None:  # noqa: ARG002
         view.delete(f"revoked/{self.named(ctx)}")
 
 

@@ -70,7 +70,7 @@ class Records(ABC, Generic[T]):
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: T) -> dict[str, Any]:
         """Return the response fields of a record, without secrets."""
 
-    async def forget(self, ctx: HandlerContext, view: StorageView, record: T) -> None:
+    async def delete_dependents(self, ctx: HandlerContext, view: StorageView, record: T) -> None:
         """Delete the data that belongs to a deleted record."""
 
     def grant_risks(self, record: T) -> Sequence[insecure.Risk]:
@@ -160,5 +160,5 @@ class Records(ABC, Generic[T]):
     async def _delete(self, ctx: HandlerContext, view: StorageView) -> Response:
         if (record := await self.load(view, self.named(ctx))) is not None:
             view.delete(f"{self.folder}/{self.named(ctx)}")
-            await self.forget(ctx, view, record)
+            await self.delete_dependents(ctx, view, record)
         return Response()

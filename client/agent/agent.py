@@ -445,7 +445,7 @@ class Agent:
             return
         auth = self._login.log_in(self._client_config if self._settings.skip_verify else None)
         self._client.token = str(auth["client_token"])
-        self._secrets.forget_leases()
+        self._secrets.clear_leases()
         self._schedule_renewal(auth)
         self._pending_sinks = list(self._settings.sinks)
         self._count("auth.success")
@@ -542,7 +542,7 @@ class Agent:
             try:
                 renderings.append(template.render())
             except IncompleteCertificate as incomplete:
-                self._secrets.forget_certificate(incomplete)
+                self._secrets.discard_certificate(incomplete)
                 return self._render_templates()  # earlier templates may have used that certificate
             except Unauthenticated:
                 raise

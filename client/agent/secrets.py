@@ -202,7 +202,7 @@ class Secrets:
         """The clock time at which a cached secret is next due to be renewed or read again."""
         return min((entry.due_s for entry in self._cache.values()), default=self._clock() + self._interval_s)
 
-    def forget_leases(self) -> None:
+    def clear_leases(self) -> None:
         """Evict all leased secrets, because their token was replaced and its leases expire with it."""
         self._cache = {
             key: entry for key, entry in self._cache.items() if not entry.lease_id and not entry.value.get("Auth")
@@ -235,7 +235,7 @@ class Secrets:
                 renewable=value["Renewable"],
             )
 
-    def forget_certificate(self, incomplete: IncompleteCertificate) -> None:
+    def discard_certificate(self, incomplete: IncompleteCertificate) -> None:
         """Evict a certificate that came from a destination file, so that a new one is issued."""
         self._cache = {key: entry for key, entry in self._cache.items() if entry.value is not incomplete.certificate}
 

@@ -74,7 +74,7 @@ class Contacts:
             self._sent = together if len(together) <= MEMBERS_MAX else contacts
             self._on_change()
 
-    def forget_sent(self) -> None:
+    def clear_sent(self) -> None:
         """Forget the member addresses that other nodes reported, once the local log is up to date and
         lists the leader.
         """
@@ -92,7 +92,7 @@ class Contacts:
             self._callers[node_id] = address
             self._on_change()
 
-    def forget_callers(self) -> None:
+    def clear_callers(self) -> None:
         """Stop dialling election candidates that the local log does not list as members, once a leader is known."""
         if self._callers:
             self._callers = {}

@@ -177,7 +177,7 @@ class Journal(LogEntries, JournalInterface):
         last_index = self.last_index
         self._cut(from_index)
         for index in range(from_index, last_index + 1):
-            self._forget(index)
+            self._evict(index)
         self.synced = min(self.synced, self.last_index)
         if self._in_flight is not None:
             self._in_flight = min(self._in_flight, self.last_index)
@@ -188,12 +188,12 @@ class Journal(LogEntries, JournalInterface):
         assert self._base.index < to_index <= min(self.synced, self.last_index), "only durable entries are trimmed"
         self.configurations.compact(to_index)
         for index in range(self._base.index + 1, to_index + 1):
-            self._forget(index)
+            self._evict(index)
         self._trim(to_index)
         self._puts[_CONFIGURATION] = msgspec.msgpack.encode(self.configurations.at(to_index))
         self._meta_changed = True
 
-    def _forget(self, index: int) -> None:
+    def _evict(self, index: int) -> None:
         key = _key(index)
         self._puts.pop(key, None)
         self._deletes[key] = None
@@ -273,7 +273,7 @@ class Journal(LogEntries, JournalInterface):
         assert restart is not None, "a restart is announced first"
         assert self._in_flight is None, "no sync is in progress"
         for entry in self._entries:
-            self._forget(entry.index)
+            self._evict(entry.index)
         self._begin_at(restart.at)
         self.synced = restart.at.index
         self._puts[_CONFIGURATION] = msgspec.msgpack.encode(restart.members)

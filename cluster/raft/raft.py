@@ -843,7 +843,7 @@ class Raft(Chassis):
         self._contact.reported(self.leader_contact_s - message.quorum_age_ms / 1000)
         if message.contacts:
             self._contacts.meet(dict(message.contacts))
-        self._contacts.forget_callers()
+        self._contacts.clear_callers()
         if message.commit > 1:
             self.log.note_founded()
         if message.owed and not self._matches_leader_to(message.owed):
@@ -863,7 +863,7 @@ class Raft(Chassis):
             self.log.mark_log_complete()
             _log.info("new_disk_brought_up_to_date", member=self.node_id, last_index=self.log.last_index)
         if not message.contacts and verdict.index >= message.commit and node_id in self.log.configurations.peers:
-            self._contacts.forget_sent()
+            self._contacts.clear_sent()
         self.commit = max(self.commit, min(message.commit, verdict.index))
         self._compactor.held_by_all(message.trim)
         # A heartbeat response reports only what is already durable, so reads and contact do not wait for the disk.
@@ -1086,7 +1086,7 @@ class Raft(Chassis):
             wake=self._wake,
             on_failure=self._sync_failed,
         )
-        self._contacts.forget_sent()
+        self._contacts.clear_sent()
 
     def _SyncObj__onBecomeLeader(self) -> None:  # noqa: N802
         """Replace pysyncobj's transition, omitting its next and match tables and its wall clock."""

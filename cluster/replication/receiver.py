@@ -283,7 +283,7 @@ class Receiver:
         self._reached = 0  # it may be a revision of another primary
         before = before or Bookmark(epoch="", usable=True, restored_at=self._raft.state.restored_at)
         if not before.held(self._raft.state.restored_at).behind:
-            await self._forget_replaced()
+            await self._delete_replaced()
         async for batch in own_revisions.rewriting_batches(self._raft.state, replication_state.mode):
             await self._propose(batch)
         await deletions.drop_overwritten(self._raft.state, self._propose)
@@ -291,14 +291,14 @@ class Receiver:
         copying = FullCopy(self._raft, primary, replication_state, self.progress, self.commit, before=before)
         bookmark = await copying.run()
         if bookmark.whole:
-            await self._forget_replaced()
+            await self._delete_replaced()
         _log.info("replication_copied", index=bookmark.index, records=self.progress.received)
 
     async def _apply_filter_change(self, primary: RemotePrimary, before: Bookmark, pulled: wire.Pulled) -> None:
         replication_state = self._state_tracker.following
         assert replication_state is not None
         self.progress.state = "copying"
-        await self._forget_replaced()
+        await self._delete_replaced()
         await deletions.drop_overwritten(self._raft.state, self._propose)
         copying = FullCopy(self._raft, primary, replication_state, self.progress, self.commit, before=before)
         await copying.apply_filter_change(before, pulled)
@@ -387,7 +387,7 @@ class Receiver:
                     await self.commit(pulled.changes, pulled.at, moved, timeline, top)
                     written_s = now_s
                     if moved.whole and not bookmark.whole:
-                        await self._forget_replaced()
+                        await self._delete_replaced()
                     progress.received += sum(len(c.puts) + len(c.deletes) for c in pulled.changes)
                     self._look_for_canary(pulled.changes)
                 self._advanced(moved.revision)
@@ -572,7 +572,7 @@ class Receiver:
         retained = Precondition(MARKER.key, revision)
         return replace(batch, puts=(*batch.puts, MARKER), preconditions=(*batch.preconditions, retained))
 
-    async def _forget_replaced(self) -> None:
+    async def _delete_replaced(self) -> None:
         """Delete the records that were saved to undo a full copy from the primary, now that the copy is complete."""
         while names := undo.names(self._raft.state):
             await self._propose(Batch(deletes=tuple(names)))

@@ -171,10 +171,10 @@ class Secondary(msgspec.Struct, frozen=True, kw_only=True):
     """A primary's record of a secondary.
 
     since_ms: when it joined, in Unix milliseconds.
-    heirs: its own DR secondaries, one of which may replace it.
+    downstream: its own DR secondaries, one of which may replace it.
     demote_only: it is a former primary that remains another cluster's DR secondary. It is listed until it is known to
         have stepped down.
-    former_heirs: the heirs that it had when it was activated again. They may only announce a promotion.
+    former_downstream: the DR secondaries that it had when it was activated again. They may only announce a promotion.
     """
 
     id: str
@@ -182,9 +182,9 @@ class Secondary(msgspec.Struct, frozen=True, kw_only=True):
     since_ms: int = 0
     mode: Mode = Mode.DR
     filter: Filter = Filter()
-    heirs: tuple[Site, ...] = ()
+    downstream: tuple[Site, ...] = msgspec.field(default=(), name="heirs")
     demote_only: bool = False
-    former_heirs: tuple[Site, ...] = ()
+    former_downstream: tuple[Site, ...] = ()
 
 
 def former_primary_id(site: Site) -> str:
@@ -305,7 +305,7 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
         following = self.following
         others = () if following is None else following.siblings
         entries = (*self.secondaries, *others)
-        sites = [site for entry in entries for site in (entry.site, *entry.heirs, *entry.former_heirs)]
+        sites = [site for entry in entries for site in (entry.site, *entry.downstream, *entry.former_downstream)]
         if following is not None and following.primary is not None:
             sites.append(following.primary)
         if following is not None and following.superseded is not None:

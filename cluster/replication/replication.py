@@ -331,7 +331,9 @@ class Replication:
             for secondary in replication_state.secondaries:
                 heard = self.source.heard.get(secondary.id)
                 if heard is not None:
-                    await self.transitions.apply_secondary_report(secondary.id, heard.report.site, heard.report.heirs)
+                    await self.transitions.apply_secondary_report(
+                        secondary.id, heard.report.site, heard.report.downstream
+                    )
             if (
                 replication_state.awaiting_secondary
                 and self.fence.alone_s() < replication_state.stop_writes_after_s / 2
@@ -353,8 +355,8 @@ class Replication:
 
     def _follows_secondary(self, site: Site) -> bool:
         """Return whether a secondary reports that `site` replicates from it."""
-        reports = (heard.report for heard in self.source.heard.values() if heard.report.heirs_revision)
-        return any(heir.cluster_id == site.cluster_id for report in reports for heir in report.heirs)
+        reports = (heard.report for heard in self.source.heard.values() if heard.report.downstream_revision)
+        return any(child.cluster_id == site.cluster_id for report in reports for child in report.downstream)
 
     async def _remind(self) -> float:
         """Announce the promotion to each former primary that does not report, even if it has acknowledged it before.

@@ -68,7 +68,7 @@ class Reporter:
         self._in_flight: dict[str, asyncio.Task[wire.Reported | None]] = {}
         self._last_s = runtime.monotonic()
         self._silent_until_s = float("-inf")
-        self._heirs_reached = self._heirs_next = _Checkpoint()
+        self._downstream_reached = self._downstream_next = _Checkpoint()
         self.released: wire.Released | None = None
         self.supported_level = 0
         """The highest feature level that this cluster and its own secondaries support; 0 while that is unknown."""
@@ -92,7 +92,7 @@ class Reporter:
             bookmark, progress = self._receiver.current, self._receiver.progress
             if bookmark is not None and (bookmark.forked or not bookmark.whole):
                 bookmark = None  # it is not in the primary's log, or a promotion would roll back to an earlier position
-            heirs = () if current is replication_state else tuple(one.site for one in current.secondaries)
+            downstream = () if current is replication_state else tuple(one.site for one in current.secondaries)
             report = wire.Report(
                 secondary=replication_state.secondary_id,
                 epochs=replication_state.epochs,
@@ -104,8 +104,8 @@ class Reporter:
                 canary=self._receiver.canary,
                 released=self.released,
                 supported_level=self.supported_level,
-                heirs=heirs,
-                heirs_revision=self._track_heirs(bookmark) if heirs else None,
+                downstream=downstream,
+                downstream_revision=self._track_downstream(bookmark) if downstream else None,
             )
             responses = await self._report_to_all(primary, report)
             newest = max(responses, key=lambda one: one.head, default=None)
@@ -113,7 +113,7 @@ class Reporter:
                 await self._on_reported(newest)
         return max(0.0, EVERY_S - (self._runtime.monotonic() - now_s))
 
-    def _track_heirs(self, bookmark: Bookmark | None) -> int:
+    def _track_downstream(self, bookmark: Bookmark | None) -> int:
         """Return how far this secondary's own DR secondaries have replicated, as a revision of the primary; 0 if
         unknown.
 
@@ -122,10 +122,10 @@ class Reporter:
         """
         if bookmark is None:
             return 0
-        if self._source.replicated_revision() >= self._heirs_next.own_revision:
-            self._heirs_reached = self._heirs_next
-            self._heirs_next = _Checkpoint(bookmark.epoch, bookmark.revision, self._raft.state.last_revision)
-        return self._heirs_reached.primary_revision if self._heirs_reached.epoch == bookmark.epoch else 0
+        if self._source.replicated_revision() >= self._downstream_next.own_revision:
+            self._downstream_reached = self._downstream_next
+            self._downstream_next = _Checkpoint(bookmark.epoch, bookmark.revision, self._raft.state.last_revision)
+        return self._downstream_reached.primary_revision if self._downstream_reached.epoch == bookmark.epoch else 0
 
     async def _report_to_all(self, primary: RemotePrimary, report: wire.Report) -> list[wire.Reported]:
         """Report to all nodes, and return the responses that arrive in time. A slow node is skipped until its request

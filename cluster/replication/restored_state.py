@@ -27,11 +27,11 @@ def without_revoked(earlier: ReplicationState, current: ReplicationState | None)
 
     def remaining(secondaries: tuple[Secondary, ...]) -> Iterator[Secondary]:
         for secondary in secondaries:
-            trusted = [site for site in (secondary.site, *secondary.heirs) if site.cluster_id in known]
+            trusted = [site for site in (secondary.site, *secondary.downstream) if site.cluster_id in known]
             if entry := next((entries[site.cluster_id] for site in trusted if site.cluster_id in entries), None):
                 yield entry
             elif secondary.site in trusted:  # it has been promoted since
-                yield replace(secondary, heirs=tuple(trusted[1:]), former_heirs=())
+                yield replace(secondary, downstream=tuple(trusted[1:]), former_downstream=())
 
     def restrict(part: ReplicationState, invitations: tuple[Invitation, ...]) -> ReplicationState:
         secondaries, superseded = tuple(remaining(part.secondaries)), part.superseded

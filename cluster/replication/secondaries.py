@@ -92,11 +92,11 @@ class Secondaries(ReplicationStateWriter):
 
     @reevaluated
     async def admit(
-        self, secret: bytes, public_key: bytes, site: Site, mode: Mode = Mode.DR, heir_ids: Collection[str] = ()
+        self, secret: bytes, public_key: bytes, site: Site, mode: Mode = Mode.DR, downstream_ids: Collection[str] = ()
     ) -> Secondary:
         """Consume a secondary activation token and register the secondary. Raises PermissionDenied.
 
-        heir_ids: the cluster IDs of its own secondaries. If it is registered already, those remain known.
+        downstream_ids: the cluster IDs of its own secondaries. If it is registered already, those remain known.
         """
         replication_state = self._primary()
         self._check_not_drill()
@@ -114,14 +114,16 @@ class Secondaries(ReplicationStateWriter):
                 f"the secondary token is for {invitation.mode.value} replication: enable a secondary of that mode"
             )
         replaced = [entry for entry in replication_state.secondaries if entry.site.cluster_id == site.cluster_id]
-        former_heirs = [heir for entry in replaced for heir in entry.heirs if heir.cluster_id in heir_ids]
+        former_downstream = [
+            child for entry in replaced for child in entry.downstream if child.cluster_id in downstream_ids
+        ]
         secondary = Secondary(
             id=invitation.id,
             site=site,
             since_ms=self._runtime.now_ms(),
             mode=invitation.mode,
             filter=invitation.filter,
-            former_heirs=(*former_heirs, *(heir for entry in replaced for heir in entry.former_heirs)),
+            former_downstream=(*former_downstream, *(child for entry in replaced for child in entry.former_downstream)),
         )
         invitations = tuple(entry for entry in replication_state.invitations if entry is not invitation)
         others = tuple(entry for entry in replication_state.secondaries if entry not in replaced)
@@ -143,7 +145,9 @@ class Secondaries(ReplicationStateWriter):
         holders: tuple[Secondary | Invitation, ...] = (*replication_state.secondaries, *replication_state.invitations)
         invitations += reserve_filters(entry for entry in holders if entry.id == name)
         revoked = (entry for entry in replication_state.secondaries if entry.id == name)
-        secondaries = _without_former_heirs(secondaries, (site for one in revoked for site in (one.site, *one.heirs)))
+        secondaries = _without_former_downstream(
+            secondaries, (site for one in revoked for site in (one.site, *one.downstream))
+        )
         announce_to = tuple(entry for entry in replication_state.announce_to if entry != name)
         await self._store(
             replace(replication_state, secondaries=secondaries, invitations=invitations, announce_to=announce_to), more
@@ -172,8 +176,8 @@ class Secondaries(ReplicationStateWriter):
         """Set how long this primary accepts writes without contact with its secondaries; 0 disables the limit."""
         return await self._store(replace(self._primary(), stop_writes_after_s=seconds))
 
-    async def apply_secondary_report(self, name: str, site: Site, heirs: tuple[Site, ...]) -> None:
-        """Store the node addresses and the DR secondaries (`heirs`) that the secondary `name` has reported.
+    async def apply_secondary_report(self, name: str, site: Site, downstream: tuple[Site, ...]) -> None:
+        """Store the node addresses and the DR secondaries that the secondary `name` has reported.
 
         The report is accepted from the registered cluster, or from one of its DR secondaries, which may have been
         promoted in its place. A report from any other cluster is ignored.
@@ -181,22 +185,26 @@ class Secondaries(ReplicationStateWriter):
         replication_state = self._primary()
         secondary = next((entry for entry in replication_state.secondaries if entry.id == name), None)
         if secondary is None or site.cluster_id not in {
-            entry.cluster_id for entry in (secondary.site, *secondary.heirs)
+            entry.cluster_id for entry in (secondary.site, *secondary.downstream)
         }:
             return
-        changed = replace(secondary, site=site, heirs=heirs)
+        changed = replace(secondary, site=site, downstream=downstream)
         if secondary.mode is Mode.PERFORMANCE:  # it still has those that it has not revoked
-            changed = replace(changed, former_heirs=())
+            changed = replace(changed, former_downstream=())
         if changed != secondary:
             secondaries = tuple(changed if entry is secondary else entry for entry in replication_state.secondaries)
-            await self._store(replace(replication_state, secondaries=_without_former_heirs(secondaries, heirs)))
+            await self._store(
+                replace(replication_state, secondaries=_without_former_downstream(secondaries, downstream))
+            )
 
 
-def _without_former_heirs(secondaries: Iterable[Secondary], sites: Iterable[Site]) -> tuple[Secondary, ...]:
-    """Return the secondaries without these clusters as former heirs, so that revoking such a cluster is complete."""
+def _without_former_downstream(secondaries: Iterable[Secondary], sites: Iterable[Site]) -> tuple[Secondary, ...]:
+    """Remove these clusters from every `former_downstream`, so that revoking such a cluster is complete."""
     ids = {site.cluster_id for site in sites}
     return tuple(
-        replace(entry, former_heirs=tuple(heir for heir in entry.former_heirs if heir.cluster_id not in ids))
+        replace(
+            entry, former_downstream=tuple(child for child in entry.former_downstream if child.cluster_id not in ids)
+        )
         for entry in secondaries
     )
 

@@ -289,7 +289,7 @@ class Source:
                 " replication status"
             )
         _, proven, authority = caller.rpartition("@")
-        sites = (secondary.site, *secondary.heirs)
+        sites = (secondary.site, *secondary.downstream)
         if proven and not any(authority in fingerprints(site.authority) for site in sites):
             raise FailedPrecondition(
                 "the secondary registered under this ID is another cluster, with a different CA: see the"
@@ -366,7 +366,7 @@ def check_secondary_level(supported_level: int, level: FeatureLevel) -> None:
 
 
 def _reached_revision(report: wire.Report) -> int:
-    return report.revision if report.heirs_revision is None else min(report.revision, report.heirs_revision)
+    return report.revision if report.downstream_revision is None else min(report.revision, report.downstream_revision)
 
 
 def _no_primary() -> FailedPrecondition:

@@ -83,7 +83,7 @@ class Transitions(Secondaries):
         following = self._state_tracker.following
         if following is not None and following.mode is mode and not self._state_tracker.whole:
             self._held(following, force=True)
-            await self.forget_primary(mode)
+            await self.detach_from_primary(mode)
         replication_state = self._state_tracker.current
         part = None if replication_state is None else replication_state.part(mode)
         if replication_state is None or part is None:
@@ -253,7 +253,7 @@ class Transitions(Secondaries):
         return await self._store(replication_state, replace(fence, puts=final_puts, deletes=deletes))
 
     @reevaluated
-    async def forget_primary(self, mode: Mode) -> ReplicationState:
+    async def detach_from_primary(self, mode: Mode) -> ReplicationState:
         """Detach this secondary from its primary. An unfinished full copy from the primary is undone."""
         async with self._promotion:
             self._secondary(mode)
@@ -580,7 +580,7 @@ class Transitions(Secondaries):
         )
         _log.warning("replication_kept_unsent", records=count)
 
-    async def forget_unsent(self) -> None:
+    async def discard_unsent(self) -> None:
         """Delete the unreplicated changes that this cluster saved when another cluster was promoted."""
         await self._commit(Batch(deletes=tuple(unsent.keys(self._raft.state))))
 

@@ -220,11 +220,11 @@ class Report(msgspec.Struct, frozen=True):
     """A secondary's status, sent to every node of its primary once per second.
 
     echo: the timestamp of the receiving node's last response, which dates the contact by the primary's clock.
-    heirs: the secondary's own DR secondaries.
+    downstream: the secondary's own DR secondaries.
     canary: the latest of the primary's latency probe writes that the secondary has.
     supported_level: the highest feature level that all its nodes and its own secondaries support; 0 if that is unknown.
         Release 0.2.0 omits it.
-    heirs_revision: the primary's revision that all its DR secondaries have reached; None if it has none, and from
+    downstream_revision: the primary's revision that all its DR secondaries have reached; None if it has none, and from
         0.2.0.
     """
 
@@ -236,11 +236,11 @@ class Report(msgspec.Struct, frozen=True):
     revision: Count
     lag_ms: int
     echo: float = 0.0
-    heirs: tuple[Site, ...] = ()
+    downstream: tuple[Site, ...] = msgspec.field(default=(), name="heirs")
     canary: Canary | None = None
     released: Released | None = None
     supported_level: int = FeatureLevel.V0_2.value
-    heirs_revision: Count | None = None
+    downstream_revision: Count | None = msgspec.field(default=None, name="heirs_revision")
 
 
 class Reported(msgspec.Struct, frozen=True):

@@ -45,7 +45,7 @@ class ShareCollector:
         """
         share = shares.decode(text)
         if self._progress is None or (self._nonce, self._progress.set_id) != (nonce, config.set_id):
-            self.forget()
+            self.reset()
             self._nonce = nonce
             self._progress = UnsealProgress(
                 set_id=config.set_id,
@@ -59,7 +59,7 @@ class ShareCollector:
         """Return how many shares were submitted for this nonce."""
         return self._progress.submitted if self._progress is not None and self._nonce == nonce else 0
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Drop all shares."""
         if self._progress is not None:
             self._progress.reset()

@@ -108,9 +108,9 @@ class GenerateRoot:
         self._protected_until_s = 0.0
         self._store = CeremonyStore(path, RootRecord, consensus=consensus, seal=seal, runtime=runtime, wait_s=wait_s)
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Discard the key shares submitted so far. The root token generation stays in progress."""
-        self._shares.forget()
+        self._shares.reset()
 
     async def status(self) -> RootStatus:
         """Return the status of the root token generation. Raises Sealed, NotLeader or NoLeader."""
@@ -172,7 +172,7 @@ class GenerateRoot:
                 )
             self._store.delete(view)
             await self._commit(view)
-            self.forget()
+            self.reset()
             view.record = None
             return self._status(view)
 

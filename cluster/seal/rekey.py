@@ -155,10 +155,10 @@ class Rekey:
         self._lock = asyncio.Lock()
         self._store = CeremonyStore(PATH, RekeyRecord, consensus=consensus, seal=seal, runtime=runtime, wait_s=wait_s)
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Discard the submitted shares, after losing leadership or being sealed. The ceremony continues."""
-        self._current.forget()
-        self._new.forget()
+        self._current.reset()
+        self._new.reset()
 
     async def status(self) -> RekeyStatus:
         """Return the status of the rekey. Raises Sealed, NotLeader or NoLeader."""
@@ -265,7 +265,7 @@ class Rekey:
                 check_nonce(nonce, record.nonce)
             self._store.delete(view)
             await self._commit(view)
-            self.forget()
+            self.reset()
             view.record = None
             return self._status(view)
 
@@ -293,7 +293,7 @@ class Rekey:
             view.record = msgspec.structs.replace(record, verification_nonce=self._nonce())
             self._store.put(view, view.record)
             await self._commit(view)
-            self._new.forget()
+            self._new.reset()
             return self._status(view)
 
     async def recover(self, nonce: str, root_key: bytes, *, deadline: float | None = None) -> NewShares:

@@ -96,7 +96,9 @@ class RootRotation:
         if replication_state.following is not None:
             raise FailedPrecondition("a secondary cannot rotate the root key: rotate it at the primary")
         self._check_secondaries()
-        sites = [site for secondary in replication_state.secondaries for site in (secondary.site, *secondary.heirs)]
+        sites = [
+            site for secondary in replication_state.secondaries for site in (secondary.site, *secondary.downstream)
+        ]
         shared = {public_key(key) for key in self._seal.barrier.keyring.linked_keys}
         for site in sites:
             name = site.name or site.cluster_id

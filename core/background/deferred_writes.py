@@ -97,7 +97,7 @@ class DeferredWrites:
         self._tables: Tables | None = None
         self._work = WorkSet[Scope](consensus)
         self._index = index or MountIndex(consensus, barrier)
-        self._index.on_forget(self._forget)
+        self._index.on_clear(self._clear)
 
     async def turn(self) -> float:
         """Send the primary one page of locally stored writes per mount and namespace. Runs on the leader."""
@@ -122,7 +122,7 @@ class DeferredWrites:
                 sent |= await self._commit(txn)
         return BUSY_S if sent else IDLE_S
 
-    def _forget(self) -> None:
+    def _clear(self) -> None:
         self._tables = None
         self._work.replace(())
 

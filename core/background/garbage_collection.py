@@ -63,7 +63,7 @@ class GarbageCollector:
         self._clean: Tables | None = None
         """On a secondary: the namespace and mount tables as of the last scan that found no local data left to delete.
         """
-        index.on_forget(self._forget)
+        index.on_clear(self._clear)
         self._removed_mounts = removed_mounts
         self._removed_at: dict[str, int] = {}
         self._removed_at_primary: set[str] = set()
@@ -121,7 +121,7 @@ class GarbageCollector:
         self._clean = tables if clean else None
         return False
 
-    def _forget(self) -> None:
+    def _clear(self) -> None:
         self._clean = None
 
     async def _revoke_leases_of_removed(self, txn: Transaction) -> None:

@@ -81,7 +81,7 @@ class Housekeeper:
         """Do one step of due work on the leader. Return whether more may be ready. After an error, no work is lost."""
         term = self._consensus.leader_term()
         if not term:
-            self._index.forget()
+            self._index.clear()
             return False
         if term != self._term:  # the previous leader may have deleted a mount without sweeping
             self._term, self._cursor, self._sweep_due_s = term, _BEGINNING, self._runtime.monotonic()

@@ -51,11 +51,11 @@ class MountIndex:
         self._dependents: list[Callable[[], None]] = []
         consensus.subscribe(self._applied)
 
-    def on_forget(self, callback: Callable[[], None]) -> None:
+    def on_clear(self, callback: Callable[[], None]) -> None:
         """Register a function that drops what a job has derived from the stored state."""
         self._dependents.append(callback)
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Drop the tables and all that jobs have derived from them. Call this when the node is sealed."""
         self._epoch = self._tables = None
         self._keys, self._watched, self._changed = {}, set(), set()
@@ -69,7 +69,7 @@ class MountIndex:
                 while True:
                     epoch = await self._current_epoch()
                     if epoch != self._epoch:
-                        self.forget()
+                        self.clear()
                         self._epoch = epoch
                     if self._tables is not None and not self._changed:
                         return self._tables
@@ -78,7 +78,7 @@ class MountIndex:
                         self._tables = tables
                         return tables
             except BaseException:
-                self.forget()
+                self.clear()
                 raise
 
     async def _current_epoch(self) -> object:

@@ -104,7 +104,7 @@ class PeriodicWork:
         self._tasks_of: tuple[Tables, bool] | None = None
         self._work = WorkSet[str](consensus)
         self._index = index or MountIndex(consensus, barrier)
-        self._index.on_forget(self._forget)
+        self._index.on_clear(self._clear)
 
     async def turn(self) -> float:
         """Run one step of the leader's loop over periodic engine tasks, and return the pause before the next."""
@@ -116,7 +116,7 @@ class PeriodicWork:
         Raises Fatal and node-level errors such as Sealed. An engine's errors are only logged.
         """
         if not self._working or not self._consensus.leader_term():
-            self._forget()
+            self._clear()
             return False
         if not await is_activated(Transaction(self._consensus, self._barrier())):
             return False  # Vault or the original cluster may still be running the same rotations
@@ -133,7 +133,7 @@ class PeriodicWork:
         name = "periodic" if mount.local or not self._secondary() else "periodic_local"
         return getattr(self._working.get((mount.kind, mount.type)), name, None)
 
-    def _forget(self) -> None:
+    def _clear(self) -> None:
         self._tasks, self._tasks_of, self._schedules = {}, None, {}
         self._due.clear()
         self._work.replace(())

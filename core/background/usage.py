@@ -90,7 +90,7 @@ class UsageSurvey:
         self._latest: Usage | None = None
         self._term = 0
         self._due_s = 0.0
-        index.on_forget(self._forget)
+        index.on_clear(self._clear)
 
     @property
     def latest(self) -> Usage | None:
@@ -107,7 +107,7 @@ class UsageSurvey:
             self._latest, self._term, self._due_s = usage, term, self._runtime.monotonic() + self._interval_s
         return IDLE_S
 
-    def _forget(self) -> None:
+    def _clear(self) -> None:
         self._latest = None
 
     async def _survey(self) -> Usage:

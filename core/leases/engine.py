@@ -164,7 +164,7 @@ class LeasesEngine:
         entry = await _require(ctx, view)
         if entry.state is not LeaseState.HELD:
             raise FailedPrecondition("the lease is being revoked: request a new secret")
-        if entry.acting_until is not None:
+        if entry.unconfirmed_until is not None:
             raise FailedPrecondition("the lease's secret is still being created: retry shortly")
         if not entry.renewable:
             raise FailedPrecondition("the lease is not renewable: request a new secret")

@@ -42,8 +42,8 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
     tries: the number of failed revocation attempts.
     problem: the error class of the last failure.
     force: remove the lease even if the engine fails.
-    acting_until: while the side effect that creates the secret is unconfirmed, the latest time at which it can take
-        effect (see `plugin/side_effects.py`). Until it is confirmed, the lease has a short provisional TTL.
+    unconfirmed_until: while the side effect that creates the secret is unconfirmed, the latest time at which it can
+        take effect (see `plugin/side_effects.py`). Until it is confirmed, the lease has a short provisional TTL.
     """
 
     id: str
@@ -69,7 +69,7 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
     problem: str = ""
     force: bool = False
     generation: int = 0
-    acting_until: datetime | None = None
+    unconfirmed_until: datetime | None = msgspec.field(default=None, name="acting_until")
     format: int = FORMAT
 
     @property

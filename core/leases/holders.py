@@ -33,7 +33,7 @@ class Holders:
         if not entry.token:
             return False, entry.token_ends
         token = await load_valid_token(self._txn.view(entry.tokens), entry.token, self._now, mounted)
-        return (True, None) if token is None else (False, earlier(token.ends, entry.token_ends))
+        return (True, None) if token is None else (False, earlier(token.expires_at, entry.token_ends))
 
     async def _auth_methods(self, tokens: str) -> frozenset[str]:
         """Return the auth method UUIDs of the namespace with this token prefix; empty if the namespace was deleted."""

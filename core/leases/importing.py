@@ -109,7 +109,7 @@ async def _build_entry(
     if owner is None:  # a lease ends with its token
         ends = ctx.now if lease["token"] else None
         return schedule_check(msgspec.structs.replace(entry, token_ends=ends), ends)
-    return schedule_check(entry, owner.ends)
+    return schedule_check(entry, owner.expires_at)
 
 
 async def _find_owner(txn: Transaction, token: str, now: datetime) -> AuthenticatedToken | None:
@@ -118,7 +118,7 @@ async def _find_owner(txn: Transaction, token: str, now: datetime) -> Authentica
     table = await find_mount_table(txn, scope)
     mounted = frozenset[str]() if table is None else table.auth_uuids
     owner = await tokens.authenticate(txn.view(tokens_prefix(scope)), token, mounted=mounted, scope=scope)
-    return owner if owner is not None and owner.ends > now else None
+    return owner if owner is not None and owner.expires_at > now else None
 
 
 def _seconds_between(start: datetime, end: datetime) -> int:

@@ -236,10 +236,10 @@ def finish_revocation(view: StorageView, entry: LeaseEntry, now: datetime) -> No
 
     That can happen when the call that creates the credential in the external system was never confirmed.
     """
-    if entry.acting_until is None or now >= entry.acting_until:
+    if entry.unconfirmed_until is None or now >= entry.unconfirmed_until:
         store.remove(view, entry)
     else:
-        changes = {"state": LeaseState.REVOKING, "due": entry.acting_until, "tries": 0, "problem": ""}
+        changes = {"state": LeaseState.REVOKING, "due": entry.unconfirmed_until, "tries": 0, "problem": ""}
         store.change(view, entry, msgspec.structs.replace(entry, **changes))
 
 

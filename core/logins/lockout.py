@@ -122,7 +122,7 @@ class FailedLogins:
         """Reset a name's count, after a successful login or a stored lock."""
         self._counts.pop(_key(accessor, alias), None)
 
-    def forget(self) -> None:
+    def clear_all(self) -> None:
         """Reset all counts of failed logins."""
         self._counts.clear()
         self._guesses.clear()

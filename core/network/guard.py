@@ -125,9 +125,9 @@ class NetworkGuard:
             self._note(call, *staged, "staged", now)
         return True
 
-    def forget(self) -> None:
+    def clear_caches(self) -> None:
         """Clear this node's counts of the requests that network rules denied or would deny."""
-        self.report.forget()
+        self.report.clear()
 
     def _is_exempt(self, call: Call, name: str, scope: Scope, now: datetime, *, report: bool) -> bool:
         """Return whether break-glass access overrides a rule that denies the request."""

@@ -81,7 +81,7 @@ class Report:
             if of == namespace
         ]
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Clear the counts of the requests that network rules denied or would deny."""
         self._entries.clear()
 

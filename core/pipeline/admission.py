@@ -92,10 +92,10 @@ class Admission:
         self._network = network
         self._runtime = runtime
 
-    def forget(self) -> None:
+    def clear_caches(self) -> None:
         """Clear all caches of decrypted data."""
-        self._policy.forget()
-        self._network.forget()
+        self._policy.clear_caches()
+        self._network.clear_caches()
 
     async def identify(self, call: Call, txn: Transaction) -> AuthenticatedToken:
         """Authenticate the caller and set `call.namespace_path` to the request's namespace.

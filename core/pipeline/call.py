@@ -18,9 +18,9 @@ from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.idempotency import Recorder, fingerprint
 from holdfast.core.plugin import HandlerContext
-from holdfast.core.plugin.side_effects import ActContext
+from holdfast.core.plugin.side_effects import SideEffectContext
 from holdfast.core.quotas.lease_counts import LeaseReservation
-from holdfast.core.request import Act, Operation, Request, Response
+from holdfast.core.request import Operation, Request, Response, SideEffect
 from holdfast.core.tokens import AuthenticatedToken
 from holdfast.proto.errors import HoldfastError
 from holdfast.storage.barrier import Barrier
@@ -110,10 +110,10 @@ class Intent(Redacted, frozen=True):
     wrap: wraps the final response, if wrapping was requested.
     """
 
-    act: Act
+    act: SideEffect
     admitted: Admitted
     lease: str
-    context: ActContext
+    context: SideEffectContext
     wrap: Callable[[Transaction, Response], Awaitable[Response]] | None = None
 
 

@@ -126,7 +126,7 @@ class CallerDelegate:
 
         def discard(error: HoldfastError | None = None) -> None:
             undo(error)
-            self._txn.forget_reads(reads)
+            self._txn.discard_reads(reads)
 
         self._last = None
         try:

@@ -395,7 +395,7 @@ class ActionRunner:
             )
         self._unauthenticated.append((now, host))
 
-    def forget(self) -> None:
+    def clear_caches(self) -> None:
         """Clear the cached responses. Call this when the node is sealed."""
         for key in [key for key, task in self._begun.items() if task.done()]:
             del self._begun[key]

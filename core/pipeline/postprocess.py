@@ -47,10 +47,12 @@ REF_BYTES = 18
 """The number of random bytes in a lease id."""
 
 
-async def register(txn: Transaction, admitted: Admitted, lease: NewLease, *, acting: bool = False) -> LeaseEntry:
+async def register(
+    txn: Transaction, admitted: Admitted, lease: NewLease, *, is_unconfirmed: bool = False
+) -> LeaseEntry:
     """Store the lease that a response requests.
 
-    acting: the secret has yet to be created by a side effect, so the lease expires soon unless it is confirmed.
+    is_unconfirmed: the secret has yet to be created by a side effect, so the lease expires soon unless it is confirmed.
 
     Raises FailedPrecondition for a system mount, and Unauthenticated if the token is no longer valid.
     """
@@ -69,12 +71,12 @@ async def register(txn: Transaction, admitted: Admitted, lease: NewLease, *, act
         valid_token = await load_valid_token(txn.view(tokens), token, ctx.now, ctx.auth_mounts)
         if valid_token is None:
             raise Unauthenticated("the token is no longer valid: log in again and send the new token")
-        ends = earlier(own_end, valid_token.ends)
+        ends = earlier(own_end, valid_token.expires_at)
     name = base64.urlsafe_b64encode(ctx.random_bytes(REF_BYTES)).decode()
     entry = LeaseEntry(
         id=f"{ctx.scope.path}{route.mount_path}{route.path}/{name}",
         issued=ctx.now,
-        ttl_s=min(ttl_s, CONFIRMED_S) if acting else ttl_s,
+        ttl_s=min(ttl_s, CONFIRMED_S) if is_unconfirmed else ttl_s,
         first_ttl_s=ttl_s,
         max_ttl_s=max_ttl_s,
         due=ctx.now,
@@ -89,7 +91,7 @@ async def register(txn: Transaction, admitted: Admitted, lease: NewLease, *, act
         auth_mount=own_mount,
         renewable=lease.renewable,
         private=private_bytes(lease),
-        acting_until=next_slot(ctx.now + timedelta(seconds=LATE_S)) if acting else None,
+        unconfirmed_until=next_slot(ctx.now + timedelta(seconds=LATE_S)) if is_unconfirmed else None,
         generation=await revocation_jobs.generation(txn.view(LEASES_PREFIX)),
     )
     store.add(txn.view(LEASES_PREFIX), schedule_check(entry, ends))
@@ -139,7 +141,7 @@ class Postprocessor:
                 return Evaluated(response)  # no token yet, so nothing to wrap
         if response.lease is not None:
             await self._reserve_lease(write, admitted)
-            entry = await register(txn, admitted, response.lease, acting=act is not None)
+            entry = await register(txn, admitted, response.lease, is_unconfirmed=act is not None)
             response = msgspec.structs.replace(
                 response,
                 lease=None,

@@ -27,12 +27,12 @@ from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.failures import attribute_to_mount
-from holdfast.core.plugin.side_effects import ACT_S, ActContext, NothingDone
-from holdfast.core.request import Act, Response
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, NothingDone, SideEffectContext
+from holdfast.core.request import Response, SideEffect
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, Overloaded, Unavailable
 from holdfast.storage.transaction import Transaction
 
-ACTS_MAX, ACTS_MAX_MOUNT = 256, 64
+SIDE_EFFECTS_MAX, SIDE_EFFECTS_MAX_MOUNT = 256, 64
 """The limits on concurrent side effects, in total and per mount."""
 
 SLOW_S = 1.0
@@ -58,19 +58,19 @@ class SideEffectRunner:
         self._running = Counter[str]()
         self._in_progress: dict[tuple[bytes, int], asyncio.Task[Response]] = {}
 
-    def intended(self, act: Act, admitted: Admitted, lease: LeaseEntry | None) -> Intent:
+    def intended(self, act: SideEffect, admitted: Admitted, lease: LeaseEntry | None) -> Intent:
         """Return the description of a pending change to an external system and of its lease."""
         mount = admitted.route.mount
         if mount is None:
             raise FailedPrecondition("only mounted engines can have external side effects")
-        if self._running[mount.uuid] >= ACTS_MAX_MOUNT or self._running.total() >= ACTS_MAX:
+        if self._running[mount.uuid] >= SIDE_EFFECTS_MAX_MOUNT or self._running.total() >= SIDE_EFFECTS_MAX:
             raise Overloaded("too many requests are waiting for this mount's external system: retry shortly")
         self._check_side_effects()
-        until = Deadline(ACT_S)
+        until = Deadline(SIDE_EFFECT_S)
         if lease is None:
-            return Intent(act, admitted, "", ActContext(until))
+            return Intent(act, admitted, "", SideEffectContext(until))
         ends = lease.issued + timedelta(seconds=lease.first_ttl_s)
-        return Intent(act, admitted, lease.id, ActContext(until, ends))
+        return Intent(act, admitted, lease.id, SideEffectContext(until, ends))
 
     async def earlier(self, call: Call) -> None:
         """Wait for the side effect of an earlier attempt with the same request id, whose result also serves this retry.
@@ -97,7 +97,7 @@ class SideEffectRunner:
         if request_id is None or call.own_id:
             return await self._act(call, intent, response)
         call.deadline.sent = True
-        own = Call(call.request, Deadline(2 * ACT_S), call.trail)
+        own = Call(call.request, Deadline(2 * SIDE_EFFECT_S), call.trail)
         task = asyncio.create_task(self._act(own, intent, response))
         key = (request_id.client, request_id.sequence)
         self._in_progress[key] = task
@@ -182,7 +182,7 @@ class SideEffectRunner:
         view, now = txn.view(LEASES_PREFIX), self._runtime.now()
         entry = await _load_unconfirmed(txn, intent)
         if entry is not None:
-            confirmed = msgspec.structs.replace(entry, ttl_s=entry.first_ttl_s, acting_until=None)
+            confirmed = msgspec.structs.replace(entry, ttl_s=entry.first_ttl_s, unconfirmed_until=None)
             ended, ends = await Holders(txn, now).ends(entry)
             if not ended:
                 store.change(view, entry, schedule_check(confirmed, ends))
@@ -227,5 +227,5 @@ async def _load_unconfirmed(txn: Transaction, intent: Intent) -> LeaseEntry | No
     if not intent.lease:
         return None
     entry = await store.load(txn.view(LEASES_PREFIX), intent.lease)
-    held = entry is not None and entry.state is LeaseState.HELD and entry.acting_until is not None
+    held = entry is not None and entry.state is LeaseState.HELD and entry.unconfirmed_until is not None
     return entry if held else None

@@ -28,15 +28,15 @@ from holdfast.core.plugin.fields import (
     Texts,
 )
 from holdfast.core.request import (
-    Act,
     Login,
     NewLease,
     Operation,
     RawBody,
     Response,
+    SideEffect,
     SingleUse,
+    StoredField,
     StoredJson,
-    StoredMember,
     TokenType,
 )
 from holdfast.storage.decoding import MALFORMED
@@ -69,11 +69,16 @@ __all__ = [
     "RawBody",
     "Redacted",
     "Response",
+    "SideEffect",
     "SingleUse",
     "StorageView",
+    "StoredField",
     "StoredJson",
     "StoredMember",
     "Text",
     "Texts",
     "TokenType",
 ]
+
+Act, StoredMember = SideEffect, StoredField
+"""The names in releases up to 0.3.0."""

@@ -1,12 +1,12 @@
-"""External side effects ("acts"): how a request changes a system outside the transaction, such as a database's users.
+"""External side effects: how a request changes a system outside the transaction, such as a database's users.
 
 A handler may run more than once, so it must not change external systems. Instead it stores its intent and returns
-`Response(act=Act(...))`. The leader then runs these steps once:
+`Response(act=SideEffect(...))`. The leader then runs these steps once:
 
 1. It commits the intent: the handler's writes and the requested lease. That lease expires within CONFIRMED_S, and its
 revocation calls the engine's `revoke`, whether or not the side effect ran.
-2. It calls `Act.do`, with a deadline that counts from the intent.
-3. In one write, `Act.record` stores the result and the lease gets its real TTL. Then the client gets the response.
+2. It calls `SideEffect.do`, with a deadline that counts from the intent.
+3. In one write, `SideEffect.record` stores the result and the lease gets its real TTL. The client gets the response.
 
 After a crash at any point, everything that was created therefore has a lease. Put the external object's name in
 `NewLease.private`, so that `revoke` knows what may exist. An intent without a lease is stored in the engine's records,
@@ -27,17 +27,20 @@ from datetime import datetime
 from typing import Any, TypeVar
 
 from holdfast.core.pipeline.deadline import Deadline
-from holdfast.core.request import Act
+from holdfast.core.request import SideEffect
 from holdfast.proto.errors import HoldfastError
 
 __all__ = [
     "ACT_S",
     "CONFIRMED_S",
     "LATE_S",
+    "SIDE_EFFECT_S",
     "Act",
     "ActContext",
     "Deadline",
     "NothingDone",
+    "SideEffect",
+    "SideEffectContext",
     "Threads",
     "attempt_all",
     "in_order",
@@ -45,7 +48,7 @@ __all__ = [
 
 T = TypeVar("T")
 
-ACT_S = 15.0
+SIDE_EFFECT_S = 15.0
 """The timeout of a side effect, in seconds."""
 
 CONFIRMED_S = 30
@@ -54,14 +57,14 @@ CONFIRMED_S = 30
 LATE_S = 60
 """The latest time at which a change to an external system may take effect, in seconds after its intent is stored.
 
-It is the call's timeout (ACT_S), the same again for the external system to drop a silent node, and a margin for clock
-skew.
+It is SIDE_EFFECT_S, the same again for the external system to drop a silent node, and a margin for
+clock skew.
 """
 
 
 @dataclass(frozen=True)
-class ActContext:
-    """The argument of `Act.do`.
+class SideEffectContext:
+    """The argument of `SideEffect.do`.
 
     until: the deadline. Check it immediately before each external call.
     lease_ends: when the response's lease expires unless it is renewed.
@@ -71,10 +74,14 @@ class ActContext:
     lease_ends: datetime | None = None
 
 
+Act, ActContext, ACT_S = SideEffect, SideEffectContext, SIDE_EFFECT_S
+"""The names in releases up to 0.3.0."""
+
+
 class NothingDone(Exception):
     """Raised by a side effect that certainly changed nothing, for example because it could not connect.
 
-    The lease is deleted without calling `revoke`, and `Act.forget` is called. error: the error for the client.
+    The lease is deleted without calling `revoke`, and `SideEffect.forget` is called. error: the error for the client.
     """
 
     def __init__(self, error: HoldfastError) -> None:
@@ -127,6 +134,6 @@ class Threads:
     async def undo(self, function: Callable[..., T], /, *args: Any) -> T:
         """Run a function that undoes a side effect at revocation. It receives a deadline as its last argument."""
         try:
-            return await self(function, *args, Deadline(ACT_S))
+            return await self(function, *args, Deadline(SIDE_EFFECT_S))
         except NothingDone as nothing:
             raise nothing.error from None

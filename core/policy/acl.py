@@ -39,7 +39,7 @@ class Policy(Protocol):
         """
         ...
 
-    def forget(self) -> None:
+    def clear_caches(self) -> None:
         """Clear all cached data."""
         ...
 

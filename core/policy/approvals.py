@@ -142,7 +142,7 @@ async def requester_token(
         entry = await entry_at(view, waiting.token)
         ends = now if entry is None else await effective_expiration(view, entry, mounted)
         if entry is not None and ends > now and address_allowed(entry, remote_address):
-            return AuthenticatedToken(waiting.token, entry, scope, ends=ends)
+            return AuthenticatedToken(waiting.token, entry, scope, expires_at=ends)
     raise FailedPrecondition(
         "the requester's token has expired, was revoked or cannot be used from this address: send the original"
         " request again"

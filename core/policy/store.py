@@ -203,7 +203,7 @@ class StoredPolicies:
             async with self._in_thread:
                 yield asyncio.to_thread
 
-    def forget(self) -> None:
+    def clear_caches(self) -> None:
         """Drop the compiled policies.
 
         The cache is replaced instead of cleared, so a compilation that is still running in a thread stores its result

@@ -131,7 +131,7 @@ class LeaseCounts:
         count.tally.counted = leases - count.before
         count.tally.again_at_s = again_at_s
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Drop the cached lease counts of all quotas. Reservations in flight are retained."""
         self._tallies.clear()
 
@@ -139,6 +139,6 @@ class LeaseCounts:
         tally = self._tallies.get(target)
         if tally is None:
             if len(self._tallies) >= TALLIES_MAX:
-                self.forget()
+                self.clear()
             tally = self._tallies[target] = _Tally()
         return tally

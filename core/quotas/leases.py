@@ -105,11 +105,11 @@ class LeaseQuotas:
             rules = await self._rules.get(rules_path(scope), self._barrier())
             return await self._count_stored(rules.place(scope, name))
 
-    def forget(self) -> None:
+    def clear_caches(self) -> None:
         """Clear the cached quota rules and lease counts, since the stored state may have been replaced."""
-        self._rules.forget()
-        self._namespaces.forget()
-        self._tallies.forget()
+        self._rules.clear()
+        self._namespaces.clear()
+        self._tallies.clear()
 
     async def _applicable(self, path: str, scope: Scope) -> list[tuple[QuotaTarget, str, Scope, LeaseCount]]:
         """Return the quotas that apply to a lease: at most one per namespace, from the root down."""
@@ -132,7 +132,7 @@ class LeaseQuotas:
             raise NotLeader("this node is not the leader", details={"leader_id": self._consensus.leader_id()})
         if term != self._term:
             self._term = term
-            self._tallies.forget()
+            self._tallies.clear()
 
     async def _await_count(self, target: QuotaTarget) -> None:
         """Wait for a count. Concurrent callers share it, and it finishes even if they are cancelled."""

@@ -49,7 +49,7 @@ class _Bucket:
         wait = missing * self.limit.interval_s / self.limit.rate if missing > 1e-9 else 0.0
         return max(wait, self.blocked_until - now, 0.0)
 
-    def forgettable(self, now: float) -> bool:
+    def is_evictable(self, now: float) -> bool:
         """Return whether the bucket is equivalent to a new one."""
         full_s = max(1.0, self.limit.rate) * self.limit.interval_s / self.limit.rate
         return now - self.used_at >= full_s and now >= self.blocked_until
@@ -101,7 +101,7 @@ class Buckets:
         bucket = self._kept.get(key)
         if bucket is None and len(self._kept) >= self._kept_max:
             oldest = next(iter(self._kept.values()))
-            if oldest.forgettable(now):
+            if oldest.is_evictable(now):
                 self._kept.popitem(last=False)
             else:
                 return self._shared_bucket(key, limit, now)

@@ -257,7 +257,7 @@ class DecisionCache:
         if not request.token:
             return _NO_SESSION
         session: Session | None = lookup(self.token_key(request.token))
-        if session is None or session.token.ends <= now:
+        if session is None or session.token.expires_at <= now:
             return None
         entry = session.token.entry
         if entry.num_uses or (entry.bound_cidrs and not address_allowed(entry, request.remote_address)):

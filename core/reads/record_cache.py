@@ -40,7 +40,7 @@ class CachedRecords(Generic[T]):
             self._values[path] = revision, value
         return value
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Clear the cache."""
         self._values.clear()
         self._generation += 1

@@ -91,7 +91,7 @@ class BatchTokens:
         return (
             None
             if entry is None
-            else AuthenticatedToken("", entry, scope, ends=await effective_expiration(view, entry, mounted))
+            else AuthenticatedToken("", entry, scope, expires_at=await effective_expiration(view, entry, mounted))
         )
 
     async def known(
@@ -99,7 +99,7 @@ class BatchTokens:
     ) -> AuthenticatedToken | None:
         """Return a valid batch token of a namespace, or None if it is invalid or has expired."""
         known = await self.authenticate(view, token, mounted=mounted, scope=scope)
-        return None if known is None or known.ends <= now else known
+        return None if known is None or known.expires_at <= now else known
 
     async def _decrypt(self, token: str, scope: Scope) -> TokenEntry | None:
         if len(token) > BATCH_CHARS_MAX:

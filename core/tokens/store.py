@@ -82,14 +82,14 @@ class AuthenticatedToken:
     """An authenticated token, with its storage hash and its namespace.
 
     identity: the policies from its entity; None if it has no entity or they were not loaded.
-    ends: the earliest expiration of the token and its ancestors.
+    expires_at: the earliest expiration of the token and its ancestors.
     """
 
     hash: str
     entry: TokenEntry
     scope: Scope = ROOT
     identity: EntityPolicies | None = None
-    ends: datetime = NEVER
+    expires_at: datetime = NEVER
 
     @cached_property
     def policies(self) -> tuple[str, ...]:
@@ -191,7 +191,7 @@ def check(known: AuthenticatedToken | None, *, now: datetime, remote_address: st
 
     remote_address: "host:port", or "" if unknown, which matches no bound CIDR.
     """
-    if known is None or known.ends <= now or not address_allowed(known.entry, remote_address):
+    if known is None or known.expires_at <= now or not address_allowed(known.entry, remote_address):
         raise Unauthenticated(INVALID_TOKEN_MESSAGE)
     return known
 
@@ -211,7 +211,7 @@ async def authenticate(
     if record is None:
         return None
     entry = decode(record)
-    return AuthenticatedToken(token_hash, entry, scope, ends=await effective_expiration(view, entry, mounted))
+    return AuthenticatedToken(token_hash, entry, scope, expires_at=await effective_expiration(view, entry, mounted))
 
 
 async def by_accessor(

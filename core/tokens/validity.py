@@ -13,10 +13,10 @@ from holdfast.core.tokens.entries import TokenEntry
 
 @dataclass(frozen=True)
 class ValidToken:
-    """A valid token. ends: its effective expiration, absent renewals; None if it never expires."""
+    """A valid token. expires_at: its effective expiration, absent renewals; None if it never expires."""
 
     entry: TokenEntry
-    ends: datetime | None
+    expires_at: datetime | None
 
 
 async def load_valid_token(

@@ -72,7 +72,7 @@ class Access:
 
     view_prefix: the engine's storage prefix.
     decided_by: the revision of each record that the decision read, by physical key.
-    ends: the effective expiration of the token.
+    expires_at: the effective expiration of the token.
     settled: the MFA proof that the request obtained, if any.
     context: returns the watch request's context, for checks against the current state.
     """
@@ -81,7 +81,7 @@ class Access:
     path: str = field(repr=False)
     folder: bool
     decided_by: Mapping[bytes, int] = field(repr=False)
-    ends: datetime
+    expires_at: datetime
     context: Callable[[], HandlerContext] = field(repr=False)
     settled: Any = None
 
@@ -94,7 +94,7 @@ def access_of(admitted: Admitted, txn: Transaction, settled: Any, context: Calla
         path=route.fields["path"],
         folder=admitted.context.operation is Operation.LIST,
         decided_by=txn.revisions,
-        ends=admitted.token.ends,
+        expires_at=admitted.token.expires_at,
         context=context,
         settled=settled,
     )

@@ -179,7 +179,7 @@ class AwsClient:
                 )
         return _new_key(iam, name)
 
-    def forget_keys(
+    def delete_unknown_keys(
         self, root: RootConfig, name: str, known: Collection[str], since: float, now: datetime, until: Deadline
     ) -> None:
         """Delete orphaned access keys: those created since `since` whose ids are not in `known`.

@@ -12,7 +12,6 @@ import msgspec
 
 from holdfast.common import insecure
 from holdfast.core.plugin import (
-    Act,
     Duration,
     FeatureLevel,
     Field,
@@ -22,6 +21,7 @@ from holdfast.core.plugin import (
     OperationSpec,
     PathSpec,
     Response,
+    SideEffect,
     StorageView,
     Text,
 )
@@ -35,7 +35,7 @@ from holdfast.core.plugin.helpers.http_json import check_http_url
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.side_effects import ACT_S, ActContext, Deadline, Threads
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, SideEffectContext, Threads
 from holdfast.core.plugin.times import go_duration
 from holdfast.core.plugin.usage import combine_reports
 from holdfast.engines.aws.client import AwsClient, StsRequest
@@ -245,7 +245,7 @@ class AwsEngine:
             return self._token(ctx, root, role, kind, usernames.generate(template, template_data))
         user = usernames.generate(template, template_data, length_max=64)
 
-        async def make(context: ActContext) -> Mapping[str, Any]:
+        async def make(context: SideEffectContext) -> Mapping[str, Any]:
             key = await self._threads(self._cloud.make_user, root, role, user, name, context.until)
             return {"access_key": key.key_id, "secret_key": key.secret, "session_token": None}
 
@@ -254,7 +254,7 @@ class AwsEngine:
         return Response(
             data={},
             lease=NewLease(ttl_s=min(ttl_s, max_ttl_s or ttl_s), max_ttl_s=max_ttl_s, private={"username": user}),
-            act=Act(do=make),
+            act=SideEffect(do=make),
         )
 
     def _token(self, ctx: HandlerContext, root: RootConfig, role: Role, kind: str, session: str) -> Response:
@@ -280,7 +280,7 @@ class AwsEngine:
             session = ctx.data["role_session_name"] or session
         request = StsRequest(kind, ttl_s, session[: 32 if kind == FEDERATED else 64], arn, ctx.data["mfa_code"])
 
-        async def make(context: ActContext) -> Mapping[str, Any]:
+        async def make(context: SideEffectContext) -> Mapping[str, Any]:
             response = await self._threads(self._cloud.token, root, role, request, context.until)
             keys = response["Credentials"]
             extra = {"arn": response["AssumedRoleUser"]["Arn"]} if kind == ASSUMED else {}
@@ -294,7 +294,7 @@ class AwsEngine:
             }
 
         return Response(
-            data={}, lease=NewLease(ttl_s=ttl_s, max_ttl_s=ttl_s, renewable=False, private={}), act=Act(do=make)
+            data={}, lease=NewLease(ttl_s=ttl_s, max_ttl_s=ttl_s, renewable=False, private={}), act=SideEffect(do=make)
         )
 
     async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:  # noqa: ARG002
@@ -333,7 +333,7 @@ class AwsEngine:
 
     async def _remove_user(self, context: PeriodicContext, view: StorageView, name: str) -> None:
         root = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
-        removal = self._threads(self._cloud.remove_user, root, name, Deadline(ACT_S / 2))
+        removal = self._threads(self._cloud.remove_user, root, name, Deadline(SIDE_EFFECT_S / 2))
         await succeeds(removal, context, view, USERS, name, failure="removal_failed")
 
 

@@ -12,11 +12,11 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import Act, HandlerContext, Response, StorageView
+from holdfast.core.plugin import HandlerContext, Response, SideEffect, StorageView
 from holdfast.core.plugin.helpers.due_index import due_at, succeeds
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.side_effects import ACT_S, LATE_S, ActContext, Deadline, Threads
+from holdfast.core.plugin.side_effects import LATE_S, SIDE_EFFECT_S, Deadline, SideEffectContext, Threads
 from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.engines.aws.client import AccessKey, AwsClient
 from holdfast.engines.aws.records import CONFIG, ROOT, RootConfig
@@ -49,7 +49,7 @@ class RootKey:
         view.put(due, b"")
         new_keys: list[AccessKey] = []
 
-        async def do(context: ActContext) -> Mapping[str, Any]:
+        async def do(context: SideEffectContext) -> Mapping[str, Any]:
             new_keys.append(await self._threads(self._cloud.change_key, root, "", root.access_key, context.until))
             return {"access_key": new_keys[-1].key_id}
 
@@ -70,7 +70,7 @@ class RootKey:
             )
             view.put(due_at(ctx.now.timestamp() + _PROPAGATION_S, CONFIG, ROOT), b"")
 
-        return Response(data={}, act=Act(do=do, record=record, forget=ended))
+        return Response(data={}, act=SideEffect(do=do, record=record, forget=ended))
 
     async def usage(self, context: UsageContext, view: StorageView) -> AsyncIterator[tuple[Measure, int]]:  # noqa: ARG002
         """Count a rotation whose previous or orphaned access key is not deleted yet."""
@@ -84,12 +84,12 @@ class RootKey:
             return
         root = msgspec.structs.replace(root, retired_secret="")
         save(view, _PATH, root)
-        step = self._threads(self._clean, root, context.now, Deadline(ACT_S / 2))
+        step = self._threads(self._clean, root, context.now, Deadline(SIDE_EFFECT_S / 2))
         if await succeeds(step, context, view, CONFIG, ROOT, failure="root_rotation_failed"):
             save(view, _PATH, msgspec.structs.replace(root, changing=0, retired=""))
 
     def _clean(self, root: RootConfig, now: datetime, until: Deadline) -> None:
         if root.changing:
-            self._cloud.forget_keys(root, "", (root.access_key,), root.changing, now, until)
+            self._cloud.delete_unknown_keys(root, "", (root.access_key,), root.changing, now, until)
         if root.retired:
             self._cloud.remove_key(root, "", root.retired, until)

@@ -12,7 +12,6 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import (
-    Act,
     Duration,
     Field,
     HandlerContext,
@@ -20,13 +19,14 @@ from holdfast.core.plugin import (
     OperationSpec,
     PathSpec,
     Response,
+    SideEffect,
     StorageView,
     Text,
 )
 from holdfast.core.plugin.helpers.credentials import static_roles
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
-from holdfast.core.plugin.side_effects import ACT_S, ActContext, Deadline, Threads
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, SideEffectContext, Threads
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.aws.client import AwsClient
 from holdfast.engines.aws.records import CONFIG, ROOT, STATIC, RootConfig, StaticRole
@@ -94,7 +94,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
         """Create a static role and its first access key, or update the rotation period."""
         if ctx.data["username"] and await self.find(ctx, view) is None:
             root = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
-            user_id = await ctx.compute(self._cloud.user_id, root, ctx.data["username"], Deadline(ACT_S / 3))
+            user_id = await ctx.compute(self._cloud.user_id, root, ctx.data["username"], Deadline(SIDE_EFFECT_S / 3))
             ctx = msgspec.structs.replace(ctx, data={**ctx.data, "id": user_id})
         written = await super().write(ctx, view)
         return msgspec.structs.replace(written, data=(await self.read(ctx, view)).data)
@@ -109,11 +109,11 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
             raise FailedPrecondition("a rotation of this key is in progress: retry in a minute")
         root = await self._system(view, role)
 
-        async def do(context: ActContext) -> None:
+        async def do(context: SideEffectContext) -> None:
             if role.next_password:  # a failed rotation may have left an orphaned key
                 known = (role.key[0], role.before)
                 await self._threads(
-                    self._cloud.forget_keys, root, role.username, known, role.intended, ctx.now, context.until
+                    self._cloud.delete_unknown_keys, root, role.username, known, role.intended, ctx.now, context.until
                 )
             for key_id in filter(None, (role.key[0], role.before)):
                 await self._threads(self._cloud.remove_key, root, role.username, key_id, context.until)
@@ -123,9 +123,9 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
             if stored and (stored.password, stored.next_password) != (role.password, role.next_password):
                 raise FailedPrecondition("the key was rotated concurrently: retry")
             if stored is not None:
-                self._forget(view, name, stored)
+                self._delete_role(view, name, stored)
 
-        return Response(act=Act(do=do, record=record))
+        return Response(act=SideEffect(do=do, record=record))
 
     async def _system(self, view: StorageView, role: StaticRole) -> RootConfig:  # noqa: ARG002
         return await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
@@ -141,7 +141,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
         if again:  # an earlier attempt may have left an orphaned key
             since = role.intended or role.rotated
             await self._threads(
-                self._cloud.forget_keys, root, role.username, (key_id, role.before), since, again, until
+                self._cloud.delete_unknown_keys, root, role.username, (key_id, role.before), since, again, until
             )
         if password == role.password:
             return None

@@ -84,9 +84,9 @@ class Driver(Protocol):
     async def run(self, target: Target, texts: Sequence[str], until: Deadline) -> None:
         """Execute SQL strings of one or more statements each, atomically if the database supports it.
 
-        No statement takes effect later than ACT_S after `until`. Raises NothingDone if it is certain that nothing took
-        effect, and HoldfastError otherwise. Errors omit the database's and the library's messages, which may contain a
-        password.
+        No statement takes effect later than SIDE_EFFECT_S after `until`. Raises NothingDone if it is certain that
+        nothing took effect, and HoldfastError otherwise. Errors omit the database's and the library's messages, which
+        may contain a password.
         """
         ...
 

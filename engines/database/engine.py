@@ -14,7 +14,6 @@ import structlog
 
 from holdfast.common import insecure
 from holdfast.core.plugin import (
-    Act,
     Boolean,
     Duration,
     FeatureLevel,
@@ -27,6 +26,7 @@ from holdfast.core.plugin import (
     OperationSpec,
     PathSpec,
     Response,
+    SideEffect,
     StorageView,
     Text,
     Texts,
@@ -42,7 +42,7 @@ from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.side_effects import ACT_S, ActContext, Deadline, NothingDone
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone, SideEffectContext
 from holdfast.core.plugin.usage import combine_reports
 from holdfast.engines.database import unused_details
 from holdfast.engines.database.credential_types import CREDENTIAL_CONFIG, CREDENTIAL_TYPE, check_issuable, key_config
@@ -342,7 +342,7 @@ class DatabaseEngine:
                 raise Conflict("the connection was changed concurrently: read it, then retry")
             save(view, CONFIG, name, after)
 
-        return Response(act=Act(do=self._tried(after), record=record))
+        return Response(act=SideEffect(do=self._tried(after), record=record))
 
     async def import_config(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Store a connection from a Vault snapshot without connecting, even if `verify_connection` is true."""
@@ -392,7 +392,7 @@ class DatabaseEngine:
         """Verify the configuration with a new connection. Idle connections are closed soon anyway, so none needs a
         reset.
         """
-        return Response(act=Act(do=self._tried(await connection(view, ctx.fields["name"]))))
+        return Response(act=SideEffect(do=self._tried(await connection(view, ctx.fields["name"]))))
 
     async def reload(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Reset each connection of a plugin, and return the connections' names."""
@@ -402,15 +402,15 @@ class DatabaseEngine:
             if config is not None and config.plugin_name == ctx.fields["plugin"]:
                 configs[name] = config
 
-        async def verify(context: ActContext) -> None:
+        async def verify(context: SideEffectContext) -> None:
             for config in configs.values():
                 if config.verify_connection:
                     await self._connections.run(config, (), context.until)
 
-        return Response(data={"connections": sorted(configs), "count": len(configs)}, act=Act(do=verify))
+        return Response(data={"connections": sorted(configs), "count": len(configs)}, act=SideEffect(do=verify))
 
     def _tried(self, config: Config) -> Any:
-        async def do(context: ActContext) -> None:
+        async def do(context: SideEffectContext) -> None:
             await self._connections.run(config, (), context.until)
 
         return do
@@ -449,7 +449,7 @@ class DatabaseEngine:
         template_data = usernames.TemplateData(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
         name, password = usernames.generate(template, template_data), await new_password(ctx, for_role(config, role))
 
-        async def make(context: ActContext) -> None:
+        async def make(context: SideEffectContext) -> None:
             expires = context.lease_ends or ctx.now
             encoded = await self._connections.encode_password(config, password)
             values = {"name": name, "username": name, "password": encoded, "expiration": _expiration(expires)}
@@ -474,7 +474,7 @@ class DatabaseEngine:
                 max_ttl_s=role.max_ttl,
                 private={**private, **_lease_statements(role.revocation_statements), "hosts": hosts},
             ),
-            act=Act(do=make),
+            act=SideEffect(do=make),
         )
 
     async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:
@@ -523,7 +523,7 @@ class DatabaseEngine:
         async def drop(config: Config, users: Mapping[str, Revocation]) -> None:
             results: Mapping[str, HoldfastError | None]
             try:
-                results = await self._connections.drop(config, users, Deadline(ACT_S))
+                results = await self._connections.drop(config, users, Deadline(SIDE_EFFECT_S))
             except NothingDone as nothing:
                 results = dict.fromkeys(users, nothing.error)
             except HoldfastError as error:
@@ -569,7 +569,7 @@ class DatabaseEngine:
 
     async def _changed(self, config: Config, texts: Sequence[str]) -> None:
         try:
-            await self._connections.run(config, texts, Deadline(ACT_S))
+            await self._connections.run(config, texts, Deadline(SIDE_EFFECT_S))
         except NothingDone as nothing:
             raise nothing.error from None
 

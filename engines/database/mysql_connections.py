@@ -12,7 +12,7 @@ import pymysql
 from pymysql.constants import CLIENT, CR
 
 from holdfast.common.tls import client_context, tls_reason
-from holdfast.core.plugin.side_effects import ACT_S, Deadline, NothingDone
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
 from holdfast.engines.database.tls import load_client_certificate
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
@@ -34,7 +34,7 @@ _SESSION_VARIABLE = re.compile(r"(?!ssl|tls)[a-z]+(_[a-z0-9]+)+")
 
 _LOGIN_ERRORS = (1044, 1045, 1698)
 
-_TIMEOUTS = f"wait_timeout = {ACT_S:.0f}, lock_wait_timeout = {ACT_S:.0f}"
+_TIMEOUTS = f"wait_timeout = {SIDE_EFFECT_S:.0f}, lock_wait_timeout = {SIDE_EFFECT_S:.0f}"
 """Makes the server close the session of an unresponsive node, so that its statements cannot take effect later."""
 
 

@@ -15,7 +15,7 @@ from typing import Any
 
 from psycopg import errors, sql
 
-from holdfast.core.plugin.side_effects import ACT_S, Deadline, NothingDone
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone
 from holdfast.engines.database.driver import Target
 from holdfast.engines.database.postgresql_connections import connect
 
@@ -87,8 +87,8 @@ _BLOCKING_PREPARED = f"""SELECT gid, owner, database, ARRAY(
 def begin(lock_timeout_ms: int) -> str:
     """Return the SQL that starts a transaction, with timeouts that stop an unresponsive node from acting later."""
     return f"""BEGIN;
-SET LOCAL statement_timeout = '{ACT_S:.0f}s';
-SET LOCAL idle_in_transaction_session_timeout = '{ACT_S:.0f}s';
+SET LOCAL statement_timeout = '{SIDE_EFFECT_S:.0f}s';
+SET LOCAL idle_in_transaction_session_timeout = '{SIDE_EFFECT_S:.0f}s';
 SET LOCAL lock_timeout = {lock_timeout_ms}"""
 
 
@@ -112,7 +112,7 @@ async def disable_logins(connection: Any, target: Target, names: Sequence[str], 
         if not names:
             break
         await _roll_back_prepared(connection, target, " ".join(names), until)
-        if until.remaining_s() < ACT_S / 2:
+        if until.remaining_s() < SIDE_EFFECT_S / 2:
             break
     return names
 

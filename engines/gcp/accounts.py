@@ -17,13 +17,13 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import (
-    Act,
     Field,
     HandlerContext,
     Operation,
     OperationSpec,
     PathSpec,
     Response,
+    SideEffect,
     StorageView,
     Text,
     Texts,
@@ -33,7 +33,7 @@ from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.records import find
-from holdfast.core.plugin.side_effects import LATE_S, ActContext, Deadline, NothingDone, Threads, in_order
+from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone, SideEffectContext, Threads, in_order
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.client import DEFAULT_SCOPES, ApiContext, GoogleClient, UnknownAccount
 from holdfast.engines.gcp.credential_issuer import KEY_PARAMETERS, CredentialIssuer
@@ -280,7 +280,7 @@ class Accounts(Folder[Account]):
             await legacy_markers.mark_gcp_account_write(view, intent)
         key_id, is_propagating = "", False
 
-        async def do(context: ActContext) -> None:
+        async def do(context: SideEffectContext) -> None:
             nonlocal key_id, is_propagating
             roles = {} if key_only else bindings.read(after.bindings)
             try:
@@ -301,7 +301,7 @@ class Accounts(Folder[Account]):
                 replaced = _without(self._deletion(ctx, before, key_only=key_only), after)
                 schedule_deletion(view, ctx.random_bytes(12).hex(), replaced, now)
 
-        async def forget(view: StorageView) -> None:
+        async def discard_intent(view: StorageView) -> None:
             if is_propagating or resumed:
                 if await view.get(f"{DOOMED}/{unfinished}") is not None:
                     return  # another request's account is already retained, so this account is deleted
@@ -309,7 +309,7 @@ class Accounts(Folder[Account]):
                 schedule_deletion(view, unfinished, retained, retained.writing_until)
             cancel_deletion(view, intent, due)
 
-        return Response(act=Act(do=do, record=record, forget=forget))
+        return Response(act=SideEffect(do=do, record=record, forget=discard_intent))
 
     def _make(
         self, api_context: ApiContext, account: Account, account_id: str, roles: bindings.Bindings, until: Deadline

@@ -13,7 +13,7 @@ from holdfast.core.plugin.diagnostics import stored_records
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, succeeds
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
-from holdfast.core.plugin.side_effects import ACT_S, Deadline, Threads, attempt_all
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, Threads, attempt_all
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.client import ApiContext, GoogleClient
 from holdfast.engines.gcp.records import (
@@ -48,7 +48,9 @@ class Cleanup:
         async def remove() -> None:
             nonlocal found
             api_context = (await load_config(view, allows_node=True)).api_context(context.now)
-            found = await self._threads(self._remove, api_context, deletion, revoked, retained, Deadline(ACT_S / 2))
+            found = await self._threads(
+                self._remove, api_context, deletion, revoked, retained, Deadline(SIDE_EFFECT_S / 2)
+            )
 
         if not await succeeds(remove(), context, view, DOOMED, name, failure="removal_failed"):
             return

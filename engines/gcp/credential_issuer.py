@@ -8,10 +8,20 @@ from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any
 
-from holdfast.core.plugin import Act, Boolean, Duration, Field, HandlerContext, NewLease, Response, StorageView, Text
+from holdfast.core.plugin import (
+    Boolean,
+    Duration,
+    Field,
+    HandlerContext,
+    NewLease,
+    Response,
+    SideEffect,
+    StorageView,
+    Text,
+)
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.records import find
-from holdfast.core.plugin.side_effects import ActContext, Deadline, Threads
+from holdfast.core.plugin.side_effects import Deadline, SideEffectContext, Threads
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.client import GoogleClient
 from holdfast.engines.gcp.keys import (
@@ -70,19 +80,19 @@ class CredentialIssuer:
             token_uri=config.credentials.token_uri,
         )
 
-        async def do(context: ActContext) -> Mapping[str, Any]:
+        async def do(context: SideEffectContext) -> Mapping[str, Any]:
             response = await self._threads(
                 self._google.token_of, credentials, account.token_scopes, ctx.now, context.until
             )
             return _token(ctx, response["access_token"], int(response.get("expires_in", 3600)))
 
-        return Response(data={}, act=Act(do=do))
+        return Response(data={}, act=SideEffect(do=do))
 
     async def impersonated(self, ctx: HandlerContext, view: StorageView, account: Impersonated) -> Response:
         """Generate an access token by impersonating the account."""
         auth = (await load_config(view, allows_node=ctx.vault_mode)).api_context(ctx.now)
 
-        async def do(context: ActContext) -> Mapping[str, Any]:
+        async def do(context: SideEffectContext) -> Mapping[str, Any]:
             response = await self._threads(
                 self._google.impersonated,
                 auth,
@@ -93,7 +103,7 @@ class CredentialIssuer:
             )
             return _token(ctx, response["accessToken"], account.ttl)
 
-        return Response(data={}, act=Act(do=do))
+        return Response(data={}, act=SideEffect(do=do))
 
     async def key(self, ctx: HandlerContext, view: StorageView, account: Account) -> Response:
         """Generate a leased service account key."""
@@ -120,7 +130,7 @@ class CredentialIssuer:
             )
             return key_file(kind, credentials, client_id, uploaded)
 
-        async def do(context: ActContext) -> Mapping[str, Any]:
+        async def do(context: SideEffectContext) -> Mapping[str, Any]:
             return {"private_key_data": await self._threads(upload, context.until)}
 
         async def record(view: StorageView) -> None:
@@ -133,7 +143,7 @@ class CredentialIssuer:
                 max_ttl_s=config.max_ttl,
                 private={"email": account.email, "public": public, "bindings": _digest(account.bindings)},
             ),
-            act=Act(do=do, record=record),
+            act=SideEffect(do=do, record=record),
         )
 
     async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:

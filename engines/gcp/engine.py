@@ -13,7 +13,6 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import (
-    Act,
     Duration,
     Field,
     HandlerContext,
@@ -22,6 +21,7 @@ from holdfast.core.plugin import (
     OperationSpec,
     PathSpec,
     Response,
+    SideEffect,
     StorageView,
     Text,
     Texts,
@@ -36,7 +36,7 @@ from holdfast.core.plugin.helpers.http_json import check_url
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.side_effects import LATE_S, ActContext, Deadline, Threads
+from holdfast.core.plugin.side_effects import LATE_S, Deadline, SideEffectContext, Threads
 from holdfast.engines.gcp.accounts import Accounts
 from holdfast.engines.gcp.cleanup import Cleanup
 from holdfast.engines.gcp.client import ENDPOINT, ApiContext, GoogleClient
@@ -222,7 +222,7 @@ class GcpEngine:
         )
         key_id = ""
 
-        async def do(context: ActContext) -> None:
+        async def do(context: SideEffectContext) -> None:
             nonlocal key_id
             key_id = await self._threads(self._add_key, auth, email, private_key, context.until)
 
@@ -244,10 +244,10 @@ class GcpEngine:
                 now + 2 * PROPAGATION_S,
             )
 
-        async def forget(view: StorageView) -> None:
+        async def discard_intent(view: StorageView) -> None:
             cancel_deletion(view, intent, due)
 
-        return Response(act=Act(do=do, record=record, forget=forget))
+        return Response(act=SideEffect(do=do, record=record, forget=discard_intent))
 
     def _add_key(self, api_context: ApiContext, email: str, private_key: str, until: Deadline) -> str:
         public = certificate(private_key, api_context.now, api_context.now + _ROOT_KEY_LIFETIME)

@@ -14,7 +14,6 @@ import msgspec
 
 from holdfast.common import insecure
 from holdfast.core.plugin import (
-    Act,
     Boolean,
     Duration,
     Field,
@@ -24,6 +23,7 @@ from holdfast.core.plugin import (
     OperationSpec,
     PathSpec,
     Response,
+    SideEffect,
     StorageView,
     Text,
     Texts,
@@ -37,7 +37,7 @@ from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.helpers.label_selectors import Selector
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.side_effects import ActContext, Threads
+from holdfast.core.plugin.side_effects import SideEffectContext, Threads
 from holdfast.engines.kubernetes.client import CLUSTER_ROLE, ROLE, Account, Config, KubernetesClient, for_revocation
 from holdfast.engines.kubernetes.manifests import Rules, parse_rules
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -235,10 +235,10 @@ class KubernetesEngine:
         """Verify that the API server allows the engine to create tokens."""
         config = await _config(view)
 
-        async def do(context: ActContext) -> None:
+        async def do(context: SideEffectContext) -> None:
             await self._threads(self._cluster.check, config, context.until)
 
-        return Response(act=Act(do=do))
+        return Response(act=SideEffect(do=do))
 
     async def write_role(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or update a role. Omitted parameters keep their values."""
@@ -296,7 +296,7 @@ class KubernetesEngine:
         audiences = ctx.data["audiences"] or role.token_default_audiences
         selector = "" if by_name else role.allowed_kubernetes_namespace_selector
 
-        async def make(context: ActContext) -> Mapping[str, str]:
+        async def make(context: SideEffectContext) -> Mapping[str, str]:
             remaining_s = int(((context.lease_ends or ctx.now) - ctx.now).total_seconds())
             token_ttl_s = max(_TOKEN_S_MIN, remaining_s)
             token = await self._threads(
@@ -312,7 +312,7 @@ class KubernetesEngine:
                 renewable=False,
                 private={"account": msgspec.to_builtins(for_revocation(account))} if account.role else {},
             ),
-            act=Act(do=make),
+            act=SideEffect(do=make),
             warnings=("the token's TTL was reduced to token_max_ttl",) if capped else (),
         )
 

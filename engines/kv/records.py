@@ -21,7 +21,7 @@ from typing import Any
 import msgspec
 
 from holdfast.common import json_worker
-from holdfast.core.plugin import HandlerContext, StorageView, StoredJson, StoredMember
+from holdfast.core.plugin import HandlerContext, StorageView, StoredField, StoredJson
 from holdfast.engines.kv import last_access as accesses
 from holdfast.engines.kv.contents import Content, Form
 from holdfast.engines.kv.erasures import record_erasure
@@ -201,7 +201,7 @@ async def read_content(ctx: HandlerContext, view: StorageView, secret: Secret, n
 
 async def read_as_stored(
     ctx: HandlerContext, view: StorageView, secret: Secret, number: int
-) -> tuple[StoredJson | Any, StoredMember | None]:
+) -> tuple[StoredJson | Any, StoredField | None]:
     """Return a version's data for a caller that forwards stored JSON without parsing it.
 
     Also return the data's storage location, unless reading it needs more than one lookup (such as conversion,
@@ -212,7 +212,7 @@ async def read_as_stored(
         path = version_data_key(secret, number)
         stored = await view.get(path)
         if stored is not None:
-            return StoredJson(stored), None if secret.guarded else StoredMember("data", path, version.deletion)
+            return StoredJson(stored), None if secret.guarded else StoredField("data", path, version.deletion)
     content = await read_content(ctx, view, secret, number)
     return StoredJson(content.stored) if content.form is Form.OBJECT else await _parse(content), None
 

@@ -14,7 +14,6 @@ import msgspec
 
 from holdfast.common import insecure
 from holdfast.core.plugin import (
-    Act,
     Duration,
     Field,
     HandlerContext,
@@ -24,6 +23,7 @@ from holdfast.core.plugin import (
     OperationSpec,
     PathSpec,
     Response,
+    SideEffect,
     StorageView,
     Text,
 )
@@ -41,7 +41,7 @@ from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.side_effects import ActContext, Deadline, NothingDone, Threads
+from holdfast.core.plugin.side_effects import Deadline, NothingDone, SideEffectContext, Threads
 from holdfast.core.plugin.usage import combine_reports
 from holdfast.engines.ldap import ldif
 from holdfast.engines.ldap.client import LdapClient
@@ -246,7 +246,7 @@ class LdapEngine:
         def steps(text: str, member: str, ends: datetime) -> tuple[ldif.Step, ...]:
             return ldif.render(ldif.parse(text, member), _template_data(ctx, role_name, name, password, ends), member)
 
-        async def make(context: ActContext) -> None:
+        async def make(context: SideEffectContext) -> None:
             ends = context.lease_ends or ctx.now
             creation = steps(role.creation_ldif, "creation_ldif", ends)
             rollback = steps(role.rollback_ldif, "rollback_ldif", ends) if role.rollback_ldif else ()
@@ -258,7 +258,7 @@ class LdapEngine:
         return Response(
             data={"username": name, "password": password, "distinguished_names": dns},
             lease=NewLease(ttl_s=ttl_s, max_ttl_s=max_ttl_s, private={"steps": removal}),
-            act=Act(do=make),
+            act=SideEffect(do=make),
         )
 
     async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:

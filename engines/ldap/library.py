@@ -15,7 +15,6 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import (
-    Act,
     Boolean,
     Duration,
     FeatureLevel,
@@ -27,6 +26,7 @@ from holdfast.core.plugin import (
     OperationSpec,
     PathSpec,
     Response,
+    SideEffect,
     StorageView,
     Text,
     Texts,
@@ -37,7 +37,7 @@ from holdfast.core.plugin.helpers.credentials.managed_accounts import check_unma
 from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.side_effects import LATE_S, ActContext, Threads
+from holdfast.core.plugin.side_effects import LATE_S, SideEffectContext, Threads
 from holdfast.engines.ldap.client import LdapClient
 from holdfast.engines.ldap.records import (
     LENT,
@@ -155,7 +155,7 @@ class Libraries(Folder[Library]):
         config = await load_config(view)
         passwords = {account: await new_password(ctx, config) for account in added}
 
-        async def do(context: ActContext) -> None:
+        async def do(context: SideEffectContext) -> None:
             await self._threads(self._directory.set_passwords, config, passwords, context.until)
 
         async def record(view: StorageView) -> None:
@@ -163,7 +163,7 @@ class Libraries(Folder[Library]):
                 raise FailedPrecondition("the library was changed concurrently: read it, then retry")
             await self._store(ctx, view, before, after)
 
-        return Response(act=Act(do=do, record=record))
+        return Response(act=SideEffect(do=do, record=record))
 
     async def import_library(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Store a library and its check-outs from a Vault snapshot, without changing any password."""
@@ -252,20 +252,20 @@ class Libraries(Folder[Library]):
         save(view, path, checkout)
         password = await new_password(ctx, config)
 
-        async def do(context: ActContext) -> None:
+        async def do(context: SideEffectContext) -> None:
             await self._threads(self._directory.set_password, config, account, "", password, context.until)
 
         async def record(view: StorageView) -> None:
             save(view, path, msgspec.structs.replace(checkout, given=True))
 
-        async def forget(view: StorageView) -> None:
+        async def discard_intent(view: StorageView) -> None:
             view.delete(path)
 
         ttl_s, max_ttl_s = config.lease_ttls(min(ctx.data["ttl"] or library.ttl, library.ttl), library.max_ttl)
         return Response(
             data={"service_account_name": account, "password": password},
             lease=NewLease(ttl_s=ttl_s, max_ttl_s=max_ttl_s, private={"account": account, "lent": checkout.id}),
-            act=Act(do=do, record=record, forget=forget),
+            act=SideEffect(do=do, record=record, forget=discard_intent),
         )
 
     async def check_in(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -296,7 +296,7 @@ class Libraries(Folder[Library]):
             return Response(data={"check_ins": []})
         passwords = {account: await new_password(ctx, config) for account in checkouts}
 
-        async def do(context: ActContext) -> None:
+        async def do(context: SideEffectContext) -> None:
             for account, password in passwords.items():
                 await self._threads(self._directory.set_password, config, account, "", password, context.until)
 
@@ -306,7 +306,7 @@ class Libraries(Folder[Library]):
                 if stored is not None and stored.id == checkout.id:
                     view.delete(account_path(LENT, account))
 
-        return Response(data={"check_ins": list(checkouts)}, act=Act(do=do, record=record))
+        return Response(data={"check_ins": list(checkouts)}, act=SideEffect(do=do, record=record))
 
     async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:
         """Apply the library's current TTLs. Raises RenewalRejected if the account has been checked in."""

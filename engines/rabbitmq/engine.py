@@ -16,7 +16,6 @@ import msgspec
 from holdfast.common import insecure, json_codec
 from holdfast.common.random_text import random_text
 from holdfast.core.plugin import (
-    Act,
     Boolean,
     Duration,
     Field,
@@ -26,6 +25,7 @@ from holdfast.core.plugin import (
     OperationSpec,
     PathSpec,
     Response,
+    SideEffect,
     StorageView,
     Text,
 )
@@ -37,7 +37,7 @@ from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.side_effects import ActContext, Threads
+from holdfast.core.plugin.side_effects import SideEffectContext, Threads
 from holdfast.engines.rabbitmq.client import Connection, RabbitmqClient, Role
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
@@ -173,13 +173,13 @@ class RabbitmqEngine:
             save(view, CONNECTION, connection)
             return Response(warnings=warnings)
 
-        async def do(context: ActContext) -> None:
+        async def do(context: SideEffectContext) -> None:
             await self._threads(self._broker.check, connection, context.until)
 
         async def record(view: StorageView) -> None:
             save(view, CONNECTION, connection)
 
-        return Response(act=Act(do=do, record=record), warnings=warnings)
+        return Response(act=SideEffect(do=do, record=record), warnings=warnings)
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report insecure settings."""
@@ -226,13 +226,13 @@ class RabbitmqEngine:
             else random_text(_PASSWORD_LENGTH, ctx.random_bytes)
         )
 
-        async def make(context: ActContext) -> None:
+        async def make(context: SideEffectContext) -> None:
             await self._threads(self._broker.make_user, connection, role, user, password, context.until)
 
         return Response(
             data={"username": user, "password": password},
             lease=NewLease(ttl_s=lease.ttl, max_ttl_s=lease.max_ttl, private={"username": user}),
-            act=Act(do=make),
+            act=SideEffect(do=make),
         )
 
     async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:  # noqa: ARG002

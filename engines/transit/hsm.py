@@ -24,7 +24,7 @@ from holdfast.core.plugin.helpers.crypto.hsm import (
 )
 from holdfast.core.plugin.helpers.crypto.jose import from_jws
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.side_effects import Act, ActContext
+from holdfast.core.plugin.side_effects import SideEffect, SideEffectContext
 from holdfast.engines.transit import store
 from holdfast.engines.transit.key_types import TYPES, Family, KeyType, public_key_bytes, to_import_format
 from holdfast.engines.transit.keyring import Key, Version
@@ -62,7 +62,7 @@ async def create_version(
     leftover = label if before is None else f"{label}:{object_id.hex()}"
     mark_for_destruction(view, leftover, int(ctx.now.timestamp()) + TAKEN_S)
 
-    async def do(_: ActContext) -> Mapping[str, Any]:
+    async def do(_: SideEffectContext) -> Mapping[str, Any]:
         if private:
             await hsm.import_key(label, object_id, kind.name, to_import_format(kind, private))
             created.append(Version(created=ctx.now, public=public_key_bytes(kind, private), hsm=object_id))
@@ -85,7 +85,7 @@ async def create_version(
         if about is not None:
             response_data.update({**describe_version(name, key, key.latest), **about})
 
-    return Response(data={}, act=Act(do=do, record=record))
+    return Response(data={}, act=SideEffect(do=do, record=record))
 
 
 async def rotate(

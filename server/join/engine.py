@@ -188,7 +188,7 @@ class _Nodes:
                     Operation.READ: OperationSpec(self._read, "Read how a node joined."),
                     Operation.UPDATE: trust,
                     Operation.DELETE: OperationSpec(
-                        self._forget, "Delete a node's record, so that its id can be used with a join token again."
+                        self._delete_node, "Delete a node's record, so that its id can be used with a join token again."
                     ),
                 },
                 "A node that was admitted: with a join token, manually, or as a founding member.",
@@ -223,7 +223,7 @@ class _Nodes:
         view.put(f"{NODES}/{node_id}", encode(StoredNode(joined=joined, share_keys=ctx.data["share_keys"])))
         return Response()
 
-    async def _forget(self, ctx: HandlerContext, view: StorageView) -> Response:
+    async def _delete_node(self, ctx: HandlerContext, view: StorageView) -> Response:
         await self._node(ctx, view)
         view.delete(f"{NODES}/{ctx.fields['node_id']}")
         return Response()

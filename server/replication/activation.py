@@ -50,7 +50,7 @@ class ActivationRequest(Redacted, frozen=True):
     supported_level: int = FeatureLevel.V0_2.value
     required_epochs: tuple[str, ...] = ()
     """If not empty, the primary must have one of these epochs, or else leave the token unused."""
-    heir_ids: tuple[str, ...] = ()
+    downstream_ids: tuple[str, ...] = ()
     """The cluster IDs of the secondary's own secondaries."""
 
 

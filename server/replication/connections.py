@@ -30,7 +30,7 @@ def connect_watches(replication: Replication, raft: RaftNode, watches: Watches) 
     watches.position_at = WatchPositions(raft, replication.state_tracker, replication.receiver).at
 
 
-def forget_after_restores(raft: RaftNode, core: Core) -> None:
+def clear_caches_after_restores(raft: RaftNode, core: Core) -> None:
     """Clear the core's caches when replication reports that the primary restored a snapshot.
 
     A restore raises the revision of every record without writing it, so writes and watches that rely on a cached
@@ -42,6 +42,6 @@ def forget_after_restores(raft: RaftNode, core: Core) -> None:
         nonlocal restored_at
         if raft.state.restored_at != restored_at:
             restored_at = raft.state.restored_at
-            core.forget()
+            core.clear_caches()
 
     raft.subscribe(applied)

@@ -98,7 +98,7 @@ class Enrolment:
             activation_request.key.public_key,
             activation_request.site,
             activation_request.mode,
-            activation_request.heir_ids,
+            activation_request.downstream_ids,
         )
         await self._seal.refresh()
         keyring = self._seal.barrier.keyring
@@ -170,8 +170,10 @@ class Enrolment:
             private_key=private_key,
         )
         current = self._replication.state_tracker.current
-        heirs = () if current is None else tuple(entry.site.cluster_id for entry in current.secondaries)
-        request = ActivationRequest(token.secret, pending.request, site, mode, supported_level, required_epochs, heirs)
+        downstream = () if current is None else tuple(entry.site.cluster_id for entry in current.secondaries)
+        request = ActivationRequest(
+            token.secret, pending.request, site, mode, supported_level, required_epochs, downstream
+        )
 
         def report_problem(problem: str) -> None:
             _log.warning("primary_not_reached", message=problem)

@@ -63,7 +63,7 @@ class PathFilters:
         date.
         """
         if index is not None:
-            index.on_forget(self._forget)
+            index.on_clear(self._clear)
         self._replication = replication
         self._consensus = consensus
         self._barrier = barrier
@@ -151,7 +151,7 @@ class PathFilters:
             self._settled = subject if pruned else None
         return EVERY_S
 
-    def _forget(self) -> None:
+    def _clear(self) -> None:
         self._settled = None
 
     async def amend(self, batch: Batch, secondary: str = "") -> tuple[Batch, Mapping[str, Filter]]:

@@ -44,7 +44,7 @@ class Follower:
         following, bookmark = replication.state_tracker.following, replication.receiver.bookmark
         usable = following is None or bookmark is None or bookmark.usable  # not during a first copy
         if following is not None and usable and not replication.state_tracker.whole:
-            await replication.transitions.forget_primary(mode)  # rolls back, so that the safety copy is consistent
+            await replication.transitions.detach_from_primary(mode)  # rolls back, so that the safety copy is consistent
         try:
             return await self._follow(token, mode, address, confirm, usable=usable, skip_safety_copy=skip_safety_copy)
         except (FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable):

@@ -30,7 +30,7 @@ from holdfast.server.audit import Auditing
 from holdfast.server.config import NodeConfig
 from holdfast.server.member_version import query_supported_level, serve_supported_level
 from holdfast.server.replication.activation import read_api_authority
-from holdfast.server.replication.connections import connect_core, connect_watches, forget_after_restores
+from holdfast.server.replication.connections import clear_caches_after_restores, connect_core, connect_watches
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.metrics import ReplicationCollector
 from holdfast.server.replication.operation_token import OperationTokens
@@ -121,12 +121,12 @@ class NodeReplication(Replication):
         complete: Tables | None = None
         salted: set[str] = set()
 
-        def forget() -> None:
+        def clear() -> None:
             nonlocal complete
             complete = None
             salted.clear()
 
-        index.on_forget(forget)
+        index.on_clear(clear)
 
         async def step() -> float:
             """Create this cluster's token salt in each replicated namespace that lacks one.
@@ -137,7 +137,7 @@ class NodeReplication(Replication):
             state_tracker = self.state_tracker
             serves = state_tracker.current is not None and not state_tracker.closed and state_tracker.whole
             if not serves or not consensus.leads():
-                forget()  # a copy may replace the local records
+                clear()  # a copy may replace the local records
                 return PAUSE_S
             if (tables := await index.tables()) is complete:
                 return PAUSE_S
@@ -173,7 +173,7 @@ class NodeReplication(Replication):
         """
         self._core, self._watches = core, watches
         connect_watches(self, self._raft, watches)
-        forget_after_restores(self._raft, core)
+        clear_caches_after_restores(self._raft, core)
 
     def mounts(self, seal: SealManager, safety_copies: SafetyCopies, auditing: Auditing) -> Sequence[SystemMount]:
         """Return the `sys/replication` and `sys/recovery` mounts."""

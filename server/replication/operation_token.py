@@ -174,11 +174,11 @@ class OperationTokens:
 
     def _seal_changed(self, status: SealStatus) -> None:
         if status.sealed:
-            self._ceremony.forget()
+            self._ceremony.reset()
 
     def _role_changed(self, status: ConsensusStatus) -> None:
         if status.role is not Role.LEADER:
-            self._ceremony.forget()
+            self._ceremony.reset()
 
 
 def _id(token: str) -> str:

@@ -387,19 +387,19 @@ class KeyPaths:
 
     def _seal_changed(self, status: SealStatus) -> None:
         if status.sealed:
-            self._forget()
+            self._discard_shares()
 
     def _role_changed(self, status: ConsensusStatus) -> None:
         if status.role is not Role.LEADER:
-            self._forget()
+            self._discard_shares()
 
-    def _forget(self) -> None:
+    def _discard_shares(self) -> None:
         """Discard the key shares submitted for a rekey or root token generation, which only an unsealed leader holds.
 
         The operations themselves continue on the next leader.
         """
-        self._rekey.forget()
-        self._root.forget()
+        self._rekey.reset()
+        self._root.reset()
 
 
 async def _no_recovery_keys(ctx: ActionContext) -> Response:

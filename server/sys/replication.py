@@ -514,7 +514,7 @@ class ReplicationPaths:
                 "token is missing: send a secondary token, or an empty string to detach from the primary", field="token"
             )
         if not ctx.data["token"].strip():
-            return self._changed("alone", await self._replication.transitions.forget_primary(mode), mode)
+            return self._changed("alone", await self._replication.transitions.detach_from_primary(mode), mode)
         return await self._take(ctx, secondary_token.decode(ctx.data["token"]), mode)
 
     async def _leave(self, ctx: ActionContext) -> Response:

@@ -91,6 +91,6 @@ class UnsentPaths:
         return Response(data=asdict(result))
 
     async def _discard(self, ctx: ActionContext) -> Response:
-        await self._replication.transitions.forget_unsent()
+        await self._replication.transitions.discard_unsent()
         self._event("unsent_forgotten")
         return Response()

@@ -74,7 +74,7 @@ class ConsensusProxy:
             recent.append(record)
         return record
 
-    def forget(self) -> None:
+    def clear_caches(self) -> None:
         """Drop the recently read records."""
         self._recent.clear()
 

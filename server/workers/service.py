@@ -92,9 +92,9 @@ class WorkerService:
         self._send_keys()
         self._send_clock()
 
-    def forget(self) -> None:
+    def clear_caches(self) -> None:
         """Clear the worker's caches."""
-        self._link.notify("forget")
+        self._link.notify("clear_caches")
 
     def close(self) -> None:
         """Stop sending changes, and record the audit chains that the worker did not end."""

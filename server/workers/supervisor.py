@@ -286,10 +286,10 @@ class Supervisor:
                 self._send_hints()
             self._spawn(self.collect_metrics())
 
-    def forget(self) -> None:
+    def clear_caches(self) -> None:
         """Clear the caches of the workers."""
         for service in self._services.values():
-            service.forget()
+            service.clear_caches()
         self._send_hints()
 
     def _current_hints(self) -> NodeHints:

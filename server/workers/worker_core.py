@@ -79,13 +79,13 @@ class WorkerCore:
             settings=settings,
             forwarder=cast("Forwarder", None),  # only the main process contacts other nodes
             main=main,
-            on_forget=proxy.forget,
+            on_clear=proxy.clear_caches,
         )
         self.knows_token = self._core.inspector.knows_token
         self.get_http_settings = self._core.inspector.get_http_settings
         self.is_vault_mode = self._core.inspector.is_vault_mode
         self._consensus.subscribe(self._applied)
-        link.handlers["forget"] = self._core.forget
+        link.handlers["clear_caches"] = self._core.clear_caches
 
     async def handle(self, request: Request) -> Response:
         """Serve a request like `Core.handle`."""
@@ -115,7 +115,7 @@ class WorkerCore:
     def seal(self, reason: str) -> None:
         """Drop the keys and all decrypted data, and end the audit chains."""
         self.main.drop_keys()
-        self._core.forget()
+        self._core.clear_caches()
         self._audit.sealed(reason)
 
     async def close(self) -> None:

@@ -15,7 +15,7 @@ from holdfast.client import errors
 from holdfast.client.local import LocalNode
 from holdfast.core.leases.expiration_manager import GRACE_S
 from holdfast.core.leases.times import SLOT_S
-from holdfast.core.plugin.side_effects import ACT_S, CONFIRMED_S
+from holdfast.core.plugin.side_effects import CONFIRMED_S, SIDE_EFFECT_S
 
 UNDONE_S = CONFIRMED_S + GRACE_S + 2 * SLOT_S + 60
 """Within what time of the request a user is gone whose node was killed: the last part is for elections, and for a
@@ -94,7 +94,9 @@ def test_a_node_that_stood_still_makes_nothing_late(running: Running, server: Po
         leader.signal(SIGSTOP)
     try:
         sessions = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'holdfast' AND state <> 'idle'"
-        eventually(lambda: server.sql(sessions) == [(0,)], "the database ends the silent session", 2 * ACT_S + 10)
+        eventually(
+            lambda: server.sql(sessions) == [(0,)], "the database ends the silent session", 2 * SIDE_EFFECT_S + 10
+        )
         thread.join()
     finally:
         leader.signal(SIGCONT)

@@ -170,7 +170,7 @@ MUTANTS = (
         "permissions_a_kept_token_does_not_end",
         "a token that was used once lives for ever",
         "core/tokens/store.py",
-        "    if known is None or known.ends <= now or not address_allowed(",
+        "    if known is None or known.expires_at <= now or not address_allowed(",
         "    if known is None or not address_allowed(",
         _life("test_a_token_that_was_used_before_its_end_is_good_for_nothing_after_it"),
     ),

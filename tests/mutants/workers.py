@@ -76,7 +76,7 @@ MUTANTS = (
         "workers_miss_a_restore",
         "a worker returns data that a restore has removed",
         "core/core.py",
-        "        self._on_forget()\n",
+        "        self._on_clear()\n",
         "",
         _unit("a_restore_empties_the_caches_of_the_workers"),
     ),

@@ -37,7 +37,7 @@ IGNORED_FIELDS = {
     "Promotion": {"shared_after"},
     "Pull": {"segment", "top_segment"},
     "Pulled": {"segment", "timeline", "top"},
-    "Secondary": {"former_heirs"},
+    "Secondary": {"former_downstream"},
     "Supersede": {"siblings", "timeline"},
     "Superseded": {"divergence"},
 }

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 from support.crashing_consensus import Crash
 
-from holdfast.core.plugin import Act, HandlerContext, Response, StorageView
+from holdfast.core.plugin import HandlerContext, Response, SideEffect, StorageView
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.side_effects import NothingDone
@@ -62,7 +62,7 @@ class AccountsEngine(LeaseEngine):
         async def record(view: StorageView) -> None:
             view.put(f"made/{name}", b"1")
 
-        return msgspec.structs.replace(response, act=Act(do=do, record=record))
+        return msgspec.structs.replace(response, act=SideEffect(do=do, record=record))
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         self.outside.accounts.discard(context.private["number"])

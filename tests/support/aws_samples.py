@@ -48,7 +48,7 @@ class FakeAws(AwsClient):
             self.users[name] = {key.key_id} | ({current} if current else set())
         return key
 
-    def forget_keys(
+    def delete_unknown_keys(
         self, root: RootConfig, name: str, known: Collection[str], since: float, now: datetime, until: Deadline
     ) -> None:
         if name:

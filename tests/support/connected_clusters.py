@@ -15,7 +15,7 @@ from holdfast.core.mounts.scope import ROOT
 from holdfast.core.plugin import Engine
 from holdfast.core.watch import Watches
 from holdfast.engines.kv.watch_events import WatchedSecrets
-from holdfast.server.replication.connections import connect_core, connect_watches, forget_after_restores
+from holdfast.server.replication.connections import clear_caches_after_restores, connect_core, connect_watches
 from holdfast.storage.transaction import Transaction
 
 
@@ -33,7 +33,7 @@ class ConnectedCluster(ServedCluster):
             watches_max=10,
         )
         connect_watches(self.replication, cluster.raft, self.watches)
-        forget_after_restores(cluster.raft, self.core)
+        clear_caches_after_restores(cluster.raft, self.core)
         self.replication._on_change = self._on_state_changed
         self._on_state_changed()
         self.watches.start()

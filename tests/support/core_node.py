@@ -78,7 +78,7 @@ class CoreNode:
         check_disk_space: Callable[[], None] = lambda: None,
         check_fence: Callable[[], None] = lambda: None,
         submitter: Any = None,
-        on_forget: Callable[[], object] = lambda: None,
+        on_clear: Callable[[], object] = lambda: None,
         check_side_effects: Callable[[], None] = lambda: None,
     ) -> None:
         self.consensus = consensus or LocalConsensus()
@@ -128,7 +128,7 @@ class CoreNode:
             ),
             forwarder=self.forwarder,
             submitter=submitter,
-            on_forget=on_forget,
+            on_clear=on_clear,
         )
 
     def open_barrier(self) -> Barrier:

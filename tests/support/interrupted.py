@@ -17,7 +17,7 @@ from support.mounted_rig import MountedRig
 
 from holdfast.core.leases.expiration_manager import GRACE_S
 from holdfast.core.leases.times import SLOT_S
-from holdfast.core.pipeline import side_effects as acting
+from holdfast.core.pipeline import side_effects
 from holdfast.core.pipeline.deadline import TIMEOUT_S_MAX
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.side_effects import CONFIRMED_S, LATE_S, Deadline
@@ -62,9 +62,9 @@ async def nothing_is_left(
     there are."""
     before = outside()
     for step in range(2, STEPS_MAX):  # the first question is the core's own
-        monkeypatch.setattr(acting, "Deadline", Deadline)
+        monkeypatch.setattr(side_effects, "Deadline", Deadline)
         rig, cuts = await MountedRig(engine(), CrashingConsensus()).begin(written), list[Cut]()
-        monkeypatch.setattr(acting, "Deadline", lambda _, n=step, cuts=cuts: cuts.append(Cut(n)) or cuts[-1])
+        monkeypatch.setattr(side_effects, "Deadline", lambda _, n=step, cuts=cuts: cuts.append(Cut(n)) or cuts[-1])
         asked = asyncio.create_task(_asked(rig, ask))
         while not asked.done() and not (cuts and cuts[0].stands.is_set()):  # noqa: ASYNC110  (a thread sets it)
             await asyncio.sleep(0.002)

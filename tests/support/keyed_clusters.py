@@ -16,7 +16,7 @@ from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication import timelines
-from holdfast.cluster.replication.heirs import check_dr_secondaries_current
+from holdfast.cluster.replication.downstream import check_dr_secondaries_current
 from holdfast.cluster.replication.key_adoption import key_adoption_batch
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.seal import rotation
@@ -214,7 +214,7 @@ class KeyedCluster(ReplicatingCluster):
         def heard() -> bool:
             standing = self.parts["a"].state_tracker.current
             assert standing is not None
-            return all(site.public_key for one in standing.secondaries for site in (one.site, *one.heirs))
+            return all(site.public_key for one in standing.secondaries for site in (one.site, *one.downstream))
 
         await until(heard, f"{self.name} knows the public keys")
 

@@ -185,7 +185,7 @@ class Oracle:
             if await _run(node, namespace, step, later_tokens) == outcome and await self.explains(rest, later_tokens):
                 return True
             node.consensus.rewind(before)
-            node.core.forget()
+            node.core.clear_caches()
         return False
 
 

@@ -53,7 +53,7 @@ class WorkerRig:
             audit=self.audit,
             system=audit_mounts(self.audit),
             rate_limiter=self._limiter,
-            on_forget=lambda: [worker.service.forget() for worker in self.workers],
+            on_clear=lambda: [worker.service.clear_caches() for worker in self.workers],
             **settings,
         )
         self.handed_over: list[Request] = []

@@ -127,7 +127,7 @@ class LeaseCache:
                     del self._in_flight[key]
                 done.set()
 
-    def forget(
+    def evict(
         self, *, token: str = "", accessor: str = "", lease_id: str = "", path: str = "", namespace: str | None = None
     ) -> None:
         """Evict the entries of a token, an accessor, a lease or a request path prefix. `namespace` None means all."""
@@ -143,7 +143,7 @@ class LeaseCache:
 
         self._drop(matches)
 
-    def forget_all(self) -> None:
+    def evict_all(self) -> None:
         """Evict every entry."""
         self._drop(lambda _: True)
 
@@ -156,7 +156,7 @@ class LeaseCache:
                 continue
             with self._lock:
                 self._entries.pop(key, None)
-            self.forget(token=lease.token)
+            self.evict(token=lease.token)
         if due:
             self._changed()
 
@@ -240,20 +240,20 @@ class LeaseCache:
         body, ending = _object(request.body), match["ending"]
         namespace = "/".join(part for part in (request.namespace, match["namespace"].strip("/")) if part)
         if ending == "revoke-self":
-            self.forget(token=request.token)
+            self.evict(token=request.token)
         elif ending == "revoke-accessor":
-            self.forget(accessor=str(body.get("accessor", "")))
+            self.evict(accessor=str(body.get("accessor", "")))
         elif ending == "revoke-orphan":
             ended = str(body.get("token", ""))
             with self._lock:
                 for lease in self._entries.values():
                     if lease.token and lease.owner == ended:
                         lease.owner = ""  # child tokens become orphans
-            self.forget(token=ended)
+            self.evict(token=ended)
         elif ending:
-            self.forget(token=str(body.get("token", "")))
+            self.evict(token=str(body.get("token", "")))
         elif match["of_lease"] == "revoke":
-            self.forget(lease_id=match["which"] or str(body.get("lease_id", "")), namespace=namespace)
+            self.evict(lease_id=match["which"] or str(body.get("lease_id", "")), namespace=namespace)
         elif prefix := match["which"] or str(body.get("prefix", "")):
             self._drop(
                 lambda lease: (

@@ -195,15 +195,15 @@ class Proxy:
         body = _object(request.body)  # an invalid body yields no type
         kind, value = str(body.get("type", "")), str(body.get("value", ""))
         if kind == "all":
-            self.cache.forget_all()
+            self.cache.evict_all()
         elif kind not in _CLEARED:
             return refusal(400, f"type must be all, {', '.join(_CLEARED)}")
         elif not value:
             return refusal(500, f"value is required: the {kind} whose cache entries to evict")
         elif kind == "request_path":
-            self.cache.forget(path=value, namespace=str(body.get("namespace", "")).strip("/").removesuffix("root"))
+            self.cache.evict(path=value, namespace=str(body.get("namespace", "")).strip("/").removesuffix("root"))
         else:
-            self.cache.forget(**{_CLEARED[kind]: value})
+            self.cache.evict(**{_CLEARED[kind]: value})
         return ProxyResponse(200)
 
     def _quit(self, request: Request, at: ListenerSettings) -> ProxyResponse:

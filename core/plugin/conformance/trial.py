@@ -19,7 +19,7 @@ from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.plugin.conformance.memory import MemoryView
 from holdfast.core.plugin.contract import Engine, HandlerContext, OperationSpec, PathSpec
 from holdfast.core.plugin.fields import parse
-from holdfast.core.plugin.side_effects import ACT_S, ActContext, NothingDone
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, NothingDone, SideEffectContext
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import HoldfastError
 
@@ -196,7 +196,7 @@ async def act(response: Response, view: MemoryView, *, record: bool = True) -> R
     """Run and record a response's side effect, and return the response that the client would see."""
     assert response.act is not None, "the response has no side effect"
     try:
-        added = await response.act.do(ActContext(Deadline(ACT_S), LATER))
+        added = await response.act.do(SideEffectContext(Deadline(SIDE_EFFECT_S), LATER))
     except NothingDone:
         if response.act.forget is not None:
             await response.act.forget(view)

@@ -12,9 +12,9 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import Act, StorageView
+from holdfast.core.plugin import SideEffect, StorageView
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.side_effects import ACT_S, ActContext
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, SideEffectContext
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import records
 from holdfast.engines.pki.acme import accounts, nonces, orders, store
@@ -23,7 +23,7 @@ from holdfast.engines.pki.acme.problems import Problem, malformed
 from holdfast.engines.pki.acme.store import Authorization, Order
 from holdfast.engines.pki.acme.validation import Challenge, check
 
-ABANDONED_AFTER_S = 2 * ACT_S
+ABANDONED_AFTER_S = 2 * SIDE_EFFECT_S
 """The number of seconds after which a challenge that is still processing is considered abandoned."""
 
 _PAUSE_S = 2.0
@@ -80,16 +80,16 @@ async def respond(request: AcmeRequest) -> AcmeResponse:
     return AcmeResponse(_challenge_to_response(request, name, authorization, kind), headers=(("Link", up),), act=act)
 
 
-def _validation_action(name: str, challenge: Challenge) -> Act:
+def _validation_action(name: str, challenge: Challenge) -> SideEffect:
     results: list[Problem | None] = []
 
-    async def look(context: ActContext) -> None:
+    async def look(context: SideEffectContext) -> None:
         results.append(await _validate_with_retries(challenge, context.until.remaining_s() - _SPARE_S))
 
     async def record(view: StorageView) -> None:
         await _record_result(view, name, results[0])
 
-    return Act(do=look, record=record)
+    return SideEffect(do=look, record=record)
 
 
 async def _validate_with_retries(challenge: Challenge, within_s: float) -> Problem | None:
@@ -169,7 +169,7 @@ async def run_acme_step(context: PeriodicContext, view: StorageView) -> bool:
             account = await account_of(view, authorization.account)
             assert account is not None, "an account stays for longer than its authorizations"
             challenge = _challenge(authorization, account.key, await store.config(view))
-            await _record_result(view, name, await _validate_with_retries(challenge, ACT_S / 3))
+            await _record_result(view, name, await _validate_with_retries(challenge, SIDE_EFFECT_S / 3))
             return True
     return await _delete_expired(view, now_s)
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import Act, HandlerContext, RawBody, Response, StorageView
+from holdfast.core.plugin import HandlerContext, RawBody, Response, SideEffect, StorageView
 from holdfast.engines.pki import records
 from holdfast.engines.pki.acme import jws, nonces, store
 from holdfast.engines.pki.acme.jws import Jws
@@ -74,7 +74,7 @@ class AcmeResponse:
     status: int = 200
     headers: tuple[tuple[str, str], ...] = ()
     content_type: str = "application/json"
-    act: Act | None = None
+    act: SideEffect | None = None
 
 
 AcmeHandler = Callable[[AcmeRequest], Awaitable[AcmeResponse]]

@@ -24,7 +24,7 @@ from holdfast.core.plugin.helpers.crypto.hsm import (
 )
 from holdfast.core.plugin.helpers.crypto.jose import from_jws
 from holdfast.core.plugin.helpers.soft_delete import rules
-from holdfast.core.plugin.side_effects import Act, ActContext
+from holdfast.core.plugin.side_effects import SideEffect, SideEffectContext
 from holdfast.engines.pki import keys, records
 from holdfast.engines.pki.managed import store
 from holdfast.engines.pki.managed.fields import version_to_response
@@ -134,7 +134,7 @@ def _run_in_hsm(
     leftover = f"{label_of(managed.id)}:{key_id.hex()}"
     mark_for_destruction(view, leftover, int(ctx.now.timestamp()) + TAKEN_S)
 
-    async def do(_: ActContext) -> Mapping[str, Any]:
+    async def do(_: SideEffectContext) -> Mapping[str, Any]:
         results.append(await work(key_id))
         return response_data  # filled in later by `record`
 
@@ -150,7 +150,7 @@ def _run_in_hsm(
         store.save(view, name, current, after)
         response_data.update(body)
 
-    return Response(data={}, act=Act(do=do, record=record))
+    return Response(data={}, act=SideEffect(do=do, record=record))
 
 
 async def renew_version(

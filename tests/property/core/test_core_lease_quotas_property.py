@@ -108,7 +108,7 @@ class TalliesMachine(RuleBasedStateMachine):
 
     @rule()
     def lead_anew(self) -> None:
-        self.tallies.forget()
+        self.tallies.clear()
         self.counting.clear()
 
     @invariant()

@@ -84,7 +84,7 @@ def find_lag(cluster: Cluster) -> str:
         or bookmark.extent != extent.name
     ):
         return "it has no complete copy"
-    if entry.heirs != tuple(own.site for own in cluster.replication_state.secondaries if cluster.serves):
+    if entry.downstream != tuple(own.site for own in cluster.replication_state.secondaries if cluster.serves):
         return f"{upstream} does not know its DR secondaries"
     siblings = tuple(other for other in replication_state.secondaries if other is not entry)
     if (following.siblings, following.stop_writes_after_s) != (siblings, replication_state.stop_writes_after_s):

@@ -87,7 +87,7 @@ def _follows(cluster: Cluster, primary: Cluster) -> bool:
         if upstream is None or _is_rejected(cluster):
             break
         entries = [one for one in upstream.replication_state.secondaries if one.id == cluster.following.secondary_id]
-        if all(site.name != cluster.name for entry in entries for site in (entry.site, *entry.heirs)):
+        if all(site.name != cluster.name for entry in entries for site in (entry.site, *entry.downstream)):
             break
         cluster = upstream
     return cluster is primary

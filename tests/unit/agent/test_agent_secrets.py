@@ -248,7 +248,7 @@ def test_a_created_token_is_cached_for_its_ttl_and_dropped_with_the_agents_token
     secrets = cluster.secrets()
     assert secrets.secret("auth/token/create", "")["Auth"]["ClientToken"] == "t"
     assert secrets.due_s == 900
-    secrets.forget_leases()
+    secrets.clear_leases()
     secrets.secret("auth/token/create", "")
     assert cluster.count("auth/token/create") == 2
 

@@ -8,19 +8,19 @@ import msgspec
 import pytest
 
 from holdfast.core.plugin import (
-    Act,
     HandlerContext,
     NewLease,
     Operation,
     OperationSpec,
     PathSpec,
     Response,
+    SideEffect,
     StorageView,
 )
 from holdfast.core.plugin.conformance import Conformance, NotConforming, Sample
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.side_effects import ActContext
+from holdfast.core.plugin.side_effects import SideEffectContext
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
 SAMPLES = [Sample("read", "keys/a"), Sample("read", "keys/a"), Sample("read", "keys/b")]
@@ -178,10 +178,10 @@ class Accounts(Keys):
         response = await super().give(ctx, view)
         name = response.data["key"]
 
-        async def do(context: ActContext) -> None:
+        async def do(context: SideEffectContext) -> None:
             self.accounts.add(name)
 
-        return msgspec.structs.replace(response, act=Act(do=do))
+        return msgspec.structs.replace(response, act=SideEffect(do=do))
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         self.accounts.discard(context.private["id"])

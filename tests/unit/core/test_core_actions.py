@@ -285,7 +285,7 @@ async def test_a_request_that_comes_again_under_its_id_is_done_once_and_has_the_
         await pull(4)
     levers.error = None
     assert await pull(4) == 5, "a refusal is no answer"
-    node.core.forget()
+    node.core.clear_caches()
     assert await pull(1) == 6, "a sealed node keeps none"
 
 
@@ -297,7 +297,7 @@ async def test_a_sealed_node_retains_nothing_of_an_action_whose_outcome_became_u
             root_key = asyncio.Event()  # stands for the key, a local variable of a rekey
             keys.add(root_key)
             node.sealed = True
-            node.core.forget()
+            node.core.clear_caches()
             raise OutcomeUnknown("the leader changed")
 
     node = await (await node_with(SealedMeanwhile())).bootstrap()

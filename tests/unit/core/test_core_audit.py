@@ -141,7 +141,7 @@ async def test_a_write_waits_for_a_device_that_was_enabled_after_it_was_first_de
     async def enabling(batch: Batch, **how: Any) -> Outcome:
         if not source.broker.active:
             source.broker = AuditBroker([device])
-            node.core.forget()  # what was worked out of a table of devices that is another now
+            node.core.clear_caches()  # what was worked out of a table of devices that is another now
             return Conflicted(b"")  # the table of devices is among what a write depends on
         return await propose(batch, **how)
 
@@ -342,7 +342,7 @@ async def test_a_node_that_is_sealed_while_an_answer_is_audited_gives_it_to_nobo
     await device.reached.wait()
     node.sealed = True
     node.barrier.close()
-    node.core.forget()
+    node.core.clear_caches()
     device.gate.set()
     with pytest.raises(Sealed):
         await reading

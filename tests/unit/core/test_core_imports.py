@@ -16,7 +16,7 @@ from holdfast.core.audit import AuditBroker
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.quotas.limiter import RateLimiter
-from holdfast.core.request import Act, Consistency
+from holdfast.core.request import Consistency, SideEffect
 from holdfast.proto.errors import (
     AlreadyExists,
     FailedPrecondition,
@@ -57,7 +57,7 @@ class Probe:
         async def rotate(context: Any) -> None:
             self.calls.append("rotate")
 
-        return Response(act=Act(do=rotate))
+        return Response(act=SideEffect(do=rotate))
 
     async def periodic(self, context: PeriodicContext, view: StorageView, /) -> bool:
         self.calls.append("periodic")

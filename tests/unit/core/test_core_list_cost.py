@@ -122,7 +122,7 @@ async def test_cached_folders_follow_concurrent_writes_and_evictions(bytes_max: 
         assert await names(folder) == sorted(expected)
         await asyncio.wait(earlier)
     assert bool(len(cache.folders)) == (bytes_max > 100)
-    cache.forget()
+    cache.clear()
     assert not len(cache.folders)
 
 

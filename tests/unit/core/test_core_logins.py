@@ -265,7 +265,7 @@ async def test_a_lock_outlives_the_node_that_counted() -> None:
     for _ in range(THRESHOLD):
         with pytest.raises(Unauthenticated):
             await login(node, password="wrong")
-    node.core.forget()
+    node.core.clear_caches()
     with pytest.raises(PermissionDenied, match="locked"):
         await login(node)
 

@@ -297,7 +297,7 @@ async def test_a_policy_that_a_thread_is_at_when_the_node_is_sealed_is_not_kept(
     policies = store.StoredPolicies()
 
     async def sealed_meanwhile(function: Any, *arguments: Any) -> Any:
-        policies.forget()
+        policies.clear_caches()
         return function(*arguments)
 
     node, _ = await with_policy("#" * 20_000 + "\n" + "".join(rule(f"a/{number}", "read") for number in range(600)))

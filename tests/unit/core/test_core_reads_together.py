@@ -11,7 +11,7 @@ from support.core_node import CoreNode
 from support.other_engines import NotesEngine
 
 from holdfast.core.audit import AuditBroker
-from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, StorageView, StoredMember, Text
+from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, StorageView, StoredField, Text
 from holdfast.core.policy.acl import AccessRequest, Decision
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.request import Consistency, Response, StoredJson
@@ -179,7 +179,7 @@ async def test_an_engine_is_asked_again_only_when_what_its_answer_followed_from_
                 label = await view.parsed("label", lambda record: (record or b"").decode())
                 data = {"book": StoredJson(await view.get("book") or b""), "label": label}
                 ends = ctx.now.replace(microsecond=0) + timedelta(hours=1)
-                return Response(data=data, stored=StoredMember("book", "book", ends))
+                return Response(data=data, stored=StoredField("book", "book", ends))
 
             async def write(ctx: HandlerContext, view: StorageView) -> Response:
                 view.put(ctx.fields["what"], ctx.data["value"].encode())

@@ -31,6 +31,6 @@ async def test_a_value_is_parsed_once_for_each_change_of_its_record() -> None:
         await put(value)
         for _ in range(3):
             assert await kept.get("shared/a", barrier) == value
-    kept.forget()
+    kept.clear()
     assert await kept.get("shared/a", barrier) == b"two"
     assert parsed == [None, b"one", b"two", b"two"]

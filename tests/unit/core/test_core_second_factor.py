@@ -178,7 +178,7 @@ async def test_guesses_are_bounded_over_both_ways_and_a_new_leader() -> None:
             await person.login(person.wrong())
     with pytest.raises(PermissionDenied, match="is wrong"):
         await person.validate(waiting, person.wrong())
-    person.node.core.forget()  # as when another node leads
+    person.node.core.clear_caches()  # as when another node leads
     with pytest.raises(PermissionDenied, match="too many consecutive"):
         await person.login(person.code())
     person.node.time += WAIT_S

@@ -98,7 +98,7 @@ async def test_only_an_unsealed_leader_has_a_result(monkeypatch: pytest.MonkeyPa
         await each.node.bootstrap()
         await each.survey.turn()
     assert (rig.survey.latest is not None, disabled.survey.latest) == (True, None)
-    rig.index.forget()  # as when the node is sealed
+    rig.index.clear()  # as when the node is sealed
     assert rig.survey.latest is None
     await rig.usage(0)
     monkeypatch.setattr(rig.node.consensus, "leader_term", lambda: 0)

@@ -39,7 +39,7 @@ class Hosts:
 def hosts(monkeypatch: pytest.MonkeyPatch) -> Hosts:
     found = Hosts()
     monkeypatch.setattr(challenges, "check", found.check)
-    monkeypatch.setattr(challenges, "ACT_S", 0.1)
+    monkeypatch.setattr(challenges, "SIDE_EFFECT_S", 0.1)
     monkeypatch.setattr(challenges, "_SPARE_S", 14.9)  # of the 15 s that an act has
     return found
 

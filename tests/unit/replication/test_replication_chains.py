@@ -46,7 +46,7 @@ async def test_a_performance_secondary_s_own_secondary_takes_its_place_and_the_o
         with pytest.raises(Unavailable, match="serves nothing"):
             (await milan.leading()).check(Batch(puts=(Put(secret_key("x"), b"2"),)))
         await until(
-            lambda: (next(iter(london.parts.values()))).state_tracker.current.secondaries[0].heirs, "London knows"
+            lambda: (next(iter(london.parts.values()))).state_tracker.current.secondaries[0].downstream, "London knows"
         )  # type: ignore[union-attr]
         rome.world.cut = {frozenset(("London", "Rome")), frozenset(("Milan", "Rome"))}
         await write_there(rome, Batch(puts=(Put(local_key("late token"), b"1"),)))
@@ -66,7 +66,7 @@ async def test_a_performance_secondary_s_own_secondary_takes_its_place_and_the_o
         assert list(retained) == [local_key("late token")]
         assert (await rome.leading()).state_tracker.closed
         [secondary] = (await london.leading()).state_tracker.current.secondaries  # type: ignore[union-attr]
-        assert (secondary.site.name, [heir.name for heir in secondary.heirs]) == ("Milan", ["Rome"])
+        assert (secondary.site.name, [child.name for child in secondary.downstream]) == ("Milan", ["Rome"])
 
 
 @virtual
@@ -82,7 +82,7 @@ async def test_a_replaced_performance_secondary_does_not_make_the_primary_forget
         await until(lambda: has(milan, secret_key("y"), b"1"), "Milan receives London's data through Rome")
         await in_step(milan, rome)
         primary = (await london.leading()).state_tracker
-        await until(lambda: primary.current.secondaries[0].heirs, "London knows Milan")
+        await until(lambda: primary.current.secondaries[0].downstream, "London knows Milan")
         london.world.cut = {frozenset(("London", "Milan"))}
         receiver = (await rome.leading()).receiver
         pull = receiver._pull
@@ -209,11 +209,11 @@ async def test_a_primary_learns_of_its_secondaries_although_the_old_primary_neve
         await until(lambda: has(c, secret_key("x"), b"2"), "C follows B")
         await follow(d, c)
 
-        def heirs() -> bool:
+        def downstream() -> bool:
             standing = b.parts["a"].state_tracker.current
-            return standing is not None and any(one.heirs for one in standing.secondaries)
+            return standing is not None and any(one.downstream for one in standing.secondaries)
 
-        await until(heirs, "B knows of D")
+        await until(downstream, "B knows of D")
 
 
 @virtual

@@ -353,7 +353,7 @@ async def test_a_secondary_that_is_to_forget_its_primary_waits_and_can_be_promot
         await follow(b, a)
         await a.write("x", b"1")
         await in_step(b, a)
-        await (await b.leading()).transitions.forget_primary(Mode.DR)
+        await (await b.leading()).transitions.detach_from_primary(Mode.DR)
         await a.write("x", b"2")
         await asyncio.sleep(20)
         assert await b.value("x") == b"1"

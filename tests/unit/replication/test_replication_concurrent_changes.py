@@ -43,7 +43,7 @@ async def test_a_command_at_the_secondary_succeeds_while_a_report_is_stored(*, p
         changes, state = secondary.transitions, secondary.state_tracker.current
         await asyncio.gather(
             changes._store(replace(state, primary=replace(state.primary, name="renamed"))),
-            changes.promote(force=False) if promotes else changes.forget_primary(Mode.DR),
+            changes.promote(force=False) if promotes else changes.detach_from_primary(Mode.DR),
         )
         state = secondary.state_tracker.current
         assert (state.role, state.primary) == (Role.PRIMARY if promotes else Role.SECONDARY, None)

@@ -11,13 +11,13 @@ from support.served_clusters import ServedCluster
 from support.two_clusters import clusters, copy, follow, until
 from support.virtual_time import virtual
 
-from holdfast.cluster.replication.fencing import SIDE_EFFECT_S
+from holdfast.cluster.replication import fencing
 from holdfast.cluster.replication.records import Mode, ReplicationState
 from holdfast.cluster.seal import key_policy
 from holdfast.core.leases.expiration_manager import ExpirationManager
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.side_effects import ACT_S
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S
 from holdfast.proto.errors import FailedPrecondition, Unavailable
 from holdfast.storage.decoding import encode_after_format
 from holdfast.storage.transaction import Transaction
@@ -53,7 +53,7 @@ async def write(cluster: KeyedCluster) -> None:
 
 @virtual
 async def test_periodic_work_ends_before_a_promotion_does() -> None:
-    assert SIDE_EFFECT_S >= ACT_S
+    assert fencing.SIDE_EFFECT_S >= SIDE_EFFECT_S
     async with keyed_clusters("london", "paris") as (london, paris):
         engine = RotatingEngine(Outside())
         served = await ServedCluster(london, [engine]).bootstrap()
@@ -75,7 +75,7 @@ async def test_periodic_work_ends_before_a_promotion_does() -> None:
         promoted_at = asyncio.get_running_loop().time()
         await rotating
         assert engine.rotated_at is not None
-        assert engine.rotated_at + ACT_S < promoted_at
+        assert engine.rotated_at + SIDE_EFFECT_S < promoted_at
 
 
 @virtual

@@ -64,7 +64,7 @@ async def sites(*others: str) -> AsyncIterator[Sites]:
             await london.ask("update", f"sys/namespaces/{namespace}")
         await london.enable_kv(*(mount.removesuffix("/") for mount in MOUNTS))
         await second.follow(first, Mode.PERFORMANCE)
-        rome.core.forget()
+        rome.core.clear_caches()
         yield Sites(london, rome, rest)
 
 

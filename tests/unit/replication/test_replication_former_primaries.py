@@ -20,7 +20,7 @@ async def test_promotion_is_announced_after_other_commands(detaches: bool, demot
         a.world.cut = {frozenset("AB")}
         secondary = await b.leading()
         if detaches:
-            await secondary.transitions.forget_primary(mode)
+            await secondary.transitions.detach_from_primary(mode)
         await secondary.transitions.promote(mode, force=False)
         for _ in range(demotions):
             await secondary.transitions.demote(mode)

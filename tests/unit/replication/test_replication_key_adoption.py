@@ -53,7 +53,7 @@ async def test_a_request_that_is_evaluated_again_during_the_first_copy_is_reject
     async with keyed_clusters("london", "paris") as (london, paris):
         await ServedCluster(london).bootstrap()
         served = await ServedCluster(paris).bootstrap()
-        paris.seal.on_change(lambda _: served.core.forget())  # as a node does
+        paris.seal.on_change(lambda _: served.core.clear_caches())  # as a node does
         paris.disconnect(london)  # the mount table does not arrive
 
         async def create_tokens() -> None:

@@ -188,7 +188,7 @@ async def test_a_superseded_primary_decrypts_its_own_and_its_unsent_records() ->
             values += [barrier.decrypt(key, stored[8:]) for key, stored in part.records]
         assert b"only at London" in values
         assert london.retains_keyrings, "records that were set aside may need them"
-        await (await london.leading()).transitions.forget_unsent()
+        await (await london.leading()).transitions.discard_unsent()
         await retires(london)
 
 

@@ -32,7 +32,7 @@ async def test_a_secondary_adds_the_10000th_mount_and_namespace() -> None:
             txn.put(path, table.encode())
             await london.consensus.propose(txn.batch(), timeout_s=10)
         await second.follow(first, Mode.PERFORMANCE)
-        rome.core.forget()
+        rome.core.clear_caches()
         await rome.ask("update", "sys/namespaces/last")
         await rome.enable_kv("more", "last/kv")
         for mount in ("more", "last/kv"):

@@ -197,7 +197,7 @@ async def leave_primary_during_copy(command: str) -> None:
         if command == "disable":
             await transitions.disable()
         elif command == "forget_primary":
-            await transitions.forget_primary(Mode.DR)
+            await transitions.detach_from_primary(Mode.DR)
         else:
             a.world.cut.add(frozenset("BC"))
             standing = await (await c.leading()).transitions.promote(force=False)

@@ -36,7 +36,7 @@ async def test_after_a_root_key_rotation_only_the_remaining_secondaries_can_open
         await rome.put("local/token", b"of Rome")
         assert await revoke(london, "Oslo") == ()
         assert london.seal.barrier.keyring.oldest_token_term == london.terms[-1] == 2
-        await until(lambda: standing(london).secondaries[-1].heirs, "London knows Milan")
+        await until(lambda: standing(london).secondaries[-1].downstream, "London knows Milan")
         await london.hears_from_secondaries()
         paris.seal.seal("it needs no key for this")
         paris.disconnect(london)
@@ -137,7 +137,7 @@ async def test_the_new_key_is_not_encrypted_to_a_cluster_that_a_disconnected_sec
     async with keyed_clusters("London", "Rome", "Milan") as (london, rome, milan):
         await rome.follow(london, Mode.PERFORMANCE)
         await milan.follow(rome)
-        await until(lambda: standing(london).secondaries[0].heirs, "London knows Milan")
+        await until(lambda: standing(london).secondaries[0].downstream, "London knows Milan")
         await london.hears_from_secondaries()
         rome.disconnect(london)
         await revoke(rome, "Milan")
@@ -145,7 +145,7 @@ async def test_the_new_key_is_not_encrypted_to_a_cluster_that_a_disconnected_sec
         with pytest.raises(FailedPrecondition, match="Rome has not confirmed its own secondaries"):
             await london.rotate_root_key()
         rome.reconnect(london)
-        await until(lambda: not standing(london).secondaries[0].heirs, "London learns of the revocation")
+        await until(lambda: not standing(london).secondaries[0].downstream, "London learns of the revocation")
         await london.rotate_root_key()
         with pytest.raises(Corruption):
             milan.seal.open_keyring(london.shared_keyring)

@@ -159,7 +159,7 @@ async def test_a_restore_empties_the_caches_of_the_workers() -> None:
         await worker.ask("update", SECRET, value("newer"))
         assert await read(worker) == "newer"
         node.consensus.restore(saved)
-        node.core.forget()
+        node.core.clear_caches()
         assert await read(worker) == "saved"
 
 

@@ -46,7 +46,7 @@ async def test_a_value_is_worked_out_once_for_each_change_of_its_record() -> Non
         await world.put("shared/b", value)
         for _ in range(3):
             assert await world.begin().parsed("shared/a", world.note) == value
-    world.cache.forget()
+    world.cache.clear()
     assert await world.begin().parsed("shared/a", world.note) == b"two"
     assert world.worked_out == [None, b"one", b"two", b"two"]
 
@@ -192,7 +192,7 @@ async def test_nothing_is_left_of_a_value_that_was_being_worked_out_when_all_wer
 
     async def meanwhile(txn: Transaction) -> bytes | None:
         value = await txn.get("shared/a")
-        world.cache.forget()
+        world.cache.clear()
         return value
 
     await world.begin().cached("a", meanwhile)
@@ -259,7 +259,7 @@ async def test_records_that_are_kept_as_they_are_stored_follow_every_change() ->
     assert asked == [a, none, large, none, large, none, large]
     await world.put("shared/a", b"two")
     assert await world.begin().opened([a]) == [b"two"]
-    world.cache.forget()
+    world.cache.clear()
     assert await world.begin().opened([a]) == [b"two"]
     assert asked[7:] == [a, a]
 

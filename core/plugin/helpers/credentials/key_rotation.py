@@ -20,7 +20,14 @@ import structlog
 from holdfast.core.plugin.contract import HandlerContext, OperationSpec, PathSpec, StorageView
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import Record, find, save
-from holdfast.core.plugin.side_effects import ACT_S, Act, ActContext, Deadline, NothingDone, Threads
+from holdfast.core.plugin.side_effects import (
+    SIDE_EFFECT_S,
+    Deadline,
+    NothingDone,
+    SideEffect,
+    SideEffectContext,
+    Threads,
+)
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import Conflict, FailedPrecondition, Fatal, HoldfastError
 from holdfast.storage.feature_level import FeatureLevel
@@ -82,7 +89,7 @@ class KeyRotation(Generic[C]):
         (await view.feature_level()).require(FeatureLevel.V0_4, "rotating an auth method's key")
         created: list[C] = []
 
-        async def do(context: ActContext) -> Mapping[str, Any] | None:
+        async def do(context: SideEffectContext) -> Mapping[str, Any] | None:
             created.append(await self._threads(self.create, config, ctx.now, context.until))
             return {self.response_field: self.key_id(created[-1])} if self.response_field else None
 
@@ -93,7 +100,7 @@ class KeyRotation(Generic[C]):
             save(view, self.path, created[-1])
             save(view, _PATH, _Retired(key_id=self.key_id(config), successor=self.key_id(created[-1]), due=due))
 
-        return Response(data={} if self.response_field else None, act=Act(do=do, record=record))
+        return Response(data={} if self.response_field else None, act=SideEffect(do=do, record=record))
 
     async def delete_retired(self, context: PeriodicContext, view: StorageView) -> None:
         """Delete the previous key if that is due, unless an operator has since written other credentials."""
@@ -103,7 +110,7 @@ class KeyRotation(Generic[C]):
         config = await find(view, self.path, self.kind)
         try:
             if config is not None and self.key_id(config) == retired.successor:
-                await self._threads(self.delete, config, retired.key_id, context.now, Deadline(ACT_S / 2))
+                await self._threads(self.delete, config, retired.key_id, context.now, Deadline(SIDE_EFFECT_S / 2))
         except Fatal:
             raise
         except (HoldfastError, NothingDone) as error:

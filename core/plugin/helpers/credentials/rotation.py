@@ -20,9 +20,16 @@ from holdfast.core.plugin.helpers.credentials import schedule
 from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at, succeeds
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.side_effects import ACT_S, CONFIRMED_S, LATE_S, ActContext, Deadline, NothingDone
+from holdfast.core.plugin.side_effects import (
+    CONFIRMED_S,
+    LATE_S,
+    SIDE_EFFECT_S,
+    Deadline,
+    NothingDone,
+    SideEffectContext,
+)
 from holdfast.core.plugin.usage import Measure, UsageContext
-from holdfast.core.request import Act, Response
+from holdfast.core.request import Response, SideEffect
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError
 
 PAUSE_S, PAUSE_S_MAX = 10, 600
@@ -107,7 +114,7 @@ class Rotation(Generic[R, S]):
         self._store(view, name, before, intended)
         path, holds = f"{self.folder}/{name}", password
 
-        async def do(context: ActContext) -> None:
+        async def do(context: SideEffectContext) -> None:
             nonlocal holds
             holds = await self.set(system, intended, password, context.until, again=None) or password
 
@@ -116,7 +123,7 @@ class Rotation(Generic[R, S]):
             if stored is not None and stored.next_password == password:
                 self.schedule(view, name, stored, stored.with_password(holds, now), now)
 
-        async def forget(view: StorageView) -> None:
+        async def discard_intent(view: StorageView) -> None:
             stored = await find(view, path, self.kind)
             if stored is None or stored.next_password != password:
                 return
@@ -127,7 +134,7 @@ class Rotation(Generic[R, S]):
             else:
                 self.schedule(view, name, stored, msgspec.structs.replace(stored, next_password=""), now)
 
-        return Response(act=Act(do=do, record=record, forget=forget))
+        return Response(act=SideEffect(do=do, record=record, forget=discard_intent))
 
     def schedule(self, view: StorageView, name: str, before: R | None, role: R, now: float) -> None:
         """Store a record and schedule its next rotation. before: the stored record, if any."""
@@ -174,7 +181,9 @@ class Rotation(Generic[R, S]):
                 self._store(view, name, role, intended)
                 return
             password = role.next_password or role.password
-            password = await self.set(system, role, password, Deadline(ACT_S / 2), again=context.now) or password
+            password = (
+                await self.set(system, role, password, Deadline(SIDE_EFFECT_S / 2), again=context.now) or password
+            )
         except (HoldfastError, NothingDone) as error:
             if isinstance(error, Fatal):
                 raise
@@ -216,7 +225,7 @@ class RootRotation(Generic[R]):
         save(view, path, msgspec.structs.replace(config, next_password=password))
         view.put(due, b"")
 
-        async def do(context: ActContext) -> None:
+        async def do(context: SideEffectContext) -> None:
             await self.set(config, password, context.until)
 
         async def ended(view: StorageView, holds: str) -> None:
@@ -228,10 +237,10 @@ class RootRotation(Generic[R]):
         async def record(view: StorageView) -> None:
             await ended(view, password)
 
-        async def forget(view: StorageView) -> None:
+        async def discard_intent(view: StorageView) -> None:
             await ended(view, config.password)
 
-        return Response(act=Act(do=do, record=record, forget=forget))
+        return Response(act=SideEffect(do=do, record=record, forget=discard_intent))
 
     def adopt(self, view: StorageView, name: str, config: R, now: float) -> None:
         """Store root credentials from another system, and schedule the completion of their pending rotation."""
@@ -250,6 +259,6 @@ class RootRotation(Generic[R]):
         config = await find(view, path, self.kind)
         if config is None or not config.next_password:
             return
-        step = self.set(config, config.next_password, Deadline(ACT_S / 2))
+        step = self.set(config, config.next_password, Deadline(SIDE_EFFECT_S / 2))
         if await succeeds(step, context, view, self.folder, name, failure="root_rotation_failed"):
             save(view, path, msgspec.structs.replace(config, password=config.next_password, next_password=""))

@@ -147,10 +147,10 @@ class StaticRoles(Folder[R], Generic[R, S]):
         """Delete a role. The external account remains."""
         role = await self.find(ctx, view)
         if role is not None:
-            self._forget(view, ctx.fields["name"], role)
+            self._delete_role(view, ctx.fields["name"], role)
         return Response()
 
-    def _forget(self, view: StorageView, name: str, role: R) -> None:
+    def _delete_role(self, view: StorageView, name: str, role: R) -> None:
         self._rotation.delete(view, name, role)
         release(view, self._account(role))
 

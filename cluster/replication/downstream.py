@@ -1,4 +1,4 @@
-"""Checks that the primary's record of each secondary's own DR secondaries (its heirs) is current."""
+"""Checks that the primary's record of each secondary's own DR secondaries is current."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ def check_dr_secondaries_current(replication: Replication, now_s: float) -> None
     state = replication.state_tracker.current
     for secondary in () if state is None else state.secondaries:
         heard = replication.source.heard.get(secondary.id)
-        reported = () if heard is None or now_s - heard.at_s > REPORT_AGE_MAX_S else heard.report.heirs
-        if {heir.cluster_id for heir in secondary.heirs} - {heir.cluster_id for heir in reported}:
+        reported = () if heard is None or now_s - heard.at_s > REPORT_AGE_MAX_S else heard.report.downstream
+        if {child.cluster_id for child in secondary.downstream} - {child.cluster_id for child in reported}:
             raise FailedPrecondition(
                 f"the secondary {secondary.id} has not confirmed its own secondaries, and may have revoked one: let it"
                 " reach this primary and retry in a few seconds, or revoke it"

@@ -12,8 +12,8 @@ from support.lease_rig import LeaseRig
 from support.virtual_time import virtual
 
 from holdfast.core.leases.times import SLOT_S
-from holdfast.core.pipeline import side_effects as acting
-from holdfast.core.plugin import Act, HandlerContext, Response, StorageView
+from holdfast.core.pipeline import side_effects
+from holdfast.core.plugin import HandlerContext, Response, SideEffect, StorageView
 from holdfast.core.plugin.side_effects import LATE_S, NothingDone
 from holdfast.proto.errors import FailedPrecondition, Overloaded, Unavailable
 
@@ -66,7 +66,7 @@ def test_the_log_says_that_the_other_system_is_slow_or_fails(monkeypatch: pytest
             make = outside.make
 
             def slowly(name: str) -> None:
-                rig.advance(acting.SLOW_S + 0.5)
+                rig.advance(side_effects.SLOW_S + 0.5)
                 make(name)
 
             monkeypatch.setattr(outside, "make", slowly)
@@ -106,7 +106,7 @@ async def test_an_act_that_hangs_is_given_up_and_the_event_loop_goes_on() -> Non
             async def do(context: object) -> None:
                 await asyncio.Event().wait()
 
-            return Response(data={}, act=Act(do=do))
+            return Response(data={}, act=SideEffect(do=do))
 
     rig = await LeaseRig(Hanging(Outside())).start()
     hanging = asyncio.create_task(rig.give())
@@ -116,7 +116,7 @@ async def test_an_act_that_hangs_is_given_up_and_the_event_loop_goes_on() -> Non
 
 
 def test_too_many_acts_are_refused_before_anything_is_intended(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(acting, "ACTS_MAX_MOUNT", 0)
+    monkeypatch.setattr(side_effects, "SIDE_EFFECTS_MAX_MOUNT", 0)
 
     async def test(rig: LeaseRig, outside: Outside) -> None:
         with pytest.raises(Overloaded):
@@ -132,7 +132,7 @@ async def test_nothing_is_given_of_a_mount_that_was_disabled_meanwhile() -> None
             async def do(context: object) -> None:
                 await rigs[0].ask("delete", "sys/mounts/lease")
 
-            return Response(data={}, act=Act(do=do))
+            return Response(data={}, act=SideEffect(do=do))
 
     rigs: list[LeaseRig] = []
     rigs.append(await LeaseRig(Disabling(Outside())).start())
@@ -225,7 +225,7 @@ async def test_a_request_that_is_sent_again_learns_that_the_other_system_does_no
                 await gives_up.wait()
                 raise NothingDone(Unavailable("the database does not answer"))
 
-            return Response(data={}, act=Act(do=do))
+            return Response(data={}, act=SideEffect(do=do))
 
     rig = await LeaseRig(Away(Outside())).start()
     first = asyncio.create_task(rig.give(request_id=request_id(8)))
