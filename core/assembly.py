@@ -10,6 +10,7 @@ from holdfast.core.access.evaluator import Services
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.engine import AuditSearchEngine
 from holdfast.core.audit_search.node import NodeSearch
+from holdfast.core.dry_run.engine import DryRunEngine
 from holdfast.core.identity.mfa.logins import mfa_mounts
 from holdfast.core.imports.engine import ImportEngine
 from holdfast.core.leases.engine import lease_mounts
@@ -121,6 +122,7 @@ def build_router(
             *StoredNames(engines, router.find).mounts(),
             *Diagnostics(router.mounted).mounts(),
             *ImportEngine(lambda: intake.role().primary is not None).mounts(),
+            *DryRunEngine(intake, router, policies, batch).mounts(),
             *plugins.system,
         ]
 

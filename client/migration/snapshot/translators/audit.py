@@ -33,6 +33,7 @@ def translate(scope: Scope) -> Iterator[Step]:
         if device is salted[0]:
             yield scope.step("audit salt", device.path, "sys/import/audit/salt", {"salt": salt}, counted=False)
         else:
+            yield scope.step("audit salt", device.path, "sys/import/dry-run/salt", {"salt": salt}, counted=False)
             scope.note(_KIND, device.path, f"its hashes change, because all devices use the salt of {salted[0].path}")
     for device in devices:
         path = f"sys/import/audit/device/{device.path.removesuffix('/').replace('/', '-')}"

@@ -1,0 +1,1 @@
+"""Replays Vault's audit log against an imported cluster. See DESIGN.md."""

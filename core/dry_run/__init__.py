@@ -1,0 +1,1 @@
+"""Dry runs: decides hypothetical requests on an imported cluster, without changing anything. See DESIGN.md."""

@@ -1,0 +1,237 @@
+"""`sys/import/dry-run/`: its decisions equal those of real requests, and it changes nothing."""
+
+from __future__ import annotations
+
+import hmac
+import random
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import pytest
+from support.core_node import CoreNode, Recording
+
+from holdfast.core.audit import AuditBroker
+from holdfast.core.dry_run.messages import UNKNOWN
+from holdfast.core.plugin import HandlerContext, Login, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, PermissionDenied, Unauthenticated
+
+DIGEST = {"digest": "a" * 64}
+REQUESTS = "sys/import/dry-run/requests"
+
+
+class Directory:
+    """An auth method whose renewals ask another server."""
+
+    type, kind, help = "directory", "auth", "A test method."
+
+    def __init__(self) -> None:
+        self.calls = 0
+
+    def paths(self) -> Sequence[PathSpec]:
+        return [PathSpec("login", {Operation.UPDATE: OperationSpec(self._login, "Log in.")}, unauthenticated=True)]
+
+    async def _login(self, ctx: HandlerContext, view: StorageView) -> Response:
+        return Response(login=Login(alias="someone"))
+
+    async def login_of_holder(self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView) -> Login:
+        await ctx.compute(self._ask)
+        return Login(alias="someone")
+
+    def _ask(self) -> None:
+        self.calls += 1
+
+
+async def imported(**options: Any) -> CoreNode:
+    node = await CoreNode(**options).bootstrap()
+    await node.ask("delete", "sys/mounts/secret")
+    await node.ask("update", "sys/import/begin", DIGEST)
+    await node.ask("update", "sys/import/finish", DIGEST)
+    await node.ask("update", "sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
+    await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
+    await node.ask("update", "kv/data/a", {"data": {"key": "value"}})
+    return node
+
+
+async def decide(node: CoreNode, operation: str, path: str, **fields: Any) -> dict[str, Any]:
+    response = await node.ask("update", REQUESTS, {"requests": [{"operation": operation, "path": path, **fields}]})
+    return dict(response["results"][0])
+
+
+async def verdict(node: CoreNode, operation: str, path: str, **fields: Any) -> tuple[str, str]:
+    result = await decide(node, operation, path, **fields)
+    return result["outcome"], result.get("cause", "")
+
+
+async def put_policy(node: CoreNode, text: str, **options: Any) -> None:
+    await node.ask("update", "sys/policies/acl/app", {"policy": text}, **options)
+
+
+async def test_decisions_equal_those_of_real_requests() -> None:
+    rng, node, outcomes = random.Random(42), await imported(), Counter[str]()
+    patterns = ["kv/*", "kv/data/*", "kv/+/a", "kv/metadata/", "sys/*", "auth/*", "auth/token/+", "none/*", "*"]
+    capabilities = ["create", "read", "update", "list", "sudo", "patch"]
+    constraints = [*[""] * 5, 'denied_parameters = {"ttl" = ["1h"]}', 'required_parameters = ["data"]']
+    constraints.append('max_wrapping_ttl = "90s"')
+    for _ in range(40):
+        rules = [
+            f'path "{pattern}" {{ capabilities = {rng.sample(capabilities, 4)}\n{rng.choice(constraints)} }}'
+            for pattern in rng.sample(patterns, 4)
+        ]
+        await put_policy(node, "\n".join(rules).replace("'", '"'))
+        auth = await node.auth("auth/token/create", {"policies": ["app"]})
+        for operation, path, data in [
+            ("read", "kv/data/a", {}),
+            ("update", "kv/data/a", {"data": {"key": "other"}}),
+            ("update", f"kv/data/new-{rng.random()}", {"data": {"key": "value"}}),
+            ("update", "kv/config", {"max_versions": "many"}),
+            ("list", "kv/metadata", {}),
+            ("patch", "kv/config", {}),
+            ("read", "none/a", {}),
+            ("list", "auth/token/accessors", {}),
+            ("update", "auth/token/create-orphan", {"ttl": rng.choice(("1h", "2h"))}),
+            ("update", "auth/token/renew-self", {}),
+        ]:
+            wrap_ttl_s = rng.choice((0, 0, 60, 120))
+            request = {"data": data, "wrap_ttl_s": wrap_ttl_s}
+            stored, _ = await verdict(node, operation, path, accessor=auth["accessor"], **request)
+            assumed, _ = await verdict(node, operation, path, policies=auth["policies"], **request)
+            try:
+                await node.ask(operation, path, token=auth["client_token"], lenient=True, **request)
+                real = "allowed"
+            except (PermissionDenied, Unauthenticated):
+                real = "denied"
+            except HoldfastError:
+                real = "unsupported"
+            assert stored == assumed == real, (rules, operation, path, request)
+            outcomes[real] += 1
+    assert min(outcomes[outcome] for outcome in ("allowed", "denied", "unsupported")) > 20
+
+
+async def test_a_dry_run_writes_nothing_and_audits_only_itself() -> None:
+    device = Recording()
+    node = await imported(audit=AuditBroker((device,)))
+    auth = await node.auth("auth/token/create", {"policies": ["default"], "num_uses": 1, "ttl": "1h"})
+    writes = []
+
+    async def note_write() -> None:
+        writes.append(True)
+
+    node.before_write(note_write, each=True)
+    device.entries.clear()
+    for _ in range(2):
+        result = await decide(node, "update", "auth/token/renew-self", accessor=auth["accessor"])
+        assert (result["outcome"], result["ttl_s"]) == ("allowed", 3600)
+    assert await verdict(node, "delete", "kv/metadata/a", policies=["root"]) == ("allowed", "")
+    assert not writes
+    assert [entry.path for entry in device.entries] == [REQUESTS] * 6
+
+
+async def test_only_a_root_token_may_ask_and_only_before_activation() -> None:
+    node = await imported()
+    await put_policy(node, 'path "*" { capabilities = ["update", "create", "sudo"] }')
+    token = await node.token_by("auth/token/create", {"policies": ["app"]})
+    calls = {"requests": {"requests": [{"operation": "read"}]}, "hashes": {"values": [{}]}, "salt": {"salt": "a"}}
+    for name, data in calls.items():
+        with pytest.raises(PermissionDenied):
+            await node.ask("update", f"sys/import/dry-run/{name}", data, token=token)
+    await node.ask("update", "sys/import/activate")
+    for name, data in calls.items():
+        with pytest.raises(FailedPrecondition):
+            await node.ask("update", f"sys/import/dry-run/{name}", data)
+
+
+async def test_a_renewal_never_contacts_another_server() -> None:
+    method = Directory()
+    node = await imported(methods=[method])
+    await node.ask("update", "sys/auth/directory", {"type": "directory"})
+    auth = await node.auth("auth/directory/login", token="")
+    assert await verdict(node, "update", "auth/token/renew-self", accessor=auth["accessor"]) == ("unknown", "external")
+    assert method.calls == 0
+
+
+async def test_a_renewal_checks_the_auth_method() -> None:
+    node = await imported()
+    await node.ask("update", "auth/userpass/users/ann", {"password": "a long enough password"})
+    accessor = (await node.auth("auth/userpass/login/ann", {"password": "a long enough password"}))["accessor"]
+    await node.ask("update", "auth/userpass/users/ann", {"token_policies": "other"})
+    assert await verdict(node, "update", "auth/token/renew-self", accessor=accessor) == ("denied", "renewal")
+    by_root = {"policies": ["root"], "data": {"accessor": accessor}}
+    assert await verdict(node, "update", "auth/token/renew-accessor", **by_root) == ("denied", "renewal")
+
+
+async def test_unknown_values_matter_only_where_a_rule_restricts_them() -> None:
+    node, path = await imported(), "auth/token/create"
+    await put_policy(
+        node, f'path "{path}" {{ capabilities = ["update"]\nallowed_parameters = {{ttl=["1h"], meta=[]}} }}'
+    )
+    for data, expected in [
+        ({"meta": {"team": UNKNOWN}}, ("allowed", "")),
+        ({"ttl": UNKNOWN}, ("unknown", "hashed_value")),
+        ({"ttl": UNKNOWN, "period": UNKNOWN}, ("denied", "parameter")),
+        ({"ttl": "2h", "meta": UNKNOWN}, ("denied", "parameter")),
+    ]:
+        assert await verdict(node, "update", path, policies=["app"], data=data) == expected
+    write = {"policies": ["root"], "data": {"data": {"key": UNKNOWN}}}
+    assert await verdict(node, "update", "kv/data/a", **write) == ("allowed", "")
+    read = {"policies": ["root"], "data": {"read_snapshot_id": UNKNOWN}}
+    assert await verdict(node, "read", "kv/data/a", **read) == ("unsupported", "invalid_parameter")
+
+
+async def test_existence_is_assumed_as_asked() -> None:
+    node = await imported()
+    await put_policy(node, 'path "kv/*" { capabilities = ["update"] }')
+    write = {"policies": ["app"], "data": {"data": {}}}
+    assert await verdict(node, "update", "kv/data/a", **write) == ("allowed", "")
+    assert await verdict(node, "create", "kv/data/a", **write) == ("denied", "missing_capability")
+    assert await verdict(node, "update", "kv/data/b", **write) == ("denied", "missing_capability")
+    assert await verdict(node, "update", "kv/data/b", may_exist=True, **write) == ("unknown", "existence")
+
+
+async def test_a_template_that_grants_nothing_is_named() -> None:
+    node, rule = await imported(), "kv/data/{{identity.entity.metadata.team}}/*"
+    await put_policy(node, f'path "{rule}" {{ capabilities = ["read"] }}')
+    results = {}
+    for team in ("blue", "red", "bl*"):
+        entity = await node.ask("update", "identity/entity", {"metadata": {"team": team}, "policies": ["app"]})
+        result = await decide(node, "read", "kv/data/blue/db", policies=[], entity_id=entity["id"])
+        results[team] = result["outcome"], result.get("cause"), result.get("rule")
+    assert results == {
+        "blue": ("allowed", None, rule),
+        "red": ("denied", "no_rule", None),
+        "bl*": ("denied", "template", rule),
+    }
+
+
+async def test_bound_cidrs_and_missing_tokens() -> None:
+    node, lookup = await imported(), ("read", "auth/token/lookup-self")
+    await node.ask("update", "auth/token/roles/office", {"token_bound_cidrs": "192.0.2.0/24"})
+    accessor = (await node.auth("auth/token/create/office", {"policies": ["default"]}))["accessor"]
+    for address, expected in [("192.0.2.1", ("allowed", "")), ("", ("allowed", "")), ("::1", ("denied", "address"))]:
+        assert await verdict(node, *lookup, accessor=accessor, address=address) == expected
+    assert await verdict(node, *lookup, accessor="revoked") == ("denied", "token")
+    assert await verdict(node, *lookup, accessor="revoked", policies=["default"]) == ("allowed", "")
+
+
+async def test_a_token_of_an_unknown_namespace_is_tried_in_each_ancestor() -> None:
+    node = await imported()
+    await node.ask("update", "sys/namespaces/team")
+    await put_policy(node, 'path "sys/mounts" { capabilities = ["read"] }', namespace="team")
+    for token_namespace, expected in [("team/", "allowed"), ("", "denied"), (None, "unknown")]:
+        fields = {"namespace": "team/", "policies": ["app"], "token_namespace": token_namespace}
+        assert (await decide(node, "read", "sys/mounts", **fields))["outcome"] == expected
+
+
+async def test_a_malformed_request_does_not_fail_its_batch() -> None:
+    node = await imported()
+    for path in ("", "kv//a", "kv/data/" + "a" * 2000):
+        assert await verdict(node, "read", path, policies=["root"]) == ("unsupported", "path")
+
+
+async def test_values_are_hashed_only_with_imported_salts() -> None:
+    node, values = await imported(), {"values": [{"value": "a"}, {"value": ""}]}
+    assert await node.ask("update", "sys/import/dry-run/hashes", values) == {"hashes": [[], []]}
+    for _ in range(2):
+        await node.ask("update", "sys/import/dry-run/salt", {"salt": "pepper"})
+    expected = [[hmac.digest(b"pepper", value, "sha256").hex()] for value in (b"a", b"")]
+    assert await node.ask("update", "sys/import/dry-run/hashes", values) == {"hashes": expected}
