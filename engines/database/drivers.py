@@ -13,6 +13,7 @@ from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
+from holdfast.engines.database import unused_details
 from holdfast.engines.database.driver import Driver, Revocation, Target
 from holdfast.engines.database.records import SCRAM, Config
 from holdfast.engines.database.statements import render_statements
@@ -75,8 +76,9 @@ class Connections:
         return [insecure.Risk("tls_ca", problem, remedy)]
 
     async def all_risks(self, config: Config) -> list[insecure.Risk]:
-        """Like `risks`, with those that affect only new users."""
-        return [*await self.risks(config), *usernames.risks(config.username_template)]
+        """Like `risks`, with those that do not prevent connecting under `insecure_settings: forbid`."""
+        others = [*usernames.risks(config.username_template), *unused_details.risks(config.details)]
+        return [*await self.risks(config), *others]
 
     async def encode_password(self, config: Config, password: str) -> str:
         """Return the value of {{password}} in statements. Raises InvalidArgument."""

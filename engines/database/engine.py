@@ -355,7 +355,7 @@ class DatabaseEngine:
         other = sent.pop("other_details", {})
         if other.keys() & _CONFIG.keys():
             raise InvalidArgument("other_details has a known parameter: send it by itself", field="other_details")
-        unused_details.check_restrictions(other)
+        insecure.accept(unused_details.risks(other))  # including those that are not stored
         details = (before.details if before else {}) | unused_details.storable(sent.get("details", {}) | other)
         unused_details.check_size(details)
         details |= {name: sent.pop(name) for name in _UNUSED_DETAILS if name in sent}

@@ -8,6 +8,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common.insecure import Risk
 from holdfast.proto.errors import InvalidArgument
 
 _BYTES_MAX = 64 * 1024
@@ -24,16 +25,18 @@ _TLS_NAME = re.compile(r"tls|ssl|x509|cert|verify|encrypt|(?:^|_)ca(?:_|$)", re.
 _RELAXING_NAME = re.compile("insecure|skip", re.IGNORECASE)
 
 
-def check_restrictions(details: Mapping[str, Any]) -> None:
-    """Raise InvalidArgument for a parameter that asks for TLS or verification, because it would not be enforced."""
-    for name, value in details.items():
-        is_set = bool(value) and str(value).lower() not in ("0", "false", "disable", "disabled")
-        if is_set and _TLS_NAME.search(name) and not _RELAXING_NAME.search(name):
-            raise InvalidArgument(  # an undeclared name is never repeated, because it may be a secret
-                "an unknown parameter looks like a TLS setting, which would not be enforced: remove it, and use"
-                " tls_ca, tls_certificate_key or an option in connection_url",
-                field="other_details",
-            )
+def risks(details: Mapping[str, Any]) -> list[Risk]:
+    """Return a risk if a parameter seems to ask for TLS or verification. Vault ignores such a parameter too."""
+    if not any(_requests_tls(name, value) for name, value in details.items()):
+        return []
+    problem = "an unknown parameter looks like a TLS setting, but has no effect"  # its name may be a secret
+    remedy = "set it to null, and use tls_ca, tls_certificate_key or an option in connection_url"
+    return [Risk("other_details", problem, remedy)]
+
+
+def _requests_tls(name: str, value: Any) -> bool:
+    is_set = bool(value) and str(value).lower() not in ("0", "false", "disable", "disabled")
+    return is_set and bool(_TLS_NAME.search(name)) and not _RELAXING_NAME.search(name)
 
 
 def storable(details: Mapping[str, Any]) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from support.core_node import CoreNode
 from support.database_samples import FakeDriver
 from support.feature_levels import set_level
 
+from holdfast.common import insecure
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.drivers import Connections
 from holdfast.engines.pki import PkiEngine
@@ -64,14 +65,30 @@ async def test_a_credential_or_an_unstorable_value_is_not_returned(unknown: dict
     assert await details(node) == before
 
 
-@pytest.mark.parametrize(
-    "unknown",
-    [{"sslmode": "verify-full"}, {"tls_min_version": "tls13"}, {"ca": "x"}, {"other_details": {"tls_ca": "x"}}],
-)
-async def test_an_unknown_tls_restriction_is_rejected(unknown: dict[str, Any]) -> None:
+@pytest.mark.parametrize("unknown", [{"sslmode": "verify-full"}, {"tls_min_version": "tls13"}, {"ca": "x"}])
+async def test_an_unknown_tls_setting_causes_a_warning_until_it_is_cleared(unknown: dict[str, Any]) -> None:
     node = await configured()
+    for data, warns in ((unknown, True), (dict.fromkeys(unknown), False)):
+        await configure(node, **data)
+        read = await node.core.handle(node.request("read", "db/config/main"))
+        assert any("looks like a TLS setting" in warning for warning in read.warnings) is warns
+
+
+@pytest.mark.parametrize("unknown", [{"sslmode": "verify-full"}, {"ssl_key": "x"}])
+async def test_an_unknown_tls_setting_can_be_forbidden(unknown: dict[str, Any]) -> None:
+    node = await configured()
+    insecure.export(forbid=True)
+    try:
+        with pytest.raises(InvalidArgument) as raised:
+            await configure(node, **unknown)
+    finally:
+        insecure.export(forbid=False)
+    assert raised.value.field == "other_details"
+
+
+async def test_a_known_parameter_is_rejected_among_the_other_details() -> None:
     with pytest.raises(InvalidArgument) as raised:
-        await configure(node, **unknown)
+        await configure(await configured(), other_details={"tls_ca": "x"})
     assert raised.value.field == "other_details"
 
 
