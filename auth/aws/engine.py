@@ -26,7 +26,7 @@ from holdfast.auth.aws import (
     tidy,
 )
 from holdfast.auth.aws.configuration import IDENTITY, ROTATION
-from holdfast.auth.aws.role import ROLE, Role, check_role, exact_arns
+from holdfast.auth.aws.role import Role, check_role, exact_arns
 from holdfast.auth.common.rejections import LoginRejected, LoginUnverifiable, login_path
 from holdfast.auth.common.roles import Roles
 from holdfast.common import insecure
@@ -435,4 +435,4 @@ class _Roles(Roles[Role]):
         return {**await super().to_response(ctx, view, record), "bound_iam_principal_id": list(record.bound_ids)}
 
 
-_ROLES = _Roles(Role, ROLE, check_role, plural="roles", finish=_finish)
+_ROLES = _Roles(Role, {}, check_role, plural="roles", finish=_finish)

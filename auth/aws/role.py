@@ -2,52 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Annotated, Any
 
 from holdfast.auth.aws import principals
 from holdfast.auth.common.roles import AnyRole, Constraints, empty_risks, never_matches
 from holdfast.common.insecure import Risk
-from holdfast.core.plugin import Boolean, Field, Text, Texts
+from holdfast.core.plugin import Boolean, Text, Texts
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written
 from holdfast.proto.errors import InvalidArgument
 
 
 def _one_of(what: str) -> Texts:
-    return Constraints(f"Allow login only for these {what}.", default=None)
+    return Constraints(f"Allow login only for these {what}.")
 
 
-ROLE: Mapping[str, Field] = {
-    "auth_type": Text(
-        "Type of login: iam for IAM principals, or ec2 for instance identity documents.",
-        choices=("iam", "ec2"),
-        default=None,
-    ),
-    "bound_iam_principal_arn": _one_of(
-        "ARNs of IAM users or roles, with or without their path; a trailing * is a wildcard"
-    ),
-    "resolve_aws_unique_ids": Boolean(
-        "Bind each ARN to the unique ID of its current principal, so that a later principal with the same name is"
-        " rejected."
-    ),
-    "bound_region": _one_of("regions of the EC2 instance"),
-    "bound_ami_id": _one_of("AMI IDs of the EC2 instance"),
-    "bound_vpc_id": _one_of("VPC IDs of the EC2 instance"),
-    "bound_subnet_id": _one_of("subnet IDs of the EC2 instance"),
-    "bound_iam_instance_profile_arn": _one_of("ARNs of the instance profile; a trailing * is a wildcard"),
-    "bound_iam_role_arn": _one_of("ARNs of the IAM role in the instance profile; a trailing * is a wildcard"),
-    "bound_ec2_instance_id": _one_of("EC2 instance IDs"),
-    "inferred_entity_type": Text(
-        "Set to ec2_instance to treat an IAM principal as the EC2 instance in its session name.",
-        choices=("ec2_instance",),
-        default=None,
-    ),
-    "inferred_aws_region": Text("Region in which to look up the inferred EC2 instance.", default=None),
-    "disallow_reauthentication": Boolean("Allow each instance to log in only once."),
-    "allow_instance_migration": Boolean("Allow an instance that was stopped and started to log in without its nonce."),
-    "role_tag": Text("Key of the EC2 tag that must hold a role tag, which role/NAME/tag creates.", default=None),
-}
 _OF_INSTANCES = (
     "bound_region",
     "bound_ami_id",
@@ -69,29 +39,52 @@ class _AccountIds(Constraints):
 
 
 class Role(AnyRole, frozen=True, kw_only=True):
-    """A role. `ROLE` describes the fields.
+    """A role.
 
     role_id: the default entity alias. bound_ids: the unique IDs of the bound principals. tag_key: signs role tags.
     """
 
-    auth_type: str = "iam"
+    auth_type: Annotated[
+        str,
+        Text("Type of login: iam for IAM principals, or ec2 for instance identity documents.", choices=("iam", "ec2")),
+    ] = "iam"
     role_id: str = ""
-    bound_iam_principal_arn: tuple[str, ...] = ()
+    bound_iam_principal_arn: Annotated[
+        tuple[str, ...], _one_of("ARNs of IAM users or roles, with or without their path; a trailing * is a wildcard")
+    ] = ()
     bound_ids: tuple[str, ...] = ()
-    resolve_aws_unique_ids: bool = True
+    resolve_aws_unique_ids: Annotated[
+        bool,
+        Boolean(
+            "Bind each ARN to the unique ID of its current principal, so that a later principal with the same name is"
+            " rejected."
+        ),
+    ] = True
     bound_account_id: Annotated[tuple[str, ...], _AccountIds("Allow login only for these AWS account IDs.")] = ()
-    bound_region: tuple[str, ...] = ()
-    bound_ami_id: tuple[str, ...] = ()
-    bound_vpc_id: tuple[str, ...] = ()
-    bound_subnet_id: tuple[str, ...] = ()
-    bound_iam_instance_profile_arn: tuple[str, ...] = ()
-    bound_iam_role_arn: tuple[str, ...] = ()
-    bound_ec2_instance_id: Annotated[tuple[str, ...], NULL_UNTIL_WRITTEN] = ()
-    inferred_entity_type: str = ""
-    inferred_aws_region: str = ""
-    disallow_reauthentication: bool = False
-    allow_instance_migration: bool = False
-    role_tag: str = ""
+    bound_region: Annotated[tuple[str, ...], _one_of("regions of the EC2 instance")] = ()
+    bound_ami_id: Annotated[tuple[str, ...], _one_of("AMI IDs of the EC2 instance")] = ()
+    bound_vpc_id: Annotated[tuple[str, ...], _one_of("VPC IDs of the EC2 instance")] = ()
+    bound_subnet_id: Annotated[tuple[str, ...], _one_of("subnet IDs of the EC2 instance")] = ()
+    bound_iam_instance_profile_arn: Annotated[
+        tuple[str, ...], _one_of("ARNs of the instance profile; a trailing * is a wildcard")
+    ] = ()
+    bound_iam_role_arn: Annotated[
+        tuple[str, ...], _one_of("ARNs of the IAM role in the instance profile; a trailing * is a wildcard")
+    ] = ()
+    bound_ec2_instance_id: Annotated[tuple[str, ...], _one_of("EC2 instance IDs"), NULL_UNTIL_WRITTEN] = ()
+    inferred_entity_type: Annotated[
+        str,
+        Text(
+            "Set to ec2_instance to treat an IAM principal as the EC2 instance in its session name.",
+            choices=("ec2_instance",),
+        ),
+    ] = ""
+    inferred_aws_region: Annotated[str, Text("Region in which to look up the inferred EC2 instance.")] = ""
+    disallow_reauthentication: Annotated[bool, Boolean("Allow each instance to log in only once.")] = False
+    allow_instance_migration: Annotated[
+        bool, Boolean("Allow an instance that was stopped and started to log in without its nonce.")
+    ] = False
+    role_tag: Annotated[str, Text("Key of the EC2 tag that must hold a role tag, which role/NAME/tag creates.")] = ""
     tag_key: str = ""
     written: Written = ()
 

@@ -31,7 +31,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written
+from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written, parameters
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
@@ -48,22 +48,6 @@ _RESOURCE = re.compile(
     r"/subscriptions/([^/]+)/resourcegroups/([^/]+)/providers/([^/]+/[^/]+)/([^/]+)(?:/.*)?", re.IGNORECASE
 )
 
-_ROLE: Mapping[str, Field] = {
-    "bound_service_principal_ids": Constraints(
-        "Object IDs (oid) of the identities that can log in, or * for all.", default=None
-    ),
-    "bound_group_ids": Constraints("Group IDs. The identity must be in at least one of the groups.", default=None),
-    "bound_subscription_ids": Constraints(
-        "Subscription IDs. The identity's resource must be in one of the subscriptions.", default=None
-    ),
-    "bound_resource_groups": Constraints(
-        "Resource groups. The identity's resource must be in one of them.", default=None
-    ),
-    "bound_scale_sets": Constraints("Names of the virtual machine scale sets that can log in.", default=None),
-    "bound_locations": Constraints(
-        "Locations, such as westeurope. The virtual machine must run in one of them.", default=None
-    ),
-}
 _LOGIN: Mapping[str, Field] = {
     "role": Text("Name of the role to log in with.", required=True),
     "jwt": Text("Access token (JWT) of the managed identity.", bytes_max=_PEM_BYTES_MAX, required=True, secret=True),
@@ -82,19 +66,44 @@ _GROUPS = ":groups"
 
 
 class Role(AnyRole, frozen=True, kw_only=True):
-    """A role of the `azure` auth method: the managed identities that may log in. `_ROLE` describes the fields."""
+    """A role of the `azure` auth method: the managed identities that may log in."""
 
-    bound_service_principal_ids: Annotated[tuple[str, ...], NULL_UNTIL_WRITTEN] = ()
-    bound_group_ids: Annotated[tuple[str, ...], NULL_UNTIL_WRITTEN] = ()
-    bound_subscription_ids: Annotated[tuple[str, ...], NULL_UNTIL_WRITTEN] = ()
-    bound_resource_groups: Annotated[tuple[str, ...], NULL_UNTIL_WRITTEN] = ()
-    bound_scale_sets: Annotated[tuple[str, ...], NULL_UNTIL_WRITTEN] = ()
-    bound_locations: Annotated[tuple[str, ...], NULL_UNTIL_WRITTEN] = ()
+    bound_service_principal_ids: Annotated[
+        tuple[str, ...],
+        Constraints("Object IDs (oid) of the identities that can log in, or * for all."),
+        NULL_UNTIL_WRITTEN,
+    ] = ()
+    bound_group_ids: Annotated[
+        tuple[str, ...],
+        Constraints("Group IDs. The identity must be in at least one of the groups."),
+        NULL_UNTIL_WRITTEN,
+    ] = ()
+    bound_subscription_ids: Annotated[
+        tuple[str, ...],
+        Constraints("Subscription IDs. The identity's resource must be in one of the subscriptions."),
+        NULL_UNTIL_WRITTEN,
+    ] = ()
+    bound_resource_groups: Annotated[
+        tuple[str, ...],
+        Constraints("Resource groups. The identity's resource must be in one of them."),
+        NULL_UNTIL_WRITTEN,
+    ] = ()
+    bound_scale_sets: Annotated[
+        tuple[str, ...], Constraints("Names of the virtual machine scale sets that can log in."), NULL_UNTIL_WRITTEN
+    ] = ()
+    bound_locations: Annotated[
+        tuple[str, ...],
+        Constraints("Locations, such as westeurope. The virtual machine must run in one of them."),
+        NULL_UNTIL_WRITTEN,
+    ] = ()
     written: Written = ()
 
     def risks(self) -> Sequence[Risk]:
         """Return the bindings that no identity can satisfy."""
-        return [risk for name in _ROLE for risk in empty_risks(name, getattr(self, name))]
+        return [risk for name in _BINDINGS for risk in empty_risks(name, getattr(self, name))]
+
+
+_BINDINGS = tuple(parameters(Role))
 
 
 class AzureMethod:
@@ -244,7 +253,7 @@ def _lower(ids: Iterable[str]) -> set[str]:
 
 
 def _check_role(role: Role) -> Sequence[str]:
-    if not any(getattr(role, name) for name in _ROLE):
+    if not any(getattr(role, name) for name in _BINDINGS):
         raise InvalidArgument(
             "the role would accept every identity in the tenant: set a constraint such as bound_service_principal_ids",
             field="bound_service_principal_ids",
@@ -252,4 +261,4 @@ def _check_role(role: Role) -> Sequence[str]:
     return ()
 
 
-_ROLES = Roles(Role, _ROLE, _check_role)
+_ROLES = Roles(Role, {}, _check_role)

@@ -60,29 +60,6 @@ ISSUERS = ("https://accounts.google.com", "accounts.google.com")
 MAX_EXP_S = 15 * 60
 """The default of max_jwt_exp, in seconds."""
 
-_ROLE: Mapping[str, Field] = {
-    "type": Text(
-        "Type of role: iam for service accounts, or gce for Compute Engine instances.",
-        choices=("iam", "gce"),
-        default=None,
-    ),
-    "bound_service_accounts": Constraints(
-        "Email addresses or IDs of the service accounts that can log in, or * for all.", default=None
-    ),
-    "bound_projects": Constraints(
-        "Project IDs. The service account or instance must belong to one of the projects.", default=None
-    ),
-    "bound_zones": Constraints("GCE zones in which the instance is allowed to run.", default=None),
-    "bound_regions": Constraints("GCE regions in which the instance is allowed to run.", default=None),
-    "max_jwt_exp": Duration(
-        "Maximum remaining validity of a JWT that a service account signed itself, at most one hour.", maximum=3600
-    ),
-    "allow_gce_inference": Boolean("Allow an instance to log in to an iam role as its service account."),
-    "bound_instance_groups": Constraints(
-        "Instance groups. The instance must be in at least one of them.", default=None
-    ),
-    "bound_labels": Texts("Labels, as KEY:VALUE. The instance must have all of them.", default=None),
-}
 _OLDER_NAMES = {
     "project_id": "bound_projects",
     "service_accounts": "bound_service_accounts",
@@ -115,18 +92,34 @@ _EFFECTS = (
 
 
 class Role(AnyRole, frozen=True, kw_only=True):
-    """A role. `_ROLE` describes the fields. role_id: the default entity alias."""
+    """A role. role_id: the default entity alias."""
 
-    type: str = ""
+    type: Annotated[
+        str,
+        Text("Type of role: iam for service accounts, or gce for Compute Engine instances.", choices=("iam", "gce")),
+    ] = ""
     role_id: str = ""
-    bound_service_accounts: tuple[str, ...] = ()
-    bound_projects: tuple[str, ...] = ()
-    bound_zones: tuple[str, ...] = ()
-    bound_regions: tuple[str, ...] = ()
-    max_jwt_exp: int = MAX_EXP_S
-    allow_gce_inference: bool = True
-    bound_instance_groups: tuple[str, ...] = ()
-    bound_labels: tuple[str, ...] = ()
+    bound_service_accounts: Annotated[
+        tuple[str, ...], Constraints("Email addresses or IDs of the service accounts that can log in, or * for all.")
+    ] = ()
+    bound_projects: Annotated[
+        tuple[str, ...], Constraints("Project IDs. The service account or instance must belong to one of the projects.")
+    ] = ()
+    bound_zones: Annotated[tuple[str, ...], Constraints("GCE zones in which the instance is allowed to run.")] = ()
+    bound_regions: Annotated[tuple[str, ...], Constraints("GCE regions in which the instance is allowed to run.")] = ()
+    max_jwt_exp: Annotated[
+        int,
+        Duration(
+            "Maximum remaining validity of a JWT that a service account signed itself, at most one hour.", maximum=3600
+        ),
+    ] = MAX_EXP_S
+    allow_gce_inference: Annotated[
+        bool, Boolean("Allow an instance to log in to an iam role as its service account.")
+    ] = True
+    bound_instance_groups: Annotated[
+        tuple[str, ...], Constraints("Instance groups. The instance must be in at least one of them.")
+    ] = ()
+    bound_labels: Annotated[tuple[str, ...], Texts("Labels, as KEY:VALUE. The instance must have all of them.")] = ()
     add_group_aliases: Annotated[
         bool,
         Boolean("Use project-ID, folder-ID and organization-ID as aliases of external identity groups."),
@@ -401,8 +394,10 @@ async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:
 
 class _Roles(Roles[Role]):
     def __init__(self) -> None:
-        super().__init__(Role, _ROLE, _check_role, plural="roles", finish=_finish)
-        older = {old: dataclasses.replace(_ROLE[new], deprecated=new) for old, new in _OLDER_NAMES.items()}
+        super().__init__(Role, {}, _check_role, plural="roles", finish=_finish)
+        older = {
+            old: dataclasses.replace(self.members[new], deprecated=new, hints=None) for old, new in _OLDER_NAMES.items()
+        }
         self.members = {**self.members, **older}
 
     def paths(self) -> Sequence[PathSpec]:
