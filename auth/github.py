@@ -37,6 +37,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.imported import imported_groups
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
@@ -67,7 +68,7 @@ class _Joined(Policies):
         return value if isinstance(value, str) else ",".join(items)
 
 
-_VALUE: Mapping[str, Field] = {"value": _Joined("Policies to attach to tokens.")}
+_VALUE: Mapping[str, Field] = {"value": _Joined("Policies to attach to tokens.", null_value=NullMap())}
 
 _CONFIG: Mapping[str, Field] = {
     "organization": Text(

@@ -122,6 +122,7 @@ class UserpassMethod:
                 "Manage a user's policies.",
                 captures=_USERS.captures,
                 caseless=True,
+                null_clears=True,
             ),
             PathSpec(
                 "import/users/{username}",

@@ -74,7 +74,7 @@ def client_counting_mounts() -> Sequence[SystemMount]:
         for pattern, fields in (("", activity), ("monthly", {}), ("export", export))
     )
     return [
-        _mount("config", PathSpec("", settings, "The settings of Vault's client count.")),
+        _mount("config", PathSpec("", settings, "The settings of Vault's client count.", null_clears=True)),
         _mount("activity", *reports),
     ]
 

@@ -8,6 +8,7 @@ crls/, revoked/   CRLs (`crls.py`)
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import hashlib
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from typing import Annotated, Any
@@ -280,6 +281,11 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
 
 
 class _CertRoles(Roles[Role]):
+    def __init__(self) -> None:
+        super().__init__(Role, {}, _check_role, path="certs", aliases={"token_ttl": "lease"})
+        lease = dataclasses.replace(self.members["lease"], null_value=0)  # in Vault, an integer and not a duration
+        self.members = {**self.members, "lease": lease}
+
     async def build_record(
         self, ctx: HandlerContext, view: StorageView, before: Role | None
     ) -> RecordWithWarnings[Role]:
@@ -302,4 +308,4 @@ _SETTINGS = Settings(
     default=Config(),
     merges=True,
 )
-_ROLES = _CertRoles(Role, {}, _check_role, path="certs", aliases={"token_ttl": "lease"})
+_ROLES = _CertRoles()

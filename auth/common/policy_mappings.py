@@ -15,6 +15,7 @@ import msgspec
 from holdfast.auth.common.records import NAME_BYTES_MAX, Records, RecordWithWarnings
 from holdfast.common.insecure import Risk
 from holdfast.core.plugin import Field, HandlerContext, StorageView, Texts
+from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.token_params import root_risks
 from holdfast.core.plugin.names import paced
@@ -35,6 +36,8 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     groups: tuple[str, ...] = ()
     value: str | None = None
     """The policies as a client wrote them in the parameter `value`."""
+    is_null: bool = False
+    """Whether a client wrote null to `value`, which Vault then returns."""
 
 
 def requested_name(ctx: HandlerContext) -> str:
@@ -96,7 +99,9 @@ class Entries(Records[Entry]):
         value = text if isinstance(text := ctx.data.get("value"), str) else None
         policies = POLICIES["policies"].read(value or "", "value") if "value" in self.members else ctx.data["policies"]
         groups = tuple(group.lower() for group in ctx.data.get("groups", ()))
-        return Entry(policies=policies, groups=groups, value=value), ()
+        return Entry(
+            policies=policies, groups=groups, value=value, is_null=isinstance(ctx.data.get("value"), NullMap)
+        ), ()
 
     def grant_risks(self, record: Entry) -> Sequence[Risk]:
         return root_risks(next(iter(self.members)), record.policies)
@@ -104,7 +109,7 @@ class Entries(Records[Entry]):
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: Entry) -> dict[str, Any]:  # noqa: ARG002
         if "value" in self.members:
             value = (",".join(record.policies) or None) if record.value is None else record.value
-            return {"key": ctx.fields["name"]} | ({} if value is None else {"value": value})
+            return {"key": ctx.fields["name"]} | ({} if value is None and not record.is_null else {"value": value})
         groups = (
             {"groups": ",".join(record.groups)} if "groups" in self.members else {}
         )  # a comma-separated string, as in Vault

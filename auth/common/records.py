@@ -103,6 +103,7 @@ class Records(ABC, Generic[T]):
                 captures=self.captures,
                 caseless=not self._exact,
                 exists=self._exists if self._creates else None,
+                null_clears=True,
             ),
         )
 

@@ -83,7 +83,7 @@ class Settings(Generic[T]):
         }
         if self._deletes:
             operations[Operation.DELETE] = OperationSpec(self._delete, "Delete the auth method's configuration.")
-        return PathSpec(self._path, operations, self._help)
+        return PathSpec(self._path, operations, self._help, null_clears=True)
 
     async def find(self, view: StorageView) -> T | None:
         """Return the auth method's stored configuration, or the default."""

@@ -13,6 +13,7 @@ from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.entities import persona_update
 from holdfast.core.identity.records import ALIASES_MAX, Alias, Entity
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin.fields import NullMap
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
 _FIELDS: Mapping[str, Field] = {
@@ -29,9 +30,9 @@ def alias_paths() -> Sequence[PathSpec]:
     create = OperationSpec(_write, "Create or update an entity alias.", {**_FIELDS, "id": Text("ID of the alias.")})
     update = OperationSpec(_write, "Update an entity alias.", _FIELDS)
     return (
-        PathSpec("entity-alias", {Operation.UPDATE: create}, "Entity aliases."),
+        PathSpec("entity-alias", {Operation.UPDATE: create}, "Entity aliases.", null_clears=True),
         *_id_paths("entity-alias", update),
-        PathSpec("alias", {Operation.UPDATE: create}, "Deprecated name for entity-alias."),
+        PathSpec("alias", {Operation.UPDATE: create}, "Deprecated name for entity-alias.", null_clears=True),
         *_id_paths("alias", update),
         *_id_paths("persona", persona_update()),
     )
@@ -51,6 +52,7 @@ def _id_paths(name: str, update: OperationSpec) -> Sequence[PathSpec]:
             },
             "An entity alias, by ID.",
             captures={"id": "ID of the alias."},
+            null_clears=True,
         ),
     )
 
@@ -97,7 +99,8 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if existing is None:
         changes["custom_metadata_written"] = True
     if ctx.data["custom_metadata"] not in (None, alias.custom_metadata):
-        changes |= {"custom_metadata": ctx.data["custom_metadata"], "custom_metadata_written": True}
+        custom = ctx.data["custom_metadata"]
+        changes |= {"custom_metadata": dict(custom), "custom_metadata_written": not isinstance(custom, NullMap)}
     alias = msgspec.structs.replace(alias, **changes)
     if existing is not None:
         await effects.authorize_alias_write(ctx, effects.WRITE_ENTITY_ALIAS, existing.id)

@@ -60,8 +60,14 @@ _MERGE: Mapping[str, Field] = {
 def entity_paths() -> Sequence[PathSpec]:
     """Return the paths below `identity/entity`."""
     return (
-        _update_path("entity", _write, "Create or update an entity.", {**_NAME, **_ID, **_FIELDS}),
-        _update_path("persona", _write, "Deprecated. Create or update an entity, as Vault does.", {**_ID, **_PERSONA}),
+        _update_path("entity", _write, "Create or update an entity.", {**_NAME, **_ID, **_FIELDS}, null_clears=True),
+        _update_path(
+            "persona",
+            _write,
+            "Deprecated. Create or update an entity, as Vault does.",
+            {**_ID, **_PERSONA},
+            null_clears=True,
+        ),
         _update_path("entity/merge", _merge, "Merge several entities into one.", _MERGE),
         _update_path("entity/batch-delete", _batch_delete, "Delete several entities.", _DELETE),
         PathSpec("entity/id", listing.listing(_list_ids), "The IDs of the entities."),
@@ -71,12 +77,14 @@ def entity_paths() -> Sequence[PathSpec]:
             _operations({**_NAME, **_FIELDS}),
             "An entity, by ID.",
             captures={"id": "ID of the entity."},
+            null_clears=True,
         ),
         PathSpec(
             "entity/name/{name...}",
             _operations({**_FIELDS, **_SAME_ID}),
             "An entity, by name.",
             captures={"name": "Name of the entity."},
+            null_clears=True,
         ),
     )
 
@@ -86,8 +94,11 @@ def persona_update() -> OperationSpec:
     return OperationSpec(_write, "Deprecated. Update the entity with this ID, as Vault does.", _PERSONA)
 
 
-def _update_path(pattern: str, handler: Any, help_: str, parameters: Mapping[str, Field]) -> PathSpec:
-    return PathSpec(pattern, {Operation.UPDATE: OperationSpec(handler, help_, parameters)}, help_)
+def _update_path(
+    pattern: str, handler: Any, help_: str, parameters: Mapping[str, Field], *, null_clears: bool = False
+) -> PathSpec:
+    operations = {Operation.UPDATE: OperationSpec(handler, help_, parameters)}
+    return PathSpec(pattern, operations, help_, null_clears=null_clears)
 
 
 def _operations(parameters: Mapping[str, Field]) -> dict[Operation, OperationSpec]:

@@ -10,6 +10,7 @@ from holdfast.core.identity.directory import is_id
 from holdfast.core.identity.records import Alias, Entity, Group
 from holdfast.core.mounts.table import Mount, MountTable
 from holdfast.core.plugin import HandlerContext, Text, Texts
+from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Metadata, Policies
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.tokens import ROOT_POLICY
@@ -93,7 +94,9 @@ def check_same_id(named: Entity | Group | None, requested_id: str) -> None:
 
 def metadata_attributes(written: dict[str, str] | None) -> dict[str, Any]:
     """Return the attributes of an entity or a group for its metadata parameter, if it was sent."""
-    return {} if written is None else {"metadata": written, "metadata_cleared": not written}
+    if written is None:
+        return {}
+    return {"metadata": dict(written), "metadata_cleared": not written and not isinstance(written, NullMap)}
 
 
 def metadata_as_written(ctx: HandlerContext, owner: Entity | Group) -> dict[str, str] | None:

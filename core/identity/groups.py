@@ -42,6 +42,7 @@ def group_paths() -> Sequence[PathSpec]:
             "group",
             {Operation.UPDATE: OperationSpec(_write, "Create or update a group.", {**_NAME, **_ID, **_FIELDS})},
             "Identity groups.",
+            null_clears=True,
         ),
         PathSpec("group/id", listing.listing(_list_ids), "The IDs of the groups."),
         PathSpec("group/name", listing.listing(_list_names, listing.NAME_PAGING), "The names of the groups."),
@@ -50,17 +51,20 @@ def group_paths() -> Sequence[PathSpec]:
             _operations({**_NAME, **_FIELDS}),
             "A group, by ID.",
             captures={"id": "ID of the group or group alias."},
+            null_clears=True,
         ),
         PathSpec(
             "group/name/{name...}",
             _operations({**_FIELDS, **_SAME_ID}),
             "A group, by name.",
             captures={"name": "Name of the group."},
+            null_clears=True,
         ),
         PathSpec(
             "group-alias",
             {Operation.UPDATE: OperationSpec(_write_alias, "Create or update a group alias.", {**_ALIAS, **_ID})},
             "Group aliases, which map a group name in an auth method to an external group.",
+            null_clears=True,
         ),
         PathSpec("group-alias/id", listing.listing(_list_aliases), "The IDs of the group aliases."),
         PathSpec(
@@ -74,6 +78,7 @@ def group_paths() -> Sequence[PathSpec]:
             },
             "A group alias, by ID.",
             captures={"id": "ID of the group or group alias."},
+            null_clears=True,
         ),
     )
 

@@ -46,6 +46,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.effects import Effect, Via, with_effects
+from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Options
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.times import rfc3339
@@ -67,25 +68,26 @@ _TYPE = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 _TUNE = "tune"
 _BASE = {Kind.SECRET: "", Kind.AUTH: AUTH_PREFIX}
 _FLAGS = ("seal_wrap", "external_entropy_access")
-_NULL_OPTIONS: dict[str, str] = {}
 
 
 class _MountOptions(Options):
-    """The options of a mount. Null is read as the object `_NULL_OPTIONS`, because Vault tells it from an empty map."""
+    """The options of a mount. Null is read as a `NullMap`, because Vault tells it from an empty map."""
 
     null_is_empty = True
 
     def read(self, value: Any, name: str) -> Any:
-        return _NULL_OPTIONS if value == "" else super().read(value, name)
+        return NullMap() if value == "" else super().read(value, name)
 
 
 _WRITE: Mapping[str, Field] = {
     "type": Text("Type of the secrets engine or auth method to enable. Defaults to the mount path."),
     "description": Text("Human-readable description of the mount.", default=None),
     "options": _MountOptions("Engine-specific options. When tuning, only the given options change."),
-    "local": Boolean("Make the mount local: its data is not replicated, and each cluster has its own.", default=None),
-    **{name: Boolean(mount_tuning.NO_EFFECT, default=None) for name in _FLAGS},
-    "config": Object("Initial tuning settings of the mount.", members=mount_tuning.CONFIG),
+    "local": Boolean(
+        "Make the mount local: its data is not replicated, and each cluster has its own.", null_value=None
+    ),
+    **{name: Boolean(mount_tuning.NO_EFFECT, null_value=None) for name in _FLAGS},
+    "config": Object("Initial tuning settings of the mount.", members=mount_tuning.CONFIG, null_value=None),
     **mount_tuning.CONFIG,
 }
 _IMPORT: Mapping[str, Field] = {
@@ -163,6 +165,7 @@ class MountsEngine:
                 "A secrets engine mount, or its settings with /tune.",
                 captures=_MOUNT,
                 exists=_exists,
+                null_clears=True,
             ),
             PathSpec(
                 "auth", {Operation.READ: OperationSpec(_list, "List the auth methods.")}, "The enabled auth methods."
@@ -178,6 +181,7 @@ class MountsEngine:
                 captures=_MOUNT,
                 sudo=True,
                 exists=_exists,
+                null_clears=True,
             ),
             PathSpec(
                 "remount",
@@ -284,7 +288,7 @@ class MountsEngine:
         kind = _checked_kind(ctx, path)
         _check_path_available(table, path)
         for name in mount_tuning.CONFIG:
-            if ctx.data[name] is not None:
+            if ctx.data[name]:
                 raise InvalidArgument(
                     f"{name} is a tuning setting: put it in config, or tune the mount after enabling it", field=name
                 )
@@ -313,7 +317,7 @@ class MountsEngine:
             mount,
             config=mount_tuning.apply_tuning(MountConfig(), ctx.data["config"] or {}, kind, ctx.longest_ttl_s),
             implied_version=ctx.data["type"] == "kv" and data["options"] != ctx.data["options"],
-            null_options=ctx.like_vault and ctx.data["options"] is _NULL_OPTIONS,
+            null_options=ctx.like_vault and isinstance(ctx.data["options"], NullMap),
             alias="" if written_type == type_ else written_type,
             **{name: bool(ctx.data[name]) for name in _FLAGS},
         )
@@ -341,7 +345,7 @@ class MountsEngine:
             changes["alias"] = "" if type_ == mount.type else type_
         if not ctx.vault_api:  # Vault ignores them here. They can be set for a mount that an earlier release enabled
             changes |= {name: ctx.data[name] for name in _FLAGS if ctx.data[name] is not None}
-        if ctx.data["options"] is not None and ctx.data["options"] is not _NULL_OPTIONS:
+        if ctx.data["options"] is not None and not isinstance(ctx.data["options"], NullMap):
             changes["options"] = {**mount.options, **self._options(ctx, mount.kind, mount.type, ctx.data["options"])}
             changes["implied_version"] = mount.implied_version and "version" not in ctx.data["options"]
             if ctx.vault_api:  # an empty value removes an option

@@ -191,7 +191,7 @@ class Router:
             )
         operation = _operation(found.spec, request)
         if vault_mode:
-            request = with_nulls_cleared(request, operation, found.spec, found.mount_path)
+            request = with_nulls_cleared(request, operation, found.spec)
         data, ignored = parse_parameters(request, operation.fields, found.endpoint, free_form=operation.free_form)
         return found.route(operation, data, ignored)
 
@@ -295,13 +295,10 @@ def parse_parameters(
     return parse(data, declared, free_form=free_form, path=request.path), ignored
 
 
-def with_nulls_cleared(request: Request, operation: OperationSpec, path: PathSpec, mount_path: str) -> Request:
-    """Return a request as Vault reads it: null clears a parameter of a stored object, but not of an action."""
-    if not (request.lenient and request.operation in _FALLBACK and None in request.data.values()):
+def with_nulls_cleared(request: Request, operation: OperationSpec, path: PathSpec, _mount_path: str = "") -> Request:
+    """Return a request as Vault reads it, if its path declares that null clears a parameter."""
+    if not (path.null_clears and request.lenient and request.operation in _FALLBACK and None in request.data.values()):
         return request
-    is_object = Operation.READ in path.operations or path.pattern.endswith("/config") or mount_path == "identity/"
-    if not is_object or mount_path.startswith("sys/") or "creation_ldif" in operation.fields:
-        return request  # Vault decodes the LDAP engine's dynamic roles differently, and sys/ in many ways
     return msgspec.structs.replace(request, data=nulls_as_empty(request.data, operation.fields))
 
 

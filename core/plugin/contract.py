@@ -150,6 +150,8 @@ class PathSpec:
     serves: str = ""
     token_optional: bool = False
     """In Vault mode, a request without a token is served as on an `unauthenticated` path. Only with `every_token`."""
+    null_clears: bool = False
+    """In Vault mode, null in a write clears a parameter (`Field.null_value`). Set it on the path of a stored object."""
 
 
 class Engine(Protocol):

@@ -26,7 +26,7 @@ from typing import Any, NamedTuple, TypeVar, get_type_hints
 import msgspec
 
 from holdfast.core.plugin.contract import StorageView
-from holdfast.core.plugin.fields import Field, FormHints, Object, missing
+from holdfast.core.plugin.fields import Field, FormHints, NullMap, Object, missing
 from holdfast.core.plugin.forms import Metadata
 from holdfast.storage.feature_level import FeatureLevel
 
@@ -138,7 +138,7 @@ def updated(
         alias = alias if data.get(alias) is not None else ""
         given = data[alias] if alias and data.get(name) is None else data.get(name)
         if given is not None:
-            value = field.effective(given)
+            value = {} if isinstance(given, NullMap) else field.effective(given)
             values[attribute] = tuple(value.items()) if isinstance(value, dict) and default == () else value
             written.pop(name, None)
             if (alias and value) or value != given:
@@ -147,7 +147,9 @@ def updated(
             raise missing(field, name)
     for name in _null_until_written(kind):
         alias = _declared(kind)[name].details.alias if name in _declared(kind) else ""
-        if data.get(name) in ((), {}) or data.get(alias) in ((), {}):
+        if isinstance(data.get(name), NullMap):
+            written.pop(name, None)
+        elif data.get(name) in ((), {}) or data.get(alias) in ((), {}):
             written.setdefault(name, Spelling(name, None))
     if "written" in kind.__struct_fields__:
         values["written"] = tuple(written[name] for name in sorted(written))

@@ -30,10 +30,12 @@ _BOOLEANS = {"true": True, "t": True, "1": True, "false": False, "f": False, "0"
 
 
 def coerce_text(value: Any) -> Any:
-    """Convert an integer or a boolean to a string, as Vault does. Return any other value unchanged.
+    """Convert a number or a boolean to a string, as Vault does. Return any other value unchanged.
 
-    A fraction is not converted, because parsing has lost its spelling: 1.10 would become "1.1".
+    A fraction keeps its spelling in the request (`json_codec.SpelledFloat`): 1.10 becomes "1.10".
     """
+    if isinstance(value, float):
+        return str(value)
     return str(int(value)) if isinstance(value, int) else value
 
 
@@ -42,6 +44,14 @@ def coerce_map(value: Any) -> Any:
     if isinstance(value, list) and all(isinstance(item, dict) for item in value):
         return {key: member for item in value for key, member in item.items()}
     return value
+
+
+EMPTY: Any = object()
+"""As `Field.null_value`: the empty value of the parameter's type."""
+
+
+class NullMap(dict[str, Any]):
+    """A parameter's value after null has cleared it, where a read tells null from empty. Vault does so for maps."""
 
 
 class FormHints(NamedTuple):
@@ -73,6 +83,8 @@ class Field(ABC):
     deprecated: str = ""
     instead_of: str = ""
     hints: FormHints | None = None
+    null_value: Any = EMPTY
+    """What null stands for where it clears (`PathSpec.null_clears`). None: the parameter counts as omitted."""
 
     kind: ClassVar[str] = "any"
     """The type's name in help."""
@@ -96,7 +108,7 @@ class Field(ABC):
 
 @dataclass(frozen=True, kw_only=True)
 class Text(Field):
-    """A string, or an integer or boolean that is converted to one; "" if omitted.
+    """A string, or a number or boolean that is converted to one; "" if omitted.
 
     bytes_max: the maximum length in UTF-8 bytes.
     choices: the allowed values besides "", if restricted.
@@ -177,6 +189,7 @@ class Duration(Field):
 
     maximum: int = DURATION_S_MAX
     exact: bool = False
+    null_value: Any = None
     kind: ClassVar[str] = "duration"
 
     def read(self, value: Any, name: str) -> Any:
@@ -390,22 +403,25 @@ def parse(
         value = spec.read(value, f"{within}.{name}" if within else name)
         if spec.required and (value in ("", b"", (), {}) or data[name] == ""):
             raise missing(spec, name, within)
-        parsed[name] = value
+        parsed[name] = data[name] if not value and type(data.get(name)) is NullMap else value
     return parsed
 
 
 def nulls_as_empty(data: Mapping[str, Any], declared: Mapping[str, Field]) -> dict[str, Any]:
-    """Replace each null of an optional parameter with its type's empty value, as Vault does except for durations."""
-    result = dict(data)
-    for name, spec in declared.items():
-        if name in data and data[name] is None and not spec.required and not isinstance(spec, Duration):
-            types = spec.schema().get("type", "")
-            empty = _EMPTY.get(types if isinstance(types, str) else types[0])
-            result[name] = None if empty is None else empty()
-    return result
+    """Replace each null of an optional parameter with its `null_value`."""
+    nulls = (name for name, value in data.items() if value is None and name in declared)
+    return {**data, **{name: _null_value(declared[name]) for name in nulls if not declared[name].required}}
 
 
-_EMPTY: Mapping[str, type] = {"string": str, "integer": int, "boolean": bool, "array": list, "object": dict}
+def _null_value(spec: Field) -> Any:
+    if spec.null_value is not EMPTY:
+        return spec.null_value
+    types = spec.schema().get("type", "")
+    empty = _EMPTY.get(types if isinstance(types, str) else types[0])
+    return None if empty is None else empty()
+
+
+_EMPTY: Mapping[str, type] = {"string": str, "integer": int, "boolean": bool, "array": list, "object": NullMap}
 
 
 def repeats_path(path: str, value: Any) -> bool:

@@ -66,10 +66,14 @@ class Folder(Generic[R]):
             operations[Operation.PATCH] = patch
         if self._tree:
             operations[Operation.LIST] = OperationSpec(self.names, f"List the {self._one} names.", PAGING)
-            return (PathSpec(f"{self.path}/{{{self._capture}...}}", operations, about, captures=self.captures),)
+            return (
+                PathSpec(
+                    f"{self.path}/{{{self._capture}...}}", operations, about, captures=self.captures, null_clears=True
+                ),
+            )
         return (
             self.list_path(self.path, several),
-            PathSpec(f"{self.path}/{{{self._capture}}}", operations, about, captures=self.captures),
+            PathSpec(f"{self.path}/{{{self._capture}}}", operations, about, captures=self.captures, null_clears=True),
         )
 
     def list_path(self, path: str, several: str) -> PathSpec:

@@ -133,6 +133,7 @@ class QuotasEngine:
                     Operation.UPDATE: OperationSpec(_write_config, "Update the rate limit configuration.", _CONFIG),
                 },
                 "The settings shared by all rate limit quotas of the namespace.",
+                null_clears=True,
             ),
             *_paths("rate-limit", "rate limit", _RATE, _write_rate, "rate_limits", _rate_to_response),
             *_paths("lease-count", "lease count", _COUNT, _write_count, "lease_counts", self._count_to_response),
@@ -180,6 +181,7 @@ def _paths(
             f"A {what} quota.",
             captures=_NAME,
             exists=exists,
+            null_clears=True,
         ),
     )
 

@@ -167,6 +167,7 @@ def role_paths() -> tuple[PathSpec, ...]:
             "A token role.",
             captures={"role": "Name of the token role."},
             exists=_exists,
+            null_clears=True,
         ),
     )
 

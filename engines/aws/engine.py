@@ -142,6 +142,7 @@ class AwsEngine:
                     ),
                 },
                 "The credentials and endpoints that the engine uses to call AWS.",
+                null_clears=True,
             ),
             PathSpec(
                 "config/lease",
@@ -150,6 +151,7 @@ class AwsEngine:
                     Operation.UPDATE: OperationSpec(self.write_lease, "Write the lease configuration.", _LEASE),
                 },
                 "The lease TTLs of IAM users.",
+                null_clears=True,
             ),
             PathSpec(
                 "config/rotate-root",

@@ -144,6 +144,7 @@ class GcpEngine:
                     ),
                 },
                 "The credentials that the engine uses to call Google Cloud.",
+                null_clears=True,
             ),
             PathSpec(
                 "config/rotate-root",

@@ -159,6 +159,7 @@ class KubernetesEngine:
                     ),
                 },
                 "The connection to the Kubernetes API server.",
+                null_clears=True,
             ),
             PathSpec(
                 "check",

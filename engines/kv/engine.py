@@ -305,6 +305,7 @@ _PATHS: tuple[PathSpec, ...] = (
             Operation.UPDATE: _PUT_CONFIG,
         },
         "The mount's configuration: defaults for all its secrets.",
+        null_clears=True,
     ),
     PathSpec(
         "data/{path...}",
@@ -328,6 +329,7 @@ _PATHS: tuple[PathSpec, ...] = (
         "The data of a secret.",
         captures=_PATH,
         exists=secret_exists,
+        null_clears=True,
     ),
     PathSpec(
         "delete/{path...}",
@@ -393,6 +395,7 @@ _PATHS: tuple[PathSpec, ...] = (
         "The metadata of a secret, and the list of secrets.",
         captures=_PATH,
         exists=secret_exists,
+        null_clears=True,
     ),
     PathSpec(
         "recover/{path...}",

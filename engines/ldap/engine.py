@@ -14,7 +14,6 @@ import msgspec
 
 from holdfast.common import insecure
 from holdfast.core.plugin import (
-    Duration,
     Field,
     HandlerContext,
     NewLease,
@@ -27,7 +26,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.declared import parameters, response
+from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import usernames
@@ -37,7 +36,6 @@ from holdfast.core.plugin.helpers.due_index import DUE, do_first_due
 from holdfast.core.plugin.helpers.ldap import (
     updated_endpoint,
 )
-from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
@@ -59,23 +57,6 @@ _UNDELETED_ENTRIES_WARNING = (
 
 _NAME = "The name of the role. It may contain slashes."
 
-_ROLE: Mapping[str, Field] = {
-    "creation_ldif": Text(
-        "The LDIF template that creates the account {{.Username}} with {{.Password}}.",
-        bytes_max=16 * 1024,
-        required=True,
-    ),
-    "deletion_ldif": Text(
-        "The LDIF template that deletes the account {{.Username}}.", bytes_max=4 * 1024, required=True
-    ),
-    "rollback_ldif": Text(
-        "The LDIF template that runs first to clean up if the creation of {{.Username}} fails partway.",
-        bytes_max=4 * 1024,
-    ),
-    "username_template": Text("The template for the names of dynamic accounts.", bytes_max=2048),
-    "default_ttl": Duration("The default TTL of an account's lease.", default=0),
-    "max_ttl": Duration("The maximum TTL of an account's lease, including renewals.", default=0),
-}
 _IMPORTED_LEASE: Mapping[str, Field] = {
     "service_account_name": Text("For a check-out: the name of the account."),
     "deletion_ldif": Text("For a dynamic account: the LDIF template that deletes it.", bytes_max=4 * 1024),
@@ -131,6 +112,7 @@ class LdapEngine:
                     Operation.DELETE: OperationSpec(self.delete_config, "Delete the connection to the directory."),
                 },
                 "The connection to the directory.",
+                null_clears=True,
             ),
             PathSpec(
                 "rotate-root",
@@ -143,7 +125,9 @@ class LdapEngine:
             ),
             *self._roles.record_paths(
                 OperationSpec(
-                    self.write_role, "Create or update the role. Omitted parameters keep their values.", changes(_ROLE)
+                    self.write_role,
+                    "Create or update the role. Omitted parameters keep their values.",
+                    parameters(Role),
                 ),
                 "A role: how dynamic accounts are created.",
             ),
@@ -218,9 +202,8 @@ class LdapEngine:
 
     async def write_role(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or update a role. Omitted parameters keep their values."""
-        before = await self._roles.find(ctx, view)
-        ctx = completed(ctx, _ROLE, before)
-        values, dns = dict(ctx.data), dict[str, set[str]]()
+        role = updated(await self._roles.find(ctx, view) or Role, ctx.data)
+        values, dns = msgspec.structs.asdict(role), dict[str, set[str]]()
         for parameter in ("creation_ldif", "deletion_ldif", "rollback_ldif"):
             values[parameter] = ldif.decode_if_base64(values[parameter])
             if values[parameter]:

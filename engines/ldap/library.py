@@ -15,7 +15,6 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import (
-    Boolean,
     Duration,
     FeatureLevel,
     Field,
@@ -32,6 +31,7 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.contract import Handler
+from holdfast.core.plugin.declared import parameters, updated
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials.managed_accounts import check_unmanaged, manage, release
 from holdfast.core.plugin.helpers.import_paths import import_path
@@ -50,16 +50,6 @@ from holdfast.engines.ldap.records import (
 )
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
-_PARAMETERS: Mapping[str, Field] = {
-    "service_account_names": Texts(
-        "The existing service accounts that can be checked out.", default=None, count_max=100
-    ),
-    "ttl": Duration("The TTL of a check-out. Defaults to one day."),
-    "max_ttl": Duration("The maximum TTL of a check-out, including renewals. Defaults to one day."),
-    "disable_check_in_enforcement": Boolean(
-        "Allow checking in an account that another client checked out.", default=None
-    ),
-}
 _CHECK_OUT_PARAMETERS: Mapping[str, Field] = {
     "ttl": Duration("The TTL of this check-out, if shorter than the library's.", default=0)
 }
@@ -67,7 +57,7 @@ _CHECK_IN_PARAMETERS: Mapping[str, Field] = {
     "service_account_names": Texts("The accounts to check in. Optional if only one is checked out.", count_max=100)
 }
 _IMPORT_PARAMETERS: Mapping[str, Field] = {
-    **_PARAMETERS,
+    **parameters(Library),
     "checked_out": Object(
         "The borrower's entity id, or an empty string, for each account that is checked out.",
         values=Text("An entity id."),
@@ -131,7 +121,9 @@ class Libraries(Folder[Library]):
             ),
             *self.record_paths(
                 OperationSpec(
-                    self.write, "Create or update the library. Omitted parameters keep their values.", _PARAMETERS
+                    self.write,
+                    "Create or update the library. Omitted parameters keep their values.",
+                    parameters(Library),
                 ),
                 "A library: a set of service accounts that can be checked out.",
                 deletion="Delete the library. All its accounts must be checked in.",
@@ -355,10 +347,7 @@ def _nested_only_in_vault_mode(spec: PathSpec) -> PathSpec:
 
 def _build_library(ctx: HandlerContext, before: Library | None) -> Library:
     """Apply the request's parameters to a stored library, if any. Raises InvalidArgument."""
-    parameters = {key: ctx.data[key] for key in _PARAMETERS if ctx.data[key] is not None}
-    if not parameters.get("service_account_names", before is not None and "service_account_names" not in parameters):
-        raise InvalidArgument("service_account_names is missing", field="service_account_names")
-    after = Library(**parameters) if before is None else msgspec.structs.replace(before, **parameters)
+    after = updated(before or Library, ctx.data)
     if not 0 < after.ttl <= after.max_ttl:
         raise InvalidArgument("ttl must be greater than 0 and not longer than max_ttl", field="ttl")
     return after

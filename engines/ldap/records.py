@@ -17,7 +17,7 @@ from typing import Annotated, Self
 import msgspec
 
 from holdfast.common.random_text import random_text
-from holdfast.core.plugin import Boolean, Duration, HandlerContext, Integer, StorageView, Text
+from holdfast.core.plugin import Boolean, Duration, HandlerContext, Integer, StorageView, Text, Texts
 from holdfast.core.plugin.declared import Stored, no_effect
 from holdfast.core.plugin.forms import Defaulted
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation
@@ -128,15 +128,40 @@ class Config(LdapEndpoint, frozen=True, kw_only=True):
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True):
-    """A role for dynamic accounts, with Vault's fields. Durations are in seconds."""
+    """A role for dynamic accounts, with Vault's fields. Unlike elsewhere in Vault, null clears only the durations."""
 
     format: int = 1
-    creation_ldif: str
-    deletion_ldif: str
-    rollback_ldif: str = ""
-    username_template: str = ""
-    default_ttl: int = 0
-    max_ttl: int = 0
+    creation_ldif: Annotated[
+        str,
+        Text(
+            "The LDIF template that creates the account {{.Username}} with {{.Password}}.",
+            bytes_max=16 * 1024,
+            required=True,
+            null_value=None,
+        ),
+    ]
+    deletion_ldif: Annotated[
+        str,
+        Text(
+            "The LDIF template that deletes the account {{.Username}}.",
+            bytes_max=4 * 1024,
+            required=True,
+            null_value=None,
+        ),
+    ]
+    rollback_ldif: Annotated[
+        str,
+        Text(
+            "The LDIF template that runs first to clean up if the creation of {{.Username}} fails partway.",
+            bytes_max=4 * 1024,
+            null_value=None,
+        ),
+    ] = ""
+    username_template: Annotated[
+        str, Text("The template for the names of dynamic accounts.", bytes_max=2048, null_value=None)
+    ] = ""
+    default_ttl: Annotated[int, Duration("The default TTL of an account's lease.", null_value=0)] = 0
+    max_ttl: Annotated[int, Duration("The maximum TTL of an account's lease, including renewals.", null_value=0)] = 0
 
 
 class StaticRole(Rotated, frozen=True, kw_only=True):
@@ -158,10 +183,16 @@ class Library(msgspec.Struct, frozen=True, kw_only=True):
     """A set of accounts that can be checked out, with Vault's fields. Durations are in seconds."""
 
     format: int = 1
-    service_account_names: tuple[str, ...]
-    ttl: int = 24 * 3600
-    max_ttl: int = 24 * 3600
-    disable_check_in_enforcement: bool = False
+    service_account_names: Annotated[
+        tuple[str, ...], Texts("The existing service accounts that can be checked out.", count_max=100, required=True)
+    ]
+    ttl: Annotated[int, Duration("The TTL of a check-out. Defaults to one day.")] = 24 * 3600
+    max_ttl: Annotated[int, Duration("The maximum TTL of a check-out, including renewals. Defaults to one day.")] = (
+        24 * 3600
+    )
+    disable_check_in_enforcement: Annotated[
+        bool, Boolean("Allow checking in an account that another client checked out.")
+    ] = False
 
 
 class CheckOut(msgspec.Struct, frozen=True, kw_only=True):

@@ -40,14 +40,18 @@ URL_FIELDS: Mapping[str, Field] = {
     "enable_templating": Boolean("Expand {{issuer_id}}, {{cluster_path}} and {{cluster_aia_path}} in the URLs."),
 }
 CRL: Mapping[str, Field] = {
-    "expiry": _SpelledDuration("The validity period of a CRL."),
+    "expiry": _SpelledDuration("The validity period of a CRL.", null_value=""),
     "disable": Boolean("Serve empty CRLs."),
     "ocsp_disable": Boolean("Disable the OCSP responder."),
-    "ocsp_expiry": _SpelledDuration("The validity period of an OCSP response. 0 tells clients not to cache it."),
+    "ocsp_expiry": _SpelledDuration(
+        "The validity period of an OCSP response. 0 tells clients not to cache it.", null_value=""
+    ),
     "auto_rebuild": Boolean("Rebuild the CRL only shortly before it expires, instead of on each revocation."),
-    "auto_rebuild_grace_period": _SpelledDuration("How long before its expiry a CRL is rebuilt."),
+    "auto_rebuild_grace_period": _SpelledDuration("How long before its expiry a CRL is rebuilt.", null_value=""),
     "enable_delta": Boolean("Accepted for compatibility: delta CRLs are always served."),
-    "delta_rebuild_interval": _SpelledDuration("Accepted for compatibility: delta CRLs are always current."),
+    "delta_rebuild_interval": _SpelledDuration(
+        "Accepted for compatibility: delta CRLs are always current.", null_value=""
+    ),
     "max_crl_entries": Integer("Accepted for compatibility: CRLs are always complete.", minimum=-1, maximum=2**31),
 }
 CLUSTER: Mapping[str, Field] = {

@@ -172,7 +172,13 @@ class PkiEngine:
 
 
 def _path(
-    pattern: str, help_: str, *, public: bool = False, sudo: bool = False, **operations: OperationSpec
+    pattern: str,
+    help_: str,
+    *,
+    public: bool = False,
+    sudo: bool = False,
+    null_clears: bool = False,
+    **operations: OperationSpec,
 ) -> PathSpec:
     return PathSpec(
         pattern,
@@ -181,6 +187,7 @@ def _path(
         captures={name: text for name, text in _CAPTURES.items() if f"{{{name}" in pattern},
         unauthenticated=public,
         sudo=sudo,
+        null_clears=null_clears,
     )
 
 
@@ -417,6 +424,7 @@ _AUTHORITIES = (
         update=_update(issuers.update_issuer, "Update the issuer.", issuers.UPDATE_FIELDS),
         patch=_update(issuers.update_issuer, "Update the issuer.", issuers.UPDATE_FIELDS),
         delete=_update(issuers.remove, "Delete the issuer, but not its key."),
+        null_clears=True,
     ),
     _path(
         "keys",
@@ -439,6 +447,7 @@ _AUTHORITIES = (
         read=OperationSpec(issuers.read_key, "Read the key's metadata."),
         update=_update(issuers.rename_key, "Rename the key.", {"key_name": issuers.NAME}),
         delete=_update(issuers.remove_key, "Delete the key."),
+        null_clears=True,
     ),
 )
 
@@ -452,6 +461,7 @@ _SETTINGS = (
             "Set the default issuer.",
             {"default": _DEFAULT, "default_follows_latest_issuer": Boolean("Make each new issuer the default.")},
         ),
+        null_clears=True,
     ),
     _path(
         "root/replace",
@@ -482,12 +492,14 @@ _SETTINGS = (
         update=_update(
             settings.write_urls, "Update the issuer, CRL and OCSP URLs that certificates contain.", settings.URL_FIELDS
         ),
+        null_clears=True,
     ),
     _path(
         "config/crl",
         "The CRL and OCSP configuration.",
         read=OperationSpec(settings.read_crl, "Read the CRL configuration."),
         update=_update(settings.write_crl, "Update the CRL configuration.", settings.CRL),
+        null_clears=True,
     ),
     _path(
         "config/cluster",
@@ -500,6 +512,7 @@ _SETTINGS = (
             "Update the mount's external base URLs, which ACME and URL templates use.",
             settings.CLUSTER,
         ),
+        null_clears=True,
     ),
     _path(
         "crl/rotate",
@@ -527,5 +540,6 @@ _SETTINGS = (
         "The configuration of automatic tidying.",
         read=OperationSpec(tidying.read_auto_tidy, "Read the auto-tidy configuration."),
         update=_update(tidying.write_auto_tidy, "Update the auto-tidy configuration.", tidying.AUTO_TIDY_FIELDS),
+        null_clears=True,
     ),
 )

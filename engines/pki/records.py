@@ -130,7 +130,7 @@ class AutoTidy(msgspec.Struct, frozen=True, kw_only=True):
     tidy_revocation_queue: Annotated[bool, Boolean(_NO_SUCH_DATA)] = False
     tidy_revoked_cert_issuer_associations: Annotated[bool, Boolean(_NO_SUCH_DATA)] = False
     revocation_queue_safety_buffer: Annotated[int, Duration(_NO_SUCH_DATA)] = 48 * 3600
-    pause_duration: Annotated[str, _GoDuration(_PACED, exact=True)] = "0s"
+    pause_duration: Annotated[str, _GoDuration(_PACED, exact=True, null_value="")] = "0s"
     min_startup_backoff_duration: Annotated[int, Duration(_PACED)] = 300
     max_startup_backoff_duration: Annotated[int, Duration(_PACED)] = 900
     maintain_stored_certificate_counts: Annotated[bool, Boolean(_NOT_COUNTED)] = False

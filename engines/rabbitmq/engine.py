@@ -140,6 +140,7 @@ class RabbitmqEngine:
                     )
                 },
                 "The connection to RabbitMQ.",
+                null_clears=True,
             ),
             PathSpec(
                 LEASE,
@@ -148,6 +149,7 @@ class RabbitmqEngine:
                     Operation.UPDATE: OperationSpec(self.write_lease, "Write the lease configuration.", _LEASE),
                 },
                 "The lease TTLs of dynamic users.",
+                null_clears=True,
             ),
             *_ROLES.record_paths(
                 OperationSpec(self.write_role, "Create or replace the role.", _ROLE),

@@ -170,6 +170,7 @@ class SshEngine:
                     Operation.DELETE: OperationSpec(self.delete_authority, "Delete the CA key."),
                 },
                 "The CA that signs SSH certificates.",
+                null_clears=True,
             ),
             zero_address.PATH,
             PathSpec(

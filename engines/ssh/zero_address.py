@@ -82,4 +82,5 @@ PATH = PathSpec(
         Operation.DELETE: OperationSpec(_delete, "Restrict all roles to their CIDR lists again."),
     },
     "The OTP roles that generate passwords for any IP address.",
+    null_clears=True,
 )

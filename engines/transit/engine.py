@@ -106,12 +106,14 @@ _PATHS: tuple[PathSpec, ...] = (
         },
         "A named encryption or signing key.",
         captures=_NAME,
+        null_clears=True,
     ),
     PathSpec(
         "keys/{name}/config",
         _write_operation(keys.configure, "Update the key's configuration.", keys.CONFIG),
         "A key's configuration.",
         captures=_NAME,
+        null_clears=True,
     ),
     PathSpec(
         "keys/{name}/rotate",
@@ -236,6 +238,7 @@ _PATHS: tuple[PathSpec, ...] = (
             **_write_operation(keys.write_config, "Update the configuration that applies to all keys.", keys.UPSERT),
         },
         "The configuration that applies to all keys of the mount.",
+        null_clears=True,
     ),
     PathSpec(
         "cache-config",
@@ -244,6 +247,7 @@ _PATHS: tuple[PathSpec, ...] = (
             **_write_operation(keys.write_cache_config, "Store a cache size, which has no effect.", keys.CACHE),
         },
         "For compatibility with Vault: the size of the key cache.",
+        null_clears=True,
     ),
     *TOOL_PATHS,
     *snapshot_import.PATHS,

@@ -364,8 +364,8 @@ class KeyPaths:
         names = {"interval": "interval_s", "max_operations": "max_encryptions"}
         updates = {name: value for name, value in ctx.data.items() if value is not None and name != "enabled"}
         changes = {names.get(name, name): value for name, value in updates.items()}
-        if ctx.data["enabled"] is not None:
-            changes["disabled"] = msgspec.UNSET if ctx.data["enabled"] else True
+        if ctx.data["enabled"] is not None or ("enabled" in ctx.request.data and await self._like_vault(ctx)):
+            changes["disabled"] = msgspec.UNSET if ctx.data["enabled"] else True  # in Vault mode, null is false
         transaction = Transaction(self._consensus, self._seal.barrier)
         is_import = (await import_state(transaction)).phase is Phase.IMPORTING  # it sends Vault's values over gRPC
         like_vault = await self._like_vault(ctx) or (is_import and await is_vault_mode(transaction))

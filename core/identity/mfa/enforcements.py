@@ -59,6 +59,7 @@ class EnforcementPaths:
                 "A login enforcement, which requires MFA for matching logins.",
                 captures={"name": "Name of the login enforcement."},
                 tree=True,
+                null_clears=True,
             ),
         )
 

@@ -70,6 +70,7 @@ def method_paths() -> Sequence[PathSpec]:
             "mfa/method/totp",
             {**listing, Operation.UPDATE: OperationSpec(_create, "Create a TOTP method.", METHOD_FIELDS)},
             "TOTP (time-based one-time password) MFA methods.",
+            null_clears=True,
         ),
         _path(
             "mfa/method/totp/generate",
@@ -91,6 +92,7 @@ def method_paths() -> Sequence[PathSpec]:
                 ),
                 Operation.DELETE: OperationSpec(_delete, "Delete a TOTP method."),
             },
+            null_clears=True,
         ),
         _path("mfa/method/{id}", {Operation.READ: reading}),
     )
@@ -100,10 +102,13 @@ def _update_operation(handler: Any, help_: str, parameters: Mapping[str, Field])
     return {Operation.UPDATE: OperationSpec(handler, help_, parameters)}
 
 
-def _path(pattern: str, operations: Mapping[Operation, OperationSpec], help_: str = "") -> PathSpec:
+def _path(
+    pattern: str, operations: Mapping[Operation, OperationSpec], help_: str = "", *, null_clears: bool = False
+) -> PathSpec:
     captures = {"id": "ID or name of the MFA method."} if "{id}" in pattern else {}
     help_ = help_ or next(iter(operations.values())).help
-    return PathSpec(pattern, operations, help_, captures=captures, tree=True)  # methods of parent namespaces apply too
+    # tree: the methods of parent namespaces apply too
+    return PathSpec(pattern, operations, help_, captures=captures, tree=True, null_clears=null_clears)
 
 
 def store(txn: Transaction, scope: Scope, settings: Settings) -> None:

@@ -120,6 +120,7 @@ def settings_paths() -> Sequence[PathSpec]:
                 Operation.UPDATE: OperationSpec(_write_config, "Set the OIDC issuer.", {"issuer": _ISSUER}),
             },
             "The issuer of identity tokens and of the OIDC providers.",
+            null_clears=True,
         ),
         PathSpec(
             "oidc/key/{name}/rotate",
@@ -216,6 +217,7 @@ def _crud_paths(
             },
             help_,
             captures={"name": f"Name of the {folder}."},
+            null_clears=True,
         ),
     )
 

@@ -70,9 +70,14 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
         ),
     ] = ""
     request_timeout: Annotated[
-        int, Duration("Timeout of an LDAP request. A login waits at most 20 seconds, and a secrets engine 10.")
+        int,
+        Duration(
+            "Timeout of an LDAP request. A login waits at most 20 seconds, and a secrets engine 10.", null_value=90
+        ),
     ] = 10
-    connection_timeout: Annotated[int, Duration("Timeout for connecting, if shorter than request_timeout.")] = 30
+    connection_timeout: Annotated[
+        int, Duration("Timeout for connecting, if shorter than request_timeout.", null_value=30)
+    ] = 30
     tls_min_version: Annotated[
         str,
         Defaulted(

@@ -106,6 +106,7 @@ def paths() -> Iterator[PathSpec]:
             Operation.READ: OperationSpec(read_config, "Read the ACME configuration."),
             Operation.UPDATE: OperationSpec(write_config, "Update the ACME configuration.", CONFIG),
         },
+        null_clears=True,
     )
     list_eab = {Operation.LIST: OperationSpec(accounts.list_eab_keys, "List the ids of unused EAB keys.")}
     yield _path("eab", "Unused external account binding (EAB) keys.", list_eab)
@@ -141,9 +142,16 @@ def paths() -> Iterator[PathSpec]:
             yield _path(f"{base}/{pattern}", f"ACME: {help_}", operations, public=True)
 
 
-def _path(pattern: str, help_: str, operations: Mapping[Operation, OperationSpec], *, public: bool = False) -> PathSpec:
+def _path(
+    pattern: str,
+    help_: str,
+    operations: Mapping[Operation, OperationSpec],
+    *,
+    public: bool = False,
+    null_clears: bool = False,
+) -> PathSpec:
     captures = {name: text for name, text in _CAPTURES.items() if f"{{{name}}}" in pattern}
-    return PathSpec(pattern, operations, help_, captures=captures, unauthenticated=public)
+    return PathSpec(pattern, operations, help_, captures=captures, unauthenticated=public, null_clears=null_clears)
 
 
 async def read_config(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001

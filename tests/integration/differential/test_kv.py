@@ -20,6 +20,7 @@ def test_kv(servers: Servers) -> None:
         api.post("versioned/data/a", data={"a": {"b": 1}})
         api.reject("versioned/data/a", "check-and-set parameter did not match", data={}, options={"cas": 0})
         api.reject("versioned/data/a", "no data provided")
+        api.configure("versioned/data/null", data=None)
         api.request("PATCH", "versioned/data/a", {"data": {"c": "d"}})
         api.request("PATCH", "versioned/data/absent", {"data": {"c": "d"}}, error="")
         api.request("PATCH", "versioned/metadata/a", {"custom_metadata": {"c": "d"}})

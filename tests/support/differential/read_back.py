@@ -54,7 +54,8 @@ _ACTIONS = (
 _CREDENTIAL = re.compile(
     r"(.*_)?(password|password_hash|bindpass|secret|secret_key|private_key|credentials|jwt|keytab)"
 )
-_DURATIONS = ("*ttl", "lease", "period", "*_duration", "*_period", "*_interval", "*expiry", "*_buffer")
+_PANICS_ON_NULL = f"auth/approle/role/{NAME}", "token_type"
+"""The path and parameter at which Vault panics instead of responding."""
 _EMPTY: Mapping[str, Any] = {"string": "", "integer": 0, "boolean": False, "array": [], "object": {}}
 _SAMPLES: Mapping[str, Any] = {
     "*policies": ["Deploy", "audit"],
@@ -230,18 +231,10 @@ def _compare_parameter(api: Session, path: str, read: str, own: ObjectCases, nam
         _read(api, read, f"after omitting {name}")
     if _write(api, path, clearing, name, optional=True):
         _read(api, read, f"after clearing {name}")
-        if _null_is_compared(path, name, schema) and _write(api, path, setting, name, optional=True):
+        if (path, name) != _PANICS_ON_NULL and _write(api, path, setting, name, optional=True):
             if _write(api, path, clearing | {name: None}, name, optional=True):
                 _read(api, read, f"after writing null to {name}")
             _write(api, path, clearing, name, optional=True)
-
-
-def _null_is_compared(path: str, name: str, schema: Json) -> bool:
-    """Return False where null is still read differently: see "null" in docs/reference/vault-api.md."""
-    if (path, name) == (f"auth/approle/role/{NAME}", "token_type"):
-        return False  # Vault panics
-    is_duration = schema.get("format") in ("duration", "seconds") or any(fnmatchcase(name, glob) for glob in _DURATIONS)
-    return not (is_duration or schema.get("type") == "object" or path.startswith(("sys/", "auth/github/map/")))
 
 
 def _sample(name: str, schema: Json) -> Any:

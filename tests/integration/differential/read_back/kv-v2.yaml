@@ -1,4 +1,5 @@
 mount: kv-v2
+known: [kv]
 objects:
   config:
     values: {max_versions: 5000, cas_required: false}

@@ -1,0 +1,46 @@
+"""null in a write: omitted as in 0.3.0, unless Vault mode and the path's declaration make it clear a parameter."""
+
+from typing import Any
+
+import pytest
+from support.core_node import CoreNode
+
+from holdfast.common.json_codec import parse_object
+
+
+async def write(node: CoreNode, path: str, data: dict[str, Any], *, vault_api: bool = True) -> None:
+    await node.core.handle(node.request("update", path, data, lenient=vault_api))
+
+
+@pytest.mark.parametrize(("vault_mode", "vault_api"), [(False, False), (False, True), (True, False), (True, True)])
+@pytest.mark.parametrize(
+    ("path", "name", "value"),
+    [
+        ("auth/token/roles/app", "allowed_policies", ["app"]),
+        ("auth/token/roles/app", "orphan", True),
+        ("identity/entity/name/ada", "metadata", {"team": "web"}),
+        ("sys/mounts/secret/tune", "description", "Secrets of applications"),
+    ],
+)
+async def test_null_clears_only_on_vaults_api_in_vault_mode(
+    path: str, name: str, value: Any, vault_mode: bool, vault_api: bool
+) -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/config/vault-mode", {"enabled": vault_mode})
+    await write(node, path, {name: value})
+    await write(node, path, {name: None}, vault_api=vault_api)
+    stored = (await node.ask("read", path))[name]
+    assert not stored if vault_mode and vault_api else stored == value
+
+
+async def test_null_counts_as_omitted_in_an_action() -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/config/vault-mode", {"enabled": True})
+    auth = await node.auth("auth/token/create", {"policies": ["app"], "ttl": "1h", "renewable": None}, lenient=True)
+    assert auth["renewable"] is True
+
+
+async def test_a_fraction_becomes_a_string_with_its_spelling() -> None:
+    node = await CoreNode().bootstrap()
+    await write(node, "sys/mounts/secret/tune", parse_object(b'{"description": 1.10}', field="data"))
+    assert (await node.ask("read", "sys/mounts/secret/tune"))["description"] == "1.10"
