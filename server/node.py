@@ -42,6 +42,7 @@ from holdfast.core.imports.state import Phase
 from holdfast.core.mounts.catalog import catalog_mounts
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.pipeline.node_operations import not_joined
+from holdfast.core.plugin.contract import ActionContext
 from holdfast.core.request import Request, Response
 from holdfast.core.vault_mode.state import store_vault_mode
 from holdfast.core.watch import Watches
@@ -503,11 +504,12 @@ class Node:
                 runtime=runtime,
                 api_scheme=self._config.api.scheme,
                 query_member=statuses.query,
+                like_vault=self._like_vault,
             ).mounts(),
             *SnapshotPaths(self._restorer, self._schedule).mounts(),
             *safety_copy_mounts(self._safety_copies),
             *kv_mounts(self._loaded_snapshots, PathFilters(self._replication, consensus, self._barrier).check_transfer),
-            *ObservingPaths(self._config, self._metrics, runtime, self._describe_calls).mounts(),
+            *ObservingPaths(self._config, self._metrics, runtime, self._describe_calls, self._like_vault).mounts(),
             *self._versions.mounts(),
             *self._feature_level.mounts(),
             *self._replication.mounts(self._seal, self._safety_copies, self._auditing),
@@ -663,6 +665,9 @@ class Node:
         if (check_read := self._proposing.check_read) is not None:
             check_read(key)
         return self._raft.state.get(key)
+
+    async def _like_vault(self, ctx: ActionContext) -> bool:
+        return ctx.request.lenient and await self._core.inspector.is_vault_mode()
 
     async def _describe_calls(self) -> list[tuple[str, str, str, float]]:
         return [*self._interceptor.describe_calls(), *await self._workers.calls_in_progress()]

@@ -26,7 +26,7 @@ from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec
 from holdfast.core.plugin.declared import defaults, parameters, response, unwritten, updated, with_nulls
 from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
-from holdfast.proto.errors import AlreadyExists, InvalidArgument
+from holdfast.proto.errors import AlreadyExists, InvalidArgument, Unimplemented
 
 DELETED_WITH_ROLE_MAX = 100
 """How many secret IDs are deleted in the same write as their role. The rest are unusable, and tidy removes them."""
@@ -100,6 +100,7 @@ def _one(path: str, name: str) -> PathSpec:
         f"Manage a role's {name}.",
         captures=ROLE_NAME,
         caseless=True,
+        null_clears=True,
     )
 
 
@@ -126,6 +127,8 @@ class _Roles(Records[Role]):
             )
             await _index(ctx, view, name, role, role.role_id, None)
             view.put(f"owner/{role.uuid}", name.encode())
+        elif ctx.like_vault and ctx.data["local_secret_ids"] is not None:
+            raise _local_secret_ids_error()
         elif ctx.data["role_id"] and ctx.data["role_id"] != role.role_id:
             await _index(ctx, view, name, role, ctx.data["role_id"], role.role_id)
             role = msgspec.structs.replace(role, role_id=ctx.data["role_id"])
@@ -155,13 +158,22 @@ ROLES = _Roles(
 )
 
 
+def _local_secret_ids_error() -> InvalidArgument:
+    return InvalidArgument(
+        "local_secret_ids can only be modified during role creation: omit it, or delete the role and create it again",
+        field="local_secret_ids",
+    )
+
+
+def _check_writable(ctx: HandlerContext, name: str) -> None:
+    if ctx.like_vault and name == "local_secret_ids":
+        raise Unimplemented("unsupported operation: local_secret_ids can be set only when the role is created")
+
+
 def _apply_updates(role: Role, data: Mapping[str, Any]) -> Role:
     changed = updated(role, data, params=role.params.changed(data, aliases=_OLDER))
     if changed.local_secret_ids != role.local_secret_ids:
-        raise InvalidArgument(
-            "local_secret_ids can only be modified during role creation: delete the role and create it again",
-            field="local_secret_ids",
-        )
+        raise _local_secret_ids_error()
     if not changed.bind_secret_id and not (changed.secret_id_bound_cidrs or changed.params.token_bound_cidrs):
         raise InvalidArgument(
             "a role without bind_secret_id needs secret_id_bound_cidrs or token_bound_cidrs: otherwise anyone"
@@ -208,6 +220,7 @@ async def _read_one(ctx: HandlerContext, view: StorageView, *, name: str, member
 
 
 async def _write_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Response:
+    _check_writable(ctx, name)
     role = await known_role(ctx, view)
     if sum(value is not None for value in ctx.data.values()) != 1:
         raise InvalidArgument(
@@ -219,6 +232,7 @@ async def _write_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Re
 
 
 async def _reset_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Response:
+    _check_writable(ctx, name)
     role = _apply_updates(await known_role(ctx, view), {name: _DEFAULTS[name]})
     role = msgspec.structs.replace(unwritten(role, name), params=unwritten(role.params, name))
     ROLES.put(view, role_name(ctx), role)

@@ -158,7 +158,18 @@ CHANGES: Sequence[Change] = (
     Change(
         "null",
         "A parameter that is `null` counts as omitted. A group without members or policies has empty lists.",
-        "It clears a parameter of a stored object outside `sys/`, except a duration. Such lists begin as `null`.",
+        "It clears a parameter of a stored object, except most durations. Such lists begin as `null`.",
+    ),
+    Change(
+        "loggers",
+        "An unknown logger has status 404, and `sys/loggers` lists only Holdfast's names.",
+        "Reading one returns no level, changing one has status 400, and the list has Vault's names too.",
+    ),
+    Change("`sys/step-down`", "It is rejected in a cluster of one node.", "It succeeds, and the node still leads."),
+    Change(
+        "`local_secret_ids`",
+        "A write to an existing `approle` role may repeat the value, also at `local-secret-ids`.",
+        "The parameter is accepted only for a new role, and that path can only be read.",
     ),
     Change(
         "OpenPGP messages",

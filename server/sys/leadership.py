@@ -17,7 +17,7 @@ from holdfast.core.plugin import Operation, PathSpec, Response
 from holdfast.core.plugin.contract import ActionContext, Guard, act
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.server.member_status import MemberStatus
-from holdfast.server.sys import sys_mount
+from holdfast.server.sys import LikeVault, never_like_vault, sys_mount
 
 _NEVER = "0001-01-01T00:00:00Z"
 
@@ -37,7 +37,9 @@ class LeadershipPaths:
         runtime: Runtime,
         api_scheme: str = "https",
         query_member: Callable[[str], Awaitable[MemberStatus | None]] | None = None,
+        like_vault: LikeVault = never_like_vault,
     ) -> None:
+        self._like_vault = like_vault
         self._query_member = query_member
         self._api_scheme = api_scheme
         self._consensus = consensus
@@ -118,6 +120,9 @@ class LeadershipPaths:
         }
 
     async def _step_down(self, ctx: ActionContext) -> Response:
+        status = self._consensus.status()
+        if all(peer.member.node_id == status.node_id for peer in status.peers) and await self._like_vault(ctx):
+            return Response()  # a single Vault node steps down and is elected again
         return Response(data={"new_leader_id": await self._consensus.transfer_leadership(timeout_s=ctx.timeout_s)})
 
     async def _host(self, ctx: ActionContext) -> Response:

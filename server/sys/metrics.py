@@ -15,9 +15,9 @@ from holdfast.core.plugin import Operation, PathSpec, RawBody, Response, Text
 from holdfast.core.plugin.contract import ActionContext, act
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.gateways.asgi import Receive, Scope, Send
-from holdfast.proto.errors import NotFound
+from holdfast.proto.errors import InvalidArgument, NotFound
 from holdfast.server.config import NodeConfig, default_ttl_s, longest_ttl_s
-from holdfast.server.sys import sys_mount
+from holdfast.server.sys import LikeVault, never_like_vault, sys_mount
 from holdfast.server.sys.monitor import LogMonitor
 from holdfast.server.telemetry.metrics import CONTENT_TYPE, Metrics
 
@@ -39,6 +39,8 @@ _LEVELS = {
 _NAMES = {_LEVELS[name]: name for name in ("trace", "debug", "info", "warn", "error")}
 
 _OURS = "holdfast"
+
+_NO_LOGGER = "there is no such logger: see sys/loggers"
 
 _VAULT_LOGGERS = {
     "audit": "holdfast.core.audit",
@@ -95,7 +97,9 @@ class ObservingPaths:
         metrics: Metrics,
         runtime: Runtime,
         in_flight: Callable[[], Awaitable[Sequence[tuple[str, str, str, float]]]],
+        like_vault: LikeVault = never_like_vault,
     ) -> None:
+        self._like_vault = like_vault
         self._in_flight = in_flight
         self._config = config
         self._metrics = metrics
@@ -117,7 +121,7 @@ class ObservingPaths:
         every = {
             read: act(self._read_loggers, "Read the log levels.", on_leader=False),
             update: act(self._set_loggers, "Set the log level until the node restarts.", level, on_leader=False),
-            delete: act(self._reset_loggers, "Reset the log level to the configured one.", on_leader=False),
+            delete: act(self._set_loggers, "Reset the log level to the configured one.", on_leader=False),
         }
         captures = {"name": "The logger's name, such as holdfast.core.audit, or Vault's name for it, such as audit."}
         calls = act(self._read_calls, "Read the in-flight requests.", on_leader=False, alone=True)
@@ -160,16 +164,27 @@ class ObservingPaths:
         )
 
     async def _read_loggers(self, ctx: ActionContext) -> Response:
+        like_vault = await self._like_vault(ctx)
         if name := ctx.fields.get("name"):
-            return Response(data={name: _level(logging.getLogger(_existing(name)))})
-        return Response(data={name: _level(logging.getLogger(name)) for name in _names()})
+            if not (_exists(name) or like_vault):
+                raise NotFound(_NO_LOGGER, details={"field": "name"})
+            names = [name] if _exists(name) else []
+        else:
+            names = [*_names(), *(_VAULT_LOGGERS if like_vault else ())]
+        return Response(data={name: _NAMES[_logger(name).getEffectiveLevel()] for name in names})
 
     async def _set_loggers(self, ctx: ActionContext) -> Response:
-        _set(ctx, _LEVELS[ctx.data["level"]])
-        return Response()
-
-    async def _reset_loggers(self, ctx: ActionContext) -> Response:
-        _set(ctx, logging.NOTSET)
+        """Set or reset the level of the named logger. Without a name, set the parent logger and reset its children."""
+        level = _LEVELS[ctx.data["level"]] if "level" in ctx.data else logging.NOTSET
+        if (name := ctx.fields.get("name")) is None:
+            for name in _names():
+                _logger(name).setLevel(level if name == _OURS else logging.NOTSET)
+        elif _exists(name):
+            _logger(name).setLevel(level)
+        elif await self._like_vault(ctx):
+            raise InvalidArgument(_NO_LOGGER, field="name")
+        else:
+            raise NotFound(_NO_LOGGER, details={"field": "name"})
         return Response()
 
     async def _read_config(self, ctx: ActionContext) -> Response:
@@ -195,21 +210,9 @@ def _names() -> list[str]:
     return sorted({_OURS, *(name for name in logging.root.manager.loggerDict if name.startswith(f"{_OURS}."))})
 
 
-def _existing(name: str) -> str:
-    name = _VAULT_LOGGERS.get(name, name)
-    if name not in _names() and not (name.startswith(f"{_OURS}.") and name in sys.modules):
-        raise NotFound("there is no such logger: see sys/loggers", details={"field": "name"})
-    return name
+def _exists(name: str) -> bool:
+    return name in _VAULT_LOGGERS or name in _names() or (name.startswith(f"{_OURS}.") and name in sys.modules)
 
 
-def _set(ctx: ActionContext, level: int) -> None:
-    """Set the level of the named logger. Without a name, set the parent logger and reset its children."""
-    if "name" in ctx.fields:
-        logging.getLogger(_existing(ctx.fields["name"])).setLevel(level)
-        return
-    for name in _names():
-        logging.getLogger(name).setLevel(level if name == _OURS else logging.NOTSET)
-
-
-def _level(logger: logging.Logger) -> str:
-    return _NAMES[logger.getEffectiveLevel()]
+def _logger(name: str) -> logging.Logger:
+    return logging.getLogger(_VAULT_LOGGERS.get(name, name))

@@ -1,28 +1,25 @@
-"""The page of the differences between Holdfast's and Vault's responses that the differential tests accept."""
+"""The page of the differences from Vault, generated from the lists of the differential tests."""
 
 from support.differential.known import FOLDER, GENERAL, KnownDifference, load_known
 
 from reference.markdown import literal, page, table
 
 INTRODUCTION = """\
-The tests in `tests/integration/differential` send the same requests to Holdfast in [Vault mode](vault-mode.md) and to
-Vault 1.21, and compare the statuses and whole responses. These tables are the only differences that the tests accept,
-and a row that no longer differs fails them. The tests also allow added fields that are not null, other warnings,
-another order in lists, and other wording after the phrase that clients match in an error. Random and measured values
-are compared by type.
+These are the differences in [Vault mode](vault-mode.md), apart from added fields and
+[unsupported features](vault-api.md#supported-features).
 
-[Vault API compatibility](vault-api.md#differences-from-vault) lists the differences in operation, and
-[Vault parameters](vault-parameters.md) the parameters that are not implemented."""
+The tests in `tests/integration/differential` send the same requests to Holdfast and to Vault 1.21, and compare the
+statuses and whole responses. They accept only the rows that name fields, and such a row fails them if it no longer
+differs. They also allow added fields that are not null, other warnings, another order in lists, and other wording after
+the phrase that clients match in an error. Random and measured values are compared by type."""
 
 
 def pages() -> dict[str, str]:
     """Return the page, by file name."""
     areas = sorted((path.stem for path in FOLDER.glob("*.yaml")), key=lambda area: (area != GENERAL, area))
-    sections = [
-        f"## {literal(area)}\n" + table(["requests", "fields", "difference", "reason"], map(_row, load_known(area)))
-        for area in areas
-    ]
-    return {"vault-differences.md": page("Differences from Vault's responses", INTRODUCTION, *sections)}
+    rows = [_row(entry) for area in areas for entry in load_known(area)]
+    differences = table(["requests", "fields", "difference", "reason"], rows)
+    return {"vault-differences.md": page("Differences from Vault", INTRODUCTION, differences)}
 
 
 def _row(entry: KnownDifference) -> list[str]:

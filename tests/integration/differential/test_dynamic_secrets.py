@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from support import gcp_samples
+from support.client_certificates import Authority
 from support.differential import Result, Servers, Session
 from support.moto_server import ENVIRONMENT, moto_server
 from support.postgres import CREATION, postgres
@@ -49,6 +50,13 @@ def test_database(servers: Servers) -> None:
         url = "{{username}}:{{password}}@(127.0.0.1:1)/?tls=true&autocommit=true&time_zone=%27UTC%27"
         mysql = {"plugin_name": "mysql-database-plugin", "connection_url": url, "verify_connection": False}
         api.configure("database/config/mysql", **config | mysql)
+        for product in api.servers:  # the statuses differ, because Holdfast warns
+            assert product.send("POST", "database/config/db", {"sslmode": "verify-full"}).status < 300
+        assert api.get("database/config/db").values("data.connection_details.sslmode") == ["verify-full"] * 3
+        issuer = Authority().held
+        signing = {"ca_cert": issuer.pem, "ca_private_key": issuer.key_pem, "key_type": "ec", "key_bits": 256}
+        signing["common_name_template"] = "{{.RoleName}}"
+        api.configure("database/roles/signed", **role, credential_type="client_certificate", credential_config=signing)
 
 
 @pytest.mark.requires("slapd")
@@ -107,6 +115,15 @@ def test_aws(servers: Servers) -> None:
         api.get("aws/creds/absent", error="")
         api.post("aws/roles/assumed", credential_type="assumed_role", role_arns="arn:aws:iam::123456789012:role/r")
         api.post("aws/sts/assumed")
+        managed = server.client("iam").create_policy(PolicyName="s3", PolicyDocument=policy)["Policy"]["Arn"]
+        for arn, served, rejected in ((managed, "creds", "sts"), ("arn:aws:iam::123456789012:role/r", "sts", "creds")):
+            api.configure("aws/roles/legacy", arn=arn)
+            issued = api.get(f"aws/{served}/legacy")
+            api.post("sys/leases/revoke", lease_id=issued["lease_id"], sync=True)
+            api.get(f"aws/{rejected}/legacy", error="")
+            api.configure("aws/roles/legacy", policy_document=policy)
+            issued = api.get(f"aws/{rejected}/legacy")
+            api.post("sys/leases/revoke", lease_id=issued["lease_id"], sync=True)
         names = [f"web-{index}" for index in range(len(servers.all))]  # a user can have only two access keys
         for name in names:
             server.client("iam").create_user(UserName=name)

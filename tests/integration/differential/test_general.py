@@ -10,7 +10,7 @@ ACCEPTED = {
     "token_no_default_policy": ["1", "", "t", "0", "True", "f", 1, 0],
     "token_ttl": ["90", "", "1.5h", 0, "2d", 60],
     "token_num_uses": ["3", "", 4],
-    "token_policies": ["a, b", "", ["a", 7], [], 7, {}],
+    "token_policies": ["a, b", "", ["a", 7], [], 7, {}, [1.5]],
 }
 REJECTED = {"token_no_default_policy": ["yes", 2, []], "token_ttl": ["soon", -1, True], "token_num_uses": ["x", 1.5]}
 
@@ -41,13 +41,18 @@ def test_general(servers: Servers) -> None:
             for value in values:
                 api.reject(ROLE, **{name: value})
         api.get(f"{ROLE}/token-bound-cidrs")
+        for value in (True, False, None):
+            api.reject(ROLE, "can only be modified during role creation", local_secret_ids=value)
+        for method in ("POST", "DELETE"):
+            api.request(method, f"{ROLE}/local-secret-ids", {"local_secret_ids": False}, error="unsupported operation")
         for name in ("secret_id_bound_cidrs", "token_bound_cidrs"):
             path = f"{ROLE}/{name.replace('_', '-')}"
             api.configure(ROLE, **{name: []})
             api.get(path)
             api.delete(path)
             api.get(path)
-        api.configure(f"{ROLE}/role-id", role_id=12345)
+        for number in (12345, 1.25):
+            api.configure(f"{ROLE}/role-id", role_id=number)
 
         api.post("sys/auth/jwt", type="jwt")
         api.configure("auth/jwt/role/web", role_type="jwt", user_claim="sub", bound_subject="a")

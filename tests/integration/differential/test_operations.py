@@ -6,7 +6,7 @@ from collections.abc import Sequence
 import pysequoia
 import pytest
 from hvac.api import system_backend
-from support.differential import Session
+from support.differential import Servers, Session
 from support.differential.hvac_calls import hvac_calls
 from support.differential.raft_servers import start_raft_servers
 
@@ -15,7 +15,14 @@ pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 
 @pytest.mark.slow
 def test_operations() -> None:
-    with start_raft_servers() as (servers, keys), servers.compare("operations") as api:
+    with start_raft_servers() as (servers, keys):
+        compare_operations(servers, keys)
+        # Last, because Vault then serves no requests for ten seconds.
+        assert [server.send("POST", "sys/step-down").status for server in servers.all] == [204] * 3
+
+
+def compare_operations(servers: Servers, keys: Sequence[Sequence[str]]) -> None:
+    with servers.compare("operations") as api:
         shares = [api.placeholder([own[index] for own in keys]) for index in range(2)]
         for path in ("health", "seal-status", "seal-backend-status", "leader", "init", "key-status"):
             api.get(f"sys/{path}")
@@ -30,10 +37,9 @@ def test_operations() -> None:
 
 
 def compare_rotation_settings(api: Session) -> None:
-    for enabled, interval in ((False, "48h"), (True, "72h"), (False, "96h")):
-        assert (
-            api.configure("sys/rotate/config", enabled=enabled, interval=interval).values("data.enabled")[0] is enabled
-        )
+    for enabled, interval in ((False, "48h"), (True, "72h"), (None, "96h")):
+        read = api.configure("sys/rotate/config", enabled=enabled, interval=interval)
+        assert read.values("data.enabled") == [bool(enabled)] * 3
     assert api.configure("sys/rotate/config", enabled=True).values("data.enabled") == [True, False, False]
 
 
@@ -84,7 +90,7 @@ def compare_operator_calls(api: Session) -> None:
         for method in ("read_init_status", "is_initialized"):
             call(method)
         call("initialize", 1, 1, error="already initialized")
-    with hvac_calls(api, system_backend.Leader, omitted=["step_down"]) as call:  # a single node has no successor
+    with hvac_calls(api, system_backend.Leader, omitted=["step_down"]) as call:  # the test ends with it
         call("read_leader_status")
     with hvac_calls(api, system_backend.Seal, omitted=["seal"]) as call:
         for method in ("is_sealed", "read_seal_status"):

@@ -22,6 +22,7 @@ def test_system(servers: Servers, tmp_path: Path) -> None:
         compare_optional_features(api)
         compare_reloads(api)
         compare_loggers(api)
+        api.request("DELETE", "sys/rekey/init", {}, token="")
         api.configure("sys/quotas/config", enable_rate_limit_response_headers=False)
         api.get("sys/audit")
         api.reject("sys/audit-hash/absent", "unknown audit backend", input="x")
@@ -76,6 +77,10 @@ def compare_loggers(api: Session) -> None:
         api.get("sys/loggers/core")
     for name in ("audit", "core", "expiration", "identity", "policy", "token"):
         api.configure(f"sys/loggers/{name}", level="trace")
+    assert api.get("sys/loggers").values("data.token") == ["trace"] * 3
+    api.get("sys/loggers/absent")
+    api.reject("sys/loggers/absent", level="trace")
+    api.delete("sys/loggers/absent", error="")
     api.delete("sys/loggers")
 
 

@@ -16,7 +16,7 @@ GENERAL = "general"
 class KnownDifference(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """An accepted difference, and a row of the table in the documentation.
 
-    requests: globs such as "GET pki/roles/*". fields: globs for `Difference.field`.
+    requests: globs such as "GET pki/roles/*". fields: globs for `Difference.field`; none in uncompared.yaml.
     difference, reason: Markdown sentences for a Vault user.
     """
 

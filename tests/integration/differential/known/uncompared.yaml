@@ -1,0 +1,21 @@
+# Differences that a comparison of two responses does not show. No area accepts them.
+- requests: [POST *]
+  fields: []
+  difference: Some of [Vault's parameters](vault-parameters.md) are rejected unless they are empty.
+  reason: "Security: they belong to unsupported features, and ignoring one would drop a restriction or silently change the result."
+- requests: ["* sys/storage/raft/snapshot*"]
+  fields: []
+  difference: >
+    A snapshot has Vault's archive format but Holdfast's state, so `vault operator raft snapshot inspect` cannot read it.
+    `tar -xzOf FILE --exclude=SHA256SUMS.sealed` extracts the file for `holdfast operator raft snapshot`.
+  reason: "Security: Vault's format stores the names of secrets in plaintext, and Holdfast encrypts them."
+- requests: [POST sys/init, POST sys/rekey/update]
+  fields: []
+  difference: >
+    A key share is the same text in `keys` and `keys_base64`, unless it is
+    [encrypted with OpenPGP](../operations/keys.md#encrypt-the-first-keys-to-their-holders). Submit it unchanged.
+  reason: "Security: the prefix `hfs1.` lets a secret scanner find a leaked share, which hexadecimal or base64 would hide."
+- requests: [POST sys/config/ui/headers/*]
+  fields: []
+  difference: Custom headers are added to the web UI's own instead of replacing them, and only while the node is unsealed.
+  reason: "Security: a custom header cannot weaken the UI's content security policy, and the setting is stored encrypted like all others."
