@@ -142,6 +142,7 @@ class HealthState(enum.StrEnum):
     NO_LEADER = "no_leader"
     DR_SECONDARY = "dr_secondary"
     IMPORTING = "importing"
+    STOPPING = "stopping"
 
 
 @dataclass(frozen=True)

@@ -175,6 +175,11 @@ class Listener:
         if self._server is not None:
             self._server.resume()
 
+    def disable_keep_alive(self) -> None:
+        """Close each HTTP/1 connection with its next response, so that a load balancer can move its client."""
+        if self._server is not None:
+            self._server.disable_keep_alive()
+
     def reload_certificate(self) -> None:
         """Reload the certificate for new connections. Existing connections stay open.
 

@@ -51,6 +51,11 @@ class ClientPorts:
         for listener in self._listeners.values():
             await listener.resume()
 
+    def disable_keep_alive(self) -> None:
+        """Close each HTTP/1 connection with its next response."""
+        for listener in self._listeners.values():
+            listener.disable_keep_alive()
+
     def reload_certificates(self) -> None:
         """Reload the certificate files for new connections. Raises OSError."""
         for listener in self._listeners.values():

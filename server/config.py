@@ -318,6 +318,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     memory_lock: Literal["auto", "on", "off"] = "auto"  # see server/memory.py
     cache_size: str | int = "128MiB"  # the memory budget of the request caches; see storage/cache.py
     workers: Annotated[int, msgspec.Meta(ge=0, le=WORKERS_MAX)] = 0  # see server/workers/DESIGN.md
+    shutdown_delay: str | int | float = 0  # see `Node.stop`
     disk_reserve: str | int = "auto"  # a size, or auto; see server/disk.py
     snapshots: SnapshotSettings | None = None
     log: LogConfig = LogConfig()
@@ -393,6 +394,14 @@ LONGEST_TTL_S_MIN, LONGEST_TTL_S_MAX = 60, 10 * 365 * 86_400
 def longest_ttl_s(config: NodeConfig) -> int:
     """Return `max_lease_ttl` in seconds. Raises ValueError if it is not a duration."""
     return int(seconds(config.max_lease_ttl))
+
+
+SHUTDOWN_DELAY_S_MAX = 300
+
+
+def shutdown_delay_s(config: NodeConfig) -> float:
+    """Return `shutdown_delay` in seconds. Raises ValueError if it is not a duration."""
+    return seconds(config.shutdown_delay)
 
 
 def default_ttl_s(config: NodeConfig) -> int:

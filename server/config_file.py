@@ -38,6 +38,7 @@ from holdfast.server.config import (
     NO_TLS_FILES,
     NODE_ID_PATTERN,
     NODE_ID_RULE,
+    SHUTDOWN_DELAY_S_MAX,
     ClusterConfig,
     ConfigError,
     ListenerConfig,
@@ -56,6 +57,7 @@ from holdfast.server.config import (
     longest_ttl_s,
     outbound_proxy,
     parse_address,
+    shutdown_delay_s,
 )
 from holdfast.server.risks import node_risks
 from holdfast.server.snapshots import snapshot_config
@@ -387,6 +389,11 @@ def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
             problems.append(("default_lease_ttl", "must be from 0 to max_lease_ttl"))
     except ValueError as error:
         problems.append(("default_lease_ttl", str(error)))
+    try:
+        if not 0 <= shutdown_delay_s(config) <= SHUTDOWN_DELAY_S_MAX:
+            problems.append(("shutdown_delay", "must be from 0 to 5m"))
+    except ValueError as error:
+        problems.append(("shutdown_delay", str(error)))
     try:
         outbound_proxy(config)
     except ValueError as error:

@@ -89,6 +89,7 @@ from holdfast.server.config import (
     disk_reserve_bytes,
     parse_address,
     raft_timing,
+    shutdown_delay_s,
 )
 from holdfast.server.disk import DiskWatch
 from holdfast.server.feature_level import FeatureLevelManager
@@ -156,6 +157,7 @@ class Node:
         self._plugins = plugins.load(config.plugins, self._hsm)
         self.fatal: asyncio.Future[Fatal] = asyncio.get_running_loop().create_future()
         """Resolved when the node must stop immediately (fail-stop)."""
+        self._is_stopping = False
 
         self._open_data_folder()
         self._connect_peers()
@@ -560,7 +562,9 @@ class Node:
     def _health(self) -> HealthReport:
         self._sealing.check()
         return HealthReport(
-            state=state_of(
+            state="stopping"
+            if self._is_stopping
+            else state_of(
                 self._consensus,
                 initialized=self._seal.initialized,
                 sealed=self._seal.sealed,
@@ -726,11 +730,13 @@ class Node:
             await _start_listener("metrics.bind", self._metrics_server.start)
 
     async def stop(self) -> None:
-        """Shut down gracefully: reject new clients, drain requests, transfer leadership, drop the keys, close the
-        stores.
+        """Shut down gracefully: fail health checks, reject new clients, drain requests, transfer leadership, drop the
+        keys, close the stores.
         """
         log.info("stopping")
+        self._is_stopping = True
         await self._grpc_health.stop()
+        await self._wait_for_load_balancers()
         await self._watches.stop()
         await self._close_to_clients(DRAIN_TIMEOUT_S)
         await self.hand_over()
@@ -749,6 +755,13 @@ class Node:
     async def abandon(self) -> None:
         """After a fatal error, send the responses that report it and change nothing else."""
         await self._close_to_clients(FATAL_DRAIN_TIMEOUT_S)
+
+    async def _wait_for_load_balancers(self) -> None:
+        """Keep serving for `shutdown_delay`, while load balancers notice the failing health check and clients move."""
+        if (delay_s := shutdown_delay_s(self._config)) and not self.sealed:
+            self._ports.disable_keep_alive()
+            self._workers.disable_keep_alive()
+            await asyncio.sleep(delay_s)
 
     async def _close_to_clients(self, drain_s: float) -> None:
         self._ports.close()

@@ -14,6 +14,7 @@ HEALTH_STATUS = {
     "sealed": 503,
     "no_leader": 503,
     "importing": 503,
+    "stopping": 503,
 }
 """Vault's HTTP status for each state."""
 

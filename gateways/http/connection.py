@@ -319,6 +319,11 @@ class Connection(asyncio.Protocol):
             else:
                 self.close(linger=False)
 
+    @property
+    def is_http1(self) -> bool:
+        """Whether the client has begun to use HTTP/1."""
+        return isinstance(self._http, Http1)
+
     def shut_down(self) -> None:
         """Close the connection after the requests in progress. A new connection may still send its first request."""
         self._shutting_down = True

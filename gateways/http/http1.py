@@ -313,6 +313,7 @@ class _Http1Exchange(Exchange):
             if is_1_1:
                 headers.append((b"transfer-encoding", b"chunked"))
         protocol.keep_alive &= self.request_complete  # the rest of the body must not be parsed as a request
+        protocol.keep_alive &= self._connection.server.keep_alive
         if not protocol.keep_alive:
             headers.append((b"connection", b"close"))
         elif not is_1_1:

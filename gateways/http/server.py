@@ -92,12 +92,15 @@ class Server:
         self.handshakes = Handshakes(self.loop)
         self.context = contextvars.copy_context()
         self.tasks: set[asyncio.Task[None]] = set()
+        self.keep_alive = True
+        """If False, each HTTP/1 response closes its connection and says so. Unlike closing an idle connection, that
+        cannot race with the client's next request."""
         self._limit = limit
         self._connections: set[Connection] = set()
         self._unflushed: list[Connection] = []
         self._attaching: set[asyncio.Task[None]] = set()
         self._no_connections = asyncio.Event()
-        self._accept_failed = self._paused = False
+        self._accept_failed = self._paused = self._is_stopping = False
         self._date_s, self._date = 0, b""
         self._sweeper = self.loop.call_later(SWEEP_INTERVAL_S, self._sweep)
         for listening in self.sockets:
@@ -137,20 +140,27 @@ class Server:
             self._no_connections.set()
 
     def pause(self) -> None:
-        """Stop accepting connections, and close each connection after its requests in progress."""
-        self._paused = True
+        """Stop accepting connections, and tell clients to reconnect: in HTTP/1, with their next response."""
+        self._paused, self.keep_alive = True, False
         self._stop_accepting()
         for connection in list(self._connections):
-            connection.shut_down()
+            if not connection.is_http1:
+                connection.shut_down()
 
     def resume(self) -> None:
         """Accept connections again."""
-        self._paused = False
+        self._paused, self.keep_alive = False, not self._is_stopping
         self._start_accepting()
 
+    def disable_keep_alive(self) -> None:
+        """Close each HTTP/1 connection with its next response from now on."""
+        self._is_stopping, self.keep_alive = True, False
+
     def close(self) -> None:
-        """Pause, and close the listening sockets."""
+        """Close the listening sockets, and each connection after its requests in progress."""
         self.pause()
+        for connection in list(self._connections):
+            connection.shut_down()
         while self.sockets:
             self.sockets.pop().close()
 

@@ -332,6 +332,8 @@ class HealthResponse(_message.Message):
         """Unsealed, but in a DR secondary cluster, which serves no requests until it is promoted."""
         STATE_IMPORTING: HealthResponse._State.ValueType  # 7
         """Unsealed, but the import of a Vault snapshot is incomplete, so no requests are served."""
+        STATE_STOPPING: HealthResponse._State.ValueType  # 8
+        """Shutting down. Requests are still served until `shutdown_delay` has passed."""
 
     class State(_State, metaclass=_StateEnumTypeWrapper): ...
     STATE_UNSPECIFIED: HealthResponse.State.ValueType  # 0
@@ -345,6 +347,8 @@ class HealthResponse(_message.Message):
     """Unsealed, but in a DR secondary cluster, which serves no requests until it is promoted."""
     STATE_IMPORTING: HealthResponse.State.ValueType  # 7
     """Unsealed, but the import of a Vault snapshot is incomplete, so no requests are served."""
+    STATE_STOPPING: HealthResponse.State.ValueType  # 8
+    """Shutting down. Requests are still served until `shutdown_delay` has passed."""
 
     STATE_FIELD_NUMBER: _builtins.int
     NODE_ID_FIELD_NUMBER: _builtins.int

@@ -134,8 +134,8 @@ class MetricsServer:
         """Vault's health codes, each overridable by a query parameter, as in /healthz?standbycode=200."""
         report = self._health()
         status = HEALTH_STATUS[report.state]
-        # Liveness probes set noleadercode, and must not restart a node during an import.
-        current = "no_leader" if report.state == "importing" else report.state
+        # Liveness probes set noleadercode, and must not restart a node during an import or a shutdown.
+        current = "no_leader" if report.state in ("importing", "stopping") else report.state
         for name, state in _OVERRIDES.items():
             code = query.get(name, "")
             if not code:

@@ -142,6 +142,10 @@ class Supervisor:
 
         return handle_and_wait if self._config.workers else handle
 
+    def disable_keep_alive(self) -> None:
+        """Have the workers close each HTTP/1 connection with its next response."""
+        self._broadcast("disable_keep_alive")
+
     def reload_certificates(self) -> None:
         """Have the workers reload the certificate files."""
         self._broadcast("reload_certificates")

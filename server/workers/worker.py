@@ -123,6 +123,7 @@ class Worker:
             "reload_certificates": self._reload_certificates,
             "metrics": lambda: snapshot(self._metrics.families()),
             "calls": self._interceptor.describe_calls,
+            "disable_keep_alive": self._ports.disable_keep_alive,
             "seal": self._seal,
             "stop": self._stop,
         }

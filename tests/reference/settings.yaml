@@ -122,6 +122,7 @@ log.level: The lowest level that is logged to stderr.
 log.format: The format of log lines.
 chaos.throwaway: Marks a disposable test cluster, whose processes the same user may inspect. It cannot be changed for an existing data directory.
 leases.revocations_per_s: The most lease revocations that the leader starts per second; 1 to 100,000.
+shutdown_delay: How long a stopping node fails its health checks but keeps serving, so that [load balancers](../operations/load-balancers.md#restart-a-node) can move its clients; 0 to 5m.
 max_lease_ttl: The maximum TTL of tokens and leases whose mount sets none; 1m to 87600h. The leader's value applies.
 default_lease_ttl: The TTL of tokens and leases whose request, role and mount set none; at most `max_lease_ttl`. 0 means the maximum. The leader's value applies.
 insecure_settings: Whether [insecure settings](../operations/insecure-settings.md) are accepted with a warning (`warn`) or are rejected and not used (`forbid`).

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import http.client
 import socket
 import ssl
 import stat
@@ -267,6 +268,25 @@ async def test_a_paused_listener_leaves_new_connections_waiting_until_it_resumes
         assert not waiting.done()
         await port.resume()
         assert await waiting
+
+
+@pytest.mark.parametrize("reason", ["pause", "shutdown"])
+async def test_an_idle_http1_connection_is_closed_only_with_its_next_response(reason: str, tmp_path: Path) -> None:
+    async with listen(tmp_path, tls_disable=True) as port:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port.port, timeout=30)) as connection:
+
+            def is_last_response() -> bool:
+                connection.request("GET", "/")
+                with connection.getresponse() as response:
+                    assert response.read()
+                    return response.will_close
+
+            assert not await asyncio.to_thread(is_last_response)
+            if reason == "pause":
+                await port.pause()
+            else:
+                port.disable_keep_alive()
+            assert await asyncio.to_thread(is_last_response)
 
 
 async def test_request_limits_and_custom_headers_apply() -> None:

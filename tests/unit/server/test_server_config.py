@@ -417,6 +417,12 @@ def test_the_disk_reserve_is_a_size_or_found_by_the_node(given: str | int, reser
     assert disk_reserve_bytes(parse(yaml.safe_dump({**good(), "disk_reserve": given}), FILE)) == reserve_bytes
 
 
+@pytest.mark.parametrize("given", ["soon", -1, "6m"])
+def test_an_invalid_shutdown_delay_is_rejected(given: str | int) -> None:
+    with pytest.raises(ConfigError, match="shutdown_delay"):
+        parse(yaml.safe_dump({**good(), "shutdown_delay": given}), FILE)
+
+
 def test_the_cache_size_has_a_default_and_a_minimum() -> None:
     assert cache_bytes(parse(yaml.safe_dump(good()), FILE)) == BUDGET_BYTES
     assert cache_bytes(parse(yaml.safe_dump({**good(), "cache_size": "1GiB"}), FILE)) == 1 << 30

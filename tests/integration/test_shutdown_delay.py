@@ -1,0 +1,44 @@
+"""A stopping node fails its health checks and keeps serving, so that load balancers can move its clients."""
+
+import contextlib
+import http.client
+import json
+import signal
+import ssl
+
+import pytest
+from support.running import configured, eventually, running_cluster
+
+from holdfast.client.operator_results import HealthState
+
+
+@pytest.mark.parametrize("workers", [0, pytest.param(1, marks=[pytest.mark.slow, pytest.mark.exhaustive])])
+def test_a_stopping_node_fails_health_checks_serves_and_ends_keep_alive(workers: int) -> None:
+    with running_cluster(1, configured(shutdown_delay="5m", workers=workers)) as running, running.client() as client:
+        (node,) = running.cluster.nodes
+        context = ssl.create_default_context(cafile=running.cluster.ca_file)
+        connection = http.client.HTTPSConnection(node.api_address, context=context, timeout=60)
+
+        def send(method: str, path: str, body: object = None) -> tuple[int, bool]:
+            connection.request(method, f"/v1/{path}", body and json.dumps(body), {"X-Vault-Token": running.token})
+            with connection.getresponse() as response:
+                response.read()
+                return response.status, response.will_close
+
+        with contextlib.closing(connection):
+            assert send("GET", "sys/health?standbyok=true") == (200, False)
+            node.signal(signal.SIGTERM)
+            eventually(lambda: client.sys.health().state is HealthState.STOPPING, "the node is stopping")
+            eventually(lambda: send("GET", "sys/health?standbyok=true") == (503, True), "keep-alive ends")
+            assert send("POST", "secret/data/a", {"data": {"value": 1}}) == (200, True)
+        assert client.kv.get("a").data == {"value": 1}
+
+
+@pytest.mark.slow
+@pytest.mark.exhaustive
+@pytest.mark.parametrize(("delay", "is_sealed"), [("0.2s", False), ("5m", True)])
+def test_a_node_exits_after_the_delay_or_at_once_if_it_is_sealed(delay: str, is_sealed: bool) -> None:
+    with running_cluster(1, configured(shutdown_delay=delay)) as running, running.client() as client:
+        if is_sealed:
+            client.sys.seal()
+        assert running.cluster.nodes[0].stop(timeout_s=60) == 0
