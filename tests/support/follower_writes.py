@@ -12,6 +12,7 @@ import itertools
 import math
 import random
 from collections import Counter, defaultdict
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -67,9 +68,9 @@ class Simulation:
         await self._set_up()
         steps = (self._write, self._write, self._read, self._log_in, self._write_after_revocation)
         clients = [asyncio.create_task(self._repeat(step)) for step in steps]
-        for number in range(faults):
+        for fault in itertools.islice(itertools.cycle(self._get_faults()), faults):
             await asyncio.sleep(self._rng.uniform(0.5, 1.5))
-            await (self._kill, self._pause, self._partition)[number % 3](self._rng.choice(self._nodes))
+            await fault(self._rng.choice(self._nodes))
         self._is_over = True
         await asyncio.gather(*clients)
         for token in self._tokens:
@@ -79,6 +80,12 @@ class Simulation:
         for node in self._nodes:
             node.crash()
             await node.wait_until_stopped()
+
+    def _get_faults(self) -> Sequence[Callable[[Cluster], Awaitable[None]]]:
+        return self._kill, self._pause, self._partition
+
+    def _choose_target(self) -> Any:
+        return self._rng.choice(self._nodes)
 
     async def _set_up(self) -> None:
         for node in self._nodes:
@@ -100,7 +107,7 @@ class Simulation:
 
     async def _send(self, operation: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Response:
         more = {"token": self._root, "node_retries": self._rng.random() < 0.5} | more
-        return await self._rng.choice(self._nodes).request(operation, path, data, **more)
+        return await self._choose_target().request(operation, path, data, **more)
 
     async def _until_done(self, *request: Any, **more: Any) -> Response:
         for _ in range(50):
