@@ -323,6 +323,43 @@ if self._served > 200:
             ),
         ),
     ),
+    "worker-skips-barrier": KnownBug(
+        "a worker serves reads without asking its node whether they are current",
+        ("linearizable", "nothing-stale"),
+        "reads from the workers of an isolated node",
+        (
+            Patch(
+                "server/workers/service.py",
+                "return None if self._parts.consensus.current() else self._wait_until_current(timeout_s)",
+                "return None",
+            ),
+        ),
+    ),
+    "worker-drops-backlog": KnownBug(
+        "a worker that resumes ignores the changes that were sent to it during its pause",
+        ("nothing-stale", "revoked-stays-revoked"),
+        "a write and a revocation while a worker is paused",
+        (
+            Patch(
+                "server/workers/service.py",
+                'self._link.notify("applied", revision, changed)',
+                'self._link.notify("applied", revision, changed, elapsed_s())',
+            ),
+            Patch(
+                "server/workers/proxies.py",
+                "    def _applied(self, revision: int, changed: Sequence[bytes]) -> None:\n",
+                "    def _applied(self, revision, changed, sent_s):\n"
+                "        if elapsed_s() - sent_s > 0.9:\n"
+                "            return\n",
+            ),
+        ),
+    ),
+    "hide-shutdown": KnownBug(
+        "a stopping node passes its health checks until it closes its port",
+        ("no-failed-request",),
+        "a restart behind a load balancer",
+        (Patch("server/node.py", "self._is_stopping = True", "self._is_stopping = False"),),
+    ),
     "wrong-digest": KnownBug(
         "a node reports an incorrect state digest",
         ("replicas-agree",),

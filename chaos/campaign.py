@@ -284,3 +284,21 @@ def read(folder: Path) -> tuple[Campaign, list[Outcome]]:
     except msgspec.MsgspecError as problem:
         raise outcome.NoReport(f"{folder / FILE} is damaged: {problem}") from problem
     return campaign, [outcome.read(folder / name) for name in campaign.folders]
+
+
+def read_parts(folders: Sequence[Path]) -> tuple[Campaign, list[Outcome]]:
+    """Read the parts of a campaign as one. Raises NoReport, also if they differ in seed, commit, machine or jobs."""
+    parts = [read(folder) for folder in folders]
+    first, outcomes = parts[0]
+    if len(parts) == 1:
+        return first, outcomes
+    for field in ("seed", "commit", "machine", "jobs"):
+        if any(getattr(part, field) != getattr(first, field) for part, _ in parts):
+            raise outcome.NoReport(f"these folders are not parts of one campaign: they differ in their {field}")
+    combined = msgspec.structs.replace(
+        first,
+        command="; ".join(part.command for part, _ in parts),
+        began=min(part.began for part, _ in parts),
+        elapsed_s=sum(part.elapsed_s for part, _ in parts),
+    )
+    return combined, sorted((each for _, results in parts for each in results), key=lambda each: each.scenario)

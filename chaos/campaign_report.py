@@ -16,7 +16,8 @@ def page(campaign: Campaign, outcomes: Sequence[Outcome]) -> str:
     checks = [outcome for outcome in outcomes if outcome.caught_by]
     parts = [
         "# Results of the chaos harness",
-        f"Written by `holdfast-chaos results` from the reports of one run: `{campaign.command}`.",
+        "Written by `holdfast-chaos results` from the reports of:",
+        "\n".join(f"    {command}" for command in campaign.command.split("; ")),
         "\n".join(
             [
                 f"- seed: {campaign.seed}",

@@ -63,6 +63,13 @@ def list_scenarios(tag: str | None) -> None:
 @click.argument("names", nargs=-1)
 @click.option("--all", "everything", is_flag=True, help="Run every scenario.")
 @click.option("--tag", help="Run every scenario with this tag.")
+@click.option(
+    "--part",
+    type=(click.IntRange(1), click.IntRange(1)),
+    default=(1, 1),
+    metavar="N COUNT",
+    help="Split the selected scenarios into COUNT parts, and run part N.",
+)
 @click.option("--seed", type=int, help="The random seed. Default: a random value, which is printed.")
 @click.option("--nodes", type=click.IntRange(1, 9), help="The number of nodes, instead of the scenario's default.")
 @click.option(
@@ -94,6 +101,7 @@ def run(
     out: Path,
     keep: bool,  # noqa: FBT001
     former: Path | None,
+    part: tuple[int, int] = (1, 1),
 ) -> None:
     """Run scenarios, and write a report folder for each.
 
@@ -110,6 +118,10 @@ def run(
         scenarios = _select_scenarios(names, tag, everything=everything, upgrades=python is not None)
     except (NoInstallation, ScenarioError) as problem:
         raise click.ClickException(str(problem)) from problem
+    number, count = part
+    if not number <= count <= len(scenarios):
+        raise click.ClickException(f"--part needs N <= COUNT <= {len(scenarios)}, the number of selected scenarios")
+    scenarios = scenarios[number - 1 :: count]
     run_seed = secrets.randbelow(SEEDS) if seed is None else seed
     planned = [
         Job(
@@ -197,19 +209,20 @@ def show(folders: Sequence[Path]) -> None:
 
 @main.command("results")
 @click.argument("folder", type=click.Path(path_type=Path, exists=True, file_okay=False))
+@click.argument("more_folders", nargs=-1, type=click.Path(path_type=Path, exists=True, file_okay=False))
 @click.option(
     "--write",
     "file",
     type=click.Path(path_type=Path, dir_okay=False),
     help="Write the page to this file instead of printing it.",
 )
-def show_results(folder: Path, file: Path | None) -> None:
-    """Generate the results page for a set of runs, given their `--out` folder.
+def show_results(folder: Path, file: Path | None, more_folders: Sequence[Path] = ()) -> None:
+    """Generate the results page for a set of runs, given their `--out` folder, or the folder of each part.
 
     Example: holdfast-chaos results chaos-reports/all --write chaos/RESULTS.md
     """
     try:
-        page = campaign_report.page(*campaign.read(folder))
+        page = campaign_report.page(*campaign.read_parts([folder, *more_folders]))
     except outcome.NoReport as problem:
         raise click.ClickException(str(problem)) from problem
     if file is None:

@@ -10,7 +10,7 @@ import dataclasses
 from typing import Any
 
 from holdfast.chaos.bugs import BUGS, inject_bug
-from holdfast.chaos.checkers.availability import RefusesWrites, ServesThrough
+from holdfast.chaos.checkers.availability import NoFailedRequest, RefusesWrites, ServesThrough
 from holdfast.chaos.checkers.final_state import EverythingAudited, NoUnexpectedEnd
 from holdfast.chaos.checkers.leases import LeasesKeepTime
 from holdfast.chaos.checkers.replication import CopiedIsKept, DecryptsAfterRotations
@@ -18,12 +18,17 @@ from holdfast.chaos.checkers.seal_on_quorum_loss import SealsInTime
 from holdfast.chaos.checkers.simple import RevokedStaysRevoked
 from holdfast.chaos.checkers.stability import NoElection, NoSeal
 from holdfast.chaos.checkers.standard import safe
+from holdfast.chaos.hosts.contract import Capability
+from holdfast.chaos.load_balancer import DETECTION_S, LoadBalancer
 from holdfast.chaos.nemesis.disks import full_disk, size_limited_disks
 from holdfast.chaos.nemesis.flood import enable_logins, flood
 from holdfast.chaos.nemesis.network import isolate
-from holdfast.chaos.nemesis.processes import kill
+from holdfast.chaos.nemesis.paused_worker import PAUSED_REGISTER, pause_worker_across
+from holdfast.chaos.nemesis.processes import kill, rolling_restart_behind
 from holdfast.chaos.nemesis.sites import part_sites, promote_second_cluster
+from holdfast.chaos.nemesis.workers import wait_for_all_workers
 from holdfast.chaos.scenario import Scenario, at, do
+from holdfast.chaos.workload.applications import Applications
 from holdfast.chaos.workload.audit import Audited
 from holdfast.chaos.workload.leases import PLUGIN, Leases
 from holdfast.chaos.workload.registers import Registers
@@ -58,6 +63,10 @@ _SOON_SEALED = {"seal": {"quorum_loss_grace": f"{GRACE_S:g}s", "on_quorum_return
 _FULL = full_disk("all", left_mib=24)
 
 _FLOOD = flood("leader", verify=False)  # a stalled node does not respond
+
+_WORKERS_SERVE = do("the workers serve", wait_for_all_workers)
+
+_BALANCER = LoadBalancer("tcp")
 
 _SHOWN_BY: dict[str, dict[str, Any]] = {
     "ack-before-commit": {
@@ -141,6 +150,27 @@ _SHOWN_BY: dict[str, dict[str, Any]] = {
         "timeline": [at(4, part_sites(), until=10), at(7, do("the other cluster is promoted", promote_second_cluster))],
         "duration_s": 12,
         "invariants": [DecryptsAfterRotations(), NoUnexpectedEnd()],
+    },
+    "worker-skips-barrier": {
+        "workload": [Registers(keys=4)],
+        "timeline": [at(0, _WORKERS_SERVE), at(8, isolate("follower"), until=14)],
+        "duration_s": 15,
+        "node_config": {"workers": 1},
+    },
+    "worker-drops-backlog": {
+        "workload": [PAUSED_REGISTER, Registers(clients=1)],
+        "timeline": [at(1, pause_worker_across("follower", "revocation"))],
+        "duration_s": 4,
+        "node_config": {"workers": 2},
+        "invariants": safe(RevokedStaysRevoked()),
+    },
+    "hide-shutdown": {
+        "workload": [Applications(_BALANCER)],
+        "timeline": [at(1, rolling_restart_behind(_BALANCER))],
+        "duration_s": 4,
+        "needs": frozenset({Capability.HAPROXY, Capability.NETNS}),
+        "node_config": {"shutdown_delay": 2 * DETECTION_S},
+        "invariants": safe(NoFailedRequest()),
     },
     "wrong-digest": {"workload": [Registers(clients=2)], "duration_s": 4},
 }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
@@ -61,6 +62,33 @@ class ServesThrough:
         if self.pause_s is None:
             return []
         return [(start, end) for start, end in pairwise([*ends, until]) if end - start > self.pause_s * 1e9]
+
+
+@dataclass(frozen=True)
+class NoFailedRequest:
+    """Checks that every request of a workload succeeded. Undecided unless it sent each of `kinds`."""
+
+    workload: str = "applications"
+    kinds: tuple[str, ...] = ("login", "renew", "read", "write")
+    name: str = "no-failed-request"
+
+    def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
+        sent = [each for each in operations(entries) if each.invoke.process.startswith(f"{self.workload}-")]
+        failed: list[object] = [
+            {"entry": each.invoke.index, "f": each.invoke.f, "error": each.done.error if each.done else "no response"}
+            for each in sent
+            if each.outcome != "ok"
+        ]
+        counts = Counter(each.invoke.f for each in sent)
+        slowest_s = max((each.done.time_s - each.invoke.time_s for each in sent if each.done), default=0.0)
+        return verdict(
+            self.name,
+            failed,
+            f"all requests succeeded ({', '.join(f'{counts[kind]} {kind}' for kind in self.kinds)}); "
+            f"the slowest took {slowest_s:.2f} s",
+            f"of {len(sent)} requests failed",
+            min(counts[kind] for kind in self.kinds),
+        )
 
 
 @dataclass(frozen=True)

@@ -33,6 +33,8 @@ class Capability(enum.StrEnum):
     """Each node has private mounts, such as size-limited file systems and its own /etc/hosts."""
     COMPILER = "compiler"
     """A C compiler is installed, for preload shims."""
+    HAPROXY = "haproxy"
+    """HAProxy is installed, as a load balancer for clients."""
 
 
 class Link(NamedTuple):

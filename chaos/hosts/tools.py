@@ -37,4 +37,5 @@ def compiler() -> str:
 
 def machine_capabilities() -> frozenset[str]:
     """Return the fault injection features that depend on installed tools, not on the nodes' network environment."""
-    return frozenset({Capability.COMPILER}) if compiler() else frozenset()
+    installed = {Capability.COMPILER: bool(compiler()), Capability.HAPROXY: is_installed("haproxy")}
+    return frozenset(capability for capability, is_present in installed.items() if is_present)

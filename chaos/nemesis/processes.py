@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import partial
 
+from holdfast.chaos.load_balancer import LoadBalancer
 from holdfast.chaos.nemesis.contract import FaultError, Injection, fault
 from holdfast.chaos.nemesis.targets import Target, resolve
 from holdfast.chaos.world import World
@@ -66,28 +69,45 @@ def rolling_restart(world: World) -> Injection:
     return restart_each(world)
 
 
+@fault("rolling restart behind a load balancer")
+def rolling_restart_behind(world: World, balancer: LoadBalancer) -> Injection:
+    """Restart all nodes as `rolling_restart` does. The load balancer learns of it only from its health checks."""
+
+    @contextmanager
+    def until_healthy(node_id: str) -> Iterator[None]:
+        yield
+        balancer.wait_until_healthy(world, node_id)
+
+    return restart_each(world, around=until_healthy)
+
+
 def restart_each(
-    world: World, while_down: Callable[[str], None] = lambda _: None, when_back: Callable[[], object] = lambda: None
+    world: World,
+    while_down: Callable[[str], None] = lambda _: None,
+    when_back: Callable[[], object] = lambda: None,
+    around: Callable[[str], AbstractContextManager[object]] = nullcontext,
 ) -> Injection:
     """Restart the nodes one at a time, the leader last.
 
     while_down: called with the id of each node while it is stopped.
     when_back: called after each node has caught up.
+    around: given the id of each node, returns a context that lasts from before it is stopped until it has caught up.
     """
     leader = resolve(world, "leader")
     targets = [*(node_id for node_id in resolve(world, "all") if node_id not in leader), *leader]
     for node_id in targets:
         if world.stopping.is_set():
             break
-        world.cluster.stop(node_id)
-        while_down(node_id)
-        restart_nodes(world, [node_id])
-        if not world.until(lambda node_id=node_id: caught_up(world, node_id), CATCH_UP_TIMEOUT_S):  # type: ignore[misc]
-            if world.stopping.is_set():
-                break
-            raise FaultError(
-                f"{node_id} did not catch up within {CATCH_UP_TIMEOUT_S:.0f} s of its restart: see its log"
-            )
+        with around(node_id):
+            world.cluster.stop(node_id)
+            while_down(node_id)
+            restart_nodes(world, [node_id])
+            if not world.until(partial(caught_up, world, node_id), CATCH_UP_TIMEOUT_S):
+                if world.stopping.is_set():
+                    break
+                raise FaultError(
+                    f"{node_id} did not catch up within {CATCH_UP_TIMEOUT_S:.0f} s of its restart: see its log"
+                )
         when_back()
     return Injection(targets, lambda: restart_nodes(world, targets))
 

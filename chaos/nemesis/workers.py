@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
+from collections.abc import Sequence
 
 from holdfast.chaos.metrics import scrape
 from holdfast.chaos.nemesis.contract import FaultError, Injection, fault
@@ -13,6 +14,10 @@ from holdfast.chaos.world import Node, World
 
 READY_S = 60.0
 """How long a fault waits for a node's workers to serve, and healing for a failed worker to be gone, in seconds."""
+
+REMOTE_BATCHES_MIN = 30
+
+_APPLIED_BATCHES = 'holdfast_batch_submissions_total{outcome="APPLIED"}'
 
 
 @fault("kill -9 a worker of {target}")
@@ -36,8 +41,7 @@ def freeze_worker(world: World, target: Target) -> Injection:
 def _signal_worker(world: World, target: Target, number: signal.Signals, *, resume: bool) -> Injection:
     targets = resolve(world, target)
     nodes = [world.cluster.nodes[node_id] for node_id in targets]
-    if not world.until(lambda: all(_workers_serve(world, node) for node in nodes), READY_S, every_s=0.2):
-        raise FaultError(f"the workers of {', '.join(targets)} do not serve: set `workers` in the node configuration")
+    _wait_for_workers(world, nodes)
     victims = [(node, world.rng("worker", node.node_id).choice(node.worker_pids)) for node in nodes]
     for _, pid in victims:
         os.kill(pid, number)
@@ -52,6 +56,32 @@ def _signal_worker(world: World, target: Target, number: signal.Signals, *, resu
             raise FaultError(f"a failed worker was not removed within {READY_S:.0f} s: see the node's log")
 
     return Injection(targets, heal)
+
+
+def wait_for_all_workers(world: World) -> None:
+    """Wait until the workers of every node serve. Raises FaultError."""
+    _wait_for_workers(world, list(world.cluster.nodes.values()))
+
+
+def _wait_for_workers(world: World, nodes: Sequence[Node]) -> None:
+    if not world.until(lambda: all(_workers_serve(world, node) for node in nodes), READY_S, every_s=0.2):
+        names = ", ".join(node.node_id for node in nodes)
+        raise FaultError(f"the workers of {names} do not serve: set `workers` in the node configuration")
+
+
+def wait_for_remote_batches(world: World) -> dict[str, float]:
+    """Wait until the leader has applied more batches that followers or their workers evaluated. Raises FaultError.
+
+    Without this step, a scenario would also pass if every write were forwarded.
+    """
+
+    def count() -> float:
+        return sum(scrape(world, node).get(_APPLIED_BATCHES, 0) for node in world.cluster.nodes.values())
+
+    before = count()
+    if not world.until(lambda: count() >= before + REMOTE_BATCHES_MIN, READY_S, every_s=0.5):
+        raise FaultError(f"followers evaluated fewer than {REMOTE_BATCHES_MIN} writes in {READY_S:.0f} s")
+    return {"remote_batches": count()}
 
 
 def _workers_serve(world: World, node: Node) -> bool:

@@ -8,6 +8,7 @@ from typing import Any, Literal, TypeVar
 
 from holdfast.chaos.history import Entry, History
 from holdfast.chaos.seeded_random import Random
+from holdfast.chaos.vault_http import HttpError
 from holdfast.chaos.world import World
 from holdfast.client import errors
 
@@ -53,7 +54,8 @@ def record_call(
     try:
         response = call()
     except Exception as error:  # noqa: BLE001  the history must record a completion for every error
-        history.complete(invoke, outcome_of(error, writes=writes), error=type(error).__name__)
+        name = f"HTTP {error.status}" if isinstance(error, HttpError) else type(error).__name__
+        history.complete(invoke, outcome_of(error, writes=writes), error=name)
         return None
     history.complete(invoke, "ok", **told(response))
     return response

@@ -43,7 +43,7 @@ class Registers:
 
     def prepare(self, world: World) -> None:
         """Register the marker that must never appear in plaintext. The registers need no setup."""
-        world.facts.setdefault(MARKERS, []).append(self._marker(world))
+        world.facts.setdefault(MARKERS, []).append(self.get_marker(world))
 
     def run(self, world: World, stop: threading.Event) -> None:
         in_threads(self.clients, lambda number: self._client(world, stop, number))
@@ -52,13 +52,15 @@ class Registers:
         """Read every register at every node."""
         for node_id in world.cluster.nodes:
             with world.cluster.client(node_id, timeout_s=10.0) as client:
-                for key in self._keys():
+                for key in self.get_keys():
                     self._read(world, client, f"{FINAL}{node_id}", node_id, key)
 
-    def _marker(self, world: World) -> str:
+    def get_marker(self, world: World) -> str:
+        """Return the text with which every written value begins."""
         return f"chaos-marker-{world.seed}-{self.prefix}"
 
-    def _keys(self) -> list[str]:
+    def get_keys(self) -> list[str]:
+        """Return the paths of the registers within the mount."""
         return [f"{self.prefix}/r{number}" for number in range(self.keys)]
 
     def _client(self, world: World, stop: threading.Event, number: int) -> None:
@@ -73,7 +75,7 @@ class Registers:
                     if stop.wait(rng.uniform(0.5, 1.5) / self.rate):
                         return
                     count += 1
-                    value = f"{self._marker(world)}-{number}-{count}"
+                    value = f"{self.get_marker(world)}-{number}-{count}"
                     if not self._operate(world, client, rng, process, node_id, value, seen):
                         stop.wait(REFUSED_PAUSE_S)
                         break
@@ -89,7 +91,7 @@ class Registers:
         seen: dict[str, int],
     ) -> bool:
         """Perform a random operation. Return whether the client should stay on this node."""
-        key, kind = rng.choice(self._keys()), rng.random()
+        key, kind = rng.choice(self.get_keys()), rng.random()
         swap = self.reads <= kind < self.reads + self.cas
         if kind < self.reads:
             version = self._read(world, client, process, node_id, key)

@@ -14,12 +14,18 @@ from holdfast.chaos.bugs import BUGS
 
 ROOT = Path(__file__).resolve().parents[2]
 
+_WORKER_SIMULATION = (
+    "tests/simulation/test_follower_writes_simulation.py::test_killed_paused_and_partitioned_workers_are_safe[0]"
+)
+
 FAILING_TESTS = {
     "outlive-lease": "tests/unit/core/test_core_leases.py"
     "::test_a_credential_comes_with_a_lease_and_is_taken_back_when_it_ends",
     "forget-unsent": next(mutant for mutant in MUTANTS if mutant.name == "unsent_is_thrown_away").tests[0],
     "decrypt-with-wrong-name": "tests/unit/replication/test_replication_readiness.py"
     "::test_the_check_reads_every_record_once_and_yields_between_pages",
+    "worker-skips-barrier": _WORKER_SIMULATION,
+    "worker-drops-backlog": _WORKER_SIMULATION,
 }
 """Bugs whose effect would take real nodes long to show, each with an in-process test that it must break."""
 
@@ -31,7 +37,13 @@ def test_every_bug_has_a_test_of_its_effect() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("bug", FAILING_TESTS)
+@pytest.mark.parametrize(
+    "bug",
+    [
+        pytest.param(bug, marks=[pytest.mark.exhaustive] if test == _WORKER_SIMULATION else [])
+        for bug, test in FAILING_TESTS.items()
+    ],
+)
 def test_a_bug_breaks_the_behaviour_that_it_names(bug: str, tmp_path: Path) -> None:
     source = patched_source.copy(tmp_path, BUGS[bug].patches, f"bug.{bug}")
     run = subprocess.run(

@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import signal
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -19,6 +20,7 @@ from holdfast.chaos.nemesis.contract import Injection
 from holdfast.chaos.nemesis.processes import kill
 from holdfast.chaos.world import World
 from holdfast.client import errors
+from holdfast.client.operator_results import HealthState
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("namespaces", "ip", "nft", "cc")]
 
@@ -246,3 +248,13 @@ def test_wrong_digest_reports_another_state(tmp_path: Path) -> None:
             return first.applied_index == second.applied_index and first.state_digest != second.state_digest
 
         eventually(both, "two replicas tell of different states at one index")
+
+
+def test_hide_shutdown_passes_the_health_check_while_stopping(tmp_path: Path) -> None:
+    with loopback_world(tmp_path, 1, broken("hide-shutdown"), config={"shutdown_delay": "5m"}) as world:
+        node = world.cluster.nodes["node-1"]
+        node.signal(signal.SIGTERM)
+        eventually(lambda: '"stopping"' in node.log_file.read_text(), "the node is stopping")
+        with world.cluster.client() as client:
+            assert client.sys.health().state is HealthState.ACTIVE
+        world.cluster.kill("node-1")

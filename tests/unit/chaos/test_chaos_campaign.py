@@ -110,6 +110,18 @@ def test_a_campaign_is_read_as_it_was_written_with_the_outcomes_of_its_runs(tmp_
         campaign.read(tmp_path / "kept")
 
 
+def test_parts_are_combined_only_if_they_ran_the_same_commit(tmp_path: Path) -> None:
+    for name, commit in (("b", "c0ffee"), ("a", "c0ffee"), ("other", "decade")):
+        (tmp_path / name / name).mkdir(parents=True)
+        outcome.write(made(name), tmp_path / name / name)
+        campaign.write(msgspec.structs.replace(CAMPAIGN, command=name, commit=commit, folders=[name]), tmp_path / name)
+    combined, outcomes = campaign.read_parts([tmp_path / "b", tmp_path / "a"])
+    assert (combined.command, combined.elapsed_s) == ("b; a", 2 * CAMPAIGN.elapsed_s)
+    assert [one.scenario for one in outcomes] == ["a", "b"]
+    with pytest.raises(NoReport, match="commit"):
+        campaign.read_parts([tmp_path / "a", tmp_path / "other"])
+
+
 def test_the_page_names_seed_machine_and_commit_and_says_what_did_not_pass() -> None:
     page = campaign_report.page(
         CAMPAIGN,
@@ -120,7 +132,7 @@ def test_the_page_names_seed_machine_and_commit_and_says_what_did_not_pass() -> 
             made("self-check-x", judgements=[YES, NO], caught_by=["b"]),
         ],
     )
-    for text in ("seed: 4", "commit: c0ffee", "machine: a machine", "`holdfast-chaos run --all`", "1.5 minutes"):
+    for text in ("seed: 4", "commit: c0ffee", "machine: a machine", "holdfast-chaos run --all", "1.5 minutes"):
         assert text in page
     assert "- 2 PASS, 1 FAIL, 1 NOT RUN" in page
     assert "- dropped: b: sold | out" in page
@@ -179,6 +191,6 @@ def test_the_command_of_a_run_is_enclosed_unless_its_host_needs_nothing(tmp_path
 def test_a_run_of_everything_leaves_out_upgrades_from_nowhere_and_says_so(capsys: pytest.CaptureFixture[str]) -> None:
     everything = {one.name for one in cli._select_scenarios([], None, everything=True, upgrades=True)}
     without = {one.name for one in cli._select_scenarios([], None, everything=True, upgrades=False)}
-    assert everything - without == {"rolling-upgrade"}
+    assert everything - without == {"rolling-upgrade", "rolling-upgrade-behind-proxy"}
     assert "skipped" in capsys.readouterr().out
     assert [one.name for one in cli._select_scenarios(["rolling-upgrade"], None, everything=False, upgrades=False)]
