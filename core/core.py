@@ -54,6 +54,7 @@ from holdfast.core.pipeline.write_path import WritePath, WriteStages
 from holdfast.core.plugin import Caller, HandlerContext, StorageView
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.store import StoredPolicies
+from holdfast.core.reads.decision_cache import OnAuthorized
 from holdfast.core.reads.read_path import ReadPath
 from holdfast.core.request import Request, Response
 from holdfast.core.tokens.access_keys import Signer, signer_of, signer_with
@@ -97,10 +98,11 @@ class Core:
         submitter: Submitter | None = None,
         main: MainProcess | None = None,
         on_clear: Callable[[], None] = lambda: None,
+        on_authorized: OnAuthorized = lambda _token, _now: None,
     ) -> None:
         self._node_id, self._consensus, self._barrier, self._runtime = node_id, consensus, barrier, runtime
         self._plugins, self._guards, self._settings = plugins, guards, settings
-        self._on_clear = on_clear
+        self._on_clear, self._on_authorized = on_clear, on_authorized
         self._role = ClusterRole()
         self._in_flight = 0
         self._batch_tokens = BatchTokens(self._gate)
@@ -157,6 +159,7 @@ class Core:
             contexts=contexts,
             network=guards.network,
             runtime=runtime,
+            on_authorized=self._on_authorized,
             rate_limiter=guards.rate_limiter,
         )
 

@@ -40,7 +40,7 @@ from holdfast.core.policy.guard import check_authorization, enforce_conditions, 
 from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.quotas.limiter import RateLimiter
-from holdfast.core.reads.decision_cache import CachedDecision, DecisionCache, Session
+from holdfast.core.reads.decision_cache import CachedDecision, DecisionCache, OnAuthorized, Session
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.tokens import AuthenticatedToken
 from holdfast.core.tokens.batch import BATCH_PREFIX, BatchTokens
@@ -80,6 +80,7 @@ class Admission:
         contexts: Contexts,
         network: NetworkGuard,
         runtime: Runtime,
+        on_authorized: OnAuthorized,
         rate_limiter: RateLimiter | None = None,
     ) -> None:
         self._rate_limiter = rate_limiter
@@ -87,7 +88,7 @@ class Admission:
         self.router = router
         self._policy = policy
         self._batch = batch
-        self.decision_cache = DecisionCache(batch)
+        self.decision_cache = DecisionCache(batch, on_authorized)
         self.contexts = contexts
         self._network = network
         self._runtime = runtime
@@ -239,6 +240,7 @@ class Admission:
                 "permission denied: the token's policies do not allow this request. Request a policy that"
                 " does; sys/why-denied shows which rule applied"
             )
+        self.decision_cache.on_authorized(token, access.now or self._runtime.now())
         return decision
 
     async def admit(self, call: Call, txn: Transaction) -> Admitted:

@@ -131,6 +131,7 @@ class ReadBatch:
         session = self._admission.decision_cache.find_session(request, self._txn.cache_get, self._decided_at)
         if session is None or (decision := find_decision(request, self._txn.cache_get, session)) is None:
             return None
+        self._admission.decision_cache.on_authorized(session.token, self._decided_at)
         return decision, decision.audit_context_for(session, request, decision.namespace_path)
 
     def serve_cached_decisions(self, indexes: Sequence[int]) -> None:

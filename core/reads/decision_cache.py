@@ -40,6 +40,9 @@ _SUDO_CALLER, _PLAIN_CALLER = Caller(sudo=True), Caller()
 CacheLookup = Callable[[Hashable], Any]
 """Returns the valid value that is cached under a name, or None."""
 
+OnAuthorized = Callable[[AuthenticatedToken, datetime], None]
+"""Receives the token and the time of each request that the policies allow, including those served from a cache."""
+
 
 class Tier(enum.Enum):
     """The most complete part of a read that is cached."""
@@ -182,8 +185,9 @@ class DecisionCache:
     batch: identifies the keys that decrypt batch tokens.
     """
 
-    def __init__(self, batch: BatchTokens) -> None:
+    def __init__(self, batch: BatchTokens, on_authorized: OnAuthorized) -> None:
         self._batch = batch
+        self.on_authorized = on_authorized
 
     def put(
         self, call: Call, txn: Transaction, admitted: Admitted, operation: Operation, *, same_for_siblings: bool
@@ -244,8 +248,11 @@ class DecisionCache:
         """Return the cached decision for a request, if it is still valid. operation: the effective operation."""
         session = self.find_session(request, txn.cache_get, now)
         shared = None if session is None else find_decision(request, txn.cache_get, session, operation)
+        if session is None or shared is None:
+            return None
+        self.on_authorized(session.token, now)
         try:
-            return None if session is None or shared is None else shared.bind(session, request)
+            return shared.bind(session, request)
         except InvalidArgument:
             return None
 
