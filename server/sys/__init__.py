@@ -5,11 +5,15 @@ Paths, parameters and responses follow Vault's API, with additional Holdfast fie
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import dataclass
 
 from holdfast.core.mounts.router import Paths, SystemMount
-from holdfast.core.plugin import PathSpec
+from holdfast.core.plugin import HandlerContext, PathSpec, StorageView
 from holdfast.core.plugin.contract import ActionContext
+from holdfast.core.plugin.diagnostics import Finding
+
+Diagnose = Callable[[HandlerContext, StorageView], AsyncIterator[Finding]]
 
 LikeVault = Callable[[ActionContext], Awaitable[bool]]
 """Returns whether a request came through Vault's API in Vault mode."""
@@ -20,6 +24,12 @@ async def never_like_vault(_ctx: ActionContext) -> bool:
     return False
 
 
-def sys_mount(name: str, help: str, *specs: PathSpec) -> SystemMount:  # noqa: A002
-    """Create the mount `sys/NAME/` in the root namespace. It has no storage."""
-    return SystemMount(f"sys/{name}/", Paths(name, help, specs), "")
+@dataclass(frozen=True, kw_only=True)
+class _DiagnosedPaths(Paths):
+    diagnose: Diagnose
+
+
+def sys_mount(name: str, help: str, *specs: PathSpec, diagnose: Diagnose | None = None) -> SystemMount:  # noqa: A002
+    """Create the mount `sys/NAME/` in the root namespace. It has no storage. diagnose: see `Diagnoses`."""
+    paths = Paths(name, help, specs) if diagnose is None else _DiagnosedPaths(name, help, specs, diagnose=diagnose)
+    return SystemMount(f"sys/{name}/", paths, "")

@@ -6,7 +6,7 @@ Requests and responses contain key shares, one-time pads and encoded tokens. Nev
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
 import msgspec
 
@@ -26,15 +26,18 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import (
     Boolean,
     Duration,
+    HandlerContext,
     Integer,
     Operation,
     OperationSpec,
     PathSpec,
     Response,
+    StorageView,
     Text,
     Texts,
 )
 from holdfast.core.plugin.contract import ActionContext, Guard, act
+from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.times import go_duration
 from holdfast.core.tokens import TOKEN_CHARS
 from holdfast.core.vault_mode.state import is_vault_mode
@@ -215,6 +218,7 @@ class KeyPaths:
                     sudo=True,
                 ),
                 *rekeying("root/", "sys/rekey/init"),  # OpenBao's names
+                diagnose=self._diagnose_policy,
             ),
             sys_mount(
                 "key-status",
@@ -379,6 +383,11 @@ class KeyPaths:
         if not isinstance(outcome, Applied):
             raise Conflict("the rotation settings were changed concurrently: read them and retry")
         return Response(data=(await self._key_status(ctx)).data, warnings=warnings)
+
+    async def _diagnose_policy(self, _ctx: HandlerContext, _view: StorageView) -> AsyncIterator[Finding]:
+        policy = await key_policy.load(Transaction(self._consensus, self._seal.barrier))
+        if policy.disabled:
+            yield Finding("config", _ROTATION_DISABLED.problem, _ROTATION_DISABLED.remedy, insecure.is_forbidden())
 
     async def _like_vault(self, ctx: ActionContext) -> bool:
         return ctx.request.lenient and await is_vault_mode(Transaction(self._consensus, self._seal.barrier))

@@ -242,6 +242,8 @@ async def test_disabled_rotation_keeps_only_the_encryption_limit(monkeypatch: py
             assert (policy["interval_seconds"], policy["max_encryptions"]) == limits
             config = await ask(node, "read", "rotate/config")
             assert (config["enabled"], config["interval"], config["max_operations"]) == (enabled, "48h0m0s", 10**9)
+            findings = (await ask(node, "read", "diagnostics", {"prefix": "sys/rotate"}))["findings"]
+            assert [(one["path"], one["result"]) for one in findings] == [("sys/rotate/config", "warn")] * (not enabled)
         monkeypatch.setattr(insecure, "is_forbidden", lambda: True)
         with pytest.raises(InvalidArgument, match="insecure_settings"):
             await ask(node, "update", "rotate/config", {"enabled": False})
