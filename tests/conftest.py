@@ -53,7 +53,8 @@ hash_quickly()
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 # Nor may Google's SDK use that service, or the developer's own login.
 os.environ |= {"NO_GCE_CHECK": "true", "CLOUDSDK_CONFIG": "/nonexistent"}
-os.environ.pop("GOOGLE_APPLICATION_CREDENTIALS", None)
+for _name in [name for name in os.environ if name.startswith(("GOOGLE_APPLICATION_CREDENTIALS", "AZURE_"))]:
+    del os.environ[_name]
 
 
 @pytest.hookimpl(wrapper=True)

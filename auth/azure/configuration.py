@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from functools import partial
@@ -16,6 +17,7 @@ from holdfast.auth.common.http_client import check_url, fetch_json, trust_of
 from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import Duration, HandlerContext, Integer, Redacted, StorageView, Text
 from holdfast.core.plugin.declared import defaults, no_effect, parameters, response, updated
+from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.helpers.credentials.key_rotation import KeyRotation
 from holdfast.core.plugin.helpers.credentials.root_settings import (
     NO_SCHEDULED_ROTATION,
@@ -47,6 +49,9 @@ _CLOUDS = {
 _SECRET_URLS = ("token_url", "resource_manager_url", "graph_url")
 """The endpoints that are sent the client secret, or a token that it has obtained."""
 
+_VARIABLES = {"tenant_id": "AZURE_TENANT_ID", "resource": "AZURE_AD_RESOURCE", "environment": "AZURE_ENVIRONMENT"}
+_CREDENTIAL_VARIABLES = {"client_id": "AZURE_CLIENT_ID", "client_secret": "AZURE_CLIENT_SECRET"}
+
 _RESET = ("max_retries", "max_retry_delay", "retry_delay", "root_password_ttl")
 """The parameters that a write in Vault mode resets if it omits them."""
 
@@ -59,11 +64,11 @@ class Config(Redacted, frozen=True, kw_only=True):
 
     format: int = 1
     tenant_id: Annotated[
-        str, Text("ID of the Microsoft Entra tenant.", required=True, pattern="[0-9A-Za-z.-]+", rule="a tenant ID")
-    ]
+        str, Text("ID of the Microsoft Entra tenant. Required.", pattern="[0-9A-Za-z.-]*", rule="a tenant ID")
+    ] = ""
     resource: Annotated[
-        str, Text("Audience (aud) that tokens must have, such as https://vault.example.com.", required=True)
-    ]
+        str, Text("Audience (aud) that tokens must have, such as https://vault.example.com. Required.")
+    ] = ""
     environment: Annotated[
         str, Text("The cloud: AzurePublicCloud (the default), AzureUSGovernmentCloud or AzureChinaCloud.")
     ] = ""
@@ -107,6 +112,33 @@ class Config(Redacted, frozen=True, kw_only=True):
         return jwt_keys.Config(jwks_url=self.url("jwks_url"), ca_pem=self.jwks_ca_pem, algorithms=("RS256",))
 
 
+_PARAMETERS = parameters(Config)
+
+
+def effective_config(config: Config, *, vault_mode: bool) -> Config:
+    """Return what logins use: in Vault mode, the node's variables override the stored parameters, as in Vault.
+
+    The node's credentials are never sent to a custom endpoint. Raises InvalidArgument if the result is incomplete.
+    """
+    if vault_mode:
+        is_custom = config.token_url or config.resource_manager_url
+        variables = _VARIABLES if is_custom else _VARIABLES | _CREDENTIAL_VARIABLES
+        values = {name: value for name, variable in variables.items() if (value := os.environ.get(variable))}
+        config = msgspec.structs.replace(config, **values)
+    for name in ("tenant_id", "resource"):
+        if not getattr(config, name):
+            raise missing(_PARAMETERS[name], name)
+    _check_cloud(config)
+    return config
+
+
+def _check_cloud(config: Config) -> None:
+    if config.environment and config.environment.lower() not in _CLOUDS:
+        raise InvalidArgument(
+            "environment must be AzurePublicCloud, AzureUSGovernmentCloud or AzureChinaCloud", field="environment"
+        )
+
+
 def access_token(config: Config, api: str = "resource_manager_url") -> str:
     """Obtain the configured application's access token for an API. Blocks. Raises Unavailable."""
     body = urlencode(
@@ -127,10 +159,8 @@ def access_token(config: Config, api: str = "resource_manager_url") -> str:
 async def _from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
     resets = {name: defaults(Config)[name] for name in _RESET if ctx.like_vault and ctx.data[name] is None}
     config = updated(before or Config, {**ctx.data, **resets, "client_secret": None})
-    if config.environment and config.environment.lower() not in _CLOUDS:
-        raise InvalidArgument(
-            "environment must be AzurePublicCloud, AzureUSGovernmentCloud or AzureChinaCloud", field="environment"
-        )
+    _check_cloud(config)
+    effective_config(config, vault_mode=ctx.vault_mode)
     names = ("client_id", *_SECRET_URLS)
     secret = ctx.data["client_secret"] or ""
     if not secret and all(getattr(before, name, None) == getattr(config, name) for name in names):
@@ -151,7 +181,7 @@ def _response(config: Config) -> dict[str, Any]:
 
 SETTINGS = Settings(
     Config,
-    parameters(Config),
+    _PARAMETERS,
     _from_request,
     _response,
     help="Configure the Azure tenant and its signing keys.",

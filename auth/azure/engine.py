@@ -16,7 +16,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from holdfast.auth.azure.configuration import ROTATION, SETTINGS, Config, access_token
+from holdfast.auth.azure.configuration import ROTATION, SETTINGS, Config, access_token, effective_config
 from holdfast.auth.common import jwt_claims as claims
 from holdfast.auth.common import jwt_keys as key_source
 from holdfast.auth.common.http_client import fetch_json
@@ -36,7 +36,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _REFUSED = "the Azure token is invalid or expired, or the role does not accept its identity"
 _PEM_BYTES_MAX = 64 * 1024
@@ -145,7 +145,14 @@ class AzureMethod:
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
-    name, config = ctx.data["role"].lower(), await SETTINGS.load(view)
+    name, stored = ctx.data["role"].lower(), await SETTINGS.load(view)
+    try:
+        config = effective_config(stored, vault_mode=ctx.vault_mode)
+    except InvalidArgument as error:
+        raise FailedPrecondition(
+            f"the auth method has no valid {error.field} on this node: write it to config, or correct the node's"
+            " AZURE_ variables"
+        ) from None
     role = await _ROLES.admitting(ctx, view, name)
     jwt_claims = await key_source.verified_claims(ctx, view, config.keys(), ctx.data["jwt"].strip())
     wanted = claims.Role(bound_audiences=(config.resource,), user_claim="sub", groups_claim="groups")
@@ -159,7 +166,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     groups = claims.groups(wanted, jwt_claims) or ()
     metadata = {"role": name, "oid": str(jwt_claims.get("oid", "")), **_resource(jwt_claims)}
     known = {
-        _TENANT: tenant,
+        _TENANT: stored.tenant_id.lower(),
         _GROUPS: " ".join(group for group in groups if group.lower() in _lower(role.bound_group_ids)),
     }
     if role.bound_locations:

@@ -241,7 +241,7 @@ async def _access_token(ctx: HandlerContext, view: StorageView, config: Config, 
         raise LoginRejected("the role needs Google's API: write credentials to config")
     request = (await view.parsed("config", _token_requests))[scope]
     if config.credentials is None:
-        return str(await request(ctx, node_identity.google_token, (scope,)))
+        return str(await request(ctx, node_identity.google_token, (scope,), int(ctx.now.timestamp())))
     return str(await request(ctx, gcp_instances.access_token, config.credentials, ctx.now, scope))
 
 

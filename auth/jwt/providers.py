@@ -193,7 +193,7 @@ def _google_access_token(options: _Provider, now: int) -> str:
     if principal := options.impersonate_principal:
         url, assertion = TOKEN_URL, _signed_by(principal, {**grant, "iss": principal, "aud": TOKEN_URL})
     elif options.uses_node:
-        return node_identity.google_token(scopes)
+        return node_identity.google_token(scopes, now, options.gsuite_admin_impersonate)
     else:
         account = _service_account(options)
         url = account.token_uri
@@ -205,7 +205,7 @@ def _google_access_token(options: _Provider, now: int) -> str:
 
 def _signed_by(principal: str, claims: Mapping[str, Any]) -> str:
     """Have Google sign a JWT as a service account that the node's own identity may impersonate."""
-    token = node_identity.google_token(("https://www.googleapis.com/auth/cloud-platform",))
+    token = node_identity.google_token(("https://www.googleapis.com/auth/cloud-platform",), claims["iat"])
     url, body = f"{SIGNING_URL}/{quote(principal, safe='@')}:signJwt", json.dumps({"payload": json.dumps(claims)})
     return str(fetch_json("Google IAM", url, "", body, (("Authorization", f"Bearer {token}"),)).get("signedJwt"))
 

@@ -265,7 +265,8 @@ CHANGES: Sequence[Change] = (
     Change(
         "Google Cloud and Azure credentials",
         "The `gcp` engine, `gcp` and `azure` logins and the `gsuite` provider use only configured credentials.",
-        "Without them they use the identity of the node's machine, whose rights a writer of the mount can then use.",
+        "Without them they use the node's own identity, whose rights a writer of the mount can then use. The node's"
+        " `AZURE_` variables override the configuration of every `azure` auth method, including its tenant.",
     ),
     Change(
         "EC2 identity documents",

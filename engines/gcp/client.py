@@ -175,7 +175,7 @@ class GoogleClient:
     def _service(self, api_context: ApiContext, service: str, until: Deadline) -> Callable[..., JsonResponse]:
         """Return a function that sends requests to a service, authenticated with the engine's access token."""
         if api_context.credentials == NODE_IDENTITY:
-            token = _node_token()
+            token = _node_token(api_context.now)
         else:
             token = self.access_token(api_context.credentials, DEFAULT_SCOPES, api_context.now, until)["access_token"]
         server = Server(
@@ -184,9 +184,9 @@ class GoogleClient:
         return partial(server.ask, until=until)
 
 
-def _node_token() -> str:
+def _node_token(now: datetime) -> str:
     try:
-        return node_identity.google_token(DEFAULT_SCOPES)
+        return node_identity.google_token(DEFAULT_SCOPES, int(now.timestamp()))
     except Unavailable as error:  # most often the engine is simply not configured yet
         raise NothingDone(FailedPrecondition(error.message)) from None
 

@@ -2,7 +2,9 @@
 
 import json
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
+from urllib.parse import parse_qsl
 
 import jwt
 import pytest
@@ -15,7 +17,8 @@ from support.core_node import CoreNode
 from holdfast.auth.azure import AzureMethod
 from holdfast.auth.gcp.engine import GcpMethod
 from holdfast.common import http
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
+from holdfast.core.plugin.helpers.credentials import node_identity
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
 
 KEYS = {name: rsa.generate_private_key(65537, 2048) for name in ("cloud", "account")}
 ACCOUNT = "web@shop.iam.gserviceaccount.com"
@@ -323,6 +326,9 @@ def outside(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, st
         if url.startswith(cloud.url):
             return send(method, url, headers=headers, **options)
         requests.append((url.split("/")[2], headers.get("Authorization", "")))
+        if "token" in url and method == "POST":  # the token repeats the URL and the grant
+            grant = {"url": url, **dict(parse_qsl(options["body"].decode()))}
+            return http.Response(200, {}, json.dumps({"access_token": json.dumps(grant)}).encode())
         is_metadata = headers in ({"Metadata": "true"}, {"Metadata-Flavor": "Google"})
         machine = {"id": "42", "labels": {"env": "prod"}, "location": "westeurope"}
         return http.Response(200, {}, json.dumps({"access_token": "node"} if is_metadata else machine).encode())
@@ -349,3 +355,101 @@ async def test_only_vault_mode_uses_the_nodes_azure_identity(cloud: Cloud, outsi
     await node.ask("update", "auth/azure/config", {"resource_manager_url": "https://other.test"})
     assert "write client_id" in await refused(node, "azure", identity(node))
     assert outside == [("169.254.169.254", ""), ("management.azure.com", "Bearer node")]
+
+
+def bearer_grant(authorization: str) -> Any:
+    return json.loads(authorization.removeprefix("Bearer "))
+
+
+async def test_google_credentials_file_precedes_the_metadata_service(
+    cloud: Cloud, outside: list[tuple[str, str]], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    user = {"type": "authorized_user", "client_id": "i", "client_secret": "s", "refresh_token": "r"}
+    (tmp_path / "application_default_credentials.json").write_text(json.dumps(user))
+    monkeypatch.setenv("CLOUDSDK_CONFIG", str(tmp_path))
+    assert json.loads(node_identity.google_token(["a"], 0))["refresh_token"] == "r"
+
+    key = KEYS["account"].private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
+    (tmp_path / "key").write_text(json.dumps({"type": "service_account", "client_email": ACCOUNT, "private_key": key}))
+    monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", str(tmp_path / "key"))
+    node = await gcp(cloud, type="gce", bound_projects="shop", bound_labels="env:prod")
+    assert "write credentials" in await refused(node, "gcp", instance(node))
+    await node.ask("update", "sys/config/vault-mode", {"enabled": True})
+    await login(node, "gcp", instance(node))
+    await node.ask("update", "auth/gcp/config", {"custom_endpoint": {"compute": "https://other.test"}})
+    assert "write credentials" in await refused(node, "gcp", instance(node))
+    assert [host for host, _ in outside] == [*["oauth2.googleapis.com"] * 2, "compute.googleapis.com"]
+    grant = bearer_grant(outside[-1][1])
+    claims = jwt.decode(
+        grant["assertion"],
+        KEYS["account"].public_key(),
+        ["RS256"],
+        audience=grant["url"],
+        options={"verify_iat": False, "verify_exp": False},
+    )
+    assert (claims["iss"], claims["scope"]) == (ACCOUNT, "https://www.googleapis.com/auth/compute.readonly")
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        None,
+        "secret",
+        '["secret"]',
+        '{"type": "external_account"}',
+        '{"type": "service_account", "client_email": "a", "private_key": "secret"}',
+    ],
+)
+def test_unusable_google_credentials_file_has_no_fallback(
+    outside: list[tuple[str, str]], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, content: str | None
+) -> None:
+    if content is not None:
+        (tmp_path / "key").write_text(content)
+    monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", str(tmp_path / "key"))
+    with pytest.raises(Unavailable, match="GOOGLE_APPLICATION_CREDENTIALS") as raised:
+        node_identity.google_token(["a"], 0)
+    assert "secret" not in raised.value.message
+    assert outside == []
+
+
+async def test_azure_variables_override_credentials_only_for_default_endpoints(
+    cloud: Cloud, outside: list[tuple[str, str]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("AZURE_CLIENT_ID", "node")
+    monkeypatch.setenv("AZURE_CLIENT_SECRET", "node-secret")
+    node = await azure(cloud, bound_locations="westeurope")
+    await node.ask("update", "auth/azure/config", {"client_id": "mount", "client_secret": "mount-secret"})
+
+    async def credentials(**config: str) -> tuple[str, str]:
+        await node.ask("update", "auth/azure/config", {"client_secret": "mount-secret", **config})
+        await login(node, "azure", identity(node))
+        grant = bearer_grant(outside[-1][1])
+        return grant["client_id"], grant["client_secret"]
+
+    assert await credentials() == ("mount", "mount-secret")
+    await node.ask("update", "sys/config/vault-mode", {"enabled": True})
+    assert await credentials() == ("node", "node-secret")
+    assert (await node.ask("read", "auth/azure/config"))["client_id"] == "mount"
+    assert await credentials(token_url="https://other.test/token") == ("mount", "mount-secret")
+    assert await credentials(token_url="", resource_manager_url="https://other.test") == ("mount", "mount-secret")
+
+
+async def test_azure_variables_override_the_tenant_in_vault_mode(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("AZURE_TENANT_ID", "t-2")
+    monkeypatch.setenv("AZURE_AD_RESOURCE", "other")
+    node = await azure(cloud, bound_subscription_ids="sub-1")
+    other, empty = (
+        identity(node, tid="t-2", iss="https://sts.test/t-2/", aud="other"),
+        {"tenant_id": "", "resource": ""},
+    )
+    await refused(node, "azure", other)
+    with pytest.raises(InvalidArgument, match="tenant_id is missing"):
+        await node.ask("update", "auth/azure/config", empty)
+    await node.ask("update", "sys/config/vault-mode", {"enabled": True})
+    await refused(node, "azure", identity(node))
+    await node.ask("update", "auth/token/renew-self", token=(await login(node, "azure", other))["client_token"])
+    await node.ask("update", "auth/azure/config", empty)
+    await login(node, "azure", other)
+    monkeypatch.delenv("AZURE_TENANT_ID")
+    with pytest.raises(FailedPrecondition, match="no valid tenant_id"):
+        await login(node, "azure", other)
