@@ -79,6 +79,7 @@ from holdfast.server.api_address import ApiAddressUpdater
 from holdfast.server.audit import Auditing
 from holdfast.server.audit_settings import device_settings, own_paths
 from holdfast.server.certificate_reload import Certificates
+from holdfast.server.client_count import ClientCount
 from holdfast.server.client_ports import ClientPorts
 from holdfast.server.clock_sync import ClockSync
 from holdfast.server.config import (
@@ -360,6 +361,7 @@ class Node:
         self._leader_loop = loop = partial(LeaderLoop, runtime=runtime, on_failure=self._metrics.leader_work_failed)
         self._versions = VersionHistory(holdfast.__version__, self._consensus, self._barrier, runtime)
         self._suspension = SuspensionDetector(runtime.monotonic)
+        self._clients = ClientCount(self._config.node_id, self._consensus, self._network, self._barrier, runtime)
         self._loops = [
             loop("standstill", self._suspension.step),
             loop("clock", self._clock_sync.step, rest=self._clock_sync.rest),
@@ -371,6 +373,8 @@ class Node:
             loop("safety copies", self._safety_copies.step),
             loop("feature level", self._feature_level.step),
             loop("API address", ApiAddressUpdater(self._config, self._raft, self._network).step),
+            loop("new clients", self._replication.unless_secondary(self._clients.collector.turn, shared=False)),
+            loop("client retention", self._replication.unless_secondary(self._clients.recorder.turn, shared=False)),
             *self._upkeep.loops(loop),
         ]
         if self._schedule is not None:
@@ -417,7 +421,8 @@ class Node:
             settings=core_settings(config),
             forwarder=forwarder,
             submitter=forwarder,
-            on_clear=self._workers.clear_caches,
+            on_clear=self._clear_dependent_caches,
+            on_authorized=self._clients.collector.note,
         )
         self._watches = Watches(
             self._consensus,
@@ -442,6 +447,10 @@ class Node:
         self._metrics.add_collector(AutopilotCollector(self._raft.autopilot_state))
         if self._config.telemetry.vault_aliases:
             self._metrics.add_vault_aliases(cluster=self._config.cluster_name, node_id=self._config.node_id)
+
+    def _clear_dependent_caches(self) -> None:
+        self._clients.collector.clear()
+        self._workers.clear_caches()
 
     def _handle_forwarded(self, request: Request) -> Awaitable[Response]:
         self._loop_lag.note_request()
@@ -661,6 +670,7 @@ class Node:
             rate_limiter=self._rate_limiter,
             audit=self._auditing.devices,
             clock_offset_s=lambda: self._clock.offset_s,
+            send_clients=self._clients.send,
         )
         self._workers.attach(parts, app=app, ports=self._ports, leader_address=self._remote_leader_address)
         self._certificates.on_reload(self._workers.reload_certificates)
@@ -739,6 +749,7 @@ class Node:
         await self._wait_for_load_balancers()
         await self._watches.stop()
         await self._close_to_clients(DRAIN_TIMEOUT_S)
+        await self._clients.collector.flush()
         await self.hand_over()
         await self._stop_parts()
         if self._metrics_server is not None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from holdfast.core.client_counting import client_counting_mounts
+from holdfast.core.client_count.engine import client_count_mounts
 from holdfast.core.http_settings import http_settings_mounts
 from holdfast.core.identity import IDENTITY_PATH, IdentityEngine
 from holdfast.core.identity.counters import ENTITY_COUNTER
@@ -50,7 +50,7 @@ def system_mounts(
         reload_mount(),
         _single_path("sys/decode-token/", "decode-token", DECODE_TOKEN),
         _single_path("sys/internal/counters/entities/", "counters", ENTITY_COUNTER),
-        *client_counting_mounts(),
+        *client_count_mounts(),
         *http_settings_mounts(),
     ]
 

@@ -88,7 +88,7 @@ _UNSUPPORTED: Mapping[str, str] = {
     "sys/events": "Holdfast has no event notifications: to follow changes of secrets, see `holdfast kv watch`",
     "sys/generate-recovery-token": "Holdfast has no recovery mode: see `holdfastd recover`",
     "sys/generate-root": "use sys/generate-root/attempt and sys/generate-root/update",
-    "sys/internal/counters": "Holdfast does not count clients: see sys/metrics and sys/internal/counters/entities",
+    "sys/internal/counters": "see sys/metrics, and activity and entities below sys/internal/counters",
     "sys/internal/inspect": "Holdfast has no equivalent",
     "sys/license": "Holdfast needs no licence",
     "sys/managed-keys": "Holdfast has no managed keys",

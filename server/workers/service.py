@@ -46,6 +46,7 @@ class NodeParts:
     handle, hand_over: serve a request like `Core.handle` and `Core.handle_for_worker`.
     read: returns a record like `Consensus.get`, without yielding to the event loop.
     barrier: returns the open barrier after checking quorum contact; raises Sealed.
+    send_clients: has the leader store a worker's new clients.
     clock_offset_s: returns `ClusterClock.offset_s`.
     unauthenticated: paces the requests without a valid token that the workers hand over.
     """
@@ -58,6 +59,7 @@ class NodeParts:
     barrier: Callable[[], Barrier]
     rate_limiter: RateLimiter
     audit: AuditDevices
+    send_clients: Callable[[bytes], Awaitable[None]]
     clock_offset_s: Callable[[], float | None] = lambda: None
     unauthenticated: Lane = field(default_factory=_unauthenticated_lane)
 
@@ -83,6 +85,7 @@ class WorkerService:
             "submit": self._submit,
             "handle": partial(self._handle, parts.handle),
             "hand_over": partial(self._handle, parts.hand_over),
+            "clients": parts.send_clients,
             "take_tokens": self._take_tokens,
             "start_chain": self._start_chain,
             "end_chain": self._end_chain,

@@ -17,6 +17,7 @@ import structlog
 
 import holdfast
 from holdfast.cluster.clock import ClusterClock
+from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.watch import Watches
 from holdfast.gateways.asgi import App, Receive, Scope, Send
@@ -173,11 +174,18 @@ class Worker:
         await self._ports.start(self._assignment.sockets)
         settle_garbage_collector()
         GarbageCollector(cache_bytes(self._assignment.config)).start()
+        clients = self._core.clients
+        counting = LeaderLoop(
+            "new clients", clients.turn, runtime=self._runtime, on_failure=self._metrics.leader_work_failed
+        )
+        counting.start()
         self._link.notify("ready")
         drain_s = await self._dismissed
         self._ports.close()
         await asyncio.gather(self._interceptor.drain(drain_s), self._relay.drain(drain_s))
         await self._ports.stop()
+        await counting.stop()
+        await clients.flush()
         await self._core.close()
         await self._link.call("last_metrics", snapshot(self._metrics.families()))
 

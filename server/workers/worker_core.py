@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any, cast
 
 from holdfast.cluster.drill import DRILL_KEY
@@ -14,6 +15,7 @@ from holdfast.core.assembly import Guards, Plugins, Settings
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.table import TABLE_PATH
 from holdfast.core.background.suspension import SuspensionDetector
+from holdfast.core.client_count.collector import ClientCollector
 from holdfast.core.core import Core
 from holdfast.core.network.guard import NetworkGuard
 from holdfast.core.pipeline.call import Forwarder
@@ -63,6 +65,12 @@ class WorkerCore:
             main=main,
         )
         network = NetworkGuard(runtime=runtime, event=lambda name, **data: self._spawn(self._audit.event(name, data)))
+        self.clients = clients = ClientCollector(self._consensus, main.barrier, partial(link.call, "clients"))
+
+        def clear_dependent_caches() -> None:
+            clients.clear()
+            proxy.clear_caches()
+
         self._core = Core(
             node_id=node_id,
             consensus=self._consensus,
@@ -79,7 +87,8 @@ class WorkerCore:
             settings=settings,
             forwarder=cast("Forwarder", None),  # only the main process contacts other nodes
             main=main,
-            on_clear=proxy.clear_caches,
+            on_clear=clear_dependent_caches,
+            on_authorized=clients.note,
         )
         self.knows_token = self._core.inspector.knows_token
         self.get_http_settings = self._core.inspector.get_http_settings

@@ -19,6 +19,7 @@ from holdfast.core.audit import AuditBroker, AuditEntry, AuditSource
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.background.housekeeping import Housekeeper
 from holdfast.core.background.periodic import PeriodicWork
+from holdfast.core.client_count.recorder import ClientRecorder
 from holdfast.core.core import Core
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.network.guard import NetworkGuard
@@ -80,6 +81,7 @@ class CoreNode:
         submitter: Any = None,
         on_clear: Callable[[], object] = lambda: None,
         check_side_effects: Callable[[], None] = lambda: None,
+        on_authorized: Callable[..., None] = lambda *_: None,
     ) -> None:
         self.consensus = consensus or LocalConsensus()
         self.barrier = Barrier(keyring or Keyring.generate(secrets.token_bytes), secrets.token_bytes)
@@ -97,6 +99,7 @@ class CoreNode:
             on_refused=lambda *quota: self.lease_refusals.append(quota),
         )
         served: Mapping[str, Engine] = {engine.type: engine for engine in (KvEngine(), *engines)}
+        self.client_recorder = ClientRecorder(self.consensus, self.open_barrier, self.runtime)
         self.core = Core(
             node_id=self.consensus.node_id,
             consensus=self.consensus,
@@ -129,6 +132,7 @@ class CoreNode:
             forwarder=self.forwarder,
             submitter=submitter,
             on_clear=on_clear,
+            on_authorized=on_authorized,
         )
 
     def open_barrier(self) -> Barrier:

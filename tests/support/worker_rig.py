@@ -93,6 +93,7 @@ class WorkerRig:
             barrier=self.node.open_barrier,
             rate_limiter=self._limiter,
             audit=self.audit,
+            send_clients=self.node.client_recorder.receive,
         )
 
     async def _handle(self, request: Request) -> Response:

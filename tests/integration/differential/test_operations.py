@@ -9,6 +9,7 @@ from hvac.api import system_backend
 from support.differential import Servers, Session
 from support.differential.hvac_calls import hvac_calls
 from support.differential.raft_servers import start_raft_servers
+from support.running import eventually
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 
@@ -44,19 +45,40 @@ def compare_rotation_settings(api: Session) -> None:
 
 
 def compare_client_counting(api: Session) -> None:
-    config = "sys/internal/counters/config"
-    api.get(config)
-    for report in ("activity", "activity/monthly", "activity/export"):
-        assert api.get(f"sys/internal/counters/{report}").responses[0].status == 204
-    for change in ({"enabled": "disable"}, {"retention_months": 61}, {"default_report_months": 3}):
-        assert len({response.status for response in api.post(config, **change).responses}) == 1
+    config, activity = "sys/internal/counters/config", "sys/internal/counters/activity"
+
+    def compare_reports() -> None:
         api.get(config)
+        api.get(f"{activity}/monthly")
+        api.get(f"{activity}?start_time=2020-01-05T00:00:00Z")
+        api.get(f"{activity}/export?start_time=2020-01-05T00:00:00Z&end_time=2020-03-05T00:00:00Z")
+
+    compare_reports()
+    api.get(activity)
+    api.get(f"{activity}?start_time=2020-02-05T00:00:00Z&end_time=2020-01-05T00:00:00Z", error="later than end_time")
+    for change in ({"enabled": "disable"}, {"retention_months": 61}, {"default_report_months": 3}):
+        api.configure(config, **change)
     api.reject(config, "enabled must be one of", enabled="yes")
     api.reject(config, "retention_months must be", retention_months=-1)
-    assert "does not count clients" in api.post(config, enabled="enable").values("warnings.0")[0]
-    assert api.get("sys/internal/counters/activity/monthly").responses[0].status == 204
-    api.get(config)
-    api.configure(config, enabled="default")
+    api.reject(config, "cannot be 0 while enabled", enabled="enable", retention_months=0)
+    api.configure(config, enabled="enable")
+    compare_reports()
+
+    api.post("sys/auth/people", type="userpass")
+    tokens = {}
+    for name, type_ in (("idle", "service"), ("denied", "service"), ("active", "service"), ("batch", "batch")):
+        api.post(f"auth/people/users/{name}", password="long-password", token_type=type_)
+        tokens[name] = api.post(f"auth/people/login/{name}", password="long-password")["auth.client_token"]
+    api.get("sys/mounts", token=tokens["denied"], error="permission denied")
+    created = [api.post("auth/token/create", policies=[policy])["auth.client_token"] for policy in "aab"]
+    for token in (tokens["active"], tokens["batch"], *created):
+        api.get("auth/token/lookup-self", token=token)
+    holdfast = api.servers[0]
+    eventually(lambda: holdfast.send("GET", f"{activity}/monthly").body["data"]["clients"] >= 4, "clients are stored")
+    compare_reports()
+    for enabled in ("disable", "enable", "default"):
+        api.post(config, enabled=enabled)
+        compare_reports()
 
 
 def compare_root_generation(api: Session, shares: Sequence[str]) -> None:

@@ -10,7 +10,3 @@
   fields: [data.enabled]
   difference: A write that changes only `enabled` takes effect. Vault acknowledges and discards it.
   reason: "Security: an operator who turns rotation back on must not be left with a key that is not rotated."
-- requests: ["* sys/internal/counters/*"]
-  fields: [status]
-  difference: Clients are not counted. Enabling the count returns 200 with a warning, and a report returns 204 (no data) instead of totals.
-  reason: "Necessity: there is no count to report, and a total of zero would be false."

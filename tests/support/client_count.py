@@ -1,0 +1,13 @@
+"""An in-process node that counts clients."""
+
+from support.core_node import CoreNode
+
+from holdfast.core.client_count.collector import ClientCollector
+
+
+class CountingNode(CoreNode):
+    """Call `clients.flush` to store the noted clients."""
+
+    def __init__(self) -> None:
+        super().__init__(on_authorized=lambda token, now: self.clients.note(token, now))
+        self.clients = ClientCollector(self.consensus, self.open_barrier, self.client_recorder.receive)
