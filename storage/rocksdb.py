@@ -50,6 +50,9 @@ from holdfast.storage.store import check_key, check_write
 WRITE_BUFFER_BYTES = 16 * 1024 * 1024
 """The memtable size. A store holds up to twice this in memory while it flushes a memtable."""
 
+MEMTABLE_FILTER_SHARE = 0.02
+"""The size of a memtable's Bloom filter, as a share of the memtable. Most reads are for keys that it does not hold."""
+
 BLOCK_CACHE_BYTES = 8 * 1024 * 1024
 """The block cache, index and filter blocks included. The operating system's page cache does the rest."""
 
@@ -340,6 +343,8 @@ def _options(*, create: bool) -> Options:
     options.set_wal_recovery_mode(DBRecoveryMode.tolerate_corrupted_tail_records())
     options.set_write_buffer_size(WRITE_BUFFER_BYTES)
     options.set_max_write_buffer_number(2)
+    options.set_memtable_whole_key_filtering(True)
+    options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE)
     options.set_max_background_jobs(2)
     options.set_max_open_files(256)
     options.set_compression_type(DBCompressionType.none())  # ciphertext does not compress
