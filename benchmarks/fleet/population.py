@@ -214,9 +214,16 @@ class Fleet:
         self._tokens = [json.loads(response)["auth"]["client_token"] for response in responses]
 
     def _warm_caches(self) -> None:
-        """Use every token once on every node that serves reads. Vault's standby nodes forward all requests."""
+        """Use every token on every node that serves reads. Vault's standby nodes forward all requests.
+
+        A client cannot choose a worker, so each worker adds a pass. That warms most sessions in each of them.
+        """
         cluster, secrets = self.cluster, self.draw(self.size.secrets_each)
-        for address in cluster.addresses if isinstance(cluster.started, StartedHoldfast) else [cluster.find_leader()]:
+        if isinstance(cluster.started, StartedHoldfast):
+            addresses = [*cluster.addresses] * (1 + cluster.started.workers)
+        else:
+            addresses = [cluster.find_leader()]
+        for address in addresses:
             reads = [read_secret(self._path(n, next(secrets)), token) for n, token in enumerate(self._tokens)]
             cluster.send_all(reads, address)
 
