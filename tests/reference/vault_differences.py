@@ -5,8 +5,8 @@ from support.differential.known import FOLDER, GENERAL, KnownDifference, load_kn
 from reference.markdown import literal, page, table
 
 INTRODUCTION = """\
-These are the differences in [Vault mode](vault-mode.md), apart from added fields and
-[unsupported features](vault-api.md#supported-features).
+These are the differences in the API in [Vault mode](vault-mode.md), apart from added fields and
+[unsupported features](vault-api.md#supported-features). The page of an engine or auth method has its own limits.
 
 The tests in `tests/integration/differential` send the same requests to Holdfast and to Vault 1.21, and compare the
 statuses and whole responses. They accept only the rows that name fields, and such a row fails them if it no longer
