@@ -97,9 +97,9 @@ class DryRunAdmission(Admission):
     """Admits requests under the assumptions of `policy.trial`."""
 
     def __init__(self, policy: DryRunPolicy, **parts: Any) -> None:
-        super().__init__(policy=policy, **parts)
+        super().__init__(policy=policy, on_authorized=lambda _token, _now: None, **parts)
         self._dry_run = policy
-        self.decision_cache = _NoDecisionCache(parts["batch"])
+        self.decision_cache = _NoDecisionCache(parts["batch"], self.decision_cache.on_authorized)
 
     async def _session(self, call: Call, txn: Transaction) -> Session:  # noqa: ARG002
         if (token := self._dry_run.trial.token) is None:
