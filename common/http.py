@@ -16,9 +16,9 @@ import math
 import socket
 import ssl
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Self
+from typing import IO, Any, Self, cast
 from urllib.parse import urlsplit, urlunsplit
 
 import urllib3
@@ -144,8 +144,12 @@ class Connection:
         limits: Limits,
         body: bytes | None = None,
         headers: Mapping[str, str] | None = None,
+        consume: Callable[[IO[bytes]], None] | None = None,
     ) -> Response:
-        """Send a request for a path and query, connecting first if necessary. Raises HttpError."""
+        """Send a request for a path and query, connecting first if necessary. Raises HttpError.
+
+        consume: reads the body of a 200 response as a stream. The size limit applies only to what it leaves unread.
+        """
         sent = urllib3.HTTPHeaderDict({"User-Agent": USER_AGENT})
         sent.update(headers or {})
         if body is not None:
@@ -164,6 +168,8 @@ class Connection:
             connection.request(method, target, chunks, sent, preload_content=False, decode_content=False)
             with contextlib.closing(connection.getresponse()) as response:
                 self._meter.header_bytes = math.inf
+                if consume is not None and response.status == 200:
+                    consume(cast("IO[bytes]", response))
                 content = _read(response, limits.bytes_max + 1)
             if len(content) > limits.bytes_max:
                 self.close()

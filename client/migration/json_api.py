@@ -7,12 +7,14 @@ import ssl
 import threading
 import time
 from collections.abc import Callable, Mapping
-from typing import Any, Self
+from typing import IO, Any, Self, TypeVar
 from urllib.parse import urlsplit
 
 from holdfast.client.local_errors import LocalError
 from holdfast.common import http, json_codec
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
+
+T = TypeVar("T")
 
 ANSWER_BYTES_MAX = 64 * 1024 * 1024
 SILENCE_S_MAX = 60.0
@@ -86,14 +88,26 @@ class JsonApi:
         """Return the status (200, 204 or 404) and the JSON of a response.
 
         Raises PermissionDenied, Unavailable after PATIENCE_S, or HoldfastError. No error contains the path."""
+        status, response = self._send(path, method, None if body is None else json_codec.dumps(body).encode())
+        return status, self._parsed(response)
+
+    def download(self, path: str, consume: Callable[[IO[bytes]], T]) -> T:
+        """Pass a response of any size to `consume` as a stream, and return the result. Raises as `get`, or NotFound."""
+        results: list[T] = []
+        self._send(path, "GET", None, lambda stream: results.append(consume(stream)))
+        if not results:
+            raise NotFound(f"{self.address} does not serve {path}")
+        return results[-1]
+
+    def _send(
+        self, path: str, method: str, body: bytes | None, consume: Callable[[IO[bytes]], None] | None = None
+    ) -> tuple[int, bytes]:
         began, pause = self._clock(), 0.25
         while True:
-            status, response, asked_s = self._once(
-                path, method, None if body is None else json_codec.dumps(body).encode()
-            )
+            status, response, asked_s = self._once(path, method, body, consume)
             if status in (200, 204, 404):
                 self._patience_s = PATIENCE_S
-                return status, self._parsed(response)
+                return status, response
             if status in (401, 403):
                 raise PermissionDenied(f"the source denied the token access ({status})")
             if 300 <= status < 400:
@@ -108,7 +122,9 @@ class JsonApi:
             self._sleep(max(asked_s, pause * (0.5 + secrets.randbelow(1000) / 1000)))
             pause = min(pause * 2, _PAUSE_S_MAX)
 
-    def _once(self, path: str, method: str, body: bytes | None) -> tuple[int, bytes, float]:
+    def _once(
+        self, path: str, method: str, body: bytes | None, consume: Callable[[IO[bytes]], None] | None
+    ) -> tuple[int, bytes, float]:
         """Return the status, the body and Retry-After in seconds; without a response, status 0 and the reason."""
         connection: http.Connection | None = getattr(self._own, "connection", None)
         if connection is None:
@@ -117,7 +133,7 @@ class JsonApi:
         limits = http.Limits(REQUEST_S_MAX, ANSWER_BYTES_MAX, SILENCE_S_MAX)
         try:
             response = connection.request(
-                method, f"{self._base}{path}", limits=limits, body=body, headers=self._headers
+                method, f"{self._base}{path}", limits=limits, body=body, headers=self._headers, consume=consume
             )
         except http.UntrustedCertificate as error:
             raise LocalError(f"the certificate of {self.address} is not trusted: {error}.", field="source") from None

@@ -9,6 +9,7 @@ import msgspec
 
 from holdfast.core.drill import check_not_drill
 from holdfast.core.identity.context import identity_prefix
+from holdfast.core.imports.findings import FINDINGS_PATH
 from holdfast.core.imports.state import IMPORT_PATH, ImportState, Phase, import_state, store_state
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import ROOT
@@ -67,6 +68,7 @@ class ImportEngine:
         }
         return (
             PathSpec("", {Operation.READ: OperationSpec(_read, "Read the import state.")}, self.help, tree=True),
+            FINDINGS_PATH,
             *(
                 PathSpec(name, {Operation.UPDATE: spec}, f"{spec.help} Requires a root token.", sudo=True, tree=True)
                 for name, spec in changes.items()

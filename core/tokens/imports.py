@@ -29,7 +29,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.forms import Networks, Objects, Policies
 from holdfast.core.plugin.helpers.imported import IMPORTED, ImportedMetadata, UnixTime
 from holdfast.core.plugin.helpers.json_data import encode_data
-from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.names import paced, read_page, scan
 from holdfast.core.tokens import store, token_scope, vault_tokens
 from holdfast.core.tokens.batch import BATCH_PREFIX
 from holdfast.core.tokens.cubbyhole import cubbyhole_of
@@ -77,6 +77,8 @@ _TOKEN: Mapping[str, Field] = {
 _TOKENS: Mapping[str, Field] = {
     "tokens": Objects("Tokens to store. A parent must be stored before or with its children.", members=_TOKEN),
 }
+_AFTER: Mapping[str, Field] = {"after": Text("The value of `after` in the previous page.")}
+_PAGE_TOKENS = 1000
 _KEY: Mapping[str, Field] = {"key": Base64("Key with which Vault signed its tokens.", required=True, secret=True)}
 _CUBBYHOLES: Mapping[str, Field] = {
     "secrets": Objects(
@@ -99,8 +101,9 @@ def import_paths() -> Sequence[PathSpec]:
             _import_cubbyholes, "Import cubbyhole secrets.", _CUBBYHOLES, in_turn=False, imports=True
         ),
     }
+    reads = {"tokens": {Operation.READ: OperationSpec(_read_tokens, "Describe all tokens.", _AFTER, imports=True)}}
     return [
-        PathSpec(f"import/{name}", {Operation.UPDATE: operation}, operation.help, tree=True)
+        PathSpec(f"import/{name}", {Operation.UPDATE: operation, **reads.get(name, {})}, operation.help, tree=True)
         for name, operation in operations.items()
     ]
 
@@ -135,6 +138,35 @@ async def _import_tokens(ctx: HandlerContext, tree: StorageView) -> Response:
         if item["wrapped"] is not None:
             wrapping.put(tree, AuthenticatedToken(token_hash, entry, ctx.scope), await _wrapped(item["wrapped"], entry))
     return Response()
+
+
+async def _read_tokens(ctx: HandlerContext, tree: StorageView) -> Response:
+    """Return a page of the valid tokens, for the verification of an import. `after` is empty on the last page."""
+    view = token_scope.request_store(ctx, tree)
+    page = await read_page(scan(view, "id", ctx.data["after"]), _PAGE_TOKENS)
+    tokens = []
+    async for token_hash in paced(page.keys):
+        if (entry := await store.entry_at(view, token_hash)) is None:
+            continue
+        valid_until = await store.effective_expiration(view, entry, ctx.auth_mounts)
+        if valid_until > ctx.now:
+            tokens.append(
+                _describe(entry) | {"valid_until": None if valid_until == store.NEVER else valid_until.timestamp()}
+            )
+    return Response(data={"tokens": tokens, "after": page.keys[-1] if page.more else ""})
+
+
+def _describe(entry: TokenEntry) -> dict[str, Any]:
+    return {
+        "accessor": entry.accessor,
+        "policies": list(entry.policies),
+        "entity_id": entry.entity_id,
+        "num_uses": entry.num_uses,
+        "orphan": entry.orphan,
+        "expire_time": entry.expires and entry.expires.timestamp(),
+        "explicit_max_ttl": entry.explicit_max_ttl_s,
+        "bound_cidrs": list(entry.bound_cidrs),
+    }
 
 
 async def _link_to_parent(parent_store: StorageView, parent: str, token_hash: str, scope: Scope) -> None:

@@ -28,6 +28,7 @@ from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.helpers.json_data import encode_data
 from holdfast.core.request import PATH_BYTES_MAX
 from holdfast.engines.kv.attribution import Actor, with_actors
+from holdfast.engines.kv.digests import read_digests
 from holdfast.engines.kv.fields import SETTINGS, Timestamp, settings
 from holdfast.engines.kv.importing import SECRETS_MAX, VERSION_FIELDS, VERSION_NUMBER_MAX
 from holdfast.engines.kv.records import decode_secret, new_secret, version_data_key
@@ -98,6 +99,8 @@ async def _import_versioned(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _import_unversioned(ctx: HandlerContext, view: StorageView) -> Response:
+    if not ctx.data["secrets"]:
+        return await read_digests(ctx, view)
     async for entry in _entries(ctx):
         view.put(f"meta/{entry['path']}", encode_unversioned(await encode_data(entry["data"]), ctx.now))
     return Response()
@@ -111,13 +114,21 @@ async def _entries(ctx: HandlerContext) -> AsyncIterator[Mapping[str, Any]]:
             await asyncio.sleep(0)
 
 
-def _declare(pattern: str, operation: Operation, handler: Handler, members: Mapping[str, Field]) -> PathSpec:
-    text = "Import secrets from a Vault snapshot."
-    fields = {"secrets": Objects("The secrets.", required=True, members=members, count_max=SECRETS_MAX)}
-    return PathSpec(pattern, {operation: OperationSpec(handler, text, fields, in_turn=False, imports=True)}, text)
+def _declare(handler: Handler, members: Mapping[str, Field], **more: Field) -> OperationSpec:
+    fields = {"secrets": Objects("The secrets.", required=not more, members=members, count_max=SECRETS_MAX), **more}
+    return OperationSpec(handler, _HELP, fields, in_turn=False, imports=True)
 
 
-VERSIONED_IMPORT_PATH = _declare("import-snapshot", Operation.UPDATE, _import_versioned, _VERSIONED)
+_HELP = "Import secrets from a Vault snapshot."
+_AFTER = Text("Return the digests of the secrets after this path.", bytes_max=PATH_BYTES_MAX)
+_DIGESTS = OperationSpec(read_digests, "Read the digests of all secrets.", {"after": _AFTER}, imports=True)
 
-UNVERSIONED_IMPORT_PATH = _declare("", Operation.PATCH, _import_unversioned, _UNVERSIONED)
-"""A PATCH of the mount itself, because every other path of an unversioned mount can be a secret's."""
+VERSIONED_IMPORT_PATH = PathSpec(
+    "import-snapshot", {Operation.UPDATE: _declare(_import_versioned, _VERSIONED), Operation.READ: _DIGESTS}, _HELP
+)
+
+UNVERSIONED_IMPORT_PATH = PathSpec(
+    "", {Operation.PATCH: _declare(_import_unversioned, _UNVERSIONED, after=_AFTER)}, _HELP
+)
+"""A PATCH of the mount itself, because every other path of an unversioned mount can be a secret's. Without `secrets`,
+it returns the digests."""

@@ -25,6 +25,10 @@ from support.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.client.cli.migrate.snapshot_output import as_json
 from holdfast.client.migration.snapshot import importer
+from holdfast.client.migration.snapshot.seals import ShamirSeal
+from holdfast.client.migration.snapshot.unseal_keys import parse_keys
+from holdfast.client.migration.verification.checks import verify_snapshot
+from holdfast.client.migration.verification.comparison import Result
 
 pytestmark = pytest.mark.slow
 
@@ -63,6 +67,8 @@ class Imported:
     report: dict[str, Any]
     interrupted_report: dict[str, Any]
     interrupted_status: int
+    verification: Result
+    """The comparison with the snapshot, before any test has changed the cluster."""
 
     def findings(self, prefix: str = "") -> list[dict[str, str]]:
         """Return the findings about objects whose names begin with `prefix`."""
@@ -97,7 +103,14 @@ def imported(request: pytest.FixtureRequest, vault: RaftVault) -> Iterator[Impor
         assert ended.out, ended.err
         print(ended.out)
         interrupted = as_json(finish.call_args.args[1])
-        yield Imported(running, holdfast, snapshot, held, ended.code, ended.json, interrupted, status)
+        seal = ShamirSeal(parse_keys(keys, "the keys"), 2)
+        with (
+            snapshot.open("rb") as file,
+            importer.open_snapshot(file, lambda _: seal) as barrier,
+            running.client() as client,
+        ):
+            verification = verify_snapshot(barrier, client)
+        yield Imported(running, holdfast, snapshot, held, ended.code, ended.json, interrupted, status, verification)
 
 
 @pytest.fixture(scope="module")

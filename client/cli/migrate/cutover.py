@@ -2,18 +2,26 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from dataclasses import asdict
-from typing import TYPE_CHECKING
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app, yes_option
 from holdfast.client.cli.errors import EXIT_REMOTE
+from holdfast.client.cli.migrate import snapshot
 from holdfast.client.cli.output import plain, table
 from holdfast.client.local_errors import LocalError
 
 if TYPE_CHECKING:
-    from holdfast.client.migration.verification.comparison import Result
+    from holdfast.client.cli.migrate.output import ProgressLine
+    from holdfast.client.migration.json_api import JsonApi
+    from holdfast.client.migration.snapshot.barrier import Barrier
+    from holdfast.client.migration.verification.comparison import Difference, Result
+    from holdfast.client.sync import Client
 
 _NOT_COMPARED = (
     "user passwords: a password that was changed after the snapshot is not detected",
@@ -25,10 +33,22 @@ _NOT_COMPARED = (
     "user lockouts",
     "the configuration of engines and auth methods, apart from the main settings of mounts, roles and connections",
 )
+_NOT_COMPARED_WITH_SNAPSHOT = (
+    "the cluster's copy of passwords, lockouts, private keys, TOTP and MFA secrets, cubbyholes and wrapped responses",
+    "the cluster's copy of the configuration and credentials of engines and auth methods, apart from the main settings",
+)
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
 @click.option("--source", default="", metavar="URL", help="Address of Vault's active node. Default: VAULT_ADDR.")
+@click.option(
+    "--snapshot",
+    "file",
+    type=click.Path(path_type=Path),
+    metavar="FILE",
+    help="The imported snapshot. With it, verification is much faster and detects every change in Vault.",
+)
+@snapshot.key_options
 @click.option(
     "--concurrency",
     type=click.IntRange(1, 64),
@@ -38,12 +58,18 @@ _NOT_COMPARED = (
     help="Number of objects to compare in parallel.",
 )
 @pass_app
-def verify(app: App, source: str, concurrency: int) -> int:
+def verify(
+    app: App, source: str, file: Path | None, key_files: Sequence[Path], seal_config: Path | None, concurrency: int
+) -> int:
     """Compare an imported cluster with the running Vault.
 
     Compares secrets by digest, policies, entities, groups, tokens and their capabilities, leases, secret IDs, keys
     and certificates, in every namespace. If they changed in Vault after the snapshot, that is a difference. The output
     lists what is not compared, such as passwords and cubbyholes. Neither side is modified, and no secret is printed.
+    What the import reported as left out or withheld is listed separately, and is not a difference.
+
+    With -snapshot, which needs Vault's unseal keys, the cluster is compared with the snapshot in bulk. A second
+    snapshot shows whether Vault has changed since, and only a sample of the secrets and tokens is read from Vault.
 
     The VAULT_* variables describe Vault, and the HOLDFAST_* variables describe the cluster. Both need a root token.
 
@@ -52,33 +78,74 @@ def verify(app: App, source: str, concurrency: int) -> int:
     \b
     Examples:
       holdfast migrate verify -source=https://vault-1.example:8200
-      holdfast migrate verify -format=json
+      holdfast migrate verify -snapshot=final.snap -format=json
     """
     from holdfast.client.cli.migrate.output import ProgressLine
-    from holdfast.client.cli.migrate.sources import vault_api
-    from holdfast.client.migration.verification import namespaces
-    from holdfast.client.migration.verification.stores import ClusterStore, VaultStore
 
+    if file is not None:
+        snapshot.check_prerequisites(key_files, seal_config)
+    elif key_files or seal_config:
+        raise LocalError("-unseal-key-file and -seal-config require -snapshot.")
     line = ProgressLine()
+    with ExitStack() as stack:
+        stack.callback(line.end)
+        vault = stack.enter_context(connect_to_vault(app, source, line))
+        client = stack.enter_context(app.without_vault_variables().quiet_client())
+        barrier = None
+        if file is not None:
+            stream = stack.enter_context(snapshot.open_file(file))
+            barrier = stack.enter_context(snapshot.unlock(app, stream, key_files, seal_config, line))
+        result = run_verification(client, vault, barrier, concurrency, line)
+    facts, text = describe_result(result, with_snapshot=file is not None)
+    app.show(facts, lambda: text)
+    return EXIT_REMOTE if result.differences else 0
+
+
+@contextmanager
+def connect_to_vault(app: App, source: str, line: ProgressLine) -> Iterator[JsonApi]:
+    """Yield a client for Vault. Raises LocalError unless the address leads to Vault and the token is a root token."""
+    from holdfast.client.cli.migrate.sources import vault_api
+    from holdfast.client.migration.verification.namespaces import look_up_root_token
+    from holdfast.client.migration.verification.stores import VaultStore
+
+    with vault_api(app, source, line.print_message) as api:
+        if (vault := VaultStore(api)).is_holdfast():
+            raise LocalError(f"{api.address} is Holdfast: use Vault's own address as the source.", field="source")
+        look_up_root_token(vault, "VAULT_TOKEN")
+        yield api
+
+
+def run_verification(
+    client: Client, vault: JsonApi, barrier: Barrier | None, concurrency: int, line: ProgressLine
+) -> Result:
+    """Compare a cluster with Vault, by way of the imported snapshot if there is one."""
+    from holdfast.client.migration.verification import checks
 
     def show_progress(done: int) -> None:
         line.print_message(f"Compared {done:,} objects")
 
-    try:
-        with vault_api(app, source, line.print_message) as api, app.without_vault_variables().quiet_client() as client:
-            if (vault := VaultStore(api)).is_holdfast():
-                raise LocalError(f"{api.address} is Holdfast: pass Vault's own address as -source.", field="source")
-            result = namespaces.verify(vault, ClusterStore(client), concurrency=concurrency, progress=show_progress)
-    finally:
-        line.end()
+    if barrier is None:
+        return checks.verify_live(client, vault, concurrency=concurrency, progress=show_progress)
+    return checks.verify_cutover(barrier, client, vault, concurrency=concurrency, progress=show_progress)
+
+
+def describe_result(result: Result, *, with_snapshot: bool) -> tuple[dict[str, Any], str]:
+    """Return the result of a verification as JSON data and as text."""
+    not_compared = _NOT_COMPARED_WITH_SNAPSHOT if with_snapshot else _NOT_COMPARED
     facts = {
         "same": not result.differences,
         "compared": dict(sorted(result.compared.items())),
         "differences": [asdict(difference) for difference in result.differences],
-        "not_compared": list(_NOT_COMPARED),
+        "reported": [asdict(difference) for difference in result.reported],
+        "not_compared": list(not_compared),
     }
-    app.show(facts, lambda: _format_result(result))
-    return EXIT_REMOTE if result.differences else 0
+    parts = (
+        table(("Kind", "Compared"), [(kind, f"{count:,}") for kind, count in sorted(result.compared.items())]),
+        "\n".join(("Not compared:", *(f"  {item}" for item in not_compared))),
+        _format_differences("Reported by the import", result.reported),
+        _format_differences("Differences", result.differences) or "No differences were found.",
+    )
+    return facts, "\n\n".join(filter(None, parts))
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
@@ -116,14 +183,10 @@ def activate(app: App, *, accept_withheld: bool, yes: bool) -> None:
     app.show(dict(state), lambda: "Success! The cluster is activated.")
 
 
-def _format_result(result: Result) -> str:
+def _format_differences(title: str, differences: Sequence[Difference]) -> str:
     from holdfast.client.cli.migrate.output import LINES_MAX
 
-    parts = [table(("Kind", "Compared"), [(kind, f"{count:,}") for kind, count in sorted(result.compared.items())])]
-    count = len(result.differences)
-    lines = [f"  {item.kind} {plain(item.name)}: {plain(item.problem)}" for item in result.differences[:LINES_MAX]]
-    if count > LINES_MAX:
-        lines.append(f"  and {count - LINES_MAX:,} more (use -format=json to list all)")
-    conclusion = "\n".join((f"Differences: {count:,}", *lines)) if count else "No differences were found."
-    not_compared = "\n".join(("Not compared:", *(f"  {item}" for item in _NOT_COMPARED)))
-    return "\n\n".join((*parts, not_compared, conclusion))
+    lines = [f"  {item.kind} {plain(item.name)}: {plain(item.problem)}" for item in differences[:LINES_MAX]]
+    if len(differences) > LINES_MAX:
+        lines.append(f"  and {len(differences) - LINES_MAX:,} more (use -format=json to list all)")
+    return "\n".join((f"{title}: {len(differences):,}", *lines)) if differences else ""

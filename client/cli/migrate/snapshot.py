@@ -4,41 +4,53 @@ from __future__ import annotations
 
 import importlib.util
 import resource
-from collections.abc import Sequence
-from contextlib import ExitStack
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
-from typing import IO, TYPE_CHECKING
+from typing import IO, TYPE_CHECKING, Any
 
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 from holdfast.client.local_errors import LocalError
+from holdfast.proto.errors import HoldfastError
 
 if TYPE_CHECKING:
+    from holdfast.client.cli.migrate.output import ProgressLine
+    from holdfast.client.migration.snapshot.barrier import Barrier
     from holdfast.client.migration.snapshot.seals import Seal, SealConfig
     from holdfast.client.sync import Client
 
 TIMEOUT_S = 120.0
 """How long the cluster may be unavailable, for example during a leader election."""
 
+EXIT_NOT_VERIFIED = 5
+
+
+def key_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add the options `key_files` and `seal_config`, which `unlock` takes."""
+    key_files = click.option(
+        "--unseal-key-file",
+        "key_files",
+        multiple=True,
+        type=click.Path(path_type=Path),
+        metavar="FILE",
+        help="File with Vault's unseal keys: one per line, or the output of `vault operator init`. Can be repeated.",
+    )
+    seal_config = click.option(
+        "--seal-config",
+        type=click.Path(path_type=Path),
+        metavar="FILE",
+        help="For a Vault with auto-unseal: its configuration file, or a file with only the seal stanza.",
+    )
+    return key_files(seal_config(command))
+
 
 @click.command("vault-snapshot", cls=Command, context_settings=SETTINGS)
 @click.argument("file", type=click.Path(path_type=Path))
-@click.option(
-    "--unseal-key-file",
-    "key_files",
-    multiple=True,
-    type=click.Path(path_type=Path),
-    metavar="FILE",
-    help="File with Vault's unseal keys: one per line, or the output of `vault operator init`. Can be repeated.",
-)
-@click.option(
-    "--seal-config",
-    type=click.Path(path_type=Path),
-    metavar="FILE",
-    help="For a Vault with auto-unseal: its configuration file, or a file with only the seal stanza.",
-)
+@key_options
 @click.option("--dry-run", is_flag=True, help="Check the snapshot and show the report, without contacting a cluster.")
+@click.option("--verify", is_flag=True, help="Then do what `migrate verify -snapshot` does, with Vault at VAULT_ADDR.")
 @click.option(
     "--concurrency",
     type=click.IntRange(1, 64),
@@ -49,7 +61,14 @@ TIMEOUT_S = 120.0
 )
 @pass_app
 def vault_snapshot(
-    app: App, file: Path, key_files: Sequence[Path], seal_config: Path | None, concurrency: int, *, dry_run: bool
+    app: App,
+    file: Path,
+    key_files: Sequence[Path],
+    seal_config: Path | None,
+    concurrency: int,
+    *,
+    dry_run: bool,
+    verify: bool,
 ) -> int:
     """Import a Raft snapshot of Vault or OpenBao into a new cluster.
 
@@ -70,39 +89,30 @@ def vault_snapshot(
       2  the cluster rejected the import or became unavailable
       3  the import finished without some objects (see the report)
       4  like 3, and objects were left out or disabled to preserve a restriction
+      5  the import finished, but -verify found a difference or could not finish
 
     \b
     Examples:
       holdfast migrate vault-snapshot -dry-run vault.snap
-      holdfast migrate vault-snapshot vault.snap
+      holdfast migrate vault-snapshot -verify vault.snap
       holdfast migrate vault-snapshot -seal-config=/etc/vault.d/vault.hcl vault.snap
     """
-    if key_files and seal_config:
-        raise LocalError("specify either -unseal-key-file or -seal-config.")
-    if not all(map(importlib.util.find_spec, ("cryptography", "cramjam"))):
-        raise LocalError(
-            "reading a snapshot requires cryptography and cramjam: install Holdfast with the extra vault-snapshot."
-        )
-    from holdfast.client.cli.migrate import snapshot_output
+    if dry_run and verify:
+        raise LocalError("specify either -dry-run or -verify.")
+    check_prerequisites(key_files, seal_config)
+    from holdfast.client.cli.migrate import cutover, snapshot_output
     from holdfast.client.cli.migrate.output import ProgressLine
-    from holdfast.client.cli.migrate.snapshot_keys import choose_seal
     from holdfast.client.migration.snapshot import importer
 
-    # A core dump would write the source's keys to disk.
-    resource.setrlimit(resource.RLIMIT_CORE, (0, resource.getrlimit(resource.RLIMIT_CORE)[1]))
     line = ProgressLine()
-
-    def get_seal(config: SealConfig) -> Seal:
-        line.end()
-        return choose_seal(app, config, key_files, seal_config)
-
     with ExitStack() as stack:
         stack.callback(line.end)
-        stream = stack.enter_context(_open(file))
+        stream = stack.enter_context(open_file(file))
         client = None if dry_run else stack.enter_context(_connect(app))
         if client is not None:
             importer.check_cluster(client)  # before several people enter their keys
-        barrier = stack.enter_context(importer.open_snapshot(stream, get_seal, line.print_message))
+        vault = stack.enter_context(cutover.connect_to_vault(app, "", line)) if verify else None
+        barrier = stack.enter_context(unlock(app, stream, key_files, seal_config, line))
         report = importer.plan_import(barrier, line.print_message)
         if client is not None:
             importer.begin_import(client, barrier)
@@ -112,11 +122,54 @@ def vault_snapshot(
                 line.end()
                 app.caution("the import is incomplete, and the cluster serves no requests. Run the same command again.")
                 raise
-    app.show(snapshot_output.as_json(report), lambda: snapshot_output.as_text(report))
-    return snapshot_output.exit_code(report)
+        facts, texts = snapshot_output.as_json(report), [snapshot_output.as_text(report)]
+        code = snapshot_output.exit_code(report)
+        if client is not None and vault is not None:
+            try:
+                result = cutover.run_verification(client, vault, barrier, 2 * concurrency, line)
+            except HoldfastError as error:
+                line.end()
+                app.caution(
+                    f"the verification did not finish: {error.message}. Run `holdfast migrate verify -snapshot`."
+                )
+                code = EXIT_NOT_VERIFIED
+            else:
+                facts["verification"], text = cutover.describe_result(result, with_snapshot=True)
+                texts.append(text)
+                code = EXIT_NOT_VERIFIED if result.differences else code
+    app.show(facts, lambda: "\n\n".join(texts))
+    return code
 
 
-def _open(file: Path) -> IO[bytes]:
+def check_prerequisites(key_files: Sequence[Path], seal_config: Path | None) -> None:
+    """Raise LocalError if the key options conflict, or if the packages that read a snapshot are missing."""
+    if key_files and seal_config:
+        raise LocalError("specify either -unseal-key-file or -seal-config.")
+    if not all(map(importlib.util.find_spec, ("cryptography", "cramjam"))):
+        raise LocalError(
+            "reading a snapshot requires cryptography and cramjam: install Holdfast with the extra vault-snapshot."
+        )
+
+
+def unlock(
+    app: App, stream: IO[bytes], key_files: Sequence[Path], seal_config: Path | None, line: ProgressLine
+) -> AbstractContextManager[Barrier]:
+    """Read a snapshot, and obtain its keys as the key options specify. Call `check_prerequisites` first."""
+    from holdfast.client.cli.migrate.snapshot_keys import choose_seal
+    from holdfast.client.migration.snapshot import importer
+
+    # A core dump would write the source's keys to disk.
+    resource.setrlimit(resource.RLIMIT_CORE, (0, resource.getrlimit(resource.RLIMIT_CORE)[1]))
+
+    def get_seal(config: SealConfig) -> Seal:
+        line.end()
+        return choose_seal(app, config, key_files, seal_config)
+
+    return importer.open_snapshot(stream, get_seal, line.print_message)
+
+
+def open_file(file: Path) -> IO[bytes]:
+    """Open a snapshot file, or raise LocalError."""
     try:
         return file.open("rb")
     except OSError as error:

@@ -59,20 +59,26 @@ class Barrier:
             authentic = False
         if not authentic:
             raise SnapshotError("the snapshot was altered after Vault wrote it: its sealed checksums do not match.")
+        envelope = self._read_required(_KEYRING)
         try:
-            envelope = self._read_required(_KEYRING)
             keyring = json.loads(_decrypt(_KEYRING, envelope, {int.from_bytes(envelope[:4]): root_key}))
             self._keys = {int(key["Term"]): AESGCM(base64.b64decode(key["Value"])) for key in keyring["Keys"]}
             self.rotation_config: Mapping[str, Any] = dict(keyring.get("RotationConfig") or {})
         except DECODING_ERRORS:
+            if _is_seal_wrapped(envelope):
+                raise _seal_wrap_error() from None
             raise SnapshotError("the snapshot's keyring has an unknown format.") from None
 
     def decrypt(self, position: int) -> bytes:
         """Return the plaintext of the record at a position in the archive."""
-        return _decrypt(self.archive.names[position], self.archive.value(position), self._keys)
+        return self.decrypt_value(self.archive.names[position], self.archive.value(position))
+
+    def decrypt_value(self, name: str, envelope: bytes) -> bytes:
+        """Return the plaintext of a stored value. Raises MalformedRecord."""
+        return _decrypt(name, envelope, self._keys)
 
     def verify(self, progress: Callable[[int, int], None]) -> None:
-        """Raise SnapshotError unless every record can be decrypted."""
+        """Raise SnapshotError if another key than the keyring's protects some of the records."""
         names = self.archive.names
         if any(_NAMESPACE_SEAL.fullmatch(names[position]) for position in self.archive.find_prefix("namespaces/")):
             raise SnapshotError(
@@ -80,8 +86,11 @@ class Barrier:
                 " with `holdfast migrate vault`, and import a snapshot without it."
             )
         for position, name in enumerate(names):
-            if name not in OUTSIDE_BARRIER:
+            try:
                 self.decrypt(position)
+            except MalformedRecord:  # the translator that needs the record, or else the runner, reports it
+                if name not in OUTSIDE_BARRIER and _is_seal_wrapped(self.archive.value(position)):
+                    raise _seal_wrap_error() from None
             if position % 1000 == 0:
                 progress(position, len(names))
 
@@ -114,13 +123,14 @@ def _decrypt(name: str, envelope: bytes, keys: Mapping[int, AESGCM]) -> bytes:
             return key.decrypt(nonce, envelope[_NONCE_END:], name.encode() if version == 2 else None)
         except InvalidTag:
             problem = "does not decrypt"
-    if _is_seal_wrapped(envelope):
-        raise SnapshotError(
-            "the snapshot uses Vault Enterprise seal wrapping, which is not supported. Set `disable_sealwrap = true`"
-            " in Vault's configuration, let Vault rewrite the wrapped entries, and take a new snapshot."
-        )
-    area = "/".join(name.split("/")[:2])  # the rest can be a secret's name
-    raise SnapshotError(f"a record under {area!r} {problem}, so this Holdfast release cannot import the snapshot.")
+    raise MalformedRecord(f"the record {problem}")
+
+
+def _seal_wrap_error() -> SnapshotError:
+    return SnapshotError(
+        "the snapshot uses Vault Enterprise seal wrapping, which is not supported. Set `disable_sealwrap = true`"
+        " in Vault's configuration, let Vault rewrite the wrapped entries, and take a new snapshot."
+    )
 
 
 def _is_seal_wrapped(value: bytes) -> bool:

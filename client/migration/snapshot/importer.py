@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import asdict
 from datetime import UTC, datetime
 from functools import partial
 from typing import IO, TYPE_CHECKING
@@ -20,6 +21,8 @@ from holdfast.proto.errors import FailedPrecondition
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
 
+_FINDINGS_PER_PAGE, _FINDING_CHARS_MAX = 50, 2048
+
 Progress = Callable[[str], None]
 """Receives a line that describes the current phase."""
 
@@ -31,7 +34,7 @@ def open_snapshot(
     progress: Progress = lambda _: None,
     limits: Limits | None = None,
 ) -> Iterator[Barrier]:
-    """Read and authenticate a snapshot, and check that every record decrypts. Raises SnapshotError."""
+    """Read and authenticate a snapshot. Raises SnapshotError."""
 
     def show(phase: str, done: int, total: int) -> None:
         progress(f"{phase}: {100 * done // total}%")
@@ -83,9 +86,22 @@ def run_import(
 
 
 def finish_import(client: Client, report: Report) -> None:
-    """Let the cluster serve the imported data."""
+    """Store the findings in the cluster, and let it serve the imported data."""
+    _store_findings(client, report)
     withheld = len(report.select(Severity.WITHHELD))
     client.logical.write("sys/import/finish", {"digest": report.digest, "withheld": withheld})
+
+
+def _store_findings(client: Client, report: Report) -> None:
+    findings = [
+        {name: str(value)[:_FINDING_CHARS_MAX] for name, value in asdict(finding).items()}
+        for finding in report.findings
+        if finding.severity is not Severity.NOTE
+    ]
+    for page, start in enumerate(range(0, max(1, len(findings)), _FINDINGS_PER_PAGE)):
+        end = start + _FINDINGS_PER_PAGE
+        data = {"page": page, "findings": findings[start:end], "more": end < len(findings)}
+        client.logical.write("sys/import/findings", data)
 
 
 def _send(client: Client, step: Step) -> Sequence[str]:

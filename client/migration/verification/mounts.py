@@ -18,73 +18,92 @@ class Collection(NamedTuple):
 
     fields: the fields to compare. Without fields, only the names are compared.
     read_path: where an object is read, if not under `list_path`.
+    records: where a snapshot has the objects, if not under `list_path`.
     """
 
     noun: str
     list_path: str
     fields: Sequence[str] = ()
     read_path: str = ""
+    records: str = ""
 
 
 _LOGIN = ("token_policies", "token_ttl", "token_max_ttl", "token_explicit_max_ttl", "token_period", "token_num_uses")
 _PKI_ROLE = ("allowed_domains", "allow_any_name", "allow_subdomains", "allow_bare_domains", "ttl", "max_ttl")
 _SSH_ROLE = ("key_type", "default_user", "allowed_users", "allowed_domains")
 _DATABASE_ROLE = ("db_name", "creation_statements", "revocation_statements", "default_ttl", "max_ttl")
-_ROLES, _LOGIN_ROLES = Collection("role", "roles/"), Collection("role", "role/", _LOGIN)
-_MAPPINGS = (Collection("group", "groups/", ("policies",)), Collection("user", "users/", ("policies",)))
+_ROLES, _LOGIN_ROLES = Collection("role", "roles/", records="role/"), Collection("role", "role/", _LOGIN)
+_MAPPINGS = (
+    Collection("group", "groups/", ("policies",), records="group/"),
+    Collection("user", "users/", ("policies",), records="user/"),
+)
 _KEY = ("type", "latest_version", "min_decryption_version", "min_encryption_version", "exportable", "deletion_allowed")
 
 _COLLECTIONS: Mapping[str, Sequence[Collection]] = {
-    "transit": [Collection("key", "keys/", _KEY)],
+    "transit": [Collection("key", "keys/", _KEY, records="policy/")],
     "pki": [
-        Collection("role", "roles/", _PKI_ROLE),
-        Collection("issuer", "issuers/"),
+        Collection("role", "roles/", _PKI_ROLE, records="role/"),
+        Collection("issuer", "issuers/", records="config/issuer/"),
         Collection("certificate", "certs/"),
-        Collection("revocation", "certs/revoked/"),
+        Collection("revocation", "certs/revoked/", records="revoked/"),
     ],
     "ssh": [Collection("role", "roles/", _SSH_ROLE)],
-    "totp": [Collection("key", "keys/")],
+    "totp": [Collection("key", "keys/", records="key/")],
     "database": [
-        Collection("role", "roles/", _DATABASE_ROLE),
+        Collection("role", "roles/", _DATABASE_ROLE, records="role/"),
         Collection("connection", "config/", ("plugin_name", "allowed_roles")),
-        Collection("static role", "static-roles/", ("username", "password"), "static-creds/"),
+        Collection("static role", "static-roles/", ("username", "password"), "static-creds/", records="static-role/"),
     ],
     "ldap": [
         Collection("role", "role/"),
         Collection("static role", "static-role/", ("username", "password"), "static-cred/"),
     ],
     "aws": [_ROLES],
-    "gcp": [Collection("roleset", "rolesets/"), Collection("static account", "static-accounts/")],
-    "kubernetes": [_ROLES],
+    "gcp": [
+        Collection("roleset", "rolesets/", records="roleset/"),
+        Collection("static account", "static-accounts/", records="static-account/"),
+    ],
+    "kubernetes": [Collection("role", "roles/")],
     "rabbitmq": [_ROLES],
     "auth/token": [Collection("role", "roles/", ("allowed_policies", "disallowed_policies", "orphan"))],
-    "auth/userpass": [Collection("user", "users/", _LOGIN)],
-    "auth/cert": [Collection("role", "certs/", _LOGIN), Collection("CRL", "crls/")],
+    "auth/userpass": [Collection("user", "users/", _LOGIN, records="user/")],
+    "auth/cert": [Collection("role", "certs/", _LOGIN, records="cert/"), Collection("CRL", "crls/")],
     "auth/ldap": _MAPPINGS,
     "auth/kerberos": _MAPPINGS[:1],
     "auth/radius": _MAPPINGS[1:],
-    "auth/aws": [Collection("role", "roles/", _LOGIN, "role/")],
-    "auth/gcp": [Collection("role", "roles/", _LOGIN, "role/")],
+    "auth/aws": [Collection("role", "roles/", _LOGIN, "role/", "role/")],
+    "auth/gcp": [Collection("role", "roles/", _LOGIN, "role/", "role/")],
     **{f"auth/{name}": [_LOGIN_ROLES] for name in ("approle", "jwt", "oidc", "kubernetes", "azure")},
 }
+
+
+def find_collections(path: str, mount_type: str) -> Sequence[Collection]:
+    """Return the collections of the secrets engine or auth method at a path."""
+    return _COLLECTIONS.get(f"auth/{mount_type}" if path.startswith("auth/") else mount_type, ())
+
+
+def to_listed_name(collection: Collection, record: str) -> str:
+    """Return the name under which the API lists a record. Serial numbers are stored with hyphens."""
+    return record.replace("-", ":") if collection.list_path.startswith("certs/") else record
 
 
 def compare_mount(comparison: Comparison, namespace: str, path: str, entry: Data) -> None:
     """Compare what a mount holds. entry: the mount's entry in the cluster's `sys/mounts` or `sys/auth`."""
     base, is_auth = namespace + path, path.startswith("auth/")
-    for collection in _COLLECTIONS.get(f"auth/{entry['type']}" if is_auth else entry["type"], ()):
+    for collection in find_collections(path, entry["type"]):
         compare_collection(comparison, f"{entry['type']} {collection.noun}", base, collection)
     if is_auth and entry["type"] == "approle":
-        for role in comparison.list_both("secret ID", f"{base}role/"):
-            accessors = comparison.list_both("secret ID", prefix := f"{base}role/{role}/secret-id/")
-            comparison.compare("secret ID", prefix, accessors, partial(_describe_secret_id, f"{base}role/{role}"))
+        in_source, in_target = (store.list_keys(f"{base}role/") for store in (comparison.source, comparison.target))
+        for role in sorted(set(in_source).intersection(in_target)):
+            accessors = comparison.walk_both("secret ID", prefix := f"{base}role/{role}/secret-id/")
+            comparison.compare("secret ID", prefix, accessors, partial(describe_secret_id, f"{base}role/{role}"))
     elif entry["type"] == "kv" and (entry.get("options") or {}).get("version", "2") == "2":
         _compare_versioned_mount(comparison, base)
     elif entry["type"] == "kv":
         comparison.compare("secret", base, comparison.walk_both("secret", base), partial(_describe_secret, base))
     elif not is_auth:
         leases = comparison.walk_both("lease", f"{namespace}sys/leases/lookup/{path}")
-        comparison.compare("lease", base, leases, partial(_describe_lease, namespace, path))
+        comparison.compare("lease", base, leases, partial(describe_lease, namespace, path))
 
 
 def compare_collection(comparison: Comparison, kind: str, base: str, collection: Collection) -> None:
@@ -99,15 +118,20 @@ def compare_collection(comparison: Comparison, kind: str, base: str, collection:
         folder = name[: name.rfind("/") + 1]
         if name not in list_folder(store, "") and name.removeprefix(folder) not in list_folder(store, folder):
             return None
-        if not collection.fields:
-            return {}
-        try:
-            data = store.read(base + (collection.read_path or collection.list_path) + name)
-        except FailedPrecondition:  # a static role that was never rotated, for which Vault returns an empty password
-            data = store.read(list_path + name)
-        return select(data, *collection.fields)
+        return describe_listed(store, base, collection, name)
 
-    comparison.compare(kind, list_path, comparison.walk_both(kind, list_path), describe)
+    comparison.compare(kind, list_path, comparison.walk_both(kind, list_path), describe, base=base)
+
+
+def describe_listed(store: Store, base: str, collection: Collection, name: str) -> Data | None:
+    """Return the compared fields of an object that a collection lists."""
+    if not collection.fields:
+        return {}
+    try:
+        data = store.read(base + (collection.read_path or collection.list_path) + name)
+    except FailedPrecondition:  # a static role that was never rotated, for which Vault returns an empty password
+        data = store.read(base + collection.list_path + name)
+    return select(data, *collection.fields)
 
 
 def _describe_secret(base: str, store: Store, name: str) -> Data | None:
@@ -145,17 +169,19 @@ def _round_numbers(data: Data) -> object:
     return json_codec.loads(json_codec.dumps(data), parse_int=float)
 
 
-def _describe_secret_id(role_path: str, store: Store, accessor: str) -> Data | None:
+def describe_secret_id(role_path: str, store: Store, accessor: str) -> Data | None:
+    """Return the limits of a secret ID."""
     data = store.look_up(f"{role_path}/secret-id-accessor/lookup", secret_id_accessor=accessor)
-    return _unless_expired(select(data, "secret_id_num_uses", "expiration_time", "cidr_list"), "expiration_time")
+    return unless_expired(select(data, "secret_id_num_uses", "expiration_time", "cidr_list"), "expiration_time")
 
 
-def _describe_lease(namespace: str, mount_path: str, store: Store, name: str) -> Data | None:
+def describe_lease(namespace: str, mount_path: str, store: Store, name: str) -> Data | None:
+    """Return the expiration of a lease."""
     data = store.look_up(f"{namespace}sys/leases/lookup", lease_id=mount_path + name)
-    return _unless_expired(select(data, "expire_time"), "expire_time")
+    return unless_expired(select(data, "expire_time"), "expire_time")
 
 
-def _unless_expired(properties: Data | None, name: str) -> Data | None:
+def unless_expired(properties: Data | None, name: str) -> Data | None:
     """Treat an expired object as missing, because the two stores delete it at different times."""
     expired = properties is not None and properties[name] is not None and properties[name] <= datetime.now(UTC)
     return None if expired else properties

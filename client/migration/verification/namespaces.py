@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from functools import cache, partial
 
 from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.verification import capabilities
-from holdfast.client.migration.verification.comparison import Comparison, Result, select
+from holdfast.client.migration.verification.comparison import Comparison, select
 from holdfast.client.migration.verification.mounts import Collection, compare_collection, compare_mount
 from holdfast.client.migration.verification.stores import Data, Store
 
@@ -26,27 +24,26 @@ _ENFORCEMENT = (
     "identity_entity_ids",
 )
 
+LOCKED = "cannot be compared while it is locked"
+QUOTAS = Collection("quota", "sys/quotas/rate-limit/")
+PASSWORD_POLICIES = Collection("password policy", "sys/policies/password/", ("policy",), records="sys/password_policy/")
+
 _COLLECTIONS = (
-    Collection("password policy", "sys/policies/password/", ("policy",)),
+    PASSWORD_POLICIES,
     Collection("MFA enforcement", "identity/mfa/login-enforcement/", _ENFORCEMENT),
     Collection("OIDC key", "identity/oidc/key/"),
 )
 
 
-def verify(source: Store, target: Store, *, concurrency: int, progress: Callable[[int], None]) -> Result:
-    """Compare all namespaces of two stores. Raises LocalError unless both tokens are root tokens."""
-    # With fewer rights, a denied request would look like a missing token or lease.
-    _look_up_root_token(source, "VAULT_TOKEN")
-    own_accessor = _look_up_root_token(target, "HOLDFAST_TOKEN")["accessor"]
-    with ThreadPoolExecutor(concurrency, "verify") as pool:
-        comparison = Comparison(source, target, pool, progress)
-        compare_collection(comparison, "quota", "", Collection("quota", "sys/quotas/rate-limit/"))
-        _compare_audit_devices(comparison)
-        _compare_namespace(comparison, "", own_accessor)
-    return comparison.result
+def compare_all(comparison: Comparison, own_accessor: str) -> None:
+    """Compare all namespaces of two stores. own_accessor: that of the cluster's token, which Vault need not have."""
+    compare_collection(comparison, "quota", "", QUOTAS)
+    _compare_audit_devices(comparison)
+    _compare_namespace(comparison, "", own_accessor)
 
 
-def _look_up_root_token(store: Store, variable: str) -> Data:
+def look_up_root_token(store: Store, variable: str) -> Data:
+    """Return the properties of a store's token. Raises LocalError unless it is a root token."""
     token = store.read("auth/token/lookup-self")
     if token is None or "root" not in token["policies"]:
         raise LocalError(f"verification reads every secret and token, so {variable} must be a root token.")
@@ -63,58 +60,71 @@ def _compare_audit_devices(comparison: Comparison) -> None:
 
 def _compare_namespace(comparison: Comparison, namespace: str, own_accessor: str) -> None:
     policies = comparison.walk_both("policy", f"{namespace}sys/policies/acl/")
-    comparison.compare("policy", namespace, policies, partial(_describe_policy, namespace))
+    comparison.compare("policy", namespace, policies, partial(describe_policy, namespace))
     for collection in _COLLECTIONS:
         compare_collection(comparison, collection.noun, namespace, collection)
     merged_into: dict[str, str] = {}
-    for kind, describe in (("entity", partial(_describe_entity, merged_into)), ("group", _describe_group)):
+    for kind, describe in (("entity", partial(describe_entity, merged_into)), ("group", describe_group)):
         path = f"{namespace}identity/{kind}/id/"
-        comparison.compare(kind, path, comparison.list_both(kind, path), partial(describe, path))
+        comparison.compare(kind, path, comparison.walk_both(kind, path), partial(describe, path))
     _compare_tokens(comparison, namespace, own_accessor, merged_into)
     _compare_mounts(comparison, namespace)
-    children = {store: _list_namespaces(store, namespace) for store in (comparison.source, comparison.target)}
+    children = {store: list_namespaces(store, namespace) for store in (comparison.source, comparison.target)}
     names = sorted({name for listed in children.values() for name in listed})
     comparison.compare("namespace", namespace, names, lambda store, name: {} if name in children[store] else None)
     for name in names:
         if all(name in listed for listed in children.values()):
-            is_locked = (comparison.target.read(f"{namespace}sys/namespaces/{name[:-1]}") or {}).get("locked")
-            if is_locked:
-                comparison.fail("namespace", namespace + name, "cannot be compared while it is locked")
+            if is_locked(comparison.target, namespace, name):
+                comparison.fail("namespace", namespace + name, LOCKED)
             else:
                 _compare_namespace(comparison, namespace + name, own_accessor)
 
 
-def _list_namespaces(store: Store, namespace: str) -> list[str]:
+def is_locked(store: Store, namespace: str, child: str) -> bool:
+    """Return whether a child of a namespace is locked."""
+    return bool((store.read(f"{namespace}sys/namespaces/{child[:-1]}") or {}).get("locked"))
+
+
+def list_namespaces(store: Store, namespace: str) -> list[str]:
+    """Return the names of a namespace's children, with trailing slashes."""
     return [f"{name.removesuffix('/')}/" for name in store.list_keys(f"{namespace}sys/namespaces/")]
 
 
 def _compare_mounts(comparison: Comparison, namespace: str) -> None:
-    source, target = (_read_mounts(store, namespace) for store in (comparison.source, comparison.target))
+    source, target = (read_mounts(store, namespace) for store in (comparison.source, comparison.target))
 
     def describe(store: Store, path: str) -> Data | None:
-        entry = (source if store is comparison.source else target).get(path)
-        if not entry:
-            return None
-        properties = select({**entry, **entry["config"]}, "accessor", "default_lease_ttl", "max_lease_ttl") or {}
-        type_ = (entry.get("type_alias") or entry["type"]).removeprefix("ns_")
-        return {**properties, "type": type_, "seal_wrap": bool(entry.get("seal_wrap"))}
+        return describe_mount((source if store is comparison.source else target).get(path))
 
     comparison.compare("mount", namespace, sorted({*source, *target}), describe)
     for path in sorted(source.keys() & target.keys()):
         compare_mount(comparison, namespace, path, target[path])
 
 
-def _read_mounts(store: Store, namespace: str) -> dict[str, Data]:
+def describe_mount(entry: Data | None) -> Data | None:
+    """Return the compared properties of an entry of `read_mounts`."""
+    if not entry:
+        return None
+    properties = select({**entry, **entry["config"]}, "accessor", "default_lease_ttl", "max_lease_ttl") or {}
+    type_ = (entry.get("type_alias") or entry["type"]).removeprefix("ns_")
+    return {**properties, "type": type_, "seal_wrap": bool(entry.get("seal_wrap"))}
+
+
+def read_mounts(store: Store, namespace: str) -> dict[str, Data]:
+    """Return the secrets engines and auth methods by path, without those that every Vault has."""
     engines, methods = (store.read(f"{namespace}sys/{table}") or {} for table in ("mounts", "auth"))
     mounts = {**engines, **{f"auth/{path}": entry for path, entry in methods.items()}}
-    return {path: entry for path, entry in mounts.items() if path not in _BUILT_IN}
+    return {
+        path: entry for path, entry in mounts.items() if path not in _BUILT_IN and entry["type"] != "agent_registry"
+    }
 
 
-def _describe_policy(namespace: str, store: Store, name: str) -> Data | None:
+def describe_policy(namespace: str, store: Store, name: str) -> Data | None:
+    """Return the text of an ACL policy."""
     return {} if name == "root" else select(store.read(f"{namespace}sys/policies/acl/{name}"), "policy")
 
 
-def _describe_entity(merged_into: dict[str, str], path: str, store: Store, entity_id: str) -> Data | None:
+def describe_entity(merged_into: dict[str, str], path: str, store: Store, entity_id: str) -> Data | None:
     """Describe everything from which the capabilities of an entity's future tokens follow.
 
     merged_into: receives this entity's ID for each entity that was merged into it.
@@ -127,7 +137,8 @@ def _describe_entity(merged_into: dict[str, str], path: str, store: Store, entit
     return {**properties, "aliases": {alias["id"]: select(alias, *_ALIAS) for alias in entity.get("aliases") or ()}}
 
 
-def _describe_group(path: str, store: Store, group_id: str) -> Data | None:
+def describe_group(path: str, store: Store, group_id: str) -> Data | None:
+    """Return a group's policies, members and alias."""
     group = store.read(path + group_id)
     properties = select(group, "name", "type", "policies", "metadata", "member_entity_ids", "member_group_ids")
     if group is None or properties is None:
@@ -168,8 +179,8 @@ def _compare_tokens(comparison: Comparison, namespace: str, own_accessor: str, m
         paths = capabilities.choose_paths((found for name in policies for found in find_patterns(name)), attributes)
         return capabilities.read_capabilities(store, namespace, accessor, paths)
 
-    listed = comparison.list_both("token", f"{namespace}auth/token/accessors/")
+    listed = comparison.walk_both("token", f"{namespace}auth/token/accessors/")
     is_own_imported = comparison.source.look_up("auth/token/lookup-accessor", accessor=own_accessor) is not None
-    accessors = [accessor for accessor in listed if accessor != own_accessor or is_own_imported]
+    accessors = (accessor for accessor in listed if accessor != own_accessor or is_own_imported)
     comparison.compare("token", namespace, accessors, describe_token)
     comparison.compare("capabilities", namespace, sorted(samples.values()), describe_capabilities)

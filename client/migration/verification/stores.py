@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Mapping
+import itertools
+from collections.abc import Callable, Hashable, Iterator, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 from urllib.parse import quote, urlencode
 
 from holdfast.client.migration.json_api import BadRequest, JsonApi
-from holdfast.proto.errors import NotFound, PermissionDenied
+from holdfast.client.migration.snapshot.archive import Archive, Limits
+from holdfast.client.migration.snapshot.report import Finding, Severity
+from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
@@ -52,6 +56,12 @@ class VaultStore:
         except (BadRequest, PermissionDenied):
             return None
 
+    def take_snapshot(self) -> Archive:
+        """Return a new Raft snapshot, whose records stay encrypted."""
+        return self._api.download(
+            "/v1/sys/storage/raft/snapshot", lambda file: Archive(file, Limits(), lambda *_: None)
+        )
+
     def is_holdfast(self) -> bool:
         """Return whether the address leads to Holdfast, as it does after a load balancer was switched."""
         _, status = self._api.get("/v1/sys/seal-status")
@@ -84,6 +94,48 @@ class ClusterStore:
             return self._logical.write(path, parameters).data
         except (NotFound, PermissionDenied):
             return None
+
+    def check_import(self, digest: str) -> None:
+        """Raise FailedPrecondition unless the cluster has imported the snapshot with this digest and is inactive."""
+        state = self.read("sys/import") or {}
+        if state["digest"] != digest:
+            raise FailedPrecondition("this cluster has not imported this snapshot: check the file and HOLDFAST_ADDR")
+        if state["state"] != "inactive":
+            raise FailedPrecondition(
+                "a cluster can be compared with its snapshot only between the import and the activation, and the state"
+                f" of this one is {state['state']}"
+            )
+
+    def read_findings(self) -> Iterator[Finding]:
+        """Yield what the import left out or withheld. An activated cluster, or one of release 0.3, returns nothing."""
+        for number in itertools.count():
+            try:
+                page = self.read("sys/import/findings", page=number) or {}
+            except FailedPrecondition:
+                return
+            for found in page.get("findings") or ():
+                yield Finding(Severity(found["severity"]), found["kind"], found["name"], found["reason"])
+            if not page.get("more"):
+                return
+
+    def read_digests(self, mount: str, *, is_versioned: bool) -> Iterator[dict[str, Any]]:
+        """Yield the settings and digests of every secret in a KV mount."""
+        if is_versioned:
+            return _read_pages(partial(self._logical.read, f"{mount}import-snapshot"), "secrets")
+        return _read_pages(partial(self._logical.patch, mount), "secrets")
+
+    def read_tokens(self, namespace: str) -> Iterator[dict[str, Any]]:
+        """Yield the properties of every valid token in a namespace."""
+        return _read_pages(partial(self._logical.read, f"{namespace}auth/token/import/tokens"), "tokens")
+
+
+def _read_pages(send: Callable[[Data], Any], field: str) -> Iterator[dict[str, Any]]:
+    after = ""
+    while True:
+        page = send({"after": after}).data
+        yield from page[field]
+        if not (after := page["after"]):
+            return
 
 
 def _data(status: int, body: Any) -> Data | None:

@@ -29,6 +29,11 @@ class TestCommand:
     def test_every_record_that_vault_wrote_is_accounted_for(self, imported: Any) -> None:
         assert [finding for finding in imported.findings() if finding["kind"] == "storage entry"] == []
 
+    def test_the_report_explains_every_difference_from_the_snapshot(self, imported: Any) -> None:
+        print(imported.verification)
+        assert imported.verification.differences == []
+        assert imported.verification.compared["secret"]
+
     def test_a_second_import_is_rejected_before_keys_are_read(self, imported: Any) -> None:
         assert "already completed an import" in imported.holdfast(
             "migrate vault-snapshot", str(imported.snapshot), code=2

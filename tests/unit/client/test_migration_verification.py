@@ -7,8 +7,9 @@ from typing import Any
 import pytest
 
 from holdfast.client.migration.verification.capabilities import read_capabilities
-from holdfast.client.migration.verification.comparison import Comparison
+from holdfast.client.migration.verification.comparison import Comparison, Recorder
 from holdfast.client.migration.verification.mounts import compare_mount
+from holdfast.client.migration.verification.reported import ReportedObjects
 from holdfast.proto.errors import FailedPrecondition
 
 
@@ -31,9 +32,10 @@ class Responses:
 
 def find_problems(mount_type: str, vault: Mapping[str, Any], cluster: Mapping[str, Any]) -> list[str]:
     with ThreadPoolExecutor(1) as pool:
-        comparison = Comparison(Responses(vault), Responses(cluster), pool, lambda _: None)
+        recorder = Recorder(pool, lambda _: None, ReportedObjects())
+        comparison = Comparison(Responses(vault), Responses(cluster), recorder, {})
         compare_mount(comparison, "", "m/", {"type": mount_type})
-    return [difference.problem for difference in comparison.result.differences]
+    return [difference.problem for difference in recorder.result.differences]
 
 
 def kv_mount(value: object = "", limit: int = 0) -> dict[str, Any]:

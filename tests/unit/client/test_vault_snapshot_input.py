@@ -96,9 +96,6 @@ DAMAGE: dict[str, tuple[Callable[[GeneratedVault], bytes], str]] = {
     "duplicate record": (lambda vault: pack_archive(vault.members(state=framed("a", "a"))), "ascending order"),
     "partial record": (lambda vault: pack_archive(vault.members(state=framed("abc")[:-1])), "record is truncated"),
     "newer archive": (lambda vault: pack_archive(vault.members(version=2)), "format version 2"),
-    "newer record": (with_record(lambda value: value[:4] + b"\3" + value[5:]), "unknown format version 3"),
-    "unknown key": (with_record(lambda value: b"\0\0\0\7" + value[4:]), "not in the keyring"),
-    "altered record": (with_record(lambda value: value[:-1] + bytes([value[-1] ^ 1])), "does not decrypt"),
     "seal wrapping": (with_record(lambda value: encode_message({1: value, 4: 1}) + b"s"), "Enterprise seal wrapping"),
     "seal-wrapped keyring": (with_stored("core/keyring", encode_message({1: bytes(80)}) + b"s"), "seal wrapping"),
     "namespace with a seal": (with_stored("namespaces/5e1f/core/keyring", bytes(80)), "its own seal"),
@@ -113,6 +110,22 @@ DAMAGE: dict[str, tuple[Callable[[GeneratedVault], bytes], str]] = {
     "huge metadata": (with_a_huge_header, "expands to 2,097,152 bytes, and the limit is 1,048,576"),
     "huge record": (lambda vault: pack_archive(vault.members(state=encode_varint(1 << 40))), "the limit is"),
 }
+
+
+RECORD_DAMAGE = {
+    "newer record": (with_record(lambda value: value[:4] + b"\3" + value[5:]), "unknown format version 3"),
+    "unknown key": (with_record(lambda value: b"\0\0\0\7" + value[4:]), "not in the keyring"),
+    "altered record": (with_record(lambda value: value[:-1] + bytes([value[-1] ^ 1])), "does not decrypt"),
+}
+
+
+@pytest.mark.parametrize("damage", RECORD_DAMAGE)
+def test_a_record_that_does_not_decrypt_is_reported(vault: GeneratedVault, tmp_path: Path, damage: str) -> None:
+    create, message = RECORD_DAMAGE[damage]
+    ended = dry_run(tmp_path, create(vault), vault.unseal_key)
+    assert ended.code == 3
+    assert message in ended.out
+    assert not any(secret in ended.out + ended.err for secret in (PASSWORD, vault.unseal_key))
 
 
 @pytest.mark.parametrize("damage", DAMAGE)

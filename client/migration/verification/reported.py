@@ -1,0 +1,65 @@
+"""Decides whether a finding of the import explains a difference, such as a missing role that the import left out."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+
+from holdfast.client.migration.snapshot.report import Finding
+
+_DETAIL = re.compile(r"(.*) \((accessor \S+|version \d+( and older)?|the [\d,]+ oldest versions)\)", re.DOTALL)
+_WHOLE_MOUNT = ("auth method", "identity store", "lease")
+"""The kinds whose finding covers the contents of a mount if it has the mount's name."""
+
+_CHANGED = {
+    "disabled entity": ("entity", {"disabled", "aliases"}),
+    "entity policy": ("entity", {"policies"}),
+    "group policy": ("group", {"policies"}),
+    "policy": ("policy", {"policy"}),
+}
+"""The findings about objects that are imported in a changed form: the object's noun, and the changed properties."""
+
+_ANY_VERSION = "version"
+
+
+class ReportedObjects:
+    """The objects that an import left out or withheld, by the last word of their kind and by their name."""
+
+    def __init__(self, findings: Iterable[Finding] = ()) -> None:
+        self._missing: set[tuple[str, str]] = set()
+        self._changed: dict[tuple[str, str], set[str]] = defaultdict(set)
+        self._mounts: set[str] = set()
+        for finding in findings:
+            self._add(finding.kind, finding.name)
+
+    def _add(self, kind: str, name: str) -> None:
+        detail = _DETAIL.fullmatch(name)
+        if kind in _WHOLE_MOUNT and name.endswith("/"):
+            self._mounts.add(name)
+        elif kind in _CHANGED:
+            noun, properties = _CHANGED[kind]
+            self._changed[noun, name] |= properties
+        elif detail and detail[2].startswith("accessor"):
+            self._missing.add((_noun(kind), detail[2].removeprefix("accessor ")))
+        elif detail and kind.startswith("kv "):
+            self._changed["secret", detail[1]].add(detail[2] if kind == "kv version" else _ANY_VERSION)
+        else:
+            self._missing.add((_noun(kind), name))
+
+    def explains_absence(self, kind: str, names: Collection[str]) -> bool:
+        """Return whether the import reported that it lacks an object. names: what the report may call the object."""
+        nouns = (_noun(kind), "mapping") if _noun(kind) in ("user", "group") else (_noun(kind),)
+        if any((noun, name) in self._missing for noun in nouns for name in names):
+            return True
+        return kind != "mount" and any(name.startswith(mount) for mount in self._mounts for name in names)
+
+    def explains_change(self, kind: str, name: str, properties: Iterable[str]) -> bool:
+        """Return whether the import reported that it changed all these properties of an object."""
+        changed = self._changed.get((kind, name), ())
+        return all(item in changed or item.partition(" ")[0] in changed for item in properties)
+
+
+def _noun(kind: str) -> str:
+    """Return the part of a kind on which the report and the verification agree, such as "role" or "static role"."""
+    return next((noun for noun in ("static role", "password policy") if kind.endswith(noun)), kind.rpartition(" ")[2])
