@@ -21,7 +21,7 @@ from holdfast.server.vault_config.reader import Block
 DEFAULT_DATA_DIR = "/var/lib/holdfast"
 _CLUSTER_PORT = 8201
 _SECRET_VARIABLE = "HOLDFAST_CLUSTER_SECRET_FILE"  # noqa: S105
-_MIGRATE = "copy the secrets with `holdfast migrate vault`"
+_MIGRATE = "import a snapshot of Vault with `holdfast migrate vault-snapshot`"
 
 
 class _Peer(NamedTuple):

@@ -9,7 +9,7 @@ from typing import Any
 import cramjam
 
 from holdfast.client.migration.snapshot.barrier import OUTSIDE_BARRIER, Barrier
-from holdfast.client.migration.snapshot.errors import MalformedRecord
+from holdfast.client.migration.snapshot.errors import DECODING_ERRORS, MalformedRecord
 from holdfast.client.migration.snapshot.protobuf import Message
 from holdfast.common import json_codec
 
@@ -83,6 +83,13 @@ class Records:
     def optional_json(self, name: str) -> Any:
         """Return a JSON record, or None if the record does not exist."""
         return self.json(name) if name in self else None
+
+    def peek_field(self, name: str, field: str) -> Any:
+        """Return a field of a JSON record without claiming it, or None if either is missing or cannot be read."""
+        try:
+            return self.peek.json(name)[field]
+        except DECODING_ERRORS:
+            return None
 
     def message(self, name: str) -> Message:
         """Return an uncompressed protobuf record. For an identity bucket, use `Message(decompress(read(name)))`."""

@@ -16,6 +16,7 @@ _CHANGED = {
     "disabled entity": ("entity", {"disabled", "aliases"}),
     "entity policy": ("entity", {"policies"}),
     "group policy": ("group", {"policies"}),
+    "kv configuration": ("kv configuration", {"max_versions", "cas_required"}),
     "policy": ("policy", {"policy"}),
 }
 """The findings about objects that are imported in a changed form: the object's noun, and the changed properties."""
@@ -37,6 +38,8 @@ class ReportedObjects:
         detail = _DETAIL.fullmatch(name)
         if kind in _WHOLE_MOUNT and name.endswith("/"):
             self._mounts.add(name)
+        elif kind == "kv secret" and name.endswith("/*"):
+            self._mounts.add(name.removesuffix("*"))
         elif kind in _CHANGED:
             noun, properties = _CHANGED[kind]
             self._changed[noun, name] |= properties

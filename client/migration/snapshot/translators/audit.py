@@ -29,10 +29,12 @@ def translate(scope: Scope) -> Iterator[Step]:
     devices = scope.namespace.find_mounts("audit")
     salted = [device for device in devices if "salt" in device.records]
     for device in salted:
-        salt = device.records.read("salt").decode()
         if device is salted[0]:
-            yield scope.step("audit salt", device.path, "sys/import/audit/salt", {"salt": salt}, counted=False)
+            with scope.translating("audit salt", device.path):
+                data: dict[str, object] = {"salt": device.records.read("salt").decode()}
+                yield scope.step("audit salt", device.path, "sys/import/audit/salt", data, counted=False)
         else:
+            device.records.ignore("salt")
             yield scope.step("audit salt", device.path, "sys/import/dry-run/salt", {"salt": salt}, counted=False)
             scope.note(_KIND, device.path, f"its hashes change, because all devices use the salt of {salted[0].path}")
     for device in devices:
@@ -45,9 +47,10 @@ def translate(scope: Scope) -> Iterator[Step]:
         yield scope.step(_KIND, device.path, path, {**data, "options": _to_options(scope, device)}, restriction=True)
     if devices:
         yield scope.step("audit devices", "", "sys/import/audit/check", required=True, counted=False)
-    for name, settings in (scope.records.optional_json(_HEADERS) or {}).items():
-        path, hashing = f"sys/config/auditing/request-headers/{name}", {"hmac": bool(settings.get("hmac"))}
-        yield scope.step("audited header", name, path, hashing, restriction=True)
+    with scope.translating("audited header", "", restriction=True):
+        for name, settings in (scope.records.optional_json(_HEADERS) or {}).items():
+            path, hashing = f"sys/config/auditing/request-headers/{name}", {"hmac": bool(settings.get("hmac"))}
+            yield scope.step("audited header", name, path, hashing, restriction=True)
 
 
 def _to_options(scope: Scope, device: Mount) -> dict[str, str]:

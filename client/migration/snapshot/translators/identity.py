@@ -98,7 +98,7 @@ def _policy_texts(scope: Scope) -> str:
     texts = []
     for name in records.names():
         with suppress(*DECODING_ERRORS):  # such a policy denies every request
-            texts.append(records.json(name).get("Raw") or "")
+            texts.append(str(records.json(name).get("Raw") or ""))
     return "\n".join(texts)
 
 

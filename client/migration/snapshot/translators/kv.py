@@ -26,7 +26,7 @@ VERSIONS_MAX = 10_000
 """The most versions that Holdfast retains of one secret."""
 
 _VERSIONS_PER_REQUEST = 1000
-_KIND = "kv secret"
+_KIND, _CONFIG = "kv secret", "kv configuration"
 _IMPORT_PATH = "import-snapshot"
 _ACTOR_FIELDS = ("actor", "operation", "entity_id", "client_id")
 
@@ -78,16 +78,19 @@ class _VersionedMount:
         self._scope = scope
         self._prefix = f"{scope.mount.entry['backend_aware_uuid']}/"
         self._records = scope.records.under(self._prefix)
-        self._salt = self._records.read("salt") if "salt" in self._records else b""
-        config = self._records.message("config") if "config" in self._records else Message(b"")
-        self._defaults = _Settings.read(config, 1)
+        self._salt = b""
+        self._defaults = _Settings(0, False, 0)
         self._large: list[str] = []
         """The metadata records of the secrets whose versions do not fit into one batch."""
 
     def translate(self) -> Iterator[Step]:
         scope, records = self._scope, self._records
-        if "config" in records:
-            yield scope.step("kv configuration", "config", "config", self._convert_settings("config", self._defaults))
+        yield from self._translate_config()
+        with scope.translating(_KIND, "*"):  # without the salt, no version's data can be found
+            self._salt = records.read("salt") if "salt" in records else b""
+        if scope.has_failed(_KIND, "*"):
+            scope.records.claim_all()
+            return
         yield from scope.batches(_KIND, _IMPORT_PATH, "secrets", self._read_small_secrets())
         for name in self._large:
             yield from self._translate_large_secret(name)
@@ -98,10 +101,26 @@ class _VersionedMount:
             scope.leave_out(_KIND, "*", reason)
             scope.records.claim_all()
 
+    def _translate_config(self) -> Iterator[Step]:
+        scope = self._scope
+        if "config" not in self._records:
+            return
+        try:
+            self._defaults = _Settings.read(self._records.message("config"), 1)
+        except MalformedRecord as error:
+            reason = f"{error}, so writes need check-and-set and retain every version until you write the configuration"
+            scope.withhold(_CONFIG, "config", reason)
+            self._defaults = _Settings(VERSIONS_MAX, True, 0)
+        yield scope.step(_CONFIG, "config", "config", self._convert_settings("config", self._defaults))
+
     def _read_small_secrets(self) -> Iterator[tuple[str, dict[str, Any]]]:
         for name in self._records.names("metadata/"):
-            metadata = self._records.message(f"metadata/{name}")
-            path = metadata.string(1)
+            try:
+                metadata = self._records.message(f"metadata/{name}")
+                path = metadata.string(1)
+            except MalformedRecord as error:
+                self._scope.leave_out(_KIND, f"(the encrypted name {name})", str(error))
+                continue
             with self._scope.translating(_KIND, path):
                 versions = self._list_versions(path, metadata)
                 size = sum(self._records.size(version.data_name) for version in versions)
@@ -165,9 +184,11 @@ class _VersionedMount:
             deleted_by=_read_actor(metadata, 5),
         )
         if not metadata.flag(3):
-            if data_name in self._records:
+            try:
                 return entry | {"data": _parse_data(self._records.message(data_name).blob(1))}
-            reason = "the snapshot has no data for this version, so it is imported as destroyed"
+            except MalformedRecord as error:
+                problem = str(error) if data_name in self._records else "the snapshot has no data for this version"
+            reason = f"{problem}, so it is imported as destroyed"
             self._scope.leave_out("kv version", f"{path} (version {number})", reason)
         return entry | {"destroyed": True}
 

@@ -19,11 +19,11 @@ _NEW_ISSUER = "the issuer defaulted to Vault's api_addr: write that address as i
 
 def translate(scope: Scope) -> Iterator[Step]:
     """Yield the OIDC objects, each kind after those that it refers to."""
-    issuer = (scope.records.optional_json(_CONFIG) or {}).get("issuer")
-    if issuer:
-        yield scope.step("OIDC issuer", "oidc/config", "oidc/config", {"issuer": issuer})
-    elif any(scope.records.names("oidc_tokens/roles/")):
-        scope.note("OIDC issuer", "oidc/config", _NEW_ISSUER)
+    with scope.translating("OIDC issuer", "oidc/config"):
+        if issuer := (scope.records.optional_json(_CONFIG) or {}).get("issuer"):
+            yield scope.step("OIDC issuer", "oidc/config", "oidc/config", {"issuer": issuer})
+        elif any(scope.records.names("oidc_tokens/roles/")):
+            scope.note("OIDC issuer", "oidc/config", _NEW_ISSUER)
     yield from _translate(scope, "key", "oidc_tokens/named_keys/", "import/oidc/key/", partial(_key, scope))
     yield from _translate(scope, "role", "oidc_tokens/roles/", "oidc/role/", lambda role: role.seconds(ttl="token_ttl"))
     yield from _translate(scope, "scope", "oidc_provider/scope/", "oidc/scope/")

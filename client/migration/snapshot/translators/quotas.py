@@ -21,17 +21,18 @@ def translate(scope: Scope) -> Iterator[Step]:
     """Yield the steps for the quotas. Vault and OpenBao store those of all namespaces in the root namespace."""
     records = scope.records.under("sys/quotas/")
     records.ignore("default_rate_limit_exempt_paths_toggle")
-    if (stored := records.optional_json("config")) is not None:
-        config = scope.fields(stored, "sys/quotas/config")
-        config.convert(_to_paths, "rate_limit_exempt_paths", "absolute_rate_limit_exempt_paths")
+    if "config" in records:
         with scope.translating("quota configuration", ""):
+            config = scope.fields("sys/quotas/config", "sys/quotas/config")
+            config.convert(_to_paths, "rate_limit_exempt_paths", "absolute_rate_limit_exempt_paths")
             yield scope.step("quota configuration", "", "sys/quotas/config", config.finish(), counted=False)
     for quota_type in ("rate-limit", "lease-count"):
         kind = f"{quota_type} quota"
-        stored_quotas = {name: records.json(f"{quota_type}/{name}") for name in records.names(f"{quota_type}/")}
+        stored_quotas: dict[str, Quota] = {name: {} for name in records.names(f"{quota_type}/")}
         quotas = {}
-        for name, stored in stored_quotas.items():
+        for name in stored_quotas:
             with scope.translating(kind, name, restriction=True):
+                stored = stored_quotas[name] = dict(records.json(f"{quota_type}/{name}"))
                 quotas[name] = _to_parameters(scope.fields(stored, f"sys/quotas/{quota_type}/*"), stored)
         for name, quota in quotas.items():
             yield scope.step(kind, name, f"sys/quotas/{quota_type}/{name}", quota, restriction=True)

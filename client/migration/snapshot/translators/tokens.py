@@ -12,7 +12,12 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from holdfast.client.migration.snapshot.errors import Unsupported
+from holdfast.client.migration.snapshot.errors import (
+    DECODING_ERRORS,
+    MalformedRecord,
+    Unsupported,
+    describe_decoding_error,
+)
 from holdfast.client.migration.snapshot.fields import Fields, to_seconds
 from holdfast.client.migration.snapshot.records import Records, parse_json
 from holdfast.client.migration.snapshot.scope import Scope, Step
@@ -55,8 +60,9 @@ def translate(scope: Scope) -> Iterator[Step]:
     if scope.namespace.id == "root":
         scope.note("batch token", "auth/token/", "Vault does not store batch tokens: their clients must log in again")
     if _MAC_KEY in scope.records:
-        key = base64.b64encode(scope.records.read(_MAC_KEY)).decode()
-        yield scope.step("token key", "auth/token/", "auth/token/import/key", {"key": key}, counted=False)
+        with scope.translating("token key", "auth/token/"):
+            key = base64.b64encode(scope.records.read(_MAC_KEY)).decode()
+            yield scope.step("token key", "auth/token/", "auth/token/import/key", {"key": key}, counted=False)
     yield from _Tokens(scope).translate()
     scope.records.ignore("sys/token/salt", "sys/token/accessor/", "sys/token/parent/")
 
@@ -101,7 +107,8 @@ class _Tokens:
     def _orphans(self) -> _Items:
         """Yield the valid tokens without a parent, and record a summary of every token that may be valid."""
         for record in self._records.names():
-            stored = self._records.json(record)
+            if (stored := self._read(record)) is None:
+                continue
             name = f"{stored.get('path')} (accessor {stored.get('accessor')})"
             with self._scope.translating(_TOKEN, name):
                 if (item := self._convert(record, stored)) is None:
@@ -112,8 +119,25 @@ class _Tokens:
                 if not token.parent:
                     self._imported[item["id"]] = token.expires
                     yield name, item
-            if stored.get("id") not in self._valid:
-                self._withheld.add(stored.get("id"))
+            if stored["id"] not in self._valid:
+                self._withheld.add(stored["id"])
+
+    def _read(self, record: str) -> Mapping[str, Any] | None:
+        """Return a token's record. If it is unusable, report the token and return None."""
+        try:
+            stored: Mapping[str, Any] = self._records.json(record)
+            if not isinstance(stored["id"], str) or not isinstance(stored.get("parent") or "", str):
+                raise MalformedRecord("the token's ID or parent is not a string")
+        except DECODING_ERRORS as error:
+            lease = _LEASES + self._leases.get(record, "")
+            auth = self._scope.records.peek_field(lease, "auth")
+            accessor = auth.get("accessor") if isinstance(auth, dict) else None
+            name = f"{self._scope.records.peek_field(lease, 'path') or record} (accessor {accessor or 'unknown'})"
+            self._scope.leave_out(_TOKEN, name, describe_decoding_error(error))
+            # So that its children are reported, and its leases are not revoked.
+            self._withheld.add(str(self._scope.records.peek_field(lease, "client_token")))
+            return None
+        return stored
 
     def _children(self) -> _Items:
         """Yield the tokens whose ancestors are all valid."""
@@ -213,8 +237,10 @@ class _Tokens:
         token = self._valid[token_id]
         for mount in self._cubbyhole_mounts if token.cubbyhole else ():
             for path in mount.records.names(f"{token.cubbyhole}/"):
-                data = mount.records.json(f"{token.cubbyhole}/{path}")
-                yield f"cubbyhole/{path} of {token.name}", {"token": token_id, "path": path, "data": data}
+                name = f"cubbyhole/{path} of {token.name}"
+                with self._scope.translating("cubbyhole secret", name):
+                    data = mount.records.json(f"{token.cubbyhole}/{path}")
+                    yield name, {"token": token_id, "path": path, "data": data}
 
 
 def _find_leases(leases: Records) -> Iterator[tuple[str, str]]:

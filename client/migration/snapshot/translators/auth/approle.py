@@ -43,11 +43,10 @@ def _role(fields: Fields) -> dict[str, Any]:
 
 def _secret_ids(scope: Scope, role: str, records: Records) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield the role's secret IDs that Vault would accept: it rejects one that has expired or lacks its accessor."""
-    salt = scope.records.read("salt")
     for digest in records.names():
-        stored = records.json(digest)
-        name = f"{role} (accessor {stored.get('secret_id_accessor')})"
+        name = f"{role} (accessor {records.peek_field(digest, 'secret_id_accessor') or 'unknown'})"
         with scope.translating(_SECRET_ID, name):
+            stored, salt = records.json(digest), scope.records.read("salt")
             fields = Fields(stored).convert(unix_time, "creation_time", "last_updated_time", "expiration_time")
             fields.copy("metadata", "cidr_list", accessor="secret_id_accessor", token_bound_cidrs="token_cidr_list")  # noqa: S106
             uses = min(filter(None, (fields.take("secret_id_num_uses"), fields.take("SecretIDNumUses"))), default=0)

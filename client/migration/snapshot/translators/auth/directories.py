@@ -37,7 +37,7 @@ def translate_kerberos(scope: Scope) -> Iterator[Step]:
     if "config/ldap" in scope.records:
         yield from translate_config(scope)
     elif "config" in scope.records:
-        scope.records.read("config")
+        scope.records.ignore("config")
         scope.withhold(CONFIG, "config", "without config/ldap, Vault rejects every login, but Holdfast would not")
 
 
@@ -58,8 +58,7 @@ def translate_github(scope: Scope) -> Iterator[Step]:
 
 def _translate_ldap_mappings(scope: Scope, record: str, paths: Mapping[str, str]) -> Iterator[Step]:
     """Yield the mappings under each storage prefix. record: the LDAP configuration."""
-    stored = scope.records.peek.optional_json(record)
-    case_sensitive = stored is not None and stored.get("CaseSensitiveNames") is not False
+    case_sensitive = record in scope.records and scope.records.peek_field(record, "CaseSensitiveNames") is not False
     if case_sensitive:  # it must apply to the mappings, and without a URL nobody can log in yet
         with prerequisite(scope, _MAPPING, "case_sensitive_names"):
             data = {"case_sensitive_names": True, "url": "", "binddn": ""}

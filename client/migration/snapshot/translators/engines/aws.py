@@ -23,7 +23,7 @@ _NO_ROOT = "config/root was not imported, and without it Holdfast would use the 
 def translate(scope: Scope) -> Iterator[Step]:
     """Yield the steps for an AWS mount."""
     yield from translate_config(scope, _CONFIG, _ROOT, _ROOT, partial(_convert_root, scope), restriction=True)
-    if not scope.has_failed(_CONFIG, _ROOT) and not (scope.records.optional_json(_ROOT) or {}).get("access_key"):
+    if not scope.has_failed(_CONFIG, _ROOT) and not scope.records.peek_field(_ROOT, "access_key"):
         scope.note(_CONFIG, _ROOT, "there is no access key: give the Holdfast nodes the IAM role that Vault's have")
     yield from translate_config(scope, _CONFIG, "config/lease", "config/lease", restriction=True)
     yield from translate_roles(scope, "aws role", "role", "roles", partial(_convert_role, scope))

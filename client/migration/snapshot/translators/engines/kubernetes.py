@@ -15,7 +15,7 @@ _CONFIG = "kubernetes configuration"
 def translate(scope: Scope) -> Iterator[Step]:
     """Yield the steps for a Kubernetes mount."""
     yield from translate_config(scope, _CONFIG, "config", "config")
-    if "config" in scope.records and not (scope.records.optional_json("config") or {}).get("service_account_jwt"):
+    if "config" in scope.records and not scope.records.peek_field("config", "service_account_jwt"):
         scope.note(_CONFIG, "config", "there is no token: give the Holdfast pods the Kubernetes role that Vault's have")
     yield from translate_roles(scope, "kubernetes role", "roles", "roles", _convert_role)
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from functools import cache, partial
 from typing import Any
 
+from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
 from holdfast.client.migration.snapshot.fields import format_time, to_seconds
-from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.snapshot.scope import Scope, Step
 from holdfast.client.migration.snapshot.translators.engines import (
     aws,
@@ -55,9 +56,9 @@ def _read_leases(scope: Scope) -> Iterator[tuple[str, dict[str, Any]]]:
         left_out = 0
         for name in records.names():
             with scope.translating(_KIND, mount.path + name):
-                if not records.peek.json(name).get("secret"):  # the lease of a wrapping token
-                    continue
                 lease = records.json(name)
+                if not lease.get("secret"):  # the lease of a wrapping token
+                    continue
                 if convert is None:
                     left_out += 1
                     continue
@@ -97,13 +98,8 @@ def _find_batch_parents(scope: Scope) -> Mapping[str, str]:
     for namespace in scope.namespaces:
         records = namespace.records.peek
         for name in records.names(_TOKEN_INDEX):
-            lease_id = records.read(_TOKEN_INDEX + name).decode()
-            if _is_batch_lease(scope.records.peek, lease_id):
-                parent = records.optional_json(f"sys/token/id/{name.partition('/')[0]}")
-                if parent is not None:
-                    parents[lease_id] = parent["id"]
+            with suppress(*DECODING_ERRORS):  # the lease then has no owner, and cannot be extended
+                lease_id = records.read(_TOKEN_INDEX + name).decode()
+                if scope.records.peek_field(_LEASES + lease_id, "token_type") == _BATCH_TOKEN:
+                    parents[lease_id] = records.json(f"sys/token/id/{name.partition('/')[0]}")["id"]
     return parents
-
-
-def _is_batch_lease(records: Records, lease_id: str) -> bool:
-    return bool((records.optional_json(_LEASES + lease_id) or {}).get("token_type") == _BATCH_TOKEN)

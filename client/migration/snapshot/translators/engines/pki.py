@@ -129,7 +129,8 @@ def _translate_crl_config(scope: Scope) -> Iterator[Step]:
 
 def _read_certificates(scope: Scope) -> Iterator[tuple[str, dict[str, Any]]]:
     for serial in scope.records.names("certs/"):
-        yield serial, {"certificate": base64.b64encode(scope.records.read(f"certs/{serial}")).decode()}
+        with scope.translating("pki certificate", serial):
+            yield serial, {"certificate": base64.b64encode(scope.records.read(f"certs/{serial}")).decode()}
 
 
 def _read_revocations(scope: Scope) -> Iterator[tuple[str, dict[str, Any]]]:

@@ -43,8 +43,9 @@ def _read_certificates(scope: Scope, account_ids: list[str]) -> Iterator[tuple[s
     for account_id in account_ids:
         for serial in scope.records.names(f"acme/accounts/{account_id}/certs/"):
             if f"certs/{serial}" in scope.records:
-                certificate = base64.b64encode(scope.records.read(f"certs/{serial}")).decode()
-                yield serial, {"certificate": certificate, "account": account_id}
+                with scope.translating("acme certificate", serial):
+                    certificate = base64.b64encode(scope.records.read(f"certs/{serial}")).decode()
+                    yield serial, {"certificate": certificate, "account": account_id}
 
 
 def _convert_config(config: Fields) -> dict[str, Any]:

@@ -17,18 +17,22 @@ _CA, _ROLE = "ssh CA", "ssh role"
 _NOT_BEFORE_SINCE_VERSION, _NOT_BEFORE_S = 3, 30
 """The first role version that stores not_before_duration, and the value that earlier versions use."""
 
+_SIGNER_SINCE_VERSION = 2
+"""The first role version in which an empty algorithm_signer does not mean SHA-1."""
+
 
 def translate(scope: Scope) -> Iterator[Step]:
     """Yield the steps for an SSH mount."""
     scope.records.ignore("config/ca_public_key", "public_key", "config/migrationLog", "salt", "otp/")
     default_issuer: tuple[str, ...] = ()
+    public_key = ""
     with scope.translating(_CA, "config/ca"):
         private_key, default_issuer = _read_ca(scope)
         if private_key:
-            yield scope.step(
-                _CA, "config/ca", "import/ca", {"private_key": private_key, "public_key": _read_public_key(scope)}
-            )
-    yield from translate_roles(scope, _ROLE, "roles", "roles", partial(_convert_role, default_issuer))
+            public_key = _read_public_key(scope)
+            yield scope.step(_CA, "config/ca", "import/ca", {"private_key": private_key, "public_key": public_key})
+    convert = partial(_convert_role, default_issuer, has_rsa_ca=public_key.startswith("ssh-rsa "))
+    yield from translate_roles(scope, _ROLE, "roles", "roles", convert)
     with scope.translating("ssh configuration", "config/zeroaddress"):
         names = (scope.records.optional_json("config/zeroaddress") or {}).get("roles") or ()
         if roles := [name for name in names if f"roles/{name}" in scope.records and not scope.has_failed(_ROLE, name)]:
@@ -62,7 +66,8 @@ def _read_public_key(scope: Scope) -> str:
     return records.read("public_key").decode(errors="replace") if "public_key" in records else ""
 
 
-def _convert_role(default_issuer: tuple[str, ...], role: Fields) -> dict[str, Any]:
+def _convert_role(default_issuer: tuple[str, ...], role: Fields, *, has_rsa_ca: bool) -> dict[str, Any]:
+    """Return a role's parameters, upgraded as Vault upgrades an old role when it first reads it."""
     if role.take("key_type") not in ("ca", "otp"):
         raise Unsupported("dynamic SSH keys are not supported: use a role with key_type ca or otp")
     if role.take("issuer_ref", "") not in ("", "default", *default_issuer):
@@ -72,6 +77,9 @@ def _convert_role(default_issuer: tuple[str, ...], role: Fields) -> dict[str, An
     not_before_s = to_seconds(role.take("not_before_duration", 0))
     if role.take("role_version", 0) < _NOT_BEFORE_SINCE_VERSION:
         not_before_s = _NOT_BEFORE_S
+    is_before_signers = role.take("role_version", 0) < _SIGNER_SINCE_VERSION and role.take("key_type") == "ca"
+    if is_before_signers and has_rsa_ca and not role.take("algorithm_signer"):
+        role.ignore("algorithm_signer").parameters["algorithm_signer"] = "ssh-rsa"
     return {**role.finish(), "allowed_user_key_lengths": lengths, "not_before_duration": not_before_s}
 
 
