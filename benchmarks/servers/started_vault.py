@@ -106,6 +106,7 @@ class StartedVault(VaultHttp):
         first = self.cluster.nodes[0]
         keys = self._done(first, "sys/init", {"secret_shares": 1, "secret_threshold": 1})
         self._share = {"key": keys["keys"][0]}
+        self.unseal_key = bytes.fromhex(keys["keys"][0])
         self._done(first, "sys/unseal", self._share)
         self._done(first, "sys/mounts", token=keys["root_token"])  # waits until the first node is active
         return str(keys["root_token"])

@@ -24,14 +24,14 @@ class GeneratedVault(SnapshotWriter):
     def __init__(self) -> None:
         super().__init__()
         self._now = datetime.now(UTC)
-        self._salt = str(uuid.uuid4()).encode()
+        self._salt = self._kv_salt = str(uuid.uuid4()).encode()
         self._tables: dict[str, list[dict[str, Any]]] = {"mounts": [], "auth": []}
         self.mount("token/", "token", table="auth")
         for path, mount_type in (("sys/", "system"), ("identity/", "identity"), ("cubbyhole/", "cubbyhole")):
             self.mount(path, mount_type)
         entry = self.mount("secret/", "kv", options={"version": "2"})
         self.kv_prefix = f"logical/{entry['uuid']}/{entry['backend_aware_uuid']}/"
-        self.put(f"{self.kv_prefix}salt", self._salt)
+        self.put(f"{self.kv_prefix}salt", self._kv_salt)
         for name, path in (("app", "secret/data/*"), ("default", "auth/token/lookup-self")):
             self.put(f"sys/policy/{name}", {"Version": 2, "Raw": f'path "{path}" {{ capabilities = ["read"] }}'})
 
@@ -66,15 +66,17 @@ class GeneratedVault(SnapshotWriter):
         time = encode_message({1: int(self._now.timestamp()), 2: self._now.microsecond * 1000})
         names, entries = [], []
         for number, data in enumerate(versions, 1):
-            digest = hashlib.sha256(self._salt + f"{path}|{number}".encode()).hexdigest()
+            digest = hashlib.sha256(self._kv_salt + f"{path}|{number}".encode()).hexdigest()
             names.append(f"{self.kv_prefix}versions/{digest[:3]}/{digest[3:]}")
             self.put(names[-1], encode_message({1: data if isinstance(data, bytes) else json.dumps(data), 2: time}))
             entries.append(encode_message({1: number, 2: encode_message({1: time, 4: _AUTHOR})}))
-        # Vault encrypts each segment of the path, which makes it about 60 characters longer.
-        name = "/".join(hashlib.sha256(segment.encode()).hexdigest() for segment in path.split("/"))
         fields = {1: path, 2: entries, 3: len(versions), 5: time, 6: time, 11: _AUTHOR, **(metadata or {})}
-        self.put(f"{self.kv_prefix}metadata/{name}", encode_message(fields))
+        self.put(f"{self.kv_prefix}metadata/{self._encrypt_name(path)}", encode_message(fields))
         return names
+
+    def _encrypt_name(self, path: str) -> str:
+        """Return a stand-in for Vault's encryption of each segment, which makes it about 60 characters longer."""
+        return "/".join(hashlib.sha256(segment.encode()).hexdigest() for segment in path.split("/"))
 
     def add_token(self) -> str:
         """Store an orphan service token with the policy `app`, with its accessor and its lease. Return the token."""

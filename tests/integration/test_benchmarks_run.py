@@ -90,6 +90,14 @@ def test_a_snapshot_import_is_measured_and_its_result_is_checked() -> None:
     assert all(result[name] > 0 for name in ("seconds", "command_cpu_s", "command_peak_mib", "nodes_cpu_s"))
 
 
+@pytest.mark.exhaustive
+@pytest.mark.requires("vault")
+def test_the_verification_of_a_snapshot_import_is_measured() -> None:
+    options = ("--secrets=1500", "--tokens=1200", "--nodes=1", "--verify", "--format=json")  # two pages of each
+    verification = json.loads(bench("vault-snapshot", *options))["verification"]
+    assert all(verification[name] > 0 for name in ("seconds", "command_cpu_s", "nodes_cpu_s", "vault_cpu_s"))
+
+
 def test_reads_are_measured_in_a_storm_of_logins() -> None:
     few = ["--rounds=1", "--seconds=1", "--warm-up=0.1", "--nodes=1"]
     table = bench("run", "calm", "login-storm", *few)

@@ -62,7 +62,7 @@ class Barrier:
         envelope = self._read_required(_KEYRING)
         try:
             keyring = json.loads(_decrypt(_KEYRING, envelope, {int.from_bytes(envelope[:4]): root_key}))
-            self._keys = {int(key["Term"]): AESGCM(base64.b64decode(key["Value"])) for key in keyring["Keys"]}
+            self.keys = {int(key["Term"]): AESGCM(base64.b64decode(key["Value"])) for key in keyring["Keys"]}
             self.rotation_config: Mapping[str, Any] = dict(keyring.get("RotationConfig") or {})
         except DECODING_ERRORS:
             if _is_seal_wrapped(envelope):
@@ -75,7 +75,7 @@ class Barrier:
 
     def decrypt_value(self, name: str, envelope: bytes) -> bytes:
         """Return the plaintext of a stored value. Raises MalformedRecord."""
-        return _decrypt(name, envelope, self._keys)
+        return _decrypt(name, envelope, self.keys)
 
     def verify(self, progress: Callable[[int, int], None]) -> None:
         """Raise SnapshotError if another key than the keyring's protects some of the records."""
