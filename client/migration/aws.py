@@ -6,18 +6,19 @@ import base64
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from datetime import UTC, datetime
-from functools import partial
+from functools import cache, partial
 from typing import Any
 
 from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError, NoRegionError
 
 from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.cloud import CloudSelection, settings
+from holdfast.client.migration.fidelity import CURRENT
 from holdfast.client.migration.model import Inventory, Item, LeftOut, Secret, Version
 from holdfast.common.tls import describe_failure
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
 
-CURRENT, PENDING = "AWSCURRENT", "AWSPENDING"
+PENDING = "AWSPENDING"
 
 NOTE = "aws:"
 """The prefix of the metadata keys that the migration adds. AWS reserves it, so no tag can collide."""
@@ -48,42 +49,57 @@ class AwsSource:
     def read(self, item: Item) -> Secret:
         description = self._known[item.source]
         with _translate_errors():
-            versions = sorted(
-                self._versions(description["ARN"]), key=lambda entry: (CURRENT in _stages(entry), entry["CreatedDate"])
-            )
-        stages = " ".join(f"{number}={stage}" for number, entry in enumerate(versions, 1) for stage in _stages(entry))
+            listed = list(self._versions(description["ARN"]))
+        finished = (entry for entry in listed if _stages(entry) != [PENDING])
+        versions = sorted(finished, key=lambda entry: (CURRENT in _stages(entry), entry["CreatedDate"]))
+        stages = {stage: number for number, entry in enumerate(versions, 1) for stage in _stages(entry)}
         notes: dict[str, str | None] = {tag["Key"]: tag.get("Value") for tag in description.get("Tags") or ()}
         if description.get("Description"):
             notes[f"{NOTE}description"] = description["Description"]
-        notes[f"{NOTE}stages"] = stages
+        notes[f"{NOTE}stages"] = " ".join(f"{number}={stage}" for stage, number in stages.items())
+        changes = []
+        if not self._names.keep_names and (name := self._names.relative_path(item.source)) != item.source:
+            changes.append(f"its name is {name} (-keep-names preserves it)")
+        if len(versions) < len(listed):
+            changes.append(f"the {PENDING} version of an unfinished rotation is missing")
         return Secret(
-            [
-                Version(number, partial(self._data, description["ARN"], entry["VersionId"]), _utc(entry["CreatedDate"]))
-                for number, entry in enumerate(versions, 1)
-            ],
+            [self._to_version(description["ARN"], number, entry) for number, entry in enumerate(versions, 1)],
             settings(notes),
             _utc(description.get("CreatedDate")),
+            stages,
+            changes,
         )
 
     def _versions(self, arn: str) -> Iterator[Mapping[str, Any]]:
-        """Yield a secret's versions, except one that is only AWSPENDING, which belongs to an unfinished rotation."""
         more: dict[str, str] = {}
         while True:
             page = self._client.list_secret_version_ids(SecretId=arn, IncludeDeprecated=True, **more)
-            yield from (entry for entry in page["Versions"] if _stages(entry) != [PENDING])
+            yield from page["Versions"]
             if not page.get("NextToken"):
                 return
             more = {"NextToken": page["NextToken"]}
 
-    def _data(self, arn: str, version: str) -> dict[str, Any] | None:
+    def _to_version(self, arn: str, number: int, entry: Mapping[str, Any]) -> Version:
+        load_exact = cache(partial(self._read_value, arn, entry["VersionId"]))
+
+        def load() -> dict[str, Any] | None:
+            if (value := load_exact()) is None:
+                return None
+            if "binary" in value:
+                return {f"{self._names.text_field}_base64": value["binary"]}
+            return self._names.data(value["text"])
+
+        return Version(number, load, _utc(entry["CreatedDate"]), id=entry["VersionId"], load_exact=load_exact)
+
+    def _read_value(self, arn: str, version: str) -> dict[str, str] | None:
         with _translate_errors():
             try:
                 value = self._client.get_secret_value(SecretId=arn, VersionId=version)
             except self._client.exceptions.ResourceNotFoundException:
                 return None  # removed since the listing, or never had a value
         if "SecretBinary" in value:
-            return {f"{self._names.text_field}_base64": base64.b64encode(value["SecretBinary"]).decode()}
-        return self._names.data(value["SecretString"])
+            return {"binary": base64.b64encode(value["SecretBinary"]).decode()}
+        return {"text": value["SecretString"]}
 
 
 def _stages(version: Mapping[str, Any]) -> list[str]:

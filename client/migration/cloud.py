@@ -29,6 +29,8 @@ class CloudSelection:
     to: str = "secret"
     exclude: Sequence[str] = ()
     text_field: str = "value"
+    keep_names: bool = False
+    """Escape the segments that a path cannot have, as the AWS API does, instead of dropping empty ones."""
 
     def has(self, name: str) -> bool:
         """Return whether a secret is selected for migration."""
@@ -44,17 +46,23 @@ class CloudSelection:
     def items(self, names: Sequence[str]) -> tuple[list[Item], list[LeftOut]]:
         """Map names to target paths, and return the items and the names that collide.
 
-        Leading, trailing and repeated slashes are dropped, so different names can map to one path.
+        Without `keep_names`, leading, trailing and repeated slashes are dropped, so names can map to one path.
         """
         items: dict[str, Item] = {}
         left_out = []
         for name in sorted(names):
-            path = "/".join([self.to.strip("/"), *(segment for segment in name.split("/") if segment)])
+            path = f"{self.to.strip('/')}/{self.relative_path(name)}".removesuffix("/")
             if path in items:
                 left_out.append(LeftOut(name, f"{items[path].source} maps to the same target path: rename one of them"))
             else:
                 items[path] = Item(name, path)
         return list(items.values()), left_out
+
+    def relative_path(self, name: str) -> str:
+        """Return a secret's path below `to`."""
+        if self.keep_names:
+            return "/".join(f"%{segment}" if segment in ("", ".", "..") else segment for segment in name.split("/"))
+        return "/".join(filter(None, name.split("/")))
 
     def data(self, text: str) -> dict[str, Any]:
         """Convert a secret's value to data: a JSON object keeps its keys, and other text goes under `text_field`."""

@@ -27,6 +27,10 @@ class Version:
     created: datetime | None = None
     deletion: datetime | None = None
     destroyed: bool = False
+    id: str = ""
+    """The source's ID of the version, which the target's AWS API serves too."""
+    load_exact: Callable[[], Mapping[str, str] | None] | None = field(default=None, repr=False)
+    """Reads the source's string as `text`, or its bytes in base64 as `binary`. Returns None if the data is gone."""
 
 
 @dataclass(frozen=True)
@@ -46,6 +50,10 @@ class Secret:
     versions: Sequence[Version]
     settings: Settings = Settings()
     created: datetime | None = None
+    stages: Mapping[str, int] = field(default_factory=dict)
+    """The version number of each staging label, for a source that has them."""
+    changes: Sequence[str] = ()
+    """What the source's clients will find changed in the target, such as the name."""
 
 
 @dataclass(frozen=True)

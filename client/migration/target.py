@@ -9,9 +9,11 @@ import enum
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import cached_property
 from typing import Any
 
 from holdfast.client.durations import format_duration
+from holdfast.client.migration.fidelity import CHANGED, CURRENT, find_changes, reads_as
 from holdfast.client.migration.model import Document, Listing, Secret, Settings, Version, digest
 from holdfast.client.migration.references import replace_ids
 from holdfast.client.results import KvMetadata, KvSecret, KvVersion
@@ -151,7 +153,18 @@ class Target:
                 raise NotFound("no KV mount serves the path in the target")
             return Outcome.COPIED, ""
         place = mount.rstrip("/"), path.removeprefix(mount)
-        return self._copy_versioned(*place, secret) if self._mounts[mount] else self._copy_unversioned(path, secret)
+        if not self._mounts[mount]:
+            return self._copy_unversioned(path, secret)
+        outcome, note = self._copy_versioned(*place, secret)
+        changes = list(secret.changes)
+        if secret.stages and (outcome is Outcome.SAME or (self._write and outcome is not Outcome.DIFFERS)):
+            changes += find_changes(self._client, *place, secret, compare_values=not self._trust_times)
+        return outcome, "; ".join(filter(None, (note, f"{CHANGED} {', '.join(changes)}" if changes else "")))
+
+    @cached_property
+    def _imports_exactly(self) -> bool:
+        """Whether the cluster's `import/` accepts version IDs, staging labels and strings."""
+        return not self._client.sys.seal_status().version.startswith(("0.1.", "0.2.", "0.3."))
 
     def _compare_mount(self, document: Document, serving: str) -> tuple[Outcome, str]:
         """Compare a KV mount with the target's mount at `serving`, and replace that mount if it differs and is empty.
@@ -343,18 +356,21 @@ class Target:
             return ""
         if secret.created is not None:
             settings["created_time"] = secret.created.isoformat()
+        is_exact = bool(secret.stages) and self._imports_exactly
         unread = 0
         batch: list[dict[str, Any]] = []
         size = 0
         for version in versions:
-            described = _to_import(version)
+            described = _to_import(version, is_exact=is_exact)
             length = len(json_codec.dumps(described).encode(errors="surrogatepass"))
             if batch and size + length > REQUEST_BYTES_MAX:
                 self._client.logical.write(f"{mount}/import/{path}", {"versions": batch, **settings})
                 batch, size = [], 0
             batch.append(described)
             size += length
-            unread += "data" not in described and not version.destroyed
+            unread += "destroyed" in described and not version.destroyed
+        if is_exact and secret.stages.get(CURRENT) == versions[-1].number:
+            settings["stages"] = dict(secret.stages)
         self._client.logical.write(f"{mount}/import/{path}", {"versions": batch, **settings})
         if crowded:
             self._client.kv.put_metadata(path, max_versions=most, mount=mount)
@@ -378,15 +394,19 @@ class Target:
         )
 
 
-def _to_import(version: Version) -> dict[str, Any]:
+def _to_import(version: Version, *, is_exact: bool) -> dict[str, Any]:
     """Convert a version to the format of `import/`. An unreadable version is imported as destroyed."""
     fields: dict[str, Any] = {"version": version.number}
     if version.created is not None:
         fields["created_time"] = version.created.isoformat()
     if version.deletion is not None:
         fields["deletion_time"] = version.deletion.isoformat()
-    data = version.load()
-    return fields | ({"destroyed": True} if data is None else {"data": data})
+    if is_exact:
+        fields["version_id"] = version.id
+    if (data := version.load()) is None:
+        return fields | {"destroyed": True}
+    exact = version.load_exact() if is_exact and version.load_exact else None
+    return fields | (dict(exact) if exact is not None and reads_as(exact, data) else {"data": data})
 
 
 def _removed_in_source(secret: Secret, existing: KvMetadata) -> tuple[list[int], list[int]]:

@@ -133,6 +133,15 @@ async def _handle_repeated_write(
     return _write_response(ctx, secret, number)
 
 
+def check_version_id(name: str) -> None:
+    """Raise InvalidArgument unless an id that a writer chose is valid or empty."""
+    if name and not (len(name) >= VERSION_ID_CHARACTERS_MIN and name.isascii() and name.isprintable()):
+        raise InvalidArgument(
+            f"version_id must be {VERSION_ID_CHARACTERS_MIN} to 64 printable characters, such as a UUID",
+            field="version_id",
+        )
+
+
 async def _add_version(
     ctx: HandlerContext,
     view: StorageView,
@@ -143,11 +152,7 @@ async def _add_version(
 ) -> Response:
     data = ctx.data
     name, labels = data.get("version_id", ""), data.get("stages") or (CURRENT,)
-    if name and not (len(name) >= VERSION_ID_CHARACTERS_MIN and name.isascii() and name.isprintable()):
-        raise InvalidArgument(
-            f"version_id must be {VERSION_ID_CHARACTERS_MIN} to 64 printable characters, such as a UUID",
-            field="version_id",
-        )
+    check_version_id(name)
     changed, dropped = secret.with_new_version(
         ctx.now, mount, labels=labels, name=name, form=content.form.value, attributes=attributes_of(data)
     )

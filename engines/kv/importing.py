@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
+from typing import Any
 
 import msgspec
 
@@ -14,9 +15,13 @@ from holdfast.common.json_codec import encode
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Integer, Object, Operation, Response, StorageView, Text
 from holdfast.core.plugin.forms import Objects
 from holdfast.engines.kv import effects
-from holdfast.engines.kv.fields import SETTINGS, Timestamp, settings
+from holdfast.engines.kv.contents import Content, Form, content_from_request
+from holdfast.engines.kv.data_writes import check_version_id
+from holdfast.engines.kv.fields import SETTINGS, WRITE, Timestamp, settings
 from holdfast.engines.kv.records import load_for_update, new_secret, prune, read_settings, store, version_data_key
 from holdfast.engines.kv.responses import version_metadata
+from holdfast.engines.kv.secret import Secret
+from holdfast.engines.kv.stages import CURRENT, STAGES_MAX, to_store
 from holdfast.engines.kv.transit_encryption import transit_encrypt
 from holdfast.engines.kv.versions import Version
 from holdfast.proto.errors import Conflict, HoldfastError, InvalidArgument
@@ -28,6 +33,8 @@ SECRETS_MAX = 500
 
 _YIELD_EVERY = 20
 """How many secrets to import before yielding to the event loop: a few milliseconds of work."""
+
+_VERSION_ID = Text("The version's id, such as its VersionId in AWS Secrets Manager.", bytes_max=64)
 
 VERSION_FIELDS: Mapping[str, Field] = {
     "version": Integer(
@@ -45,7 +52,13 @@ IMPORT: Mapping[str, Field] = {
     "versions": Objects(
         "The versions, oldest first.",
         required=True,
-        members=VERSION_FIELDS,
+        members={**VERSION_FIELDS, **{name: WRITE[name] for name in ("text", "binary")}, "version_id": _VERSION_ID},
+    ),
+    "stages": Object(
+        "The version number of each stage label, replacing all labels. AWSCURRENT must be on the newest version.",
+        values=Integer("A version number."),
+        count_max=STAGES_MAX,
+        key_bytes_max=256,
     ),
     "created_time": Timestamp("When the secret was created. Used only if the secret does not exist yet."),
     **SETTINGS,
@@ -90,22 +103,38 @@ async def import_versions(ctx: HandlerContext, view: StorageView) -> Response:
     secret = before or new_secret(ctx, ctx.data["created_time"] or ctx.data["versions"][0]["created_time"])
     secret = secret.with_settings(**settings(ctx.data, SETTINGS))
     for entry in ctx.data["versions"]:
-        number, data = entry["version"], entry["data"]
+        number, name, content = entry["version"], entry["version_id"], await _content_of(ctx, entry)
         if secret.newest and number != secret.newest + 1:
             raise Conflict(
                 "an imported version does not directly follow the current version: read the secret again and retry"
             )
-        if entry["destroyed"] == (data is not None):
-            raise InvalidArgument(
-                "each version must either have data or be destroyed, but not both", field="versions.data"
-            )
-        version = Version(entry["created_time"] or ctx.now, entry["deletion_time"], entry["destroyed"], key=secret.key)
+        check_version_id(name)
+        if name and secret.number_of(name) is not None:
+            raise InvalidArgument("another version of the secret has this version_id", field="versions.version_id")
+        created, form = entry["created_time"] or ctx.now, content.form.value if content else ""
+        version = Version(created, entry["deletion_time"], entry["destroyed"], name, form, key=secret.key)
         earlier, (secret, dropped) = secret, secret.with_version(number, version, mount)
-        if data is not None:
-            view.put(
-                version_data_key(secret, number),
-                await transit_encrypt(ctx, secret.key, encode(data, field="versions.data")),
-            )
+        if content is not None:
+            view.put(version_data_key(secret, number), await transit_encrypt(ctx, secret.key, content.stored))
         await prune(view, ctx.fields["path"], earlier, dropped, mount, ctx.now)
+    if ctx.data["stages"] is not None:
+        secret = _with_stages(secret, ctx.data["stages"])
     store(ctx, view, before, secret)
     return Response(data=version_metadata(secret, secret.current))
+
+
+async def _content_of(ctx: HandlerContext, entry: Mapping[str, Any]) -> Content | None:
+    """Return a version's data, or None if it is destroyed."""
+    if entry["destroyed"] == any(entry[name] is not None for name in ("data", "text", "binary")):
+        raise InvalidArgument("each version must either have data or be destroyed, but not both", field="versions.data")
+    if entry["text"] is not None or entry["binary"] is not None:
+        return await content_from_request(msgspec.structs.replace(ctx, data=entry))
+    return None if entry["destroyed"] else Content(Form.OBJECT, encode(entry["data"], field="versions.data"))
+
+
+def _with_stages(secret: Secret, labels: Mapping[str, int]) -> Secret:
+    """Replace a secret's stage labels. A label on a version that is not retained is omitted."""
+    if labels.get(CURRENT) != secret.newest:
+        raise InvalidArgument(f"stages must attach {CURRENT} to the newest version", field="stages")
+    retained = {label: number for label, number in labels.items() if number in secret.versions}
+    return msgspec.structs.replace(secret, stages=to_store(retained, secret.newest, secret.versions))

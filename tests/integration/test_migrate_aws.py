@@ -4,9 +4,11 @@ import base64
 from collections.abc import Iterator
 from typing import Any
 
+import boto3
 import pytest
 from support.command import Holdfast
 from support.moto_server import ENVIRONMENT, REGION, MotoServer, moto_server
+from support.running import Running
 
 pytestmark = pytest.mark.slow
 
@@ -45,7 +47,9 @@ def test_secrets_arrive_with_versions_stages_and_notes(holdfast: Holdfast, serve
 
     flags = f"-source={server.endpoint} -to=secret/aws"
     assert "Nothing was changed" in holdfast(f"migrate aws {flags} -dry-run")
-    assert "the target matches the source" in holdfast(f"migrate aws {flags}")
+    report = holdfast(f"migrate aws {flags}")
+    assert "/prod/db: copied: changed for AWS clients: its name is prod/db" in report
+    assert report.endswith('The target matches the source, except as described under "Notes".')
     assert holdfast.json("kv get -version=1 secret/aws/prod/db")["data"]["data"] == {
         "username": "admin",
         "port": 5432,
@@ -68,6 +72,56 @@ def test_secrets_arrive_with_versions_stages_and_notes(holdfast: Holdfast, serve
     counted = holdfast.json(f"migrate aws {flags} -resume")["counts"]
     assert counted == {"mount same": 1, "secret same": 4, "secret updated": 1}
     assert holdfast("kv get -field=n secret/aws/prod/db") == "4"
+
+
+def describe(client: Any, name: str) -> dict[str, Any]:
+    """Return the labels and the value of each version of a secret."""
+    listed = client.list_secret_version_ids(SecretId=name, IncludeDeprecated=True)["Versions"]
+    values = (client.get_secret_value(SecretId=name, VersionId=version["VersionId"]) for version in listed)
+    return {
+        value["VersionId"]: (set(value.get("VersionStages", ())), value.get("SecretString"), value.get("SecretBinary"))
+        for value in values
+    }
+
+
+def test_the_aws_api_serves_the_same_names_versions_labels_and_values(
+    holdfast: Holdfast, running: Running, aws: Any
+) -> None:
+    names = ["exact/plain", "/exact/slash", "exact//twice/", "exact/../dots"]
+    values = ['{ "b": 1.10,\n  "a": "\\u00e9" }', '{"value": "x"}', " text ", b"\0\xff"]
+    for name in names:
+        aws.create_secret(Name=name, SecretString="first")
+        for number, value in enumerate(values):
+            field = "SecretBinary" if isinstance(value, bytes) else "SecretString"
+            aws.put_secret_value(SecretId=name, VersionStages=["AWSCURRENT", f"label-{number % 3}"], **{field: value})
+    key = holdfast.json("write -force auth/token/access-key")["data"]
+    cluster = running.cluster
+    target = boto3.client(
+        "secretsmanager",
+        REGION,
+        endpoint_url=f"https://{cluster.nodes[0].api_address}",
+        verify=str(cluster.ca_file),
+        aws_access_key_id=key["access_key_id"],
+        aws_secret_access_key=key["secret_access_key"],
+    )
+    for _ in range(2):  # the second run appends a version
+        assert holdfast("migrate aws -keep-names").endswith("Verified: the target matches the source.")
+        assert [describe(target, name) for name in names] == [describe(aws, name) for name in names]
+        aws.put_secret_value(SecretId=names[1], SecretString="{ }")
+    target.close()
+
+
+def test_what_an_aws_client_would_find_changed_is_named(holdfast: Holdfast, aws: Any) -> None:
+    first = aws.create_secret(Name="app", SecretString="text")["VersionId"]
+    aws.put_secret_value(SecretId="app", SecretString="next", VersionStages=["AWSPENDING"])
+    command = "migrate aws -to=secret/changed -text-field=password"
+    report = holdfast(command)
+    assert "the AWSPENDING version of an unfinished rotation is missing" in report
+    assert "the values of versions 1 are not byte for byte the same" in report
+    aws.update_secret_version_stage(SecretId="app", VersionStage="stable", MoveToVersionId=first)
+    assert "the labels stable are missing" in holdfast(f"{command} -overwrite")
+    holdfast("kv put secret/earlier/app value=text")
+    assert "the IDs of versions 1 are new" in holdfast("migrate aws -to=secret/earlier -overwrite")
 
 
 def test_all_pages_are_read_and_a_prefix_selects(holdfast: Holdfast, aws: Any) -> None:

@@ -150,15 +150,20 @@ def vault(app: App, source: str, options: MigrateOptions, *, prune: bool = False
     "--region", default="", metavar="REGION", help="AWS region of the secrets.  [default: AWS_REGION, or the profile's]"
 )
 @click.option("--profile", default="", metavar="NAME", help="AWS profile in ~/.aws/config.  [default: AWS_PROFILE]")
+@click.option("--keep-names", is_flag=True, help="Preserve leading, trailing and repeated slashes for the AWS API.")
 @_text_field
 @_options
 @pass_app
-def aws(app: App, source: str, region: str, profile: str, text_field: str, options: MigrateOptions) -> int:
+def aws(
+    app: App, source: str, region: str, profile: str, text_field: str, options: MigrateOptions, *, keep_names: bool
+) -> int:
     """Copy from AWS Secrets Manager.
 
     Credentials are found as the AWS CLI finds them. A secret that is a JSON object keeps its keys. Any other string is
-    stored under the -text-field key, and binary data under that key with the suffix _base64. Tags, the description and
-    staging labels become custom metadata. -path filters by name prefix.
+    stored under the -text-field key, and binary data under that key with the suffix _base64. Tags and the description
+    become custom metadata. -path filters by name prefix.
+
+    Holdfast's AWS API returns the same version IDs, staging labels and strings. The report names each exception.
 
     \b
     Examples:
@@ -168,7 +173,9 @@ def aws(app: App, source: str, region: str, profile: str, text_field: str, optio
     from holdfast.client.cli.migrate.sources import aws_client
     from holdfast.client.migration.aws import AwsSource
 
-    return _run(app, AwsSource(aws_client(source, region, profile), _names(options, text_field)), options)
+    return _run(
+        app, AwsSource(aws_client(source, region, profile), _names(options, text_field, keep_names=keep_names)), options
+    )
 
 
 @migrate.command(cls=Command, context_settings=SETTINGS)
@@ -196,10 +203,10 @@ def azure(app: App, source: str, text_field: str, options: MigrateOptions) -> in
         return _run(app, AzureSource(client, _names(options, text_field)), options)
 
 
-def _names(options: MigrateOptions, text_field: str) -> CloudSelection:
+def _names(options: MigrateOptions, text_field: str, *, keep_names: bool = False) -> CloudSelection:
     from holdfast.client.migration.cloud import CloudSelection
 
-    return CloudSelection(options.path, options.to or "secret", options.exclude, text_field)
+    return CloudSelection(options.path, options.to or "secret", options.exclude, text_field, keep_names)
 
 
 def _run(

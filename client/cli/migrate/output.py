@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from holdfast.client.cli.output import plain, table
+from holdfast.client.migration.fidelity import CHANGED
 from holdfast.client.migration.run import Entry, Report
 from holdfast.client.migration.target import Outcome
 
@@ -95,7 +96,7 @@ def _conclude(report: Report) -> str:
         return 'Everything that was copied is verified. The items under "Migrate manually" remain to be done.'
     if not all(entry.good for entry in report.extras):
         return "Everything that was copied is verified. The target also has secrets that the source does not have."
-    if any(entry.outcome is Outcome.SAME and entry.note for entry in report.entries):
+    if any((entry.outcome is Outcome.SAME and entry.note) or CHANGED in entry.note for entry in report.entries):
         return 'The target matches the source, except as described under "Notes".'
     return "Verified: the target matches the source."
 
