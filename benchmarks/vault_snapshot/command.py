@@ -36,8 +36,8 @@ def vault_snapshot(secrets: int, tokens: int, nodes: int, output_format: str, *,
     """Measure the time and memory that the import of a Vault snapshot takes.
 
     The snapshot is generated in Vault's format, because filling a real Vault takes much longer than the import. After
-    the import, a sample of the tokens must read a sample of the secrets. With --verify, the generated records are restored
-    into a real Vault, whose own snapshot is imported and then verified with `holdfast migrate verify -snapshot`.
+    the import, a sample of the tokens must read a sample of the secrets. With --verify, the generated records are
+    restored into a real Vault, whose own snapshot is imported and then verified with `migrate verify -snapshot`.
     """
     with tempfile.TemporaryDirectory(prefix="holdfast-bench-") as folder, contextlib.ExitStack() as stack:
         machine = describe(Path(folder))

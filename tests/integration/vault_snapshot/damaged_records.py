@@ -41,6 +41,9 @@ def fill(vault: RaftVault, stack: ExitStack) -> None:
     eventually(lambda: vault.request("POST", "damaged/config", {"max_versions": 5}).ok, "KV is ready")
     for name in ("a", "a", "b"):
         vault.write(f"damaged/data/{name}", data={"value": name})
+    vault.write("sys/audit/disabled", type="file", options={"file_path": "discard"})
+    vault.write("sys/audit-hash/disabled", input="creates the salt, which outlives the device")
+    vault.call("DELETE", "sys/audit/disabled")
     vault.write("sys/mounts/old-ssh", type="ssh")
     vault.write("old-ssh/config/ca", key_type="ssh-rsa", key_bits=2048)
     uuid = vault.read("sys/mounts")["old-ssh/"]["uuid"]
@@ -153,18 +156,15 @@ def check(case: Case, before: Translation, damaged: bytes | None) -> str:
     return ""
 
 
-@pytest.fixture(scope="module")
-def damage_cases(imported: Any, vault: RaftVault) -> list[Case]:
-    seal = ShamirSeal(parse_keys("\n".join(vault.keys), "the keys"), 2)
-    with imported.snapshot.open("rb") as file, open_snapshot(file, lambda _: seal) as barrier:
-        names = enumerate(barrier.archive.names)
-        return choose_cases(
-            {name: barrier.decrypt(position) for position, name in names if name not in OUTSIDE_BARRIER}
-        )
-
-
 class TestDamagedRecords:
-    damage_cases = staticmethod(damage_cases)
+    @pytest.fixture
+    def damage_cases(self, imported: Any, vault: RaftVault) -> list[Case]:
+        seal = ShamirSeal(parse_keys("\n".join(vault.keys), "the keys"), 2)
+        with imported.snapshot.open("rb") as file, open_snapshot(file, lambda _: seal) as barrier:
+            names = enumerate(barrier.archive.names)
+            return choose_cases(
+                {name: barrier.decrypt(position) for position, name in names if name not in OUTSIDE_BARRIER}
+            )
 
     def test_a_record_that_does_not_decrypt_affects_only_its_object(self, damage_cases: list[Case]) -> None:
         assert {"mounts kv metadata/", "mounts kv versions/", "sys/token/id/"} <= {case.kind for case in damage_cases}

@@ -27,15 +27,14 @@ _FIXED_OPTIONS = {
 def translate(scope: Scope) -> Iterator[Step]:
     """Yield the steps for the audit devices. The import stops unless the cluster then has at least one device."""
     devices = scope.namespace.find_mounts("audit")
+    scope.records.ignore("audit/")  # unless they are read: Vault keeps the salts of disabled devices
     salted = [device for device in devices if "salt" in device.records]
     for device in salted:
-        if device is salted[0]:
-            with scope.translating("audit salt", device.path):
-                data: dict[str, object] = {"salt": device.records.read("salt").decode()}
-                yield scope.step("audit salt", device.path, "sys/import/audit/salt", data, counted=False)
-        else:
-            device.records.ignore("salt")
-            yield scope.step("audit salt", device.path, "sys/import/dry-run/salt", {"salt": salt}, counted=False)
+        path = "sys/import/audit/salt" if device is salted[0] else "sys/import/dry-run/salt"
+        with scope.translating("audit salt", device.path):
+            salt = device.records.read("salt").decode()
+            yield scope.step("audit salt", device.path, path, {"salt": salt}, counted=False)
+        if device is not salted[0]:
             scope.note(_KIND, device.path, f"its hashes change, because all devices use the salt of {salted[0].path}")
     for device in devices:
         path = f"sys/import/audit/device/{device.path.removesuffix('/').replace('/', '-')}"
