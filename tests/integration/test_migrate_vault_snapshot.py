@@ -84,6 +84,8 @@ def vault() -> Iterator[RaftVault]:
 @pytest.fixture(scope="module")
 def imported(request: pytest.FixtureRequest, vault: RaftVault) -> Iterator[Imported]:
     selected = {item.cls.__module__ for item in request.session.items if getattr(item, "cls", None)}
+    if f"{_PACKAGE}.damaged_records" in selected:  # it uses the records of all areas
+        selected = {area.__name__ for area in AREAS}
     with contextlib.ExitStack() as stack:
         held = {area.__name__: area.fill(vault, stack) for area in AREAS if area.__name__ in selected}
         if _UPGRADE:

@@ -130,7 +130,7 @@ def vault_snapshot(
             except HoldfastError as error:
                 line.end()
                 app.caution(
-                    f"the verification did not finish: {error.message}. Run `holdfast migrate verify -snapshot`."
+                    f"the verification did not finish: {error.message}. Run `holdfast migrate verify -snapshot=FILE`."
                 )
                 code = EXIT_NOT_VERIFIED
             else:

@@ -171,10 +171,13 @@ def read_leases(namespace: Namespace, mount: Mount) -> Iterator[tuple[str, Data]
 
 
 def read_secret_ids(mount: Mount, name: str, role: Data) -> Iterator[tuple[str, Data]]:
-    """Yield the secret IDs of an AppRole by accessor."""
+    """Yield the secret IDs of an AppRole by accessor. Vault rejects one whose accessor it has already deleted."""
     folder = hmac.new(str(role.get("hmac_key")).encode(), name.encode(), "sha256").hexdigest()
     for _, stored in read_objects(mount.records, f"{role.get('secret_id_prefix') or 'secret_id/'}{folder}/"):
         with suppress(*DECODING_ERRORS):
+            index = hashlib.sha256(mount.records.read("salt") + stored["secret_id_accessor"].encode()).hexdigest()
+            if f"accessor/{index}" not in mount.records and f"accessor_local/{index}" not in mount.records:
+                continue
             uses = stored.get("secret_id_num_uses") or stored.get("SecretIDNumUses") or None
             expires = parse_time(stored.get("expiration_time"))
             yield str(stored["secret_id_accessor"]), {"secret_id_num_uses": uses, "expiration_time": expires}

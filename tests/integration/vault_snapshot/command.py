@@ -30,8 +30,7 @@ class TestCommand:
         assert [finding for finding in imported.findings() if finding["kind"] == "storage entry"] == []
 
     def test_the_report_explains_every_difference_from_the_snapshot(self, imported: Any) -> None:
-        print(imported.verification)
-        assert imported.verification.differences == []
+        assert not imported.verification.differences, "\n".join(map(str, imported.verification.differences))
         assert imported.verification.compared["secret"]
 
     def test_a_second_import_is_rejected_before_keys_are_read(self, imported: Any) -> None:

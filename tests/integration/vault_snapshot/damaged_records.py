@@ -77,6 +77,8 @@ class Case(NamedTuple):
     kind: str
     name: str
     records: dict[str, bytes]
+    before: Translation
+    """The translation of the undamaged records."""
 
 
 def translate(records: Mapping[str, bytes | None]) -> Translation:
@@ -105,6 +107,7 @@ def choose_cases(records: dict[str, bytes]) -> list[Case]:
     for prefix, group in sorted(groups.items(), key=lambda item: sum(map(len, item[1].values()))):
         mount = owners.get(prefix)
         is_large = mount is not None and mount.type == "kv" and sum(map(len, group.values())) > MOUNT_BYTES_MAX
+        before = None
         for name in () if is_large else group:
             path = re.sub(r"[0-9a-f-]{36}/", "", name.removeprefix(prefix))
             if mount is not None and mount.type in ("kv", "cubbyhole") and mount.options.get("version") != "2":
@@ -116,7 +119,8 @@ def choose_cases(records: dict[str, bytes]) -> list[Case]:
             is_single = len(folders) == 1 or folder in ("core/", "config/", "sys/")
             kind = (f"{mount.table} {mount.type} " if mount else "") + (path if is_single else folder)
             if kind not in cases:
-                cases[kind] = Case(kind, name, shared | group)
+                before = before or translate(shared | group)
+                cases[kind] = Case(kind, name, shared | group, before)
     return list(cases.values())
 
 
@@ -131,8 +135,9 @@ def damage(record: bytes) -> Iterator[tuple[str, bytes]]:
             yield f"field {field} retyped", json.dumps(stored | {field: other}).encode()
 
 
-def check(case: Case, before: Translation, damaged: bytes | None) -> str:
+def check(case: Case, damaged: bytes | None) -> str:
     """Return what is wrong with the translation of a snapshot that has one damaged record, or ""."""
+    before = case.before
     try:
         after = translate(case.records | {case.name: damaged})
     except SnapshotError as error:
@@ -168,16 +173,15 @@ class TestDamagedRecords:
 
     def test_a_record_that_does_not_decrypt_affects_only_its_object(self, damage_cases: list[Case]) -> None:
         assert {"mounts kv metadata/", "mounts kv versions/", "sys/token/id/"} <= {case.kind for case in damage_cases}
-        problems = {case.kind: check(case, translate(case.records), None) for case in damage_cases}
+        problems = {case.kind: check(case, None) for case in damage_cases}
         assert {kind: problem for kind, problem in problems.items() if problem} == {}
 
     @pytest.mark.exhaustive
     def test_a_truncated_or_retyped_record_affects_only_its_object(self, damage_cases: list[Case]) -> None:
         problems = []
         for case in damage_cases:
-            before = translate(case.records)
             for description, damaged in damage(case.records[case.name]):
-                if problem := check(case, before, damaged):
+                if problem := check(case, damaged):
                     problems.append(f"{case.kind} {description}: {problem}")
         assert not problems, "\n".join(problems)
 

@@ -113,18 +113,21 @@ DAMAGE: dict[str, tuple[Callable[[GeneratedVault], bytes], str]] = {
 
 
 RECORD_DAMAGE = {
-    "newer record": (with_record(lambda value: value[:4] + b"\3" + value[5:]), "unknown format version 3"),
-    "unknown key": (with_record(lambda value: b"\0\0\0\7" + value[4:]), "not in the keyring"),
-    "altered record": (with_record(lambda value: value[:-1] + bytes([value[-1] ^ 1])), "does not decrypt"),
+    "unknown format version 3": lambda value: value[:4] + b"\3" + value[5:],
+    "not in the keyring": lambda value: b"\0\0\0\7" + value[4:],
+    "does not decrypt": lambda value: value[:-1] + bytes([value[-1] ^ 1]),
+    "is truncated": lambda value: value[:20],
 }
 
 
-@pytest.mark.parametrize("damage", RECORD_DAMAGE)
-def test_a_record_that_does_not_decrypt_is_reported(vault: GeneratedVault, tmp_path: Path, damage: str) -> None:
-    create, message = RECORD_DAMAGE[damage]
-    ended = dry_run(tmp_path, create(vault), vault.unseal_key)
+@pytest.mark.parametrize("problem", RECORD_DAMAGE)
+def test_a_record_that_does_not_decrypt_is_reported(vault: GeneratedVault, tmp_path: Path, problem: str) -> None:
+    (version,) = vault.add_secret("damaged", [{"password": PASSWORD}])
+    vault.stored[version] = RECORD_DAMAGE[problem](vault.stored[version])
+    vault.stored["sys/unknown_plaintext"] = b'{"outside": "the barrier"}'
+    ended = dry_run(tmp_path, vault.to_bytes(), vault.unseal_key)
     assert ended.code == 3
-    assert message in ended.out
+    assert all(text in ended.out for text in ("secret/damaged (version 1)", problem, "sys/unknown_plaintext"))
     assert not any(secret in ended.out + ended.err for secret in (PASSWORD, vault.unseal_key))
 
 

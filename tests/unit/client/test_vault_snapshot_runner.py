@@ -145,9 +145,10 @@ def test_a_damaged_kv_secret_affects_no_other_secret() -> None:
     secrets = {secret["path"]: secret["versions"] for secret in step.data["secrets"]}
     assert {path: ["data" in version for version in versions] for path, versions in secrets.items()} == {
         "good": [True],
+        "not-json": [False],
         "no-data": [False, True],
     }
-    names = ("not-json", "inconsistent", "no-data (version 1)", "*")
+    names = ("not-json (version 1)", "inconsistent", "no-data (version 1)", "*")
     assert findings(report) == {f"secret/{name}": "left_out" for name in names}
 
 
