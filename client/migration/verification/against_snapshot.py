@@ -164,6 +164,8 @@ class SnapshotComparison:
             expected = {name: stored.select_settings(content, collection.fields) for name, content in objects}
         else:
             expected = {mounts.to_listed_name(collection, name): {} for name in records.names(folder)}
+        if kind == "transit key":
+            expected.pop("import/wrapping-key", None)  # stored as a key, but served at another path
         listed = set(self._walk(kind, list_path))
         if not expected and collection.noun == "issuer" and "config/ca_bundle" in records:
             return  # the CA of a Vault before 1.11 has no ID
