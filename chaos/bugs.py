@@ -64,26 +64,26 @@ BUGS: dict[str, KnownBug] = {
         (
             Patch(
                 "core/pipeline/committer.py",
-                "return self._consensus.settled(relied_on)",
+                "return self.consensus.settled(relied_on)",
                 "return None  # so that every precondition is in the batch",
             ),
             Patch(
                 "core/pipeline/committer.py",
-                "await self._consensus.propose(batch, timeout_s=timeout_s, settled_at=settled_at)",
+                "await self.consensus.propose(batch, timeout_s=timeout_s, settled_at=settled_at)",
                 "await self._hasty(batch, timeout_s)",
             ),
             Patch(
                 "core/pipeline/committer.py",
                 "    async def pause(self, call: Call, attempt: int) -> None:\n",
                 """    async def _hasty(self, batch, timeout_s):
-        status = self._consensus.status()
+        status = self.consensus.status()
         if status.role.value != "leader" or not status.ready:
-            return await self._consensus.propose(batch, timeout_s=timeout_s)
+            return await self.consensus.propose(batch, timeout_s=timeout_s)
         for wanted in batch.preconditions:
-            record = await self._consensus.get(wanted.key)
+            record = await self.consensus.get(wanted.key)
             if (0 if record is None else record.revision) != wanted.revision:
                 return Conflicted(wanted.key)
-        task = asyncio.ensure_future(self._consensus.propose(batch, timeout_s=timeout_s))
+        task = asyncio.ensure_future(self.consensus.propose(batch, timeout_s=timeout_s))
         self.__dict__.setdefault("_tasks", set()).add(task)
         task.add_done_callback(lambda task: task.cancelled() or task.exception())
         return Applied(status.last_index + 1)

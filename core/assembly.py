@@ -27,6 +27,7 @@ from holdfast.core.network.guard import NetworkGuard
 from holdfast.core.network.matching import find_problem
 from holdfast.core.pipeline.call import Limits
 from holdfast.core.pipeline.intake import Intake
+from holdfast.core.pipeline.role import NO_REPLICATION, ClusterRole
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.core.policy import Policy
@@ -66,6 +67,8 @@ class Guards:
     rate_limiter: RateLimiter | None = None
     policy: Policy | None = None
     """Replaces the stored policies."""
+    role: Callable[[], ClusterRole] = field(default=lambda: NO_REPLICATION)
+    """Returns the current replication role. Clear the caches when it starts or stops serving requests."""
     check_disk_space: Callable[[], None] = field(default=lambda: None)
     """Raises NoSpace when secrets engines must not store more data."""
     check_fence: Callable[[], None] = field(default=lambda: None)

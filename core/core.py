@@ -9,8 +9,9 @@ This module does not depend on any particular engine, protocol or storage backen
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager
+from typing import Any
 
 import msgspec
 
@@ -19,12 +20,6 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core import audit, tokens
 from holdfast.core.assembly import Guards, Plugins, Settings, build_router
 from holdfast.core.audit import AuditSource
-from holdfast.core.background.worker_pool import (
-    AUTHENTICATED_WAITING_MAX,
-    EXTERNAL_CALLS_MAX,
-    UNAUTHENTICATED_NICE,
-    WorkerPool,
-)
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import new_mount
 from holdfast.core.namespaces.defaults import initialize_namespace
@@ -36,7 +31,7 @@ from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.contexts import Contexts
 from holdfast.core.pipeline.deferral import Deferral
 from holdfast.core.pipeline.dispatch import Dispatcher
-from holdfast.core.pipeline.effect_guard import EffectGuard
+from holdfast.core.pipeline.effect_guard import EffectGuard, RoutedRequest
 from holdfast.core.pipeline.inspector import Inspector
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.leader_link import LeaderLink, Submitter
@@ -44,7 +39,6 @@ from holdfast.core.pipeline.logins import Logins
 from holdfast.core.pipeline.node_operations import ActionRunner
 from holdfast.core.pipeline.postprocess import Postprocessor, add_lenient_fields
 from holdfast.core.pipeline.remote import RemoteCommitter, RemoteWritePath
-from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.pipeline.secondary import SecondaryWrites
 from holdfast.core.pipeline.shield import Shield
 from holdfast.core.pipeline.side_effects import SideEffectRunner
@@ -54,7 +48,7 @@ from holdfast.core.pipeline.write_path import WritePath, WriteStages
 from holdfast.core.plugin import Caller, HandlerContext, StorageView
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.store import StoredPolicies
-from holdfast.core.reads.decision_cache import OnAuthorized
+from holdfast.core.reads.decision_cache import DecisionCache, OnAuthorized
 from holdfast.core.reads.read_path import ReadPath
 from holdfast.core.request import Request, Response
 from holdfast.core.tokens.access_keys import Signer, signer_of, signer_with
@@ -103,9 +97,7 @@ class Core:
         self._node_id, self._consensus, self._barrier, self._runtime = node_id, consensus, barrier, runtime
         self._plugins, self._guards, self._settings = plugins, guards, settings
         self._on_clear, self._on_authorized = on_clear, on_authorized
-        self._role = ClusterRole()
         self._in_flight = 0
-        self._batch_tokens = BatchTokens(self._gate)
         self._shield = Shield(runtime.on_fatal)
 
         self._build_intake(audit, in_worker=main is not None)
@@ -113,15 +105,17 @@ class Core:
         self._build_write_stages()
         self._build_dispatcher(forwarder, submitter, main)
         self._actions = ActionRunner(self._intake, self._admission, forwarder, self._dispatcher.write, self._shield)
-        self._reads = ReadPath(self._intake, self._admission, self._cache, self._write, self._dispatcher.hand_over)
-        self.inspector = Inspector(self._admission, self._committer, self._intake.accept)
+        self._reads = ReadPath(self._intake, self._admission, self._write, self._dispatcher.hand_over)
+        self.inspector = Inspector(self._admission, self._committer)
 
     def _build_intake(self, audit: AuditSource, *, in_worker: bool) -> None:
-        guards = self._guards
+        guards, limits = self._guards, self._settings.limits
         self._cache = RecordCache(budget_bytes=self._settings.cache_bytes)
         self._consensus.subscribe(self._cache.applied)
+        self.write_queues = RecordQueues(limits)
+        """The queues of contended records and folders, which the batches of performance secondaries also observe."""
         self._committer = Committer(
-            self._consensus, self._gate, self._cache, self._runtime, self._settings.limits, guards.check_fence
+            self._consensus, self._gate, self._cache, self._runtime, limits, self.write_queues, guards.check_fence
         )
         self._intake = Intake(
             node_id=self._node_id,
@@ -133,44 +127,35 @@ class Core:
             rate_limiter=guards.rate_limiter,
             methods=self._plugins.methods,
             gate=self._gate,
-            role=lambda: self._role,
+            role=guards.role,
             waited_s=guards.waited_s,
         )
 
     def _build_admission(self) -> None:
-        guards, settings, runtime, stored = self._guards, self._settings, self._runtime, StoredPolicies()
-        self._router = build_router(self._plugins, guards, self._intake, stored, self._batch_tokens)
-        policy = guards.policy or stored
-        contexts = Contexts(
-            EffectGuard(self._router, policy, guards.network, runtime),
-            workers=WorkerPool(waiting_max=AUTHENTICATED_WAITING_MAX),
-            unauthenticated=WorkerPool(name="unauthenticated", nice=UNAUTHENTICATED_NICE),
-            outside=WorkerPool(running_max=EXTERNAL_CALLS_MAX, name="outside"),
-            runtime=runtime,
-            longest_ttl_s=settings.longest_ttl_s,
-            default_ttl_s=settings.default_ttl_s,
-            api_url=settings.api_url,
-        )
+        guards, settings, runtime = self._guards, self._settings, self._runtime
+        stored, batch = StoredPolicies(), BatchTokens(self._gate)
+        self._router = build_router(self._plugins, guards, self._intake, stored, batch)
+        effects = EffectGuard(self._router, guards.policy or stored, guards.network, runtime)
         self._admission = Admission(
-            self._node_id,
-            self._router,
-            policy,
-            batch=self._batch_tokens,
-            contexts=contexts,
+            node_id=self._node_id,
+            router=self._router,
+            policy=effects.policy,
+            batch=batch,
+            decision_cache=DecisionCache(batch, self._on_authorized),
+            contexts=Contexts(effects, runtime, settings.longest_ttl_s, settings.default_ttl_s, settings.api_url),
             network=guards.network,
             runtime=runtime,
-            on_authorized=self._on_authorized,
             rate_limiter=guards.rate_limiter,
         )
 
     def _build_write_stages(self) -> None:
-        guards, runtime, committer, limits = self._guards, self._runtime, self._committer, self._settings.limits
+        guards, runtime, committer, admission = self._guards, self._runtime, self._committer, self._admission
         side_effects = SideEffectRunner(committer, runtime, guards.check_side_effects)
         self._stages = WriteStages(
-            self._admission,
-            Postprocessor(self._batch_tokens, guards.lease_quotas, side_effects, runtime),
+            admission,
+            Postprocessor(admission.batch, guards.lease_quotas, side_effects),
             side_effects,
-            SecondaryWrites(self._admission, committer, self._intake.role, runtime=runtime, limits=limits),
+            SecondaryWrites(admission, committer, guards.role, committer.limits.new_write_locks()),
             Deferral(self._plugins.engines, self._gate),
             UniqueNames(self._plugins.engines),
             Logins(committer, runtime),
@@ -178,35 +163,23 @@ class Core:
         )
 
     def _build_dispatcher(self, forwarder: Forwarder, submitter: Submitter | None, main: MainProcess | None) -> None:
-        intake, runtime, limits = self._intake, self._runtime, self._settings.limits
-        local = WritePath(self._stages, self._committer, runtime, limits)
+        intake, local = self._intake, WritePath(self._stages, self._committer)
         receiver = BatchReceiver(intake, local.locks, self._guards.check_disk_space)
-        self.leader_link = LeaderLink(intake, forwarder, submitter, receiver)
-        committer = RemoteCommitter(intake, self._cache, limits, main or self.leader_link)
-        stages = self._stages._replace(check_disk_space=lambda: None)  # the leader checks the disks
+        self.leader_link = link = LeaderLink(intake, forwarder, submitter, receiver)
+        committer = RemoteCommitter(**vars(self._committer), node_id=self._node_id, upstream=main or link)
+        remote = RemoteWritePath(self._stages._replace(check_disk_space=lambda: None), committer)  # the leader checks
         self._dispatcher = Dispatcher(
-            intake=intake,
-            admission=self._admission,
-            local=local,
-            remote=RemoteWritePath(stages, committer, runtime, limits),
-            link=self.leader_link,
-            main=main,
-            shield=self._shield,
-            cache=self._cache,
-            limits=limits,
+            intake, self._admission, local, remote, link, main, self._shield, committer.limits
         )
 
-    async def handle(self, request: Request) -> Response:
+    def handle(self, request: Request) -> Coroutine[Any, Any, Response]:
         """Serve a request, within its timeout plus the deadline of the audit devices.
 
         Raises a HoldfastError if the request fails; Fatal means that the node must stop. A failed write has not taken
         effect, unless the error is OutcomeUnknown. In that case it may have taken effect or may still do so, and a
         retry with the same request id is applied at most once.
         """
-        if request.authenticate_only:
-            await self._authenticate(request)
-            return Response()
-        return await self._serve(request, from_worker=False)
+        return self._serve(request, from_worker=False)
 
     async def handle_for_worker(self, request: Request) -> Response:
         """Serve, like `handle`, a request that a worker process has counted against the rate limits and handed over."""
@@ -231,20 +204,20 @@ class Core:
                 if isinstance(response, HoldfastError):
                     raise response
                 return response
-            call = self._intake.accept(request)
-            call.from_worker, request_id = from_worker, call.request.request_id
-            if self._role.check_retry is not None and request_id is not None and request_id.age_ms:
-                self._role.check_retry(request_id.age_ms)
-            return add_lenient_fields(call, await self._write(call, await self._intake.apply_rate_limit(call)))
+            call, check_retry = self._intake.accept(request, from_worker=from_worker), self._guards.role().check_retry
+            if check_retry is not None and (request_id := call.request.request_id) is not None and request_id.age_ms:
+                check_retry(request_id.age_ms)
+            return await self._write(call, await self._intake.apply_rate_limit(call))
         finally:
             self._in_flight -= 1
 
     async def _write(self, call: Call, begun: Transaction | None = None) -> Response:
         """Commit a write. If the write approved a pending node operation, run it afterwards."""
         if (action := self._actions.begun(call.request)) is not None:
-            return await self._intake.audited(call, self._actions.repeated(call, action))
-        response = await self._dispatcher.write(call, begun)
-        return await self._actions.resume(call.request, response) if response.granted else response
+            response = await self._intake.audited(call, self._actions.repeated(call, action))
+        elif (response := await self._dispatcher.write(call, begun)).granted:
+            response = await self._actions.resume(call.request, response)
+        return add_lenient_fields(call, response)
 
     async def read_all(self, requests: Sequence[Request]) -> list[Response | HoldfastError]:
         """Serve a batch of reads from this node's state. Return, for each, its response or the error that `handle`
@@ -262,7 +235,7 @@ class Core:
         finally:
             self._in_flight -= len(requests)
 
-    async def _authenticate(self, request: Request) -> None:
+    async def authenticate(self, request: Request) -> None:
         """Check only the token of a request, for a gateway that is about to parse a large request body.
 
         If the token is valid, return. The gateway then sends the complete request, which is rate-limited, authorized
@@ -278,7 +251,7 @@ class Core:
         await self._intake.catch_up(call)  # the token may be newer than this node's state
 
         async def decide(call: Call, txn: Transaction) -> None:
-            await self._admission.identify(call, txn)
+            await self._admission.authenticate(call, txn)
             try:
                 await self._admission.recognize(call, txn)
             except Unauthenticated:  # on a path that needs no token
@@ -307,11 +280,6 @@ class Core:
         if not status.ready:
             await self._consensus.read_barrier(timeout_s=call.deadline.remaining_s())
         return await self._dispatcher.commit(call, self._dispatcher.local)
-
-    @property
-    def write_queues(self) -> RecordQueues:
-        """The queues of contended records and folders, which the batches of performance secondaries also observe."""
-        return self._committer.queues
 
     def allowed(self, request: Request, *, asks: bool = True) -> AbstractAsyncContextManager[Caller]:
         """Authorize and audit an operation that a gateway performs itself (see `ActionRunner.allowed`).
@@ -347,15 +315,18 @@ class Core:
         await self._intake.catch_up(call)
 
         async def decide(call: Call, txn: Transaction) -> Access:
-            token = await self._admission.identify(call, txn)
-            if self._admission.consumes_use(call):
+            admission = self._admission
+            target = await admission.locate(call, txn)
+            token = await admission.identify(target)
+            if admission.consumes_use(target):
                 raise FailedPrecondition(
                     "a token with a use limit cannot start a watch: use a token without `num_uses`"
                 )
-            admitted = await self._admission.route(call, txn, token, stream=True)
+            admitted = await admission.route(target, token, stream=True)
 
             def context() -> HandlerContext:
-                return self._admission.context_of(call, self._committer.transaction(), admitted.route, token, ())
+                current = msgspec.structs.replace(target, txn=self._committer.transaction())
+                return admission.context_of(RoutedRequest(call.request, current, admitted.route, token))
 
             if check is not None:
                 await check(admitted.context, self._committer.transaction().view(admitted.route.view_prefix))
@@ -363,9 +334,7 @@ class Core:
                 await call.trail.decision()
             return access_of(admitted, txn, call.approval, context)
 
-        access = await self._actions.with_authorization(
-            call, lambda: self._intake.audited(call, self._committer.current(call, decide))
-        )
+        access = await self._actions.with_authorization(call, decide)
         if before is None:
             await call.trail.outcome(response=Response())
         return access
@@ -408,27 +377,17 @@ class Core:
     def clear_caches(self) -> None:
         """Clear all caches of decrypted data. Call this when the node is sealed or its state is replaced."""
         self._cache.clear()
-        self._admission.clear_caches()
+        self._admission.policy.clear_caches()
+        self._guards.network.clear_caches()
         self._actions.clear_caches()
         self._guards.lease_quotas.clear_caches()
         self._stages.logins.failures.clear_all()
         self._on_clear()
 
-    @property
-    def role(self) -> ClusterRole:
-        """What the cluster's replication role means for requests."""
-        return self._role
-
-    def set_role(self, role: ClusterRole) -> None:
-        """Adopt a new replication role."""
-        before, self._role = self._role, role
-        if role.check_serving != before.check_serving:
-            self.clear_caches()
-
     def check_serving(self) -> None:
         """Raise Unavailable while this cluster serves no requests, as on a disaster recovery secondary."""
-        if self._role.check_serving is not None:
-            self._role.check_serving()
+        if (check := self._guards.role().check_serving) is not None:
+            check()
 
     def _gate(self) -> Barrier:
         """Return the open barrier. Raises Uninitialized or Sealed."""

@@ -91,8 +91,6 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         streams, which are not writes themselves.
     unique_name: reject the write if it would create a name that is stored in another letter case.
     prepared: set by the core for data with many values. It is not forwarded.
-    authenticate_only: only verify the token, on this node. A gateway sends this, without data, before it parses a large
-        body.
     node_retries: this node retries the write across a leader change, and generates a request id if there is none.
     forwarded_by: the id of the node that forwarded the request; empty on the first node. A request is forwarded at most
         once.
@@ -119,7 +117,6 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     authorize_only: bool = False
     unique_name: bool = False
     prepared: PreparedData | None = None
-    authenticate_only: bool = False
     node_retries: bool = False
     forwarded_by: str = ""
 

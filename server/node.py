@@ -413,6 +413,7 @@ class Node:
                 rate_limiter=self._rate_limiter,
                 lease_quotas=lease_quotas(self._consensus, self._barrier, self._metrics, runtime),
                 network=network_guard(self._metrics, self._auditing.event, runtime),
+                role=lambda: self._replication.role,
                 check_disk_space=self._disk.check,
                 check_fence=self._replication.fence.check_writes,
                 check_side_effects=self._replication.fence.check_side_effects,
@@ -610,8 +611,8 @@ class Node:
         )
         methods = services.methods(
             {
-                "KvService": KvService(self._handle, self._core.read_all, self._watches),
-                "LogicalService": LogicalService(self._handle),
+                "KvService": KvService(self._handle, self._core.authenticate, self._core.read_all, self._watches),
+                "LogicalService": LogicalService(self._handle, self._core.authenticate),
                 "RaftService": RaftService(self._handle),
                 "JoinService": JoinService(self._handle, self._joining.api_ca),
                 "SnapshotService": SnapshotService(self._handle, snapshots),
@@ -628,11 +629,14 @@ class Node:
             is_vault_mode=self._core.inspector.is_vault_mode,
             public_metrics=PublicMetrics(self._metrics, self._runtime),
             grpc=GrpcGateway(self._interceptor, methods),
-            vault=VaultGateway(self._interceptor, self._handle, snapshots, self._remote_leader_address),
-            azure=AzureGateway(self._interceptor, self._handle, self._config.azure),
+            vault=VaultGateway(
+                self._interceptor, self._handle, self._core.authenticate, snapshots, self._remote_leader_address
+            ),
+            azure=AzureGateway(self._interceptor, self._handle, self._core.authenticate, self._config.azure),
             aws=AwsGateway(
                 self._interceptor,
                 self._handle,
+                self._core.authenticate,
                 self._core.signer,
                 self._config.aws,
                 self._runtime.now,
@@ -669,6 +673,7 @@ class Node:
             barrier=self._barrier,
             rate_limiter=self._rate_limiter,
             audit=self._auditing.devices,
+            role=lambda: self._replication.role,
             clock_offset_s=lambda: self._clock.offset_s,
             send_clients=self._clients.send,
         )

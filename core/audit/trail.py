@@ -133,10 +133,7 @@ class AuditTrail:
         trail = self.another(request)
         shared = self.audit_context()
         trail.resume(shared._replace(namespace_path=namespace_path, clear_keys=((), ()), effects=(), vault=None))
-        if isinstance(outcome, Response):
-            lines = trail.lines_of_outcome(response=await trail.prehash(outcome))
-        else:
-            lines = trail.lines_of_outcome(error=outcome)
+        lines = trail.lines_of(await trail.prehash(outcome) if isinstance(outcome, Response) else outcome)
         self._subrequests = self._subrequests or {}
         self._subrequests[key] = lines
 
@@ -296,6 +293,17 @@ class AuditTrail:
     def broker(self) -> AuditBroker | None:
         """The audit broker, once `prepare` has run."""
         return self._broker
+
+    @property
+    def has_additions(self) -> bool:
+        """Whether the handler has added effects or subrequests to the request's entries."""
+        return bool(self.effects or self._subrequests)
+
+    def lines_of(self, outcome: Response | HoldfastError) -> Sequence[bytes]:
+        """Call `lines_of_outcome` for a response or an error."""
+        if isinstance(outcome, Response):
+            return self.lines_of_outcome(response=outcome)
+        return self.lines_of_outcome(error=outcome)
 
     def lines_of_outcome(
         self, *, response: Response | None = None, error: HoldfastError | None = None

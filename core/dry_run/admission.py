@@ -18,8 +18,9 @@ from holdfast.core.dry_run.messages import UNKNOWN, has_unknown
 from holdfast.core.mounts.router import MatchedPath, Route
 from holdfast.core.mounts.undeclared_parameters import declared_only
 from holdfast.core.pipeline.admission import Admission
-from holdfast.core.pipeline.call import Call
+from holdfast.core.pipeline.call import Call, Target
 from holdfast.core.pipeline.contexts import Contexts
+from holdfast.core.pipeline.effect_guard import RoutedRequest
 from holdfast.core.plugin import HandlerContext, Operation
 from holdfast.core.plugin.contract import Compute
 from holdfast.core.policy.acl import AccessRequest, Decision
@@ -27,7 +28,7 @@ from holdfast.core.policy.evaluation import operation_spec
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.reads.decision_cache import DecisionCache, Session
 from holdfast.core.tokens import INVALID_TOKEN_MESSAGE, AuthenticatedToken
-from holdfast.proto.errors import Unauthenticated
+from holdfast.proto.errors import HoldfastError, Unauthenticated
 from holdfast.storage.transaction import Transaction
 
 
@@ -38,6 +39,9 @@ class Trial:
     token: AuthenticatedToken | None = None
     exists: bool | None = None
     """Whether the target of a write exists; None to look it up."""
+    match: MatchedPath | HoldfastError | None = None
+    """The matched path or the routing error, once it is known."""
+    is_public: bool = False
     operation: Operation | None = None
     """The effective operation, once it is known."""
     decisions: list[tuple[AccessRequest, Decision]] = field(default_factory=list)
@@ -70,14 +74,14 @@ class DryRunPolicy:
         self.trial.decisions.append((access, decision))
         return decision
 
-    def forget(self) -> None:
+    def clear_caches(self) -> None:
         """Do nothing: the stored policies have the only cache."""
 
 
 class DryRunContexts(Contexts):
     """Builds handler contexts that cannot contact another server."""
 
-    def compute(self, call: Call, route: Route) -> Compute:  # noqa: ARG002
+    def compute(self, routed: RoutedRequest) -> Compute:  # noqa: ARG002
         """Return a runner that raises CallsExternal."""
         return _reject_call
 
@@ -97,22 +101,28 @@ class DryRunAdmission(Admission):
     """Admits requests under the assumptions of `policy.trial`."""
 
     def __init__(self, policy: DryRunPolicy, **parts: Any) -> None:
-        super().__init__(policy=policy, on_authorized=lambda _token, _now: None, **parts)
+        super().__init__(
+            policy=policy, decision_cache=_NoDecisionCache(parts["batch"], lambda _token, _now: None), **parts
+        )
         self._dry_run = policy
-        self.decision_cache = _NoDecisionCache(parts["batch"], self.decision_cache.on_authorized)
+
+    async def _find(self, *args: Any, **options: Any) -> MatchedPath | HoldfastError:
+        found, trial = await super()._find(*args, **options), self._dry_run.trial
+        trial.match = trial.match or found  # not that of a subrequest
+        return found
 
     async def _session(self, call: Call, txn: Transaction) -> Session:  # noqa: ARG002
         if (token := self._dry_run.trial.token) is None:
             raise Unauthenticated(INVALID_TOKEN_MESSAGE)
         return Session(token, None)
 
-    def _routed(self, call: Call) -> Route:
+    def _routed(self, target: Target) -> Route:
         """Route a request. A parameter with an unknown value is checked by name, and then counts as omitted."""
-        found, request = call.match, call.request
+        found, request = target.match, target.call.request
         if not (isinstance(found, MatchedPath) and has_unknown(request.data)):
-            return super()._routed(call)
+            return super()._routed(target)
         if (spec := operation_spec(found, request.operation)) is None:
-            return super()._routed(call)
+            return super()._routed(target)
         if not spec.free_form:
             declared_only(request.data, spec.fields, found.endpoint, path=request.path)
         data = {name: value for name, value in request.data.items() if not has_unknown(value)}
@@ -125,7 +135,7 @@ class DryRunAdmission(Admission):
             operations = {request.operation: dataclasses.replace(spec, fields={**spec.fields, **optional})}
             path_spec = dataclasses.replace(found.spec, operations={**found.spec.operations, **operations})
             found = msgspec.structs.replace(found, spec=path_spec)
-        return self.router.resolve(found, msgspec.structs.replace(request, data=data), vault_mode=call.vault_mode)
+        return self.router.resolve(found, msgspec.structs.replace(request, data=data), vault_mode=target.vault_mode)
 
     async def _effective_operation(self, txn: Transaction, route: Route, context: HandlerContext) -> Operation:
         trial = self._dry_run.trial

@@ -23,7 +23,7 @@ from holdfast.core.policy.acl import AccessRequest, Decision, Source
 from holdfast.core.policy.guard import NeedsAuthorization
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.request import Request
-from holdfast.core.tokens import AuthenticatedToken, store
+from holdfast.core.tokens import NOBODY, AuthenticatedToken, store
 from holdfast.proto.errors import (
     FailedPrecondition,
     Fatal,
@@ -97,8 +97,8 @@ class Decider:
         self._policy.trial = trial
         result = Result(outcome=Outcome.ALLOWED, is_stored_token=is_stored)
         try:
-            admitted = await self._admit(call, txn)
-            if admitted is not None and (renewed := await _renewed_token(call, txn, admitted, is_stored=is_stored)):
+            admitted = await self._admit(call, txn, trial)
+            if admitted is not None and (renewed := await _renewed_token(txn, admitted, is_stored=is_stored)):
                 await self._renew(txn, admitted, renewed, result)
         except (Fatal, Unavailable):
             raise
@@ -122,24 +122,26 @@ class Decider:
         _describe(call, trial, result)
         return result
 
-    async def _admit(self, call: Call, txn: Transaction) -> Admitted | None:
+    async def _admit(self, call: Call, txn: Transaction, trial: Trial) -> Admitted | None:
         """Authenticate, route and authorize a request. Return None for a node operation that needs no token."""
         declared = self._admission.router.action(call.request)
         if declared is not None and call.request.wrap_ttl_s:
             raise Unimplemented("the response of a node operation cannot be wrapped")
         if declared is not None and declared.action.guard is not Guard.TOKEN:
-            call.is_public = True
+            trial.is_public = True
             return None
-        token = await self._admission.identify(call, txn)
+        target = await self._admission.locate(call, txn)
+        token = await self._admission.identify(target)
+        trial.is_public = token is NOBODY
         if declared is not None and token.entry.num_uses:
             raise PermissionDenied("a token with a use limit cannot be used for node operations")
-        return await self._admission.route(call, txn, token, delegated=True)
+        return await self._admission.route(target, token, delegated=True)
 
     async def _renew(self, txn: Transaction, admitted: Admitted, token: AuthenticatedToken, result: Result) -> None:
         """Run the handler of a renewal, and discard its writes."""
         savepoint = txn.savepoint()
         try:
-            response = await run_handler(txn, admitted)
+            response = await run_handler(admitted)
         except (FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated) as error:
             result.outcome, result.cause, result.detail = Outcome.DENIED, "renewal", error.message
             mount = (await mount_table(txn, token.scope)).by_uuid.get(token.entry.mount)
@@ -185,9 +187,7 @@ def _to_request(question: Mapping[str, Any]) -> Request:
     )
 
 
-async def _renewed_token(
-    call: Call, txn: Transaction, admitted: Admitted, *, is_stored: bool
-) -> AuthenticatedToken | None:
+async def _renewed_token(txn: Transaction, admitted: Admitted, *, is_stored: bool) -> AuthenticatedToken | None:
     """Return the stored token that a request renews, if there is one."""
     route, ctx = admitted.route, admitted.context
     if route.mount_path != "auth/token/":
@@ -196,7 +196,7 @@ async def _renewed_token(
         return admitted.token if is_stored else None
     if route.path != "renew-accessor" or not ctx.data["accessor"]:
         return None
-    scope = call.namespace_path.scope
+    scope = admitted.target.namespace_path.scope
     view = txn.view(store.tokens_prefix(scope))
     token = await store.by_accessor(view, ctx.data["accessor"], now=ctx.now, mounted=ctx.auth_mounts)
     return token and AuthenticatedToken(token.hash, token.entry, scope)
@@ -208,12 +208,12 @@ def _classify(call: Call, trial: Trial, error: HoldfastError) -> tuple[Outcome, 
         return Outcome.DENIED, "token" if trial.token is None else "address"
     if isinstance(error, PermissionDenied | NamespaceLocked):
         return Outcome.DENIED, "other"
-    if isinstance(call.match, HoldfastError):
+    if isinstance(trial.match, HoldfastError):
         return Outcome.UNSUPPORTED, "path"
-    if not isinstance(error, InvalidArgument) or call.match is None:
+    if not isinstance(error, InvalidArgument) or trial.match is None:
         return Outcome.UNSUPPORTED, "operation"
     name = error.field or ""
-    entry = classify(*call.match.endpoint, name)
+    entry = classify(*trial.match.endpoint, name)
     if isinstance(entry, Rejected) and entry.accepts and has_unknown(call.request.data.get(name)):
         return Outcome.UNKNOWN, "hashed_value"
     return Outcome.UNSUPPORTED, "invalid_parameter"
@@ -221,10 +221,10 @@ def _classify(call: Call, trial: Trial, error: HoldfastError) -> tuple[Outcome, 
 
 def _describe(call: Call, trial: Trial, result: Result) -> None:
     """Add the route and the caller to a result."""
-    result.operation, result.is_public = (trial.operation or call.request.operation).value, call.is_public
+    result.operation, result.is_public = (trial.operation or call.request.operation).value, trial.is_public
     if trial.token is not None:
         result.policies = trial.token.policies
-    if isinstance(found := call.match, MatchedPath):
+    if isinstance(found := trial.match, MatchedPath):
         prefix = found.mount_path if found.mount is None else f"{found.mount.type}:"
         result.route, result.mount = f"{prefix}{found.spec.pattern}".rstrip("/"), found.mount_path
 

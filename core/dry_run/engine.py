@@ -8,7 +8,6 @@ from collections.abc import Sequence
 import msgspec
 
 from holdfast.core.audit.hashing import AUDIT_PREFIX, KEY_PATH, SALT_BYTES_MAX, split_key
-from holdfast.core.background.worker_pool import WorkerPool
 from holdfast.core.dry_run.admission import DryRunAdmission, DryRunContexts, DryRunPolicy
 from holdfast.core.dry_run.decider import Decider
 from holdfast.core.dry_run.messages import QUESTION
@@ -78,12 +77,9 @@ class DryRunEngine:
     def _build_decider(self, ctx: HandlerContext) -> Decider:
         """Return a decider for one batch. It has its own network guard, so that no denial is counted or logged."""
         runtime, policy = self._intake.runtime, DryRunPolicy(self._policies)
-        network, unused = NetworkGuard(runtime=runtime), WorkerPool()
+        network = NetworkGuard(runtime=runtime)
         contexts = DryRunContexts(
             EffectGuard(self._router, policy, network, runtime),
-            workers=unused,
-            outside=unused,
-            unauthenticated=unused,
             runtime=runtime,
             longest_ttl_s=ctx.longest_ttl_s,
             default_ttl_s=ctx.default_ttl_s,

@@ -295,7 +295,7 @@ def parse_parameters(
     return parse(data, declared, free_form=free_form, path=request.path), ignored
 
 
-def with_nulls_cleared(request: Request, operation: OperationSpec, path: PathSpec, _mount_path: str = "") -> Request:
+def with_nulls_cleared(request: Request, operation: OperationSpec, path: PathSpec) -> Request:
     """Return a request as Vault reads it, if its path declares that null clears a parameter."""
     if not (path.null_clears and request.lenient and request.operation in _FALLBACK and None in request.data.values()):
         return request

@@ -19,8 +19,7 @@ from holdfast.core.namespaces import Namespaces
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.network.report import Report
 from holdfast.core.network.rules import BreakGlass, Compiled, NetworkRules, address_of
-from holdfast.core.pipeline.call import Call, HandOver
-from holdfast.proto.errors import PermissionDenied
+from holdfast.core.pipeline.call import Call, HandOver, Target
 from holdfast.storage.transaction import Transaction
 
 NETWORK_NAME, RULES_NAME = "network", "rules"
@@ -52,13 +51,13 @@ def _compiled(record: bytes | None) -> Compiled | None:
     return None if record is None else Compiled(NetworkRules.decode(record))
 
 
-def _ignores_case(call: Call) -> bool:
+def _ignores_case(target: Target) -> bool:
     """Return whether another spelling of the request's path may name the same object.
 
     That is assumed for every auth method, because an identity provider decides which usernames are the same.
     """
-    is_caseless = isinstance(call.match, MatchedPath) and call.match.spec.caseless
-    return is_caseless or call.namespace_path.path.startswith(AUTH_PREFIX)
+    is_caseless = isinstance(target.match, MatchedPath) and target.match.spec.caseless
+    return is_caseless or target.namespace_path.path.startswith(AUTH_PREFIX)
 
 
 class NetworkGuard:
@@ -83,18 +82,18 @@ class NetworkGuard:
         self._track_break_glass(self._open, self._runtime.now())
         return 0.0 if self._open is None else float(self._open.until)
 
-    async def check(self, call: Call, txn: Transaction, namespaces: Namespaces) -> None:
-        """Raise PermissionDenied if an enforced rule denies the request's address."""
-        for scope in namespaces.from_root(call.namespace_path.scope):
-            rules = await txn.parsed(rules_path(scope), _compiled)
-            if scope.is_root:
+    async def has_rules(self, txn: Transaction, namespaces: Namespaces, scope: Scope) -> bool:
+        """Return whether a namespace or one of its ancestors has network rules."""
+        found = False
+        for ancestor in namespaces.from_root(scope):
+            rules = await txn.parsed(rules_path(ancestor), _compiled)
+            if ancestor.is_root and (rules is not None or self._open is not None):
                 self._track_break_glass(None if rules is None else rules.break_glass, self._runtime.now())
-            call.guarded |= rules is not None
-        if call.guarded and not await self.allows(call, txn, call.namespace_path.path, report=True):
-            raise PermissionDenied(f"permission denied: {NETWORK_DENIAL}")
+            found |= rules is not None
+        return found
 
     async def allows(
-        self, call: Call, txn: Transaction, path: str | None, aliases: Sequence[str] = (), *, report: bool = False
+        self, target: Target, path: str | None, aliases: Sequence[str] = (), *, report: bool = False
     ) -> bool:
         """Return whether the request's address may use a path in the request's namespace.
 
@@ -103,22 +102,22 @@ class NetworkGuard:
             request's own path is ignored, because the most specific rule for that path takes precedence over it.
         report: count a denial, also by a staged (report-only) rule, in the report, the metrics and the audit entry.
         """
-        target, now = call.namespace_path, self._runtime.now()
+        call, txn, place, now = target.call, target.txn, target.namespace_path, self._runtime.now()
         address = address_of(call.request.remote_address)
         queries = [*([] if path is None else [(path, False)]), *((alias, True) for alias in aliases)]
         staged: tuple[str, Scope, tuple[str, ...]] | None = None
-        for scope in (await stored_namespaces(txn)).from_root(target.scope):
+        for scope in (await stored_namespaces(txn)).from_root(place.scope):
             exact = await txn.parsed(rules_path(scope), _compiled)
             if not exact:
                 continue
-            base = target.scope.path[len(scope.path) :]
+            base = place.scope.path[len(scope.path) :]
             for rules, spell in (
-                ((exact, str), (exact.lowercase, str.lower)) if _ignores_case(call) else ((exact, str),)
+                ((exact, str), (exact.lowercase, str.lower)) if _ignores_case(target) else ((exact, str),)
             ):
                 for query, is_alias in queries:
-                    full, own = spell(base + query), spell(base + target.path) if is_alias else None
+                    full, own = spell(base + query), spell(base + place.path) if is_alias else None
                     if (name := rules.refusing(full, address, unless_covers=own)) is not None:
-                        return self._is_exempt(call, name, scope, now, report=report)
+                        return self._is_exempt(target, name, scope, now, report=report)
                     if staged is None and (matched := rules.find_denying_rule(full, address, unless_covers=own)):
                         staged = matched[0], scope, matched[1]
         if staged is not None and report:
@@ -129,13 +128,14 @@ class NetworkGuard:
         """Clear this node's counts of the requests that network rules denied or would deny."""
         self.report.clear()
 
-    def _is_exempt(self, call: Call, name: str, scope: Scope, now: datetime, *, report: bool) -> bool:
+    def _is_exempt(self, target: Target, name: str, scope: Scope, now: datetime, *, report: bool) -> bool:
         """Return whether break-glass access overrides a rule that denies the request."""
-        if self._open is None and call.namespace_path.scope.is_root and call.namespace_path.path == MOUNT + BREAK_GLASS:
+        place = target.namespace_path
+        if self._open is None and place.scope.is_root and place.path == MOUNT + BREAK_GLASS:
             return True  # its handler requires a newly generated root token
         if report:
             mode = "enforced" if self._open is None else "open"
-            self._note(call, name, scope, mode, mode, now)
+            self._note(target.call, name, scope, mode, mode, now)
         return self._open is not None
 
     def _note(self, call: Call, name: str, scope: Scope, what: object, mode: str, now: datetime) -> None:

@@ -1,27 +1,25 @@
-"""The state of a request in flight, its authorization result, and the limits of the request path."""
+"""What the stages pass on (`Call`, `Target`, `Admitted`, `Evaluated`), and the limits of the request path."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Hashable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
-
-import msgspec
 
 from holdfast.cluster.raft.consensus import Outcome
 from holdfast.core.audit import AuditTrail
 from holdfast.core.background.worker_pool import Memo, WorkerPool
 from holdfast.core.mounts.router import MatchedPath, Route
-from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import Kind
 from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.idempotency import Recorder, fingerprint
+from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.side_effects import SideEffectContext
 from holdfast.core.quotas.lease_counts import LeaseReservation
 from holdfast.core.request import Operation, Request, Response, SideEffect
-from holdfast.core.tokens import AuthenticatedToken
+from holdfast.core.tokens import NOBODY, AuthenticatedToken
 from holdfast.proto.errors import HoldfastError
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.redacted import Redacted
@@ -83,13 +81,36 @@ class Limits:
     pause_s_min: float = 0.002
     pause_s_max: float = 0.2
 
+    def new_write_locks(self) -> KeyedLocks:
+        """Return a set of locks at which writes queue within these limits."""
+        return KeyedLocks(waiters_max=self.waiters_max, total_max=self.writes_max)
 
-class Admitted(msgspec.Struct, frozen=True):
+
+class Target(Redacted, frozen=True):
+    """Where a request leads, in the state that one transaction sees."""
+
+    call: Call
+    txn: Transaction
+    namespace_path: NamespacePath
+    match: MatchedPath | HoldfastError
+    """The matched path, or the routing error to report once the caller is authorized."""
+    vault_mode: bool
+    is_guarded: bool = False
+    """Network rules apply to the request."""
+
+
+class Admitted(Redacted, frozen=True):
     """An authenticated, routed and authorized request."""
 
+    target: Target
     token: AuthenticatedToken
     route: Route
     context: HandlerContext
+
+    @property
+    def is_public(self) -> bool:
+        """Whether the path requires no token."""
+        return self.token is NOBODY
 
     @property
     def stores(self) -> bool:
@@ -97,9 +118,6 @@ class Admitted(msgspec.Struct, frozen=True):
         spec, mount = self.route.path_spec, self.route.mount
         own = spec.own or self.route.spec.delegates or (mount is not None and mount.kind is Kind.SECRET)
         return own and not self.route.spec.frees and self.context.operation in _STORING
-
-    def __repr__(self) -> str:
-        return f"<Admitted {self.context!r}>"
 
 
 class Intent(Redacted, frozen=True):
@@ -133,7 +151,7 @@ class Evaluated(NamedTuple):
 
 @dataclass(slots=True, eq=False, repr=False)
 class Call:
-    """The state of one request in flight."""
+    """An accepted request, and what outlasts each of its evaluations."""
 
     request: Request
     deadline: Deadline
@@ -148,32 +166,15 @@ class Call:
     """This node generated the request id, so no client will retry with it."""
     approval: Any = None
     """The MFA proof or approval that the request has obtained, or None."""
-
-    # Admission sets these at each evaluation.
-    namespace_path: NamespacePath = field(init=False)
-    match: MatchedPath | HoldfastError | None = None
-    """The matched path, or the routing error to report once the caller is authorized."""
-    is_public: bool = False
-    """The matched path requires no token."""
-    vault_mode: bool = False
-    guarded: bool = False
-    """Network rules apply to the request."""
-    ignored: tuple[str, ...] = ()
-    mount_type: str = ""
-
-    # These outlast an evaluation.
+    route: Route | None = None
+    """The route that the request was last resolved to."""
     network_rule_counted: bool = False
     counted_steps: dict[int, set[Hashable]] | None = None
     """The rate limit buckets that have counted each object of a delegating handler."""
-    delegated_to_shared: bool = False
-    """A delegating handler has authorized a request to a replicated mount."""
     proposed: bool = False
     """A batch of this request was proposed, so it may take effect."""
     committed: bool = False
     _memo: Memo | None = None
-
-    def __post_init__(self) -> None:
-        self.namespace_path = NamespacePath(ROOT, self.request.path)
 
     def compute(self, workers: WorkerPool) -> Memo:
         """Return the runner that memoizes this request's expensive computations."""

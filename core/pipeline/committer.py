@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
+from dataclasses import dataclass
+from functools import partial
 from typing import NamedTuple, TypeVar
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Consensus, Duplicate, Outcome
@@ -64,38 +66,27 @@ class Proposal(NamedTuple):
     """See `Evaluated`."""
 
 
+@dataclass(eq=False, repr=False)
 class Committer:
-    """Evaluates steps in transactions and commits their writes on the leader. `RemoteCommitter` does so elsewhere.
+    """Evaluates steps in transactions and commits their writes on the leader. `RemoteCommitter` does so elsewhere."""
 
-    gate: returns the open barrier; raises Uninitialized or Sealed.
-    cache: the record cache, which consensus invalidates on every apply.
-    check_fence: raises Unavailable while `stop-writes-after` forbids this cluster to write.
-    """
-
-    def __init__(
-        self,
-        consensus: Consensus,
-        gate: Callable[[], Barrier],
-        cache: RecordCache,
-        runtime: Runtime,
-        limits: Limits,
-        check_fence: Callable[[], None] = lambda: None,
-    ) -> None:
-        self._check_fence = check_fence
-        self._consensus = consensus
-        self._gate = gate
-        self._cache = cache
-        self._runtime = runtime
-        self._limits = limits
-        self.queues = RecordQueues(limits)
+    consensus: Consensus
+    gate: Callable[[], Barrier]
+    """Returns the open barrier; raises Uninitialized or Sealed."""
+    cache: RecordCache
+    runtime: Runtime
+    limits: Limits
+    queues: RecordQueues
+    check_fence: Callable[[], None]
+    """Raises Unavailable while `stop-writes-after` forbids this cluster to write."""
 
     def transaction(self) -> Transaction:
         """Begin a transaction on the local state. Raises Sealed."""
-        return Transaction(self._consensus, self._gate(), self._cache)
+        return Transaction(self.consensus, self.gate(), self.cache)
 
     async def read_parsed(self, path: str, parse: Callable[[bytes | None], T]) -> T:
         """Return `Transaction.parsed` of the local state, without creating a transaction if the result is cached."""
-        if (cached := self._cache.find((path, parse))) is None:
+        if (cached := self.cache.find((path, parse))) is None:
             return await self.transaction().parsed(path, parse)
         value: T = cached.value
         return value
@@ -105,7 +96,7 @@ class Committer:
 
         begun: an existing transaction for the first attempt.
         """
-        for attempt in range(self._limits.attempts_max):
+        for attempt in range(self.limits.attempts_max):
             if attempt:
                 await self.pause(call, attempt)
             txn = self.transaction() if attempt or begun is None else begun
@@ -116,7 +107,7 @@ class Committer:
                     raise
                 continue
             if await txn.unchanged():
-                self._gate()
+                self.gate()
                 return result
         raise Conflict("the data kept changing while it was being read: retry the request")
 
@@ -144,7 +135,7 @@ class Committer:
 
     async def up_to_date(self, call: Call, evaluate: Step[T]) -> T:
         """Evaluate a read after a read barrier, so that all acknowledged writes are visible."""
-        await self._consensus.read_barrier(timeout_s=call.deadline.remaining_s())
+        await self.consensus.read_barrier(timeout_s=call.deadline.remaining_s())
         return await self.current(call, evaluate)
 
     async def commit(
@@ -162,7 +153,7 @@ class Committer:
             recorded response is then returned without a proposal, so nothing else would notice that access was revoked.
         """
         try:
-            for attempt in range(self._limits.attempts_max):
+            for attempt in range(self.limits.attempts_max):
                 try:
                     result = await self._attempt(call, evaluate, None if attempt else begun, admit, lock_key)
                 except Reevaluate:
@@ -178,7 +169,7 @@ class Committer:
 
     async def _wait_to_retry(self, call: Call, attempt: int, contended: _Contended | None) -> None:
         """Wait in the queue of the contended record. Back off if there is none, or if queueing did not help."""
-        if attempt >= self._limits.attempts_max:
+        if attempt >= self.limits.attempts_max:
             return
         if contended is None:
             queued = False
@@ -204,13 +195,13 @@ class Committer:
         A write that changes nothing is proposed too, because only a proposal proves that its reads were current.
         """
         request_id = call.request.request_id
-        recorder = None if request_id is None else call.recorder(self._gate())
+        recorder = None if request_id is None else call.recorder(self.gate())
         # An id that this node has just generated has no record yet.
         unused_id = request_id is not None and call.own_id and not request_id.age_ms
         if (
             recorder is not None
             and not unused_id
-            and (recorded := await self._consensus.duplicate_of(recorder.key)) is not None
+            and (recorded := await self.consensus.duplicate_of(recorder.key)) is not None
         ):
             if admit is not None:
                 await self.up_to_date(call, admit)
@@ -219,13 +210,13 @@ class Committer:
         try:
             txn, evaluated = await self.evaluate_optimistically(call, evaluate, begun)
         except (Unauthenticated, InvalidArgument, NotFound, AlreadyExists, Conflict):
-            if recorder is not None and await self._consensus.duplicate_of(recorder.key) is not None:
+            if recorder is not None and await self.consensus.duplicate_of(recorder.key) is not None:
                 return None  # an earlier attempt was applied during the evaluation, and caused the error
             raise
         if self.queues.has_reservations:
             for released in self.queues.reservations_against(call, txn.savepoint().written):
                 await released.wait()
-        self._gate()
+        self.gate()
         # A side effect's response is recorded after it has run, and an approved action has its own deduplication.
         # A retry of a request with a follow-up runs again, because the follow-up may not have finished.
         response = evaluated.response
@@ -252,34 +243,21 @@ class Committer:
                     return _Contended(key, folders)
                 return _Contended(key) if key in batch.written else None
 
-    async def commit_change(self, call: Call, change: Step[None]) -> None:
-        """Commit an auxiliary change. Unlike `commit`, there is no request id or response, and errors are not
-        re-evaluated.
-        """
-        for attempt in range(self._limits.attempts_max):
-            if attempt:
-                await self.pause(call, attempt)
+    async def commit_change(self, call: Call, change: Callable[[Transaction], Awaitable[T]]) -> T:
+        """Commit an auxiliary change. Unlike `commit`, there is no request id, and errors are not re-evaluated."""
+        for attempt in range(self.limits.attempts_max):
+            await (self.pause(call, attempt) if attempt else asyncio.sleep(0))
             txn = self.transaction()
-            await change(call, txn)
-            if not isinstance(await self._propose(call, Proposal(txn.batch())), Conflicted):
-                return
-        raise Conflict("the request kept conflicting with concurrent uses of the token: retry the request")
+            result = await change(txn)
+            if not txn.writes or not isinstance(await self._propose(call, Proposal(txn.batch())), Conflicted):
+                return result
+        raise Conflict("the request kept conflicting with concurrent writes: retry the request")
 
     async def follow_up(self, call: Call, work: FollowUp) -> Sequence[str]:
         """Run the follow-up of a committed write, and return its warnings. Raises OutcomeUnknown if it fails."""
-
-        async def commit(step: Callable[[Transaction], Awaitable[T]]) -> T:
-            for attempt in range(self._limits.attempts_max):
-                call.deadline.sent = True  # the request has taken effect in part
-                await (self.pause(call, attempt) if attempt else asyncio.sleep(0))
-                txn = self.transaction()
-                result = await step(txn)
-                if not txn.writes or not isinstance(await self._propose(call, Proposal(txn.batch())), Conflicted):
-                    return result
-            raise Conflict("the request kept conflicting with concurrent writes")
-
+        call.deadline.sent = True  # the request has taken effect in part
         try:
-            return await work(commit)
+            return await work(partial(self.commit_change, call))
         except Fatal:
             raise
         except HoldfastError as error:
@@ -289,43 +267,43 @@ class Committer:
 
     async def pause(self, call: Call, attempt: int) -> None:
         """Sleep for an exponential backoff with full jitter, never past the deadline."""
-        ceiling = min(self._limits.pause_s_max, self._limits.pause_s_min * 2 ** min(attempt, 16))
-        jitter = int.from_bytes(self._runtime.random_bytes(4), "big") / 2**32
+        ceiling = min(self.limits.pause_s_max, self.limits.pause_s_min * 2 ** min(attempt, 16))
+        jitter = int.from_bytes(self.runtime.random_bytes(4), "big") / 2**32
         await asyncio.sleep(min(ceiling * jitter, call.deadline.remaining_s()))
 
     async def order(self, proposal: Proposal, timeout_s: float) -> Outcome:
         """On the leader, append a batch to the log, or only confirm its preconditions if it needs no entry."""
         batch, settled_at = proposal.batch, proposal.settled_at
         if proposal.needs_entry or batch.written or batch.ranges:
-            return await self._consensus.propose(batch, timeout_s=timeout_s, settled_at=settled_at)
-        if not self._consensus.current():
-            await self._consensus.read_barrier(timeout_s=timeout_s)
-        if not self._consensus.leads():
-            raise NotLeader("this node is not the leader", details={"leader_id": self._consensus.leader_id()})
-        self._check_fence()
+            return await self.consensus.propose(batch, timeout_s=timeout_s, settled_at=settled_at)
+        if not self.consensus.current():
+            await self.consensus.read_barrier(timeout_s=timeout_s)
+        if not self.consensus.leads():
+            raise NotLeader("this node is not the leader", details={"leader_id": self.consensus.leader_id()})
+        self.check_fence()
         for precondition in batch.preconditions:
-            record = await self._consensus.get(precondition.key)
+            record = await self.consensus.get(precondition.key)
             if (0 if record is None else record.revision) != precondition.revision:
                 return Conflicted(precondition.key)
         return Applied(0)
 
     def _settled_at(self, relied_on: Collection[bytes]) -> int | None:
         """Return a marker if the preconditions on these cached records may be left out of the batch."""
-        return self._consensus.settled(relied_on)
+        return self.consensus.settled(relied_on)
 
     def _send(self, call: Call, proposal: Proposal, timeout_s: float) -> Awaitable[Outcome]:  # noqa: ARG002
         return self.order(proposal, timeout_s)
 
     async def _propose(self, call: Call, proposal: Proposal) -> Outcome:
-        timeout_s = call.deadline.remaining_s()
+        timeout_s, was_sent = call.deadline.remaining_s(), call.deadline.sent
         call.proposed = call.deadline.sent = True
         try:
             outcome = await self._send(call, proposal, timeout_s)
         except OutcomeUnknown:
             raise
         except (HoldfastError, HandOver):
-            call.deadline.sent = False
+            call.deadline.sent = was_sent
             raise
-        call.deadline.sent = False
+        call.deadline.sent = was_sent
         call.committed = not isinstance(outcome, Conflicted)
         return outcome

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import math
+import types
 from collections.abc import Callable, Coroutine, Generator
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 from holdfast.cluster.alarms import Alarms
 from holdfast.common.clock import elapsed_s
@@ -56,10 +57,8 @@ class Deadline:
         overdue: returns whether a more urgent task is waiting. If so, the work yields before each of its steps.
         alarms: timers shared with other requests.
         """
-        if overdue():
-            await _yield_while_overdue(work, overdue)
         try:
-            waits_for = work.send(None)
+            waits_for = None if overdue() else work.send(None)
         except StopIteration as done:
             result: T = done.value
             return result
@@ -74,7 +73,7 @@ class Deadline:
 
         alarms.set(end, self.at)
         try:
-            return await _Remainder(work, waits_for, overdue)
+            return await _finish(work, waits_for, overdue)
         except asyncio.CancelledError:
             if passed and task.cancelling() <= cancelled_before + 1:  # not also cancelled from outside
                 raise TimeoutError from None
@@ -85,37 +84,19 @@ class Deadline:
                 task.uncancel()
 
 
-async def _yield_while_overdue(work: Coroutine[Any, Any, T], overdue: Callable[[], bool]) -> None:
+@types.coroutine
+def _finish(work: Coroutine[Any, Any, T], waits_for: Any, overdue: Callable[[], bool]) -> Generator[Any, Any, T]:
+    """Run the remaining steps of a coroutine. waits_for: the value that its last step yielded."""
     try:
-        for _ in iter(overdue, False):
-            await asyncio.sleep(0)
-    except BaseException:
-        work.close()
-        raise
-
-
-class _Remainder(Generic[T]):
-    """The remainder of a coroutine after its first step. waits_for: the value that this step yielded."""
-
-    __slots__ = ("_overdue", "_waits_for", "_work")
-
-    def __init__(self, work: Coroutine[Any, Any, T], waits_for: Any, overdue: Callable[[], bool]) -> None:
-        self._work = work
-        self._waits_for = waits_for
-        self._overdue = overdue
-
-    def __await__(self) -> Generator[Any, Any, T]:
-        waits_for = self._waits_for
-        try:
-            while True:
-                try:
-                    sent = yield waits_for
-                    while self._overdue():
-                        yield None  # resume in the next event loop iteration
-                except BaseException as error:  # noqa: BLE001 - a cancellation, most likely; the work decides
-                    waits_for = self._work.throw(error)
-                else:
-                    waits_for = self._work.send(sent)
-        except StopIteration as done:
-            result: T = done.value
-            return result
+        while True:
+            try:
+                sent = yield waits_for
+                while overdue():
+                    yield None  # resume in the next event loop iteration
+            except BaseException as error:  # noqa: BLE001 - a cancellation, most likely; the work decides
+                waits_for = work.throw(error)
+            else:
+                waits_for = work.send(sent)
+    except StopIteration as done:
+        result: T = done.value
+        return result

@@ -11,7 +11,7 @@ import msgspec
 from holdfast.core.audit import AuditTrail
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MountTable, mark_used, mount_table
-from holdfast.core.pipeline.call import Admitted, Call
+from holdfast.core.pipeline.call import Admitted, Call, Target
 from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.delegation import AuthorizedRequest, Discard
@@ -29,28 +29,24 @@ class CallerDelegate:
     """
 
     def __init__(
-        self,
-        call: Call,
-        txn: Transaction,
-        admit: Callable[[Call, Transaction], Awaitable[Admitted]],
-        limiter: RateLimiter | None,
+        self, target: Target, admit: Callable[[Call, Transaction], Awaitable[Admitted]], limiter: RateLimiter | None
     ) -> None:
+        self._call, self._txn, self._scope = target.call, target.txn, target.namespace_path.scope
+        self._admit = admit
         self._limiter = limiter
         self._object = 0
-        self._call = call
-        self._txn = txn
-        self._admit = admit
         self.requests = 0
+        self.reached_shared = False
+        """Whether the handler has authorized a request to a replicated mount."""
         self._last: tuple[Operation, str, AuditTrail] | None = None
-        call.trail.delegated = {}  # those of an earlier evaluation were not committed
-        self._audited = call.trail.delegated
+        self._audited = self._call.trail.delegated = {}  # those of an earlier evaluation were not committed
 
     @property
     def written_bytes(self) -> int:
         return self._txn.written_bytes
 
     async def mounts(self) -> MountTable:
-        return await mount_table(self._txn, self._call.namespace_path.scope)
+        return await mount_table(self._txn, self._scope)
 
     def view(self, prefix: str) -> StorageView:
         return self._txn.view(prefix)
@@ -58,7 +54,7 @@ class CallerDelegate:
     async def authorize(
         self, operation: Operation, path: str, data: Mapping[str, Any] | None = None
     ) -> AuthorizedRequest:
-        parent, scope = self._call, self._call.namespace_path.scope
+        parent, scope = self._call, self._scope
         request = msgspec.structs.replace(
             parent.request,
             operation=operation,
@@ -82,11 +78,11 @@ class CallerDelegate:
             raise PermissionDenied(
                 "permission denied: the rule requires MFA or an approval, which only a direct request can provide"
             ) from None
-        if call.namespace_path.scope != scope:
+        if admitted.target.namespace_path.scope != scope:
             raise InvalidArgument("the path is in another namespace: send the request to that namespace", field="path")
         route = admitted.route
         if route.mount is not None and route.view_prefix.startswith("shared/"):
-            parent.delegated_to_shared = True
+            self.reached_shared = True
         if operation.writes and route.mount is not None and route.mount.unused:
             await mark_used(self._txn, ROOT, route.mount_path)
         self._audited.setdefault((operation, path, ""), (call.trail, None))

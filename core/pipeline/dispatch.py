@@ -33,7 +33,6 @@ from holdfast.proto.errors import (
     Unauthenticated,
     Unavailable,
 )
-from holdfast.storage.cache import RecordCache
 from holdfast.storage.transaction import Transaction
 
 UNKNOWN_OUTCOMES_MAX = 3
@@ -52,7 +51,7 @@ _REJECTED_BY = "rejected_by"
 """The error detail that distinguishes the leader's own Unavailable from a request that never reached the leader."""
 
 
-@dataclass(kw_only=True, eq=False, repr=False)
+@dataclass(eq=False, repr=False)
 class Dispatcher:
     """Runs a write on the leader's path or the remote path, or else passes it on. main: given in a worker process."""
 
@@ -63,7 +62,6 @@ class Dispatcher:
     link: LeaderLink
     main: MainProcess | None
     shield: Shield
-    cache: RecordCache
     limits: Limits
     _client: bytes = b""
     """The prefix of this node's request ids. Never logged or returned, so no client can fetch a recorded response."""
@@ -143,7 +141,7 @@ class Dispatcher:
     async def commit(self, call: Call, path: WritePath, begun: Transaction | None = None) -> Response:
         """Commit a write and audit its outcome. Once an audited write is proposed, its caller cannot cancel it."""
         intake = self.intake
-        if (is_audited := self.cache.value(_IS_AUDITED)) is None:
+        if (is_audited := intake.committer.cache.value(_IS_AUDITED)) is None:
             txn = intake.committer.transaction()
             is_audited = (await intake.audit.current(txn)).active
             txn.cache_put(_IS_AUDITED, is_audited)
@@ -208,7 +206,7 @@ class Dispatcher:
 
         async def replay() -> Response:
             with contextlib.suppress(Unauthenticated, PermissionDenied, NamespaceLocked, HandOver):
-                await intake.committer.current(call, self.admission.identify)  # for the audit entries
+                await intake.committer.current(call, self.admission.authenticate)  # for the audit entries
             call.committed = True
             return await recorder.open(recorded)
 

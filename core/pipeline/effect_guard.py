@@ -9,17 +9,15 @@ import dataclasses
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
-from typing import NamedTuple
 
 import msgspec
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import MatchedPath, Route, Router
-from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces import NamespacePath
 from holdfast.core.network.guard import NETWORK_DENIAL, NetworkGuard
-from holdfast.core.pipeline.call import Call
+from holdfast.core.pipeline.call import Target
 from holdfast.core.plugin.effects import Check, EffectRequest
 from holdfast.core.plugin.fields import Field
 from holdfast.core.policy import Policy
@@ -29,37 +27,29 @@ from holdfast.core.policy.extensions import Extension
 from holdfast.core.request import Operation, Request
 from holdfast.core.tokens import AuthenticatedToken
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unimplemented
-from holdfast.storage.transaction import Transaction
+from holdfast.storage.redacted import Redacted
 
 RESOLVABLE = (Reason.SECOND_FACTOR, Reason.APPROVAL)
 """Denials that MFA codes or an approval can resolve."""
 
 
-class RoutedRequest(NamedTuple):
-    """An authenticated and routed request.
-
-    call: None for a batched read with a cached decision, to which no network rule applies.
-    """
+class RoutedRequest(Redacted, frozen=True):
+    """An authenticated and routed request. target: for a subrequest, that of the request that made it."""
 
     request: Request
-    scope: Scope
+    target: Target
     route: Route
     token: AuthenticatedToken
-    txn: Transaction
-    call: Call | None
-
-    def __repr__(self) -> str:
-        return "<RoutedRequest>"
 
 
+@dataclasses.dataclass(eq=False, repr=False)
 class EffectGuard:
     """Applies the restrictions on an operation's canonical route to requests that do the same by another route."""
 
-    def __init__(self, router: Router, policy: Policy, network: NetworkGuard, runtime: Runtime) -> None:
-        self._router = router
-        self._policy = policy
-        self._network = network
-        self._runtime = runtime
+    router: Router
+    policy: Policy
+    network: NetworkGuard
+    runtime: Runtime
 
     async def check_declared(self, routed: RoutedRequest, operation: Operation, own: Decision) -> list[Decision] | None:
         """Check a request against the rules of other API paths that do the same thing. Raises PermissionDenied.
@@ -69,11 +59,10 @@ class EffectGuard:
         own: the decision for the request's own path. Returns the decisions of the rules that apply in addition, which
         may still require MFA or approval, or None if the request has no effect of another route.
         """
-        route, call = routed.route, routed.call
+        route, call = routed.route, routed.target.call
         effects = declared_effects(route, route.spec, operation, routed.request.data, wildcard_match(routed, own))
         if not effects:
             return None
-        assert call is not None, "a request without a cached decision has a call"
         decisions = []
         for effect in effects:
             call.trail.note_effect(effect.effect.name, _audited_path(route, effect.full_path(route.mount_path)))
@@ -95,15 +84,17 @@ class EffectGuard:
         """
         route, request = routed.route, routed.request
         path = effect.full_path(route.mount_path)
-        own = await self._policy.decide(routed.txn, routed.token, self._access(routed, route.path, request.operation))
+        own = await self.policy.decide(
+            routed.target.txn, routed.token, self._access(routed, route.path, request.operation)
+        )
         if wildcard_match(routed, own) is not None:
             if effect.check is Check.NAMED:
                 return "the rule that grants the request does not name its path"
             effect = dataclasses.replace(effect, by_wildcard=True)
         elif effect.check in (Check.WILDCARD, Check.NAMED):
             return ""
-        if audit and routed.call is not None and path != route.mount_path + route.path:
-            routed.call.trail.note_effect(effect.effect.name, _audited_path(route, path))
+        if audit and path != route.mount_path + route.path:
+            routed.target.call.trail.note_effect(effect.effect.name, _audited_path(route, path))
         decision = await self._decide(routed, effect, own, settled=False)
         detail = "" if decision is None or decision.allowed else decision.detail or "the token's policies deny it"
         return describe_denial(effect, detail) or await self._network_denial(routed, effect, report=audit)
@@ -114,20 +105,20 @@ class EffectGuard:
         if path.startswith("/"):
             routed, path = _in_namespace(routed), path[1:]
         access = msgspec.structs.replace(self._access(routed, path, operation), wrap_s=None)
-        if not (await self._policy.decide(routed.txn, routed.token, access)).allowed:
+        if not (await self.policy.decide(routed.target.txn, routed.token, access)).allowed:
             return False
-        if routed.call is None or not routed.call.guarded:
+        if not routed.target.is_guarded:
             return True
         full_path = routed.route.mount_path + path
         found = await self._find(routed, path, operation)
         names = () if found is None else found.fields.values()
-        return await self._network.allows(routed.call, routed.txn, full_path, self.object_paths(routed.route, names))
+        return await self.network.allows(routed.target, full_path, self.object_paths(routed.route, names))
 
     def object_paths(self, route: Route | MatchedPath, names: Iterable[str]) -> Sequence[str]:
         """Return the paths by which network rules can name a request's objects: `secret/app` for `secret/data/app`."""
         if route.mount is None:
             return ()
-        reserved = {pattern.segments[0] for pattern in self._router.patterns(route.mount) if pattern.segments}
+        reserved = {pattern.segments[0] for pattern in self.router.patterns(route.mount) if pattern.segments}
         return [route.mount_path + name for name in names if name and name.partition("/")[0] not in reserved]
 
     async def _decide(
@@ -149,37 +140,36 @@ class EffectGuard:
             sudo=(routed.route.path_spec if found is None else found.spec).sudo,
             settled=settled,
         )
-        decide = partial(self._policy.decide, routed.txn, routed.token)
+        decide = partial(self.policy.decide, routed.target.txn, routed.token)
         return await decide_effect(decide, access, effect, own, routed.request.operation)
 
     async def _network_denial(self, routed: RoutedRequest, effect: EffectRequest, *, report: bool) -> str:
-        call, route = routed.call, routed.route
-        if call is None or not call.guarded:
+        target, route = routed.target, routed.route
+        if not target.is_guarded:
             return ""
         path, objects = effect.full_path(route.mount_path), self.object_paths(route, effect.captures.values())
-        if effect.check is Check.GRANTED:
-            allowed = await self._network.allows(call, routed.txn, path, objects, report=report)
-        else:
-            allowed = await self._network.allows(call, routed.txn, None, [path, *objects], report=report)
-        return "" if allowed else NETWORK_DENIAL
+        own, aliases = (path, objects) if effect.check is Check.GRANTED else (None, [path, *objects])
+        return "" if await self.network.allows(target, own, aliases, report=report) else NETWORK_DENIAL
 
     async def _find(self, routed: RoutedRequest, path: str, operation: Operation) -> MatchedPath | None:
-        table = await mount_table(routed.txn, routed.scope)
+        scope = routed.target.namespace_path.scope
+        table = await mount_table(routed.target.txn, scope)
         try:
-            return self._router.find(table, routed.route.mount_path + path, operation, routed.scope)
+            return self.router.find(table, routed.route.mount_path + path, operation, scope)
         except (NotFound, InvalidArgument, Unimplemented):
             return None
 
     def _access(self, routed: RoutedRequest, path: str, operation: Operation) -> AccessRequest:
         """Build a policy query, without parameters, for a path in the request's mount."""
-        place = NamespacePath(routed.scope, routed.route.mount_path + path)
-        access = access_request(routed.request, place, routed.token, operation, now=self._runtime.now())
+        place = NamespacePath(routed.target.namespace_path.scope, routed.route.mount_path + path)
+        access = access_request(routed.request, place, routed.token, operation, self.runtime.now())
         return msgspec.structs.replace(access, data={})
 
 
 def wildcard_match(routed: RoutedRequest, own: Decision) -> Extension | None:
     """Return the entry of a request's route if Vault lacks it, and the rule that grants it does not name it."""
-    return matched_by_wildcard(routed.route, own, routed.scope.path.removeprefix(routed.token.scope.path))
+    scope = routed.target.namespace_path.scope
+    return matched_by_wildcard(routed.route, own, scope.path.removeprefix(routed.token.scope.path))
 
 
 def _audited_path(route: Route, path: str) -> str:
@@ -195,7 +185,7 @@ def _audited_path(route: Route, path: str) -> str:
 
 def _in_namespace(routed: RoutedRequest) -> RoutedRequest:
     """Return the request with a route whose paths are relative to the namespace instead of the mount."""
-    return routed._replace(route=msgspec.structs.replace(routed.route, mount_path=""))
+    return msgspec.structs.replace(routed, route=msgspec.structs.replace(routed.route, mount_path=""))
 
 
 def access_request(
@@ -203,9 +193,9 @@ def access_request(
     place: NamespacePath,
     token: AuthenticatedToken,
     operation: Operation,
+    now: datetime,
     *,
     sudo: bool = False,
-    now: datetime | None = None,
     settled: bool = False,
     fields: Mapping[str, Field] | None = None,
 ) -> AccessRequest:

@@ -2,37 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from dataclasses import dataclass
 
+from holdfast.core import tokens
 from holdfast.core.http_settings import DEFAULT_SETTINGS, SETTINGS_PATH, HttpSettings, decode_settings
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.pipeline.admission import Admission
-from holdfast.core.pipeline.call import Call
 from holdfast.core.pipeline.committer import Committer
-from holdfast.core.request import Operation, Request
+from holdfast.core.request import Request
 from holdfast.core.vault_mode.state import SETTING_PATH, decode_vault_mode
 from holdfast.proto.errors import HoldfastError
 
 
+@dataclass(eq=False, repr=False)
 class Inspector:
-    """Reads this node's state, which may be stale. An error counts as "unknown": the request itself will report it.
+    """Reads this node's state, which may be stale. An error counts as "unknown": the request itself will report it."""
 
-    accept: creates the call of a request.
-    """
-
-    def __init__(self, admission: Admission, committer: Committer, accept: Callable[[Request], Call]) -> None:
-        self._admission = admission
-        self._committer = committer
-        self._accept = accept
+    admission: Admission
+    committer: Committer
 
     async def knows_token(self, token: str, remote_address: str) -> bool:
         """Return whether a token is valid from an address."""
-        request = Request(operation=Operation.READ, path="auth/token", token=token, remote_address=remote_address)
         try:
-            txn = self._committer.transaction()
-            if not self._admission.has_session(request, txn):
-                await self._admission.load_session(self._accept(request), txn)
+            session = await self.admission.session_of(token, self.committer.transaction())
+            tokens.check(session.token, now=self.admission.runtime.now(), remote_address=remote_address)
         except HoldfastError:
             return False
         return True
@@ -40,14 +34,14 @@ class Inspector:
     async def get_http_settings(self) -> HttpSettings:
         """Return the settings for CORS and audited headers; the defaults while the node is sealed."""
         try:
-            return await self._committer.read_parsed(SETTINGS_PATH, decode_settings)
+            return await self.committer.read_parsed(SETTINGS_PATH, decode_settings)
         except HoldfastError:
             return DEFAULT_SETTINGS
 
     async def is_vault_mode(self) -> bool:
         """Return whether the cluster is in Vault mode; False while the node is sealed."""
         try:
-            return await self._committer.read_parsed(SETTING_PATH, decode_vault_mode)
+            return await self.committer.read_parsed(SETTING_PATH, decode_vault_mode)
         except HoldfastError:
             return False
 
@@ -55,10 +49,10 @@ class Inspector:
         """Return a request's path in a form that may be logged, such as `kv:data/{path...}`; empty if unknown. It
         consists of the engine's type and the declared pattern, so it holds no name of a secret, mount or namespace."""
         try:
-            txn = self._committer.transaction()
+            txn = self.committer.transaction()
             namespace_path = (await stored_namespaces(txn)).locate(request.namespace, request.path)
             table = await mount_table(txn, namespace_path.scope)
-            found = self._admission.router.find(table, namespace_path.path, request.operation, namespace_path.scope)
+            found = self.admission.router.find(table, namespace_path.path, request.operation, namespace_path.scope)
         except HoldfastError:
             return ""
         prefix = found.mount_path if found.mount is None else f"{found.mount.type}:"

@@ -72,7 +72,7 @@ class Intake:
         request = await json_worker.run(request_data.prepare, request)
         return msgspec.structs.replace(request, timeout_s=deadline.remaining_s())
 
-    def accept(self, request: Request, deadline: Deadline | None = None) -> Call:
+    def accept(self, request: Request, deadline: Deadline | None = None, *, from_worker: bool = False) -> Call:
         """Validate a request and create the object that tracks it. deadline: overrides the request's timeout."""
         canonical(request.namespace)
         split(request.path, request.operation)
@@ -85,7 +85,7 @@ class Intake:
                 request = msgspec.structs.replace(request, request_id=request_id)
             timeout_s = min(timeout_s, (idempotency.PROPOSE_AGE_MS_MAX - request_id.age_ms) / 1000)
         trail = AuditTrail(self.audit, request, self.runtime.now, self.node_id)
-        return Call(request, deadline or Deadline(timeout_s), trail, self.in_worker)
+        return Call(request, deadline or Deadline(timeout_s), trail, self.in_worker, from_worker)
 
     async def apply_rate_limit(self, call: Call) -> Transaction:
         """Apply rate limits, on the node that received the request from the client. Raises Overloaded.
@@ -135,12 +135,8 @@ class Intake:
         except AuditFailed:
             raise
         except HoldfastError as error:
-            try:
-                await call.trail.outcome(error=error)
-            except AuditFailed:
-                if not isinstance(error, OutcomeUnknown | Fatal):
-                    raise
-            raise  # an audit failure must not hide an unknown outcome or a fatal error
+            await audit_error(call, error)
+            raise
         if isinstance(result, Response):
             try:
                 await call.trail.outcome(response=result)
@@ -165,3 +161,12 @@ class Intake:
             raise Unavailable(
                 "the deadline passed before anything was changed: retry, or increase the timeout"
             ) from None
+
+
+async def audit_error(call: Call, error: HoldfastError) -> None:
+    """Audit a request's failure. Raises AuditFailed, unless that would hide an unknown outcome or a fatal error."""
+    try:
+        await call.trail.outcome(error=error)
+    except AuditFailed:
+        if not isinstance(error, OutcomeUnknown | Fatal):
+            raise

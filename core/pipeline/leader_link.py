@@ -14,9 +14,7 @@ from holdfast.core.pipeline.call import Call, Forwarder
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.submission import REJECTED, BatchReceiver
 from holdfast.core.request import Response
-from holdfast.proto.errors import (
-    OutcomeUnknown,
-)
+from holdfast.proto.errors import OutcomeUnknown
 
 T = TypeVar("T")
 

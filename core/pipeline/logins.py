@@ -22,6 +22,8 @@ class LoginAttempt:
     name: tuple[str, str]
     """The mount accessor and the username."""
     config: LockoutConfig
+    prefix: str
+    """Where the lockouts of its namespace are stored."""
     rejected: bool = False
     """The handler rejected the credentials in the latest evaluation."""
 
@@ -46,30 +48,33 @@ class Logins:
         self._nameless = LoginThrottle(of_mount_max=NAMELESS_OF_MOUNT_MAX, total_max=NAMELESS_MAX)
 
     async def begin(
-        self, call: Call, txn: Transaction, admitted: Admitted, lock_key: str
+        self, admitted: Admitted, lock_key: str
     ) -> tuple[LoginAttempt | None, AbstractAsyncContextManager[None] | None]:
         """Return a request's attempt, if its failure counts, and the slot that it holds instead of an object lock."""
         route, context, attempt = admitted.route, admitted.context, None
         spec, mount = route.spec, route.mount
         if mount is not None and has_user_lockout(admitted):
-            config, name = mount.config.user_lockout or lockout.DEFAULTS, ""
+            config, name, prefix = (
+                mount.config.user_lockout or lockout.DEFAULTS,
+                "",
+                lockout.lockout_prefix(context.scope),
+            )
             if spec.canonical_alias is not None:  # all names of one account share a count
                 async with self._named.acquire(mount.accessor, ""):
-                    name = await spec.canonical_alias(context, view_of(txn, route))
+                    name = await spec.canonical_alias(context, view_of(admitted.target.txn, route))
             if spec.alias is not None:
                 name = name or spec.alias(context)
                 if name and spec.lockout and not config.disabled:
-                    attempt = LoginAttempt((mount.accessor, name), config)
+                    attempt = LoginAttempt((mount.accessor, name), config, prefix)
                 return attempt, self._named.acquire(mount.accessor, name)
             assert spec.optional_lockout is not None, "checked by has_user_lockout()"
-            attempt = LoginAttempt((mount.accessor, spec.optional_lockout(context)), config)
-        is_nameless = call.is_public and not call.unauthenticated
+            attempt = LoginAttempt((mount.accessor, spec.optional_lockout(context)), config, prefix)
+        is_nameless = admitted.is_public and not admitted.target.call.unauthenticated
         return attempt, self._nameless.acquire(route.view_prefix, lock_key) if is_nameless else None
 
-    async def check(self, call: Call, txn: Transaction, attempt: LoginAttempt) -> None:
+    async def check(self, txn: Transaction, attempt: LoginAttempt) -> None:
         """Raise PermissionDenied if the name is locked out."""
-        view = txn.view(lockout.lockout_prefix(call.namespace_path.scope))
-        await lockout.check(view, *attempt.name, self._runtime.now(), self.failures, attempt.config)
+        await lockout.check(txn.view(attempt.prefix), *attempt.name, self._runtime.now(), self.failures, attempt.config)
         attempt.rejected = False
 
     def count(self, call: Call, attempt: LoginAttempt) -> None:
@@ -87,8 +92,8 @@ class Logins:
         if not self.failures.reached(*name, now.timestamp(), attempt.config):
             return
 
-        async def lock(call: Call, txn: Transaction) -> None:
-            lockout.record(txn.view(lockout.lockout_prefix(call.namespace_path.scope)), *name, now, attempt.config)
+        async def lock(txn: Transaction) -> None:
+            lockout.record(txn.view(attempt.prefix), *name, now, attempt.config)
 
         await self._committer.commit_change(call, lock)
         self.failures.clear(*name)

@@ -23,8 +23,10 @@ from holdfast.core.mounts.vault_rights import needs_sudo
 from holdfast.core.namespaces import canonical
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call, Forwarder
+from holdfast.core.pipeline.committer import Step
+from holdfast.core.pipeline.effect_guard import RoutedRequest
 from holdfast.core.pipeline.idempotency import fingerprint
-from holdfast.core.pipeline.intake import Intake
+from holdfast.core.pipeline.intake import Intake, audit_error
 from holdfast.core.pipeline.postprocess import ignored_parameters_warning
 from holdfast.core.pipeline.shield import Shield
 from holdfast.core.plugin import Caller, Operation
@@ -32,11 +34,9 @@ from holdfast.core.plugin.contract import Action, ActionContext, Guard
 from holdfast.core.policy.approvals import PendingRequest, decode_pending_request
 from holdfast.core.policy.guard import NeedsAuthorization, check_authorization
 from holdfast.core.request import Request, Response
-from holdfast.core.tokens import AuthenticatedToken
 from holdfast.proto.errors import (
     AuditFailed,
     FailedPrecondition,
-    Fatal,
     HoldfastError,
     NoLeader,
     NotLeader,
@@ -72,7 +72,7 @@ T = TypeVar("T")
 class ApprovalRequired(FailedPrecondition):
     """A node operation or a stream needs control group approval first.
 
-    answer: the response with the wrapping token, if it can be returned.
+    response: the one with the wrapping token, if it can be returned.
     """
 
     def __init__(self, response: Response) -> None:
@@ -80,31 +80,20 @@ class ApprovalRequired(FailedPrecondition):
             "this operation requires approval, which a streaming request cannot wait for: use a token that is"
             " allowed to perform it, created from a role that requires approval"
         )
-        self.answer = response
+        self.response = response
 
 
+@dataclasses.dataclass(eq=False, repr=False)
 class ActionRunner:
-    """Authorizes, deduplicates, runs and audits actions: node operations, such as sealing, outside a transaction.
+    """Authorizes, deduplicates, runs and audits actions. write: serves a call on the leader."""
 
-    write: serves a call on the leader.
-    """
-
-    def __init__(
-        self,
-        intake: Intake,
-        admission: Admission,
-        forwarder: Forwarder,
-        write: Callable[[Call], Awaitable[Response]],
-        shield: Shield,
-    ) -> None:
-        self._intake = intake
-        self._node_id, self._consensus, self._committer = intake.node_id, intake.consensus, intake.committer
-        self._admission = admission
-        self._forwarder = forwarder
-        self._write = write
-        self._shield = shield
-        self._unauthenticated: deque[tuple[float, str]] = deque()
-        self._begun: dict[tuple[bytes, int, bytes], asyncio.Task[Response]] = {}
+    intake: Intake
+    admission: Admission
+    forwarder: Forwarder
+    write: Callable[[Call], Awaitable[Response]]
+    shield: Shield
+    _unauthenticated: deque[tuple[float, str]] = dataclasses.field(default_factory=deque)
+    _begun: dict[tuple[bytes, int, bytes], asyncio.Task[Response]] = dataclasses.field(default_factory=dict)
 
     async def handle(self, request: Request, declared: DeclaredAction) -> Response:
         """Run the requested action. Raises the action's errors, and NoLeader.
@@ -127,10 +116,10 @@ class ActionRunner:
                 "this operation applies to the node that receives it: upgrade that node, then send the request to"
                 " it again"
             )
-        if action.without_cluster is not None and not self._consensus.status().peers:
+        if action.without_cluster is not None and not self.intake.consensus.status().peers:
             await action.without_cluster()
         try:
-            if action.on_leader and not self._consensus.leads():
+            if action.on_leader and not self.intake.consensus.leads():
                 return await self._forward(request)
             return await self._run_once(request, declared)
         except NotLeader as error:
@@ -139,13 +128,13 @@ class ActionRunner:
             raise NoLeader("a leader change is in progress: retry the request") from error
 
     async def _forward(self, request: Request) -> Response:
-        status = self._consensus.status()
+        status = self.intake.consensus.status()
         if request.forwarded_by:
             raise NotLeader("this node is not the leader", details={"leader_id": status.leader_id})
         if not status.leader_id:
             raise NoLeader("no leader is currently known: retry the request") if status.peers else not_joined()
-        forwarded = msgspec.structs.replace(request, forwarded_by=self._node_id)
-        return await self._forwarder.forward(status.leader_id, forwarded, action=True)
+        forwarded = msgspec.structs.replace(request, forwarded_by=self.intake.node_id)
+        return await self.forwarder.forward(status.leader_id, forwarded, action=True)
 
     async def _run_once(self, request: Request, declared: DeclaredAction) -> Response:
         """Run an action, or join an earlier attempt with the same request id, so that retries are idempotent.
@@ -171,7 +160,7 @@ class ActionRunner:
 
     async def repeated(self, call: Call, begun: asyncio.Task[Response]) -> Response:
         """Return the saved response of an approved node operation to a retry, if its token is still valid."""
-        await self._committer.up_to_date(call, self._admission.identify)
+        await self.intake.committer.up_to_date(call, self.admission.authenticate)
         return await asyncio.shield(begun)
 
     async def resume(self, request: Request, response: Response) -> Response:
@@ -181,7 +170,7 @@ class ActionRunner:
         """
         waiting = decode_pending_request(response.granted)
         approved = waiting.request(request)
-        declared = self._admission.router.action(approved)
+        declared = self.admission.router.action(approved)
         assert declared is not None, "the leader has already routed this action"
         if request.forwarded_by and not declared.action.on_leader:
             return response
@@ -210,7 +199,7 @@ class ActionRunner:
 
     def _is_sealed(self) -> bool:
         try:
-            self._intake.gate()
+            self.intake.gate()
         except Unavailable as error:
             return isinstance(error, Sealed)
         return False
@@ -230,7 +219,7 @@ class ActionRunner:
             known = {name: value for name, value in request.data.items() if name not in secret_names}
             audited = msgspec.structs.replace(request, data=known)  # never audit key shares, even as hashes
         if action.guard is Guard.RECOVERY:
-            return await self._shield.run(partial(self._recover, request, audited, declared), lambda: True)
+            return await self.shield.run(partial(self._recover, request, audited, declared), lambda: True)
         is_running = False
 
         async def run_audited() -> Response:
@@ -241,9 +230,9 @@ class ActionRunner:
             return response
 
         try:
-            return await self._shield.run(run_audited, lambda: is_running and request.operation.writes)
+            return await self.shield.run(run_audited, lambda: is_running and request.operation.writes)
         except ApprovalRequired as waits:
-            return waits.answer
+            return waits.response
         except OutcomeUnknown:
             if response is None or not action.must_arrive(response):
                 raise
@@ -252,8 +241,8 @@ class ActionRunner:
 
     async def _recover(self, request: Request, audited: Request, declared: DeclaredAction) -> Response:
         """Run an action whether or not an audit device works. Those that do record `audited`."""
-        call = self._intake.accept(audited)
-        self._intake.gate()
+        call = self.intake.accept(audited)
+        self.intake.gate()
         with suppress(AuditFailed):
             await self._audit_unauthenticated(call)
         try:
@@ -285,26 +274,25 @@ class ActionRunner:
         """
         return self._audit_outcome(request, partial(self._authorize, asks=asks))
 
-    async def with_authorization(self, call: Call, decide: Callable[[], Awaitable[T]]) -> T:
+    async def with_authorization(self, call: Call, decide: Step[T]) -> T:
         """Authorize an action or stream. If a policy requires MFA, verify the codes in a write and authorize again.
 
         Raises ApprovalRequired if a policy requires approval.
         """
+        intake = self.intake
         try:
-            return await decide()
+            return await intake.audited(call, intake.committer.current(call, decide))
         except NeedsAuthorization as needed:
-            response = await self._write(
-                self._intake.accept(msgspec.structs.replace(call.request, authorize_only=True))
-            )
+            response = await self.write(intake.accept(msgspec.structs.replace(call.request, authorize_only=True)))
             if response.wrap_info is not None:
                 raise ApprovalRequired(response) from None
             call.approval = needed.proven
-        return await decide()
+        return await intake.audited(call, intake.committer.current(call, decide))
 
     @asynccontextmanager
     async def _audit_outcome(self, request: Request, decide: Decide) -> AsyncIterator[Caller]:
-        call = self._intake.accept(request)
-        self._intake.gate()
+        call = self.intake.accept(request)
+        self.intake.gate()
         caller = await decide(call)
         try:
             yield caller
@@ -313,11 +301,7 @@ class ActionRunner:
                 call.trail.close(CANCELLED)
             raise
         except HoldfastError as error:
-            try:
-                await call.trail.outcome(error=error)
-            except AuditFailed:
-                if not isinstance(error, OutcomeUnknown | Fatal):
-                    raise
+            await audit_error(call, error)
             raise
         try:
             await call.trail.outcome()
@@ -331,7 +315,7 @@ class ActionRunner:
 
     async def _audit_unauthenticated(self, call: Call) -> Caller:
         """Audit a request that requires no token."""
-        await call.trail.prepare(self._committer.transaction())
+        await call.trail.prepare(self.intake.committer.transaction())
         await call.trail.decision()
         return NOBODY
 
@@ -348,38 +332,37 @@ class ActionRunner:
 
         waited: the approved request, if any. asks: whether to enforce MFA and approval here.
         """
-        if (check_tokens := self._intake.role().check_tokens) is not None:
+        if (check_tokens := self.intake.role().check_tokens) is not None:
             check_tokens()
 
-        async def decide(call: Call, txn: Transaction) -> AuthenticatedToken:
-            known = await self._admission.identify(call, txn)
-            if known.entry.num_uses:
+        async def decide(call: Call, txn: Transaction) -> Caller:
+            admission, request = self.admission, call.request
+            target = await admission.locate(call, txn)
+            token, found = await admission.identify(target), target.match
+            if token.entry.num_uses:
                 raise PermissionDenied("a token with a use limit cannot be used for node operations")
-            operation = call.request.operation
-            operation = Operation.UPDATE if operation is Operation.CREATE else operation
-            spec = call.match.spec.operations.get(operation) if isinstance(call.match, MatchedPath) else None
-            fields = None if spec is None else spec.fields
-            is_privileged = sudo
-            if isinstance(call.match, MatchedPath):
-                is_privileged = needs_sudo(call.match.endpoint, declared=sudo, vault_mode=call.vault_mode)
-            decisions = await self._admission.decisions(
-                call, txn, known, operation, sudo=is_privileged, action=action, fields=fields
-            )
-            decisions += await self._admission.action_effects(call, txn, known, operation, decisions[0])
-            if not call.namespace_path.scope.is_root or call.namespace_path.missing:
+            operation = Operation.UPDATE if request.operation is Operation.CREATE else request.operation
+            is_privileged, route = sudo, None
+            if isinstance(found, MatchedPath):
+                is_privileged = needs_sudo(found.endpoint, declared=sudo, vault_mode=target.vault_mode)
+                route = None if (spec := found.spec.operations.get(operation)) is None else found.route(spec, {})
+            fields = None if route is None else route.spec.fields
+            own = await admission.decide(target, token, operation, sudo=is_privileged, action=action, fields=fields)
+            decisions = [own]
+            if route is not None:
+                routed = RoutedRequest(request, target, route, token)
+                decisions += await admission.contexts.effects.check_declared(routed, operation, own) or ()
+            if not target.namespace_path.scope.is_root or target.namespace_path.missing:
                 raise Unimplemented(_ROOT_ONLY)
             if asks:
                 check_authorization(call.approval, decisions, operation.value)
             await call.trail.decision()
-            return known
+            return token.caller
 
         call.approval = waited
         if action is None or not action.alone:
-            await self._consensus.read_barrier(timeout_s=call.deadline.remaining_s())
-        known = await self.with_authorization(
-            call, lambda: self._intake.audited(call, self._committer.current(call, decide))
-        )
-        return known.caller
+            await self.intake.consensus.read_barrier(timeout_s=call.deadline.remaining_s())
+        return await self.with_authorization(call, decide)
 
     def _limit_unauthenticated(self, remote_address: str) -> None:
         """Raise Overloaded if unauthenticated clients exceed the rate limit for key ceremonies."""

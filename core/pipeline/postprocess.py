@@ -7,12 +7,12 @@ response.
 from __future__ import annotations
 
 import base64
+from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 
 import msgspec
 
-from holdfast.cluster.runtime import Runtime
 from holdfast.core.identity import identity_prefix
 from holdfast.core.identity.login import with_stored_spelling
 from holdfast.core.identity.mfa.codes import from_headers
@@ -33,7 +33,7 @@ from holdfast.core.plugin import NewLease
 from holdfast.core.plugin.side_effects import CONFIRMED_S, LATE_S
 from holdfast.core.quotas.lease_counts import LeaseReservation
 from holdfast.core.quotas.leases import LeaseQuotas
-from holdfast.core.request import Login, Response
+from holdfast.core.request import Response
 from holdfast.core.tokens import tokens_prefix
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.validity import load_valid_token
@@ -99,17 +99,14 @@ async def register(
 
 
 def add_lenient_fields(call: Call, response: Response) -> Response:
-    """Add the mount type and any warning about ignored parameters to a response, as Vault's clients expect.
-
-    This applies to requests that ignore unknown parameters instead of rejecting them.
+    """If a request ignores unknown parameters, add the warning about them and the mount type, as Vault does.
 
     A response from another node already has both.
     """
-    if not (call.request.lenient or call.request.ignore_unknown) or not call.mount_type or response.mount_type:
+    if not (call.request.lenient or call.request.ignore_unknown) or call.route is None or response.mount_type:
         return response
-    return msgspec.structs.replace(
-        response, mount_type=call.mount_type, warnings=(*response.warnings, *ignored_parameters_warning(call.ignored))
-    )
+    warnings = *response.warnings, *ignored_parameters_warning(call.route.ignored)
+    return msgspec.structs.replace(response, mount_type=call.route.mount_type, warnings=warnings)
 
 
 def ignored_parameters_warning(names: tuple[str, ...]) -> tuple[str, ...]:
@@ -117,26 +114,19 @@ def ignored_parameters_warning(names: tuple[str, ...]) -> tuple[str, ...]:
     return (f"Endpoint ignored these unrecognized parameters: [{' '.join(sorted(names))}]",) if names else ()
 
 
+@dataclass(eq=False, repr=False)
 class Postprocessor:
     """Processes the login, lease, side effect and wrapping of a response. batch: issues batch tokens."""
 
-    def __init__(
-        self, batch: BatchTokens, quotas: LeaseQuotas, side_effects: SideEffectRunner, runtime: Runtime
-    ) -> None:
-        self._batch = batch
-        self._quotas = quotas
-        self._side_effects = side_effects
-        self._runtime = runtime
+    batch: BatchTokens
+    quotas: LeaseQuotas
+    side_effects: SideEffectRunner
 
-    async def finish(
-        self, txn: Transaction, write: Write, admitted: Admitted, response: Response, *, without_primary: bool
-    ) -> Evaluated:
+    async def finish(self, write: Write, admitted: Admitted, response: Response, *, without_primary: bool) -> Evaluated:
         """Return the response for the client. If this raises, the request has no effect."""
-        call, act, entry, intent = write.call, response.act, None, None
+        call, txn, act, entry, intent = write.call, admitted.target.txn, response.act, None, None
         if response.login is not None:
-            response = await self._complete_login(
-                txn, call, admitted, response, response.login, without_primary=without_primary
-            )
+            response = await self._complete_login(call, admitted, response, without_primary=without_primary)
             if response.refusal or not (response.auth or {}).get("client_token"):
                 return Evaluated(response)  # no token yet, so nothing to wrap
         if response.lease is not None:
@@ -153,10 +143,10 @@ class Postprocessor:
         if act is not None:
             await check_activated(txn)
             response = msgspec.structs.replace(response, act=None)
-            intent = self._side_effects.intended(act, admitted, entry)
+            intent = self.side_effects.intended(act, admitted, entry)
         has_content = response.data is not None or response.auth is not None or response.raw is not None
         if call.request.wrap_ttl_s and has_content and response.wrap_info is None:
-            if call.is_public and response.auth is None:  # would let any client fill the storage
+            if admitted.is_public and response.auth is None:  # would let any client fill the storage
                 raise InvalidArgument(
                     "responses of unauthenticated endpoints cannot be wrapped, except logins: send the"
                     " request without a wrap TTL",
@@ -173,40 +163,34 @@ class Postprocessor:
     def ended(self, write: Write) -> None:
         """Release the request's quota reservation, whether its write committed, failed or has an unknown outcome."""
         if write.reservation is not None:
-            self._quotas.ended(write.reservation, given=write.call.committed, unknown=write.call.deadline.sent)
+            self.quotas.ended(write.reservation, given=write.call.committed, unknown=write.call.deadline.sent)
 
     async def _reserve_lease(self, write: Write, admitted: Admitted) -> None:
         """Reserve a lease under the lease count quotas. Raises Overloaded if a quota is exhausted."""
         route, scope = admitted.route, admitted.context.scope
         if write.reservation is None:
             write.reservation = LeaseReservation(f"{scope.path}{route.mount_path}{route.path}")
-        await self._quotas.admit(write.reservation, scope)
+        await self.quotas.admit(write.reservation, admitted.target.txn, scope)
 
     async def _complete_login(
-        self,
-        txn: Transaction,
-        call: Call,
-        admitted: Admitted,
-        response: Response,
-        login: Login,
-        *,
-        without_primary: bool,
+        self, call: Call, admitted: Admitted, response: Response, *, without_primary: bool
     ) -> Response:
-        route, context, random_bytes = admitted.route, admitted.context, self._runtime.random_bytes
-        at = response.login_at
+        target, route, context = admitted.target, admitted.route, admitted.context
+        txn, now, random_bytes = target.txn, context.now, context.random_bytes
+        login, at = response.login, response.login_at
+        assert login is not None, "checked by finish()"
         if at is None:
             assert route.mount is not None, "only a mounted auth method can return a login"
             codes = from_headers(call.request.mfa)
-            at = LoginOrigin(route.mount, route.mount_path, call.namespace_path.path, context.scope, codes)
+            at = LoginOrigin(route.mount, route.mount_path, target.namespace_path.path, context.scope, codes)
             if login.single_use is not None:
                 await single_use.consume(txn, login.single_use, context.now)
         login = await with_stored_spelling(txn.view(identity_prefix(at.scope)), at.mount.accessor, login)
-        remote_address, now = call.request.remote_address, context.now
         entity_id, identity = await resolve_entity(
             login,
             txn,
             at,
-            remote_address=remote_address,
+            remote_address=call.request.remote_address,
             now=now,
             random_bytes=random_bytes,
             without_primary=without_primary,
@@ -222,7 +206,7 @@ class Postprocessor:
             identity_policies=identity.policies,
             now=now,
             random_bytes=random_bytes,
-            batch=self._batch,
+            batch=self.batch,
             system_s=context.longest_ttl_s,
             default_s=context.default_ttl_s,
         )
@@ -231,13 +215,7 @@ class Postprocessor:
         )
 
     async def _wrap(self, txn: Transaction, response: Response, call: Call, admitted: Admitted) -> Response:
-        ctx = admitted.context
+        ctx, path, ttl_s = admitted.context, admitted.target.namespace_path.path, call.request.wrap_ttl_s
         return await wrap(
-            txn,
-            response,
-            scope=ctx.scope,
-            path=call.namespace_path.path,
-            ttl_s=call.request.wrap_ttl_s,
-            now=ctx.now,
-            random_bytes=self._runtime.random_bytes,
+            txn, response, scope=ctx.scope, path=path, ttl_s=ttl_s, now=ctx.now, random_bytes=ctx.random_bytes
         )

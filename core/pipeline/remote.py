@@ -6,20 +6,20 @@ It runs the leader's steps, and raises HandOver for everything that needs one au
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Protocol, TypeVar
+from dataclasses import dataclass
+from typing import TypeVar
 
 from holdfast.cluster.raft.consensus import Conflicted, Outcome
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.pipeline.allowlist import RENEWAL_METHODS, is_listed
-from holdfast.core.pipeline.call import Admitted, Call, Evaluated, HandOver, Limits, Write
+from holdfast.core.pipeline.call import Admitted, Call, Evaluated, HandOver, MainProcess, Write
 from holdfast.core.pipeline.committer import Committer, Proposal, Step
-from holdfast.core.pipeline.intake import Intake
+from holdfast.core.pipeline.leader_link import LeaderLink
 from holdfast.core.pipeline.logins import LoginAttempt, has_user_lockout
 from holdfast.core.pipeline.submission import Submission, sign
 from holdfast.core.pipeline.write_path import WritePath
 from holdfast.core.request import Response
 from holdfast.proto.errors import Fatal, HoldfastError, OutcomeUnknown, Overloaded, Sealed
-from holdfast.storage.cache import RecordCache
 from holdfast.storage.transaction import Transaction
 
 T = TypeVar("T")
@@ -31,25 +31,16 @@ DECISION_AGE_S_MAX = 2.0
 """How long after its authorization the leader accepts a batch. Time is not a precondition, and tokens expire."""
 
 
-class Upstream(Protocol):
-    """Carries submissions to the leader: `LeaderLink` or `MainProcess`."""
-
-    async def submit(self, submission: bytes, timeout_s: float, *, is_retried: bool) -> Outcome:
-        """See `LeaderLink.submit`."""
-        ...
-
-
+@dataclass(eq=False, repr=False)
 class RemoteCommitter(Committer):
     """Commits through the leader. Raises HandOver after a conflict, because the queues are there."""
 
-    def __init__(self, intake: Intake, cache: RecordCache, limits: Limits, upstream: Upstream) -> None:
-        super().__init__(intake.consensus, intake.gate, cache, intake.runtime, limits)
-        self._node_id = intake.node_id
-        self._upstream = upstream
+    node_id: str
+    upstream: LeaderLink | MainProcess
 
     async def catch_up(self, call: Call) -> None:
         """Wait for all acknowledged writes, since not every read of a write is a precondition, and for the clock."""
-        await self._consensus.read_barrier(timeout_s=min(CATCH_UP_S, call.deadline.remaining_s()))
+        await self.consensus.read_barrier(timeout_s=min(CATCH_UP_S, call.deadline.remaining_s()))
 
     async def evaluate_optimistically(
         self, call: Call, evaluate: Step[T], begun: Transaction | None = None
@@ -63,17 +54,17 @@ class RemoteCommitter(Committer):
         return None  # only the leader sees pending proposals, so cached records are preconditions too
 
     async def _send(self, call: Call, proposal: Proposal, timeout_s: float) -> Outcome:
-        barrier, request = self._gate(), call.request
+        barrier, request = self.gate(), call.request
         encryptions = barrier.unreported_encryptions + 1
-        expires_s = min(self._runtime.wall_clock() + timeout_s, proposal.decided_s + DECISION_AGE_S_MAX)
+        expires_s = min(self.runtime.wall_clock() + timeout_s, proposal.decided_s + DECISION_AGE_S_MAX)
         submission = Submission(
             proposal.batch, proposal.lock_key, proposal.needs_entry, encryptions, timeout_s, expires_s
         )
-        payload = sign(submission, barrier, self._node_id)
+        payload = sign(submission, barrier, self.node_id)
         barrier.unreported_encryptions -= encryptions
         try:
             is_retried = request.node_retries and request.request_id is not None
-            outcome = await self._upstream.submit(payload, timeout_s, is_retried=is_retried)
+            outcome = await self.upstream.submit(payload, timeout_s, is_retried=is_retried)
             if isinstance(outcome, Conflicted):
                 raise HandOver
         except BaseException as error:
@@ -108,7 +99,7 @@ class RemoteWritePath(WritePath):
         """
         call = write.call
         txn, (admitted, lock_key) = await self._committer.evaluate_optimistically(call, self._admit_with_lock, begun)
-        if lock_key and call.is_public:  # a credential with a use limit
+        if lock_key and admitted.is_public:  # a credential with a use limit
             raise HandOver
         await self._committer.catch_up(call)
         if lock_key in self.locks:  # contended objects queue at the leader
@@ -127,18 +118,16 @@ class RemoteWritePath(WritePath):
                 raise HandOver
         return admitted
 
-    async def _run(self, call: Call, txn: Transaction, admitted: Admitted) -> tuple[Admitted, Response]:
-        effective, result = await super()._run(call, txn, admitted)
+    async def _run(self, call: Call, admitted: Admitted) -> tuple[Admitted, Response]:
+        effective, result = await super()._run(call, admitted)
         if result.lease or result.act or result.follow_up or result.refusal or effective is not admitted:
             raise HandOver
         if result.login is not None and result.login.single_use is not None:
             raise HandOver
         return effective, result
 
-    async def _evaluate(
-        self, write: Write, login: LoginAttempt | None, txn: Transaction, admitted: Admitted
-    ) -> Evaluated:
-        evaluated = await super()._evaluate(write, login, txn, admitted)
-        if write.call.is_public and write.call.trail.issued_token is None:  # the login needs MFA
+    async def _evaluate(self, write: Write, login: LoginAttempt | None, admitted: Admitted) -> Evaluated:
+        evaluated = await super()._evaluate(write, login, admitted)
+        if admitted.is_public and write.call.trail.issued_token is None:  # the login needs MFA
             raise HandOver
         return evaluated._replace(decided_s=admitted.context.now.timestamp())

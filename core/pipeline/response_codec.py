@@ -34,16 +34,7 @@ class _EncodedResponse(Redacted, frozen=True, kw_only=True, forbid_unknown_field
     granted: bytes = b""
 
 
-_COPIED_FIELDS = (
-    "lease_id",
-    "lease_duration_s",
-    "renewable",
-    "warnings",
-    "status",
-    "mount_type",
-    "refusal",
-    "granted",
-)
+_COPIED_FIELDS = {*_EncodedResponse.__struct_fields__} - {"format", "data", "auth", "wrap_info", "raw", "raw_headers"}
 """Fields that are copied unchanged between `Response` and its encoded form."""
 
 

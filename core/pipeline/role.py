@@ -47,3 +47,6 @@ class ClusterRole:
     def is_secondary(self) -> bool:
         """Whether the cluster is a DR or performance secondary."""
         return self.check_serving is not None or self.primary is not None
+
+
+NO_REPLICATION = ClusterRole()

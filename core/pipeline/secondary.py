@@ -10,14 +10,16 @@ from __future__ import annotations
 import contextlib
 import hashlib
 from collections.abc import AsyncIterator, Callable
+from dataclasses import dataclass
 
 import msgspec
 
-from holdfast.cluster.runtime import Runtime
 from holdfast.core import tokens
+from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.pipeline.admission import Admission
-from holdfast.core.pipeline.call import Admitted, Call, Limits, Write
+from holdfast.core.pipeline.call import Admitted, Write
 from holdfast.core.pipeline.committer import Committer, Reevaluate
+from holdfast.core.pipeline.delegation import CallerDelegate
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.pipeline.role import ClusterRole, Primary
 from holdfast.core.request import Operation, Response
@@ -37,35 +39,26 @@ from holdfast.storage.transaction import Transaction
 _CLAIM_BYTES = 16
 
 
+@dataclass(eq=False, repr=False)
 class SecondaryWrites:
     """The extra steps of a write on a performance secondary. Each may raise Reevaluate to restart the evaluation."""
 
-    def __init__(
-        self,
-        admission: Admission,
-        committer: Committer,
-        role: Callable[[], ClusterRole],
-        *,
-        runtime: Runtime,
-        limits: Limits,
-    ) -> None:
-        self._admission = admission
-        self._committer = committer
-        self._runtime = runtime
-        self._token_locks = KeyedLocks(waiters_max=limits.waiters_max, total_max=limits.writes_max)
-        self._role = role
+    admission: Admission
+    committer: Committer
+    role: Callable[[], ClusterRole]
+    token_locks: KeyedLocks
 
     @property
     def primary(self) -> Primary | None:
         """The interface to the primary cluster; None unless this cluster is a performance secondary."""
-        return self._role().primary
+        return self.role().primary
 
     async def confirm_result(self, write: Write, txn: Transaction, admitted: Admitted, response: Response) -> None:
         """Catch up with the primary before acknowledging a write that the primary cannot validate.
 
         Such a write found nothing to change, or rests on a listing that is not a precondition.
         """
-        if not (_needs_confirmation(write, admitted) and _acknowledges(write, admitted, response)):
+        if not (_needs_confirmation(write, admitted) and _acknowledges(admitted, response)):
             return
         if txn.listed or not writes_shared(txn):
             route = admitted.route
@@ -77,7 +70,7 @@ class SecondaryWrites:
         If the primary is unreachable, the rejection is returned unconfirmed. NotFound is the exception and always
         requires catching up, because clients take it as proof that there is nothing left to delete.
         """
-        if self.primary is None or write.call.is_public or not _needs_confirmation(write, admitted):
+        if self.primary is None or admitted.is_public or not _needs_confirmation(write, admitted):
             return
         if isinstance(error, Unauthenticated | PermissionDenied | Unavailable | OutcomeUnknown | Fatal):
             return
@@ -86,10 +79,11 @@ class SecondaryWrites:
 
     async def confirm_missing_route(self, write: Write, error: NotFound) -> None:
         """Catch up with the primary before rejecting a write to a mount or namespace that this secondary lacks."""
+        call = write.call
         if (
-            error is write.call.match
-            and write.call.request.operation.writes
-            and not (write.call.is_public or write.caught_up)
+            error.details == NO_ROUTE
+            and call.request.operation.writes
+            and not (call.unauthenticated or write.caught_up)
         ):
             await self._catch_up(write)
 
@@ -108,7 +102,7 @@ class SecondaryWrites:
         never sees the reservation of another request that is still running. This request's reservation is released if
         the primary certainly did not commit its write.
         """
-        async with self._token_locks.hold(accessor):
+        async with self.token_locks.hold(accessor):
             try:
                 yield
             except Unavailable:
@@ -121,30 +115,30 @@ class SecondaryWrites:
         if not writes_shared(txn) or _owns_pending_use(write, token):
             return
         await write.call.trail.decision()  # nothing is proposed before the request is audited
-        write.use_claim = write.use_claim or _claim_of(write) or self._runtime.random_bytes(_CLAIM_BYTES)
+        write.use_claim = write.use_claim or _claim_of(write) or self.committer.runtime.random_bytes(_CLAIM_BYTES)
 
-        async def claim(call: Call, txn: Transaction) -> None:
-            token = await self._admission.recognize(call, txn)
+        async def claim(txn: Transaction) -> None:
+            token = await self.admission.recognize(write.call, txn)
             check_use_left(write, token)
             left = token.entry.num_uses - _has_abandoned_use(write, token)
             entry = msgspec.structs.replace(token.entry, num_uses=left, pending_use=write.use_claim)
             store.store(txn.view(tokens.tokens_prefix(token.scope)), token, entry)
 
         try:
-            await self._committer.commit_change(write.call, claim)
+            await self.committer.commit_change(write.call, claim)
         finally:
             write.call.committed = False
         raise Reevaluate
 
     async def _release_use(self, write: Write) -> None:
-        async def release(call: Call, txn: Transaction) -> None:
-            token = await self._admission.recognize(call, txn)
+        async def release(txn: Transaction) -> None:
+            token = await self.admission.recognize(write.call, txn)
             if token.entry.pending_use == write.use_claim:
                 entry = msgspec.structs.replace(token.entry, pending_use=msgspec.UNSET)
                 store.store(txn.view(tokens.tokens_prefix(token.scope)), token, entry)
 
         with contextlib.suppress(Unauthenticated, Unavailable, OutcomeUnknown):  # the use then counts as spent
-            await self._committer.commit_change(write.call, release)
+            await self.committer.commit_change(write.call, release)
         write.call.committed = write.call.deadline.sent = False
 
 
@@ -188,17 +182,15 @@ def _needs_confirmation(write: Write, admitted: Admitted) -> bool:
     return writes and not write.caught_up and route.view_prefix.startswith("shared/")
 
 
-def _acknowledges(write: Write, admitted: Admitted, response: Response) -> bool:
+def _acknowledges(admitted: Admitted, response: Response) -> bool:
     """Return whether a response tells the client that replicated data is now as requested.
 
     A credential, a signature or a lookup does not: it is computed from this secondary's copy of the data, like a read.
     """
     if response.refusal or response.login or response.auth or response.lease or response.act:
         return False
-    if (
-        write.call.delegated_to_shared
-    ):  # a KV copy, move or restore; those within local mounts must work without the primary
-        return True
+    if isinstance(delegate := admitted.context.delegate, CallerDelegate) and delegate.reached_shared:
+        return True  # a KV copy, move or restore; those within local mounts must work without the primary
     if admitted.context.operation is not Operation.UPDATE or (response.data is None and response.raw is None):
         return True
     return admitted.route.mount is not None and admitted.route.spec.in_turn is True

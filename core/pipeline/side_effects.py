@@ -6,9 +6,8 @@ Any step may be interrupted. The intent's lease then expires, and its revocation
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any
 
@@ -114,8 +113,7 @@ class SideEffectRunner:
     async def _act(self, call: Call, intent: Intent, response: Response) -> Response:
         call.deadline.sent = True  # a caller that times out does not know the outcome
         try:
-            async with self._counted(intent):
-                added = await self._do(intent)
+            added = await self._do(intent)
         except NothingDone as nothing:
             attribute_to_mount(nothing.error, intent.admitted)
             await self._abort(call, intent, undo=False)
@@ -132,23 +130,13 @@ class SideEffectRunner:
 
         return (await self._committer.commit(call, record)).response
 
-    @contextlib.asynccontextmanager
-    async def _counted(self, intent: Intent) -> AsyncIterator[None]:
-        mount = intent.admitted.route.mount
-        assert mount is not None, "checked by intended()"
-        self._running[mount.uuid] += 1
-        try:
-            yield
-        finally:
-            self._running[mount.uuid] -= 1
-            self._running += Counter()  # drop zero counts
-
     async def _do(self, intent: Intent) -> Mapping[str, Any] | None:
         """Run the side effect and return its extra response fields. Raises NothingDone or a HoldfastError.
 
         A slow or failing external system is logged, so that operators do not blame the node.
         """
-        began_s, problem = self._runtime.monotonic(), ""
+        began_s, problem, mount = self._runtime.monotonic(), "", Counter((intent.admitted.context.mount_uuid,))
+        self._running += mount
         try:
             async with asyncio.timeout(intent.context.until.remaining_s()):
                 return await intent.act.do(intent.context)
@@ -164,6 +152,7 @@ class SideEffectRunner:
             problem = type(error).__name__
             raise Unavailable(f"this mount's external system failed ({problem}): check that it is working") from None
         finally:
+            self._running -= mount
             took_s = self._runtime.monotonic() - began_s
             if problem or took_s > SLOW_S:
                 cause = f"{intent.admitted.route.mount_type} {problem}".rstrip()
@@ -198,7 +187,7 @@ class SideEffectRunner:
         """
         call.deadline.sent = False
 
-        async def end(call: Call, txn: Transaction) -> None:  # noqa: ARG001  (the form of a Step)
+        async def end(txn: Transaction) -> None:
             view, entry = txn.view(LEASES_PREFIX), await _load_unconfirmed(txn, intent)
             if entry is not None and undo:
                 store.mark_for_revocation(view, entry, self._runtime.now())
@@ -207,8 +196,6 @@ class SideEffectRunner:
             if not undo and intent.act.forget is not None and await _is_mounted(intent, txn):
                 await intent.act.forget(view_of(txn, intent.admitted.route))
 
-        if not intent.lease and (undo or intent.act.forget is None):
-            return
         try:
             await self._committer.commit_change(call, end)
         except Fatal:

@@ -15,16 +15,14 @@ from typing import NamedTuple
 import msgspec
 import structlog
 
-from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mark_used
 from holdfast.core.pipeline.admission import Admission
-from holdfast.core.pipeline.call import Admitted, Call, Evaluated, Limits, Write
+from holdfast.core.pipeline.call import Admitted, Call, Evaluated, Write
 from holdfast.core.pipeline.committer import Committer, Reevaluate
 from holdfast.core.pipeline.contexts import run_handler, view_of
 from holdfast.core.pipeline.deferral import Deferral
 from holdfast.core.pipeline.failures import attribute_to_mount
-from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.pipeline.logins import LoginAttempt, Logins
 from holdfast.core.pipeline.postprocess import Postprocessor
 from holdfast.core.pipeline.secondary import SecondaryWrites, check_use_left, count_use
@@ -76,12 +74,11 @@ class WriteStages(NamedTuple):
 class WritePath:
     """Commits writes on the leader."""
 
-    def __init__(self, stages: WriteStages, committer: Committer, runtime: Runtime, limits: Limits) -> None:
+    def __init__(self, stages: WriteStages, committer: Committer) -> None:
         self._stages = stages
         self._committer = committer
-        self._runtime = runtime
         self._in_flight = 0
-        self.locks = KeyedLocks(waiters_max=limits.waiters_max, total_max=limits.writes_max)
+        self.locks = committer.limits.new_write_locks()
 
     async def commit(self, call: Call, begun: Transaction | None) -> Response:
         """Commit a request. begun: a transaction to continue, if its reads are still valid."""
@@ -107,8 +104,8 @@ class WritePath:
         return response if intent is None else await self._stages.side_effects.act(call, intent, response)
 
     async def _consume_use(self, write: Write) -> None:
-        async def take(call: Call, txn: Transaction) -> None:
-            await count_use(write, txn, await self._stages.admission.recognize(call, txn))
+        async def take(txn: Transaction) -> None:
+            await count_use(write, txn, await self._stages.admission.recognize(write.call, txn))
 
         async with self._token_turn(write):
             await self._committer.commit_change(write.call, take)
@@ -132,16 +129,16 @@ class WritePath:
             await self._end_stage()
             begun, (admitted, lock_key) = await self._first_admission(write, begun)
             call.trail.begin_decision()
-            if call.is_public or admitted.route.spec.asks_outside:
+            if admitted.is_public or admitted.route.spec.asks_outside:
                 await call.trail.decision()
             else:
                 await self._end_stage()
-            login, slot = await stages.logins.begin(call, begun, admitted, lock_key)
+            login, slot = await stages.logins.begin(admitted, lock_key)
 
             async def evaluate(call: Call, txn: Transaction) -> Evaluated:
                 current = admitted if txn is begun else await self._admit(call, txn)
                 try:
-                    evaluated = await self._evaluate(write, login, txn, current)
+                    evaluated = await self._evaluate(write, login, current)
                 except HoldfastError:
                     await call.trail.decision()
                     raise
@@ -153,7 +150,7 @@ class WritePath:
                 slot or self.locks.hold(lock_key or f"{admitted.route.object_key}/{id(call)}"),
             ):
                 try:
-                    recent = abs(self._runtime.now() - admitted.context.now) < _DECISION_AGE_MAX
+                    recent = abs(self._committer.runtime.now() - admitted.context.now) < _DECISION_AGE_MAX
                     return await self._committer.commit(
                         call, evaluate, begun if recent else None, self._admit, lock_key
                     )
@@ -203,25 +200,19 @@ class WritePath:
         object_name = await in_turn(admitted.context, view_of(txn, route))
         return admitted, f"{route.view_prefix}/{object_name}" if object_name else ""
 
-    async def _evaluate(
-        self, write: Write, login: LoginAttempt | None, txn: Transaction, admitted: Admitted
-    ) -> Evaluated:
-        """Run the handler and postprocess its response.
-
-        txn: includes the admission's reads as preconditions, so revoking the token concurrently makes the write
-            conflict.
-        """
-        call, stages, secondary = write.call, self._stages, self._stages.secondary
+    async def _evaluate(self, write: Write, login: LoginAttempt | None, admitted: Admitted) -> Evaluated:
+        """Run the handler and postprocess its response. The admission's reads are preconditions too."""
+        call, txn, stages, secondary = write.call, admitted.target.txn, self._stages, self._stages.secondary
         primary = secondary.primary
         without_primary = primary is not None and not primary.reachable
         if admitted.stores:
             stages.check_disk_space()
         if login is not None:
-            await stages.logins.check(call, txn, login)
+            await stages.logins.check(txn, login)
         check_use_left(write, admitted.token)
         txn.check_listings(checked=admitted.context.operation.writes or admitted.route.spec.writes)
         try:
-            effective, result = await self._run(call, txn, admitted)
+            effective, result = await self._run(call, admitted)
         except Unauthenticated as error:
             if login is not None:
                 login.rejected = not isinstance(error, LoginRefused) or error.counts
@@ -237,9 +228,7 @@ class WritePath:
             await secondary.confirm_result(write, txn, effective, result)
         evaluated = Evaluated(result)
         if not result.refusal:
-            evaluated = await stages.postprocessor.finish(
-                txn, write, effective, result, without_primary=without_primary
-            )
+            evaluated = await stages.postprocessor.finish(write, effective, result, without_primary=without_primary)
         if without_primary:
             await stages.deferral.defer(txn, effective, evaluated)
         if admitted.token.entry.num_uses:
@@ -250,20 +239,20 @@ class WritePath:
             return evaluated._replace(needs_entry=False)
         return evaluated
 
-    async def _run(self, call: Call, txn: Transaction, admitted: Admitted) -> tuple[Admitted, Response]:
+    async def _run(self, call: Call, admitted: Admitted) -> tuple[Admitted, Response]:
         """Run the handler. If it unwraps an approved request, run that one too, and return its admission instead."""
         call.trail.issued_token = None  # that of an earlier evaluation
         if call.request.unique_name:
-            await self._stages.unique_names.check(txn, admitted.route, is_remote=call.is_remote)
-        result = await run_handler(txn, admitted)
+            await self._stages.unique_names.check(admitted.target.txn, admitted.route, is_remote=call.is_remote)
+        result = await run_handler(admitted)
         if result.resume is None:
             return admitted, result
-        approved = await self._stages.admission.resume(call, txn, result.resume)
+        approved = await self._stages.admission.resume(call, admitted.target.txn, result.resume)
         if approved.stores:
             self._stages.check_disk_space()
         if approved.route.spec.action is not None:  # the action runs after this commit
             return approved, Response(granted=msgspec.msgpack.encode(result.resume))
-        return approved, await run_handler(txn, approved)
+        return approved, await run_handler(approved)
 
 
 def rejection_error(response: Response) -> HoldfastError:

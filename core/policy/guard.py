@@ -54,7 +54,7 @@ async def _no_op(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: A
 def without_handler(admitted: Admitted) -> Admitted:
     """Return the request with a no-op handler, so that only its conditions are checked."""
     spec = dataclasses.replace(admitted.route.spec, handler=_no_op, writes=True, reads=False)
-    return Admitted(admitted.token, msgspec.structs.replace(admitted.route, spec=spec), admitted.context)
+    return msgspec.structs.replace(admitted, route=msgspec.structs.replace(admitted.route, spec=spec))
 
 
 def check_authorization(
@@ -74,8 +74,6 @@ def check_authorization(
 
 
 async def enforce_conditions(
-    call: Call,
-    txn: Transaction,
     admitted: Admitted,
     decisions: Sequence[Decision],
     operation: str,
@@ -88,6 +86,7 @@ async def enforce_conditions(
     node_id: the node that received the request. Raises PermissionDenied if an MFA code is missing.
     """
     conditions, methods, approvals = _requirements(decisions, operation)
+    call, txn = admitted.target.call, admitted.target.txn
     token, request = admitted.token, call.request
     codes = await _codes(txn, token, call, methods)
     waits_s = min((item.waits_s for item in conditions if item.factors), default=0)
@@ -108,7 +107,7 @@ async def enforce_conditions(
             approvals,
             methods,
             scope=ctx.scope,
-            path=call.namespace_path.path,
+            path=admitted.target.namespace_path.path,
             node="" if action is None or action.on_leader else node_id,
             waits_s=waits_s,
             now=ctx.now,
@@ -116,7 +115,7 @@ async def enforce_conditions(
         )
 
     spec = dataclasses.replace(admitted.route.spec, handler=serve, writes=True, reads=False)
-    return Admitted(token, msgspec.structs.replace(admitted.route, spec=spec), admitted.context)
+    return msgspec.structs.replace(admitted, route=msgspec.structs.replace(admitted.route, spec=spec))
 
 
 def _requirements(decisions: Sequence[Decision], operation: str) -> tuple[list[Conditions], list[str], list[Factor]]:

@@ -14,11 +14,10 @@ from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.namespaces.table import TABLE_PATH, Namespaces
+from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.quotas.lease_counts import LeaseCounts, LeaseReservation, QuotaTarget
 from holdfast.core.quotas.limiter import rules_path
 from holdfast.core.quotas.rules import LeaseCount, Quotas, Rules
-from holdfast.core.reads.record_cache import CachedRecords
 from holdfast.proto.errors import NotLeader, OutcomeUnknown, Overloaded, Unavailable
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
@@ -57,20 +56,18 @@ class LeaseQuotas:
         self._barrier = barrier
         self._runtime = runtime
         self._on_refused = on_refused
-        self._rules = CachedRecords(consensus, _Compiled)
-        self._namespaces = CachedRecords(consensus, Namespaces.decode)
         self._tallies = LeaseCounts()
         self._term = -1
         self._unknown = self._settled = 0
         self._counting: dict[QuotaTarget, asyncio.Task[None]] = {}
         self._one_count, self._one_reading = asyncio.Lock(), asyncio.Lock()
 
-    async def admit(self, reservation: LeaseReservation, scope: Scope) -> None:
+    async def admit(self, reservation: LeaseReservation, txn: Transaction, scope: Scope) -> None:
         """Reserve a lease under the quotas; report the result with `ended`. Idempotent for the same reservation.
 
         scope: the request's namespace. Raises NotLeader, and Overloaded with the time until the next count.
         """
-        quotas = await self._applicable(reservation.path, scope)
+        quotas = await self._applicable(txn, reservation.path, scope)
         while True:
             if quotas:
                 self._check_leading()
@@ -102,22 +99,20 @@ class LeaseQuotas:
     async def count_active(self, scope: Scope, name: str) -> int:
         """Count the leases under a quota in this node's state."""
         async with self._one_reading:
-            rules = await self._rules.get(rules_path(scope), self._barrier())
+            rules = await Transaction(self._consensus, self._barrier()).parsed(rules_path(scope), _Compiled)
             return await self._count_stored(rules.place(scope, name))
 
     def clear_caches(self) -> None:
-        """Clear the cached quota rules and lease counts, since the stored state may have been replaced."""
-        self._rules.clear()
-        self._namespaces.clear()
+        """Clear the lease counts, since the stored state may have been replaced."""
         self._tallies.clear()
 
-    async def _applicable(self, path: str, scope: Scope) -> list[tuple[QuotaTarget, str, Scope, LeaseCount]]:
+    async def _applicable(
+        self, txn: Transaction, path: str, scope: Scope
+    ) -> list[tuple[QuotaTarget, str, Scope, LeaseCount]]:
         """Return the quotas that apply to a lease: at most one per namespace, from the root down."""
-        barrier = self._barrier()
-        namespaces = await self._namespaces.get(TABLE_PATH, barrier)
         quotas = []
-        for ancestor in namespaces.from_root(scope):
-            rules = await self._rules.get(rules_path(ancestor), barrier)
+        for ancestor in (await stored_namespaces(txn)).from_root(scope):
+            rules = await txn.parsed(rules_path(ancestor), _Compiled)
             result = rules.deciding(path[len(ancestor.path) :])
             if result is not None:
                 quotas.append((rules.place(ancestor, result[0]), result[0], ancestor, result[1]))

@@ -6,12 +6,11 @@ A response belongs to a path and is shared by all tokens; it is served only afte
 
 from __future__ import annotations
 
-import dataclasses
 import enum
 import hashlib
-from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Callable, Container, Hashable
 from datetime import datetime
-from typing import Any, NamedTuple
+from typing import Any
 
 import msgspec
 
@@ -19,23 +18,18 @@ from holdfast.cluster.raft.consensus import LARGE_RECORD_BYTES
 from holdfast.core.audit.entries import AuditCaller
 from holdfast.core.audit.hashing import Hasher
 from holdfast.core.audit.trail import AuditContext, describe_caller
-from holdfast.core.mounts.paths import split
-from holdfast.core.mounts.router import Route, parse_parameters
+from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.namespaces import NamespacePath
-from holdfast.core.pipeline.call import Admitted, Call
-from holdfast.core.plugin import Caller, HandlerContext
-from holdfast.core.plugin.contract import inline, no_password, nobody, nothing_allowed
+from holdfast.core.pipeline.call import Admitted, Call, Target
 from holdfast.core.request import Operation, Request, Response, StoredJson
 from holdfast.core.tokens import NOBODY, AuthenticatedToken
 from holdfast.core.tokens.batch import BATCH_PREFIX, BatchTokens
 from holdfast.core.tokens.store import LONG_AGO, address_allowed
-from holdfast.proto.errors import InvalidArgument
+from holdfast.storage.redacted import Redacted
 from holdfast.storage.transaction import Transaction
 
 _DECISION_BYTES = 2000
 """The approximate size of a cached decision."""
-
-_SUDO_CALLER, _PLAIN_CALLER = Caller(sudo=True), Caller()
 
 CacheLookup = Callable[[Hashable], Any]
 """Returns the valid value that is cached under a name, or None."""
@@ -75,65 +69,36 @@ class Session:
             self._hasher = hasher
         return self._audit_caller
 
-    def __repr__(self) -> str:
-        return "<Session>"
-
 
 _NO_SESSION = Session(NOBODY, None)
 """The stand-in for cached token data in a request without a token, which can use only unauthenticated paths."""
 
 
-class CachedDecision(NamedTuple):
-    """A cached authorization and routing result for one token and path, without the request's parameters.
+class SharedDecision(Redacted, frozen=True):
+    """A cached authorization and routing result that all tokens with equal policies share."""
 
-    operation: the effective operation.
-    defaults: the parameter values of a request that sends none; None if some are required.
-    """
-
-    admitted: Admitted
-    operation: Operation
+    match: MatchedPath
     namespace_path: NamespacePath
+    vault_mode: bool
+    auth_mounts: Container[str]
+    has_sudo: bool
     audit_context: AuditContext
-    defaults: Mapping[str, Any] | None
-
-    def __repr__(self) -> str:
-        return "<CachedDecision>"
-
-
-class SharedDecision(NamedTuple):
-    """A cached authorization and routing result that all tokens with equal policies share.
-
-    for_folder: the decision covers all siblings of the route's path.
-    mount: identifies the mount, its location and its settings.
-    """
-
-    route: Route
-    context: HandlerContext
-    operation: Operation
-    namespace_path: NamespacePath
-    audit_context: AuditContext
-    defaults: Mapping[str, Any] | None
     for_folder: bool
+    """The decision covers all siblings of the matched path."""
+    coalesces: bool
     mount: object
+    """Identifies the mount, its location and its settings."""
     mount_type: str
 
-    def bind(self, session: Session, request: Request) -> CachedDecision:
-        """Return this decision for a request's token and path. Raises InvalidArgument for a malformed path."""
-        route, namespace_path, caller = self.route, self.namespace_path, session.token.caller
+    def target_of(self, call: Call, txn: Transaction) -> Target:
+        """Return the target of a request that this decision admits."""
+        match, place = self.match, self.namespace_path
         if self.for_folder:
-            name = split(request.path, request.operation)[-1]
-            rest = list(route.fields)[-1]
-            fields = {**route.fields, rest: _sibling(route.fields[rest], name)}
-            path, object_key = _sibling(route.path, name), _sibling(route.object_key, name)
-            route = msgspec.structs.replace(route, path=path, fields=fields, object_key=object_key)
-            namespace_path = msgspec.structs.replace(namespace_path, path=_sibling(namespace_path.path, name))
-        if self.context.caller.sudo:
-            caller = dataclasses.replace(caller, sudo=True)
-        context = msgspec.structs.replace(self.context, path=route.path, fields=route.fields, caller=caller)
-        audit_context = self.audit_context_for(session, request, namespace_path)
-        return CachedDecision(
-            Admitted(session.token, route, context), self.operation, namespace_path, audit_context, self.defaults
-        )
+            name, rest = call.request.path.rpartition("/")[2], list(match.fields)[-1]
+            fields = {**match.fields, rest: _folder(match.fields[rest]) + name}
+            match = msgspec.structs.replace(match, path=(*match.path[:-1], name), fields=fields)
+            place = NamespacePath(place.scope, _folder(place.path) + name)
+        return Target(call, txn, place, match, self.vault_mode)
 
     def audit_context_for(self, session: Session, request: Request, namespace_path: NamespacePath) -> AuditContext:
         """Return the audit state of a request that this decision admits."""
@@ -152,11 +117,8 @@ class SharedDecision(NamedTuple):
             shared.vault,
         )
 
-    def __repr__(self) -> str:
-        return "<SharedDecision>"
 
-
-class CachedResponse(NamedTuple):
+class CachedResponse(Redacted, frozen=True):
     """A cached read response without its secret data, which is read from storage at `key` on every hit.
 
     mount: identifies the mount that served the response, as in `SharedDecision.mount`.
@@ -168,15 +130,12 @@ class CachedResponse(NamedTuple):
     mount: object
     expires_at: datetime | None
 
-    def with_field(self, stored: bytes) -> Response:
+    def with_field(self, stored: bytes, mount_type: str) -> Response:
         """Return the cached response with the secret data filled in, which is read from storage on every hit."""
         assert self.response.data is not None, "a cached response has data"
         data = self.response.data.copy()  # faster than {**data, ...}
         data[self.field] = StoredJson(stored)
-        return msgspec.structs.replace(self.response, data=data)
-
-    def __repr__(self) -> str:
-        return "<CachedResponse>"
+        return msgspec.structs.replace(self.response, data=data, mount_type=mount_type)
 
 
 class DecisionCache:
@@ -189,48 +148,37 @@ class DecisionCache:
         self._batch = batch
         self.on_authorized = on_authorized
 
-    def put(
-        self, call: Call, txn: Transaction, admitted: Admitted, operation: Operation, *, same_for_siblings: bool
-    ) -> None:
+    def put(self, admitted: Admitted, operation: Operation, *, same_for_siblings: bool) -> None:
         """Cache a decision that depends only on the token's policies, the path and operation.
 
         Whether a write is a create or an update is checked on every hit. same_for_siblings: the decision is the same
         for all sibling paths, so one entry covers the folder.
         """
-        request, route, entry = call.request, admitted.route, admitted.token.entry
+        target, route, context = admitted.target, admitted.route, admitted.context
+        call, txn, request = target.call, target.txn, target.call.request
         if request.wrap_ttl_s or (route.spec.writes and not request.operation.writes):
             return
         if call.approval is not None:  # a resumed request has no token, so its decision must not be reusable
             return
-        if call.guarded or route.mount is None or entry.num_uses:
+        if target.is_guarded or route.mount is None or admitted.token.entry.num_uses:
             return
         token_key = self.token_key(request.token)
         session = txn.cache_peek(token_key) if request.token else _NO_SESSION
         if session is None or session.token is not admitted.token:
             return  # the token or its identity has changed meanwhile
-        blank = msgspec.structs.replace(
-            admitted.context,
-            caller=_SUDO_CALLER if admitted.context.caller.sudo else _PLAIN_CALLER,
-            data={},
-            remote_address="",
-            certificates=(),
-            compute=inline,
-            allows=nothing_allowed,
-            check_effect=None,
-            make_password=no_password,
-            elsewhere=nobody,
-        )
+        assert isinstance(target.match, MatchedPath), "an admitted request has a route"
         audit_context = call.trail.audit_context()
         if session is not _NO_SESSION:
             audit_context = audit_context._replace(token=None, identity_policies=(), audit_caller=None)
         decision = SharedDecision(
-            msgspec.structs.replace(route, data={}, ignored=()),
-            blank,
-            operation,
-            call.namespace_path,
+            target.match,
+            target.namespace_path,
+            target.vault_mode,
+            context.auth_mounts,
+            context.caller.sudo,
             audit_context,
-            route.data if not request.data else _defaults(request, route),
             same_for_siblings,
+            route.spec.coalesces,
             _mount_identity(admitted),
             route.mount_type,
         )
@@ -241,20 +189,6 @@ class DecisionCache:
             size_bytes=_DECISION_BYTES + 5 * len(request.path),
             without=token_key,  # every hit checks the session of its own token
         )
-
-    def find(
-        self, request: Request, txn: Transaction, now: datetime, operation: Operation = Operation.READ
-    ) -> CachedDecision | None:
-        """Return the cached decision for a request, if it is still valid. operation: the effective operation."""
-        session = self.find_session(request, txn.cache_get, now)
-        shared = None if session is None else find_decision(request, txn.cache_get, session, operation)
-        if session is None or shared is None:
-            return None
-        self.on_authorized(session.token, now)
-        try:
-            return shared.bind(session, request)
-        except InvalidArgument:
-            return None
 
     def find_session(self, request: Request, lookup: CacheLookup, now: datetime) -> Session | None:
         """Return the cached data of a request's token, if the token is valid now and from the request's address.
@@ -283,7 +217,7 @@ class DecisionCache:
             return None
         if is_cacheable(request) and lookup(_response_key(request)) is not None:
             return Tier.RESPONSE
-        return Tier.DECISION if decision.route.spec.coalesces else None
+        return Tier.DECISION if decision.coalesces else None
 
     def token_key(self, token: str) -> Hashable:
         """Return the cache key of a token: its hash and, for a batch token, the identity of the keyring."""
@@ -303,14 +237,16 @@ def find_decision(
     return shared or lookup(_decision_key(session, request, operation, request.path))
 
 
-def put_response(request: Request, txn: Transaction, admitted: Admitted, response: Response, since: int) -> None:
+def put_response(admitted: Admitted, response: Response, since: int) -> None:
     """Cache the response to a read without parameters, if the engine marked it as cacheable.
 
     since: the number of cached values that the transaction had used before the handler ran. The cached response depends
         only on the values used after that, not on those that authorized the request.
     """
-    stored, route = response.stored, admitted.route
-    if stored is None or response.data is None or not txn.cache_admits(_response_key(request)):
+    stored, route, txn, request = response.stored, admitted.route, admitted.target.txn, admitted.target.call.request
+    if stored is None or response.data is None or not is_plain_read(request):
+        return
+    if not txn.cache_admits(_response_key(request)):
         return
     secret = response.data[stored.name]
     if isinstance(secret, StoredJson) and len(secret.text) > LARGE_RECORD_BYTES:
@@ -339,15 +275,6 @@ def is_cacheable(request: Request) -> bool:
     return request.as_stored and is_plain_read(request) and not request.wrap_ttl_s
 
 
-def _defaults(request: Request, route: Route) -> Mapping[str, Any] | None:
-    """Return the parameter values of an equal request that sends none, or None if some are required."""
-    try:
-        bare = msgspec.structs.replace(request, data={})
-        return parse_parameters(bare, route.spec.fields, route.endpoint, free_form=route.spec.free_form)[0]
-    except InvalidArgument:
-        return None
-
-
 def _decision_key(session: Session, request: Request, operation: Operation, path: str) -> Hashable:
     return session.decision_key, request.operation, operation, request.namespace, path, request.needs
 
@@ -358,10 +285,6 @@ def _folder(path: str) -> str:
     Only list requests have paths that end in a slash, so this key cannot equal the path of a read or a write.
     """
     return path[: path.rfind("/") + 1]
-
-
-def _sibling(path: str, name: str) -> str:
-    return _folder(path) + name
 
 
 def _mount_identity(admitted: Admitted) -> object:

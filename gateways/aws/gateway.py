@@ -28,7 +28,7 @@ from holdfast.gateways.aws.names import AwsConfig
 from holdfast.gateways.aws.responses import AwsResponse
 from holdfast.gateways.aws.signature import Signature, parse_signature
 from holdfast.gateways.common.accesses import AccessTracker
-from holdfast.gateways.common.bodies import BodyParser, is_large, receive_body
+from holdfast.gateways.common.bodies import Authenticate, BodyParser, is_large, receive_body
 from holdfast.gateways.common.call import Call, address_of, request_of, timeout_of, token_of
 from holdfast.gateways.common.elections import Elections
 from holdfast.gateways.common.interceptor import Entry, Interceptor
@@ -95,6 +95,7 @@ class AwsGateway:
         self,
         interceptor: Interceptor,
         handle: Handle,
+        authenticate: Authenticate,
         signer: Callable[[str, str], Awaitable[Signer | None]],
         places: AwsConfig,
         now: Callable[[], datetime],
@@ -105,7 +106,7 @@ class AwsGateway:
         self._is_secondary = is_secondary if places.replicas_only else None
         self._interceptor = interceptor
         self._handle = Elections(AccessTracker(handle)).serve
-        self._bodies = BodyParser(handle)
+        self._bodies = BodyParser(authenticate)
         self._signer = signer
         self._places = places
         self._now = now

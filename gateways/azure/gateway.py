@@ -17,7 +17,7 @@ from holdfast.gateways.azure.letter_case import serve_in_any_case
 from holdfast.gateways.azure.requests import AzureRequest, bearer_of, call_of, check_version, header, path_of, query_of
 from holdfast.gateways.azure.vault import AzureResponse, Handle, Vault, unsupported_path
 from holdfast.gateways.common.accesses import AccessTracker
-from holdfast.gateways.common.bodies import BodyParser, is_large, receive_body
+from holdfast.gateways.common.bodies import Authenticate, BodyParser, is_large, receive_body
 from holdfast.gateways.common.call import Call, address_of
 from holdfast.gateways.common.elections import Elections
 from holdfast.gateways.common.interceptor import Entry, Interceptor
@@ -40,10 +40,12 @@ _JSON = (b"content-type", b"application/json; charset=utf-8")
 class AzureGateway:
     """The ASGI application for Azure Key Vault's paths. handle: `Core.handle`."""
 
-    def __init__(self, interceptor: Interceptor, handle: Handle, places: AzureConfig) -> None:
+    def __init__(
+        self, interceptor: Interceptor, handle: Handle, authenticate: Authenticate, places: AzureConfig
+    ) -> None:
         self._interceptor = interceptor
         self._handle = Elections(AccessTracker(handle)).serve
-        self._bodies = BodyParser(handle)
+        self._bodies = BodyParser(authenticate)
         self._places = places
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:

@@ -9,7 +9,7 @@ import msgspec
 
 from holdfast.common import json_codec, json_worker
 from holdfast.core.pipeline.idempotency import start_deadline
-from holdfast.core.request import Operation, Request, Response
+from holdfast.core.request import Operation, Request
 from holdfast.gateways.asgi import Receive
 from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.interceptor import Intake
@@ -21,6 +21,9 @@ from holdfast.gateways.common.limits import (
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 T = TypeVar("T")
+
+Authenticate = Callable[[Request], Awaitable[None]]
+"""`Core.authenticate`."""
 
 
 def is_large(body: bytes) -> bool:
@@ -42,17 +45,14 @@ def check_value_count(body: bytes) -> None:
 
 
 class BodyParser:
-    """Parses request bodies for a gateway, and verifies the caller's token before parsing a large one.
+    """Parses request bodies for a gateway, and verifies the caller's token before parsing a large one."""
 
-    handle: sends a request to core (`Core.handle`).
-    """
-
-    def __init__(self, handle: Callable[[Request], Awaitable[Response]]) -> None:
-        self._handle = handle
+    def __init__(self, authenticate: Authenticate) -> None:
+        self._authenticate = authenticate
 
     async def authenticate(self, call: Call, operation: Operation, path: str) -> None:
         """Have core reject the request, with rate limits and audit entries as usual, unless its token is valid."""
-        await self._handle(msgspec.structs.replace(request_of(call, operation, path), authenticate_only=True))
+        await self._authenticate(request_of(call, operation, path))
 
     async def parse(
         self, call: Call, operation: Operation, path: str, body: bytes, parse: Callable[[bytes], T]

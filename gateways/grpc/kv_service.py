@@ -14,7 +14,7 @@ from holdfast.common.json_codec import parse_object
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.watch import Watches
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
-from holdfast.gateways.common.bodies import BodyParser
+from holdfast.gateways.common.bodies import Authenticate, BodyParser
 from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.encoding import is_expensive
 from holdfast.gateways.common.limits import BATCH_GET_MAX
@@ -42,11 +42,12 @@ class KvService:
     def __init__(
         self,
         handle: Callable[[Request], Awaitable[Response]],
+        authenticate: Authenticate,
         read_all: Callable[[Sequence[Request]], Awaitable[Sequence[Response | HoldfastError]]],
         watches: Watches,
     ) -> None:
         self._handle = handle
-        self._bodies = BodyParser(handle)
+        self._bodies = BodyParser(authenticate)
         self._read_all = read_all
         self._watches = watches
 

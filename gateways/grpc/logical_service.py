@@ -11,7 +11,7 @@ import msgspec
 from holdfast.common import json_worker
 from holdfast.common.json_codec import dumps, parse_object
 from holdfast.core.request import Operation, Request, Response
-from holdfast.gateways.common.bodies import BodyParser
+from holdfast.gateways.common.bodies import Authenticate, BodyParser
 from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.encoding import encode_data, is_expensive
 from holdfast.gateways.common.validation import check_logical_path
@@ -31,9 +31,9 @@ _OPERATIONS = {
 class LogicalService:
     """Passes requests to core unchanged."""
 
-    def __init__(self, handle: Callable[[Request], Awaitable[Response]]) -> None:
+    def __init__(self, handle: Callable[[Request], Awaitable[Response]], authenticate: Authenticate) -> None:
         self._handle = handle
-        self._bodies = BodyParser(handle)
+        self._bodies = BodyParser(authenticate)
 
     @wrapping_rpc
     async def Execute(self, message: pb.ExecuteRequest, call: Call) -> pb.ExecuteResponse:

@@ -12,7 +12,7 @@ from holdfast.common import json_worker
 from holdfast.core.mounts.table import NO_ROUTE, NOT_IN_MOUNT
 from holdfast.core.request import URI_HEADER, Operation, Request, Response
 from holdfast.gateways.asgi import Receive, Scope, Send
-from holdfast.gateways.common.bodies import BodyParser, is_large, receive_body
+from holdfast.gateways.common.bodies import Authenticate, BodyParser, is_large, receive_body
 from holdfast.gateways.common.call import AUDITED_HEADERS, VAULT_MODE, Call, address_of, request_of
 from holdfast.gateways.common.elections import Elections
 from holdfast.gateways.common.encoding import is_expensive
@@ -80,12 +80,13 @@ class VaultGateway:
         self,
         interceptor: Interceptor,
         handle: Callable[[Request], Awaitable[Response]],
+        authenticate: Authenticate,
         snapshots: SnapshotStreams,
         leader_address: Callable[[], str],
     ) -> None:
         self._interceptor = interceptor
         self._handle = handle
-        self._bodies = BodyParser(handle)
+        self._bodies = BodyParser(authenticate)
         self._elections = Elections(handle)
         self._snapshots = snapshots
         self._leader_address = leader_address

@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.replication.watch_positions import WatchPositions
 from holdfast.core.core import Core
+from holdfast.core.pipeline.role import Primary
 from holdfast.core.watch import Watches
 from holdfast.server.telemetry.instrumented_consensus import InstrumentedConsensus
 
 
-def connect_core(replication: Replication, proposing: InstrumentedConsensus, core: Core) -> None:
-    """Route writes according to the cluster's role. Call it again whenever the role changes."""
+def connect_core(replication: Replication, proposing: InstrumentedConsensus, core: Core) -> Primary | None:
+    """Route writes according to the cluster's role. Call it again whenever the role changes.
+
+    Return the primary if this cluster is a performance secondary that serves requests.
+    """
     state_tracker, shared_writes = replication.state_tracker, replication.shared_writes
     serving_secondary = state_tracker.secondary and not state_tracker.closed
     proposing.propose_remotely = replication.commit_write if state_tracker.filters else None
@@ -22,7 +25,7 @@ def connect_core(replication: Replication, proposing: InstrumentedConsensus, cor
         proposing.propose_remotely = shared_writes.propose
     proposing.find_duplicate = None if state_tracker.current is None else shared_writes.duplicate_of
     replication.folder_queues = core.write_queues
-    core.set_role(replace(core.role, primary=shared_writes if serving_secondary else None))
+    return shared_writes if serving_secondary else None
 
 
 def connect_watches(replication: Replication, raft: RaftNode, watches: Watches) -> None:

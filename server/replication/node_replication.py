@@ -65,6 +65,9 @@ class NodeReplication(Replication):
     can_audit: tests this node's audit devices.
     """
 
+    role = ClusterRole()
+    """What the cluster's replication role currently means for requests."""
+
     def __init__(
         self,
         config: NodeConfig,
@@ -232,12 +235,15 @@ class NodeReplication(Replication):
         proposing.check = None if state_tracker.current is None else self.check
         proposing.check_read = self.check_read if state_tracker.secondary else None
         check_serving = self.refuse if state_tracker.closed else self.check_serving if state_tracker.secondary else None
-        self._core.set_role(
+        before, self.role = (
+            self.role,
             ClusterRole(
                 check_serving=check_serving,
                 check_tokens=None if check_serving is None else self.check_whole,
                 check_retry=None if state_tracker.current is None else self.check_retry,
-            )
+                primary=connect_core(self, proposing, self._core),
+            ),
         )
-        connect_core(self, proposing, self._core)
+        if check_serving != before.check_serving:
+            self._core.clear_caches()
         self._watches.disturbed()

@@ -37,6 +37,10 @@ class WorkerMetrics:
         self._running: dict[int, _Totals] = {}
         self._exited: _Totals = {}
 
+    def count_hand_over(self) -> None:
+        """Count a request that a worker has passed to the main process."""
+        self.handovers += 1
+
     def update(self, worker: int, samples: Sequence[Any]) -> None:
         """Store a worker's `snapshot`."""
         totals = self._running[worker] = {}

@@ -12,6 +12,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.common import json_worker
 from holdfast.common.clock import elapsed_s
 from holdfast.common.json_codec import is_expensive_value
+from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.pipeline import response_codec
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.quotas.token_buckets import Limit, Refusal
@@ -26,9 +27,6 @@ from holdfast.storage.keyring import Keyring
 RECENT_RECORDS_MAX, RECENT_RECORD_BYTES_MAX = 2048, 4096
 """The number and size of the records that a worker remembers. A request reads its records twice to validate them."""
 
-_FLAGS = ("node_retries", "authenticate_only")
-"""The fields of a Request that matter within a node and that forwarding between nodes leaves out."""
-
 
 class ConsensusProxy:
     """The part of `Consensus` that `Core` uses in a worker. A worker holds no lease and sees no pending proposals."""
@@ -39,7 +37,7 @@ class ConsensusProxy:
         self._next_barrier: list[asyncio.Future[HoldfastError | None]] = []
         """The requests that wait for a read barrier that has not been sent yet."""
         self._next_timeout_s = 0.0
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = BackgroundTasks()
         self._recent: OrderedDict[bytes, list[Record | None]] = OrderedDict()
         """Recently read records by key. The list is empty during the read, so a change meanwhile removes it too."""
         link.handlers["applied"] = self._applied
@@ -102,9 +100,7 @@ class ConsensusProxy:
         while True:
             if not self._next_barrier:
                 self._next_timeout_s = timeout_s
-                task = loop.create_task(self._send_barrier())
-                self._tasks.add(task)
-                task.add_done_callback(self._tasks.discard)
+                self._tasks.spawn(self._send_barrier())
             elif timeout_s < self._next_timeout_s:
                 self._next_timeout_s = timeout_s
             passed = loop.create_future()
@@ -180,6 +176,10 @@ class MainProxy:
         """Serve a request that this worker has not looked at in the main process."""
         return await self._send("handle", request)
 
+    async def authenticate(self, request: Request) -> None:
+        """Call `Core.authenticate` in the main process."""
+        await self._send("authenticate", request)
+
     async def hand_over(self, request: Request) -> Response:
         """Serve a request that this worker has counted in the main process."""
         return await self._send("hand_over", request)
@@ -187,8 +187,7 @@ class MainProxy:
     async def _send(self, name: str, request: Request) -> Response:
         sent_s = elapsed_s()
         payload = await json_worker.run_if(is_expensive_value(request.data), encode_request, request)
-        flags = {flag: True for flag in _FLAGS if getattr(request, flag)}
-        return await response_codec.decode_async(await self._link.call(name, payload, sent_s, flags))
+        return await response_codec.decode_async(await self._link.call(name, payload, sent_s, request.node_retries))
 
     async def submit(self, submission: bytes, timeout_s: float, *, is_retried: bool) -> Outcome:
         """Have the main process pass a batch to the leader."""

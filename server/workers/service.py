@@ -17,6 +17,7 @@ from holdfast.common.clock import elapsed_s
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.core import Core
 from holdfast.core.pipeline import idempotency, response_codec
+from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.quotas.token_buckets import Limit, Refusal
 from holdfast.core.request import Request, Response
@@ -32,7 +33,7 @@ from holdfast.storage.transaction import Transaction
 _NOTICEABLE_WAIT_S = 1.0
 """A request that waited longer than this for the main process has the wait added to the age of its request id."""
 
-Handle = Callable[[Request], Awaitable[Response]]
+Handle = Callable[[Request], Awaitable[Response | None]]
 
 
 def _unauthenticated_lane() -> Lane:
@@ -60,6 +61,7 @@ class NodeParts:
     rate_limiter: RateLimiter
     audit: AuditDevices
     send_clients: Callable[[bytes], Awaitable[None]]
+    role: Callable[[], ClusterRole]
     clock_offset_s: Callable[[], float | None] = lambda: None
     unauthenticated: Lane = field(default_factory=_unauthenticated_lane)
 
@@ -67,9 +69,8 @@ class NodeParts:
 class WorkerService:
     """Serves one worker. Create it while the node is unsealed, and `close` it when the worker has gone."""
 
-    def __init__(self, link: Link, parts: NodeParts) -> None:
-        self._link = link
-        self._parts = parts
+    def __init__(self, link: Link, parts: NodeParts, on_hand_over: Callable[[], None] = lambda: None) -> None:
+        self._link, self._parts, self._on_hand_over = link, parts, on_hand_over
         self._barrier = parts.barrier()
         self._sent_keyring: Keyring | None = None
         self._sent_offset_s: float | None = None
@@ -86,6 +87,7 @@ class WorkerService:
             "handle": partial(self._handle, parts.handle),
             "hand_over": partial(self._handle, parts.hand_over),
             "clients": parts.send_clients,
+            "authenticate": partial(self._handle, parts.core.authenticate),
             "take_tokens": self._take_tokens,
             "start_chain": self._start_chain,
             "end_chain": self._end_chain,
@@ -150,9 +152,10 @@ class WorkerService:
         link = self._parts.core.leader_link
         return pack_outcome(await link.submit(submission, _remaining_s(deadline_s), is_retried=is_retried))
 
-    async def _handle(self, serve: Handle, payload: bytes, sent_s: float, flags: dict[str, bool]) -> bytes:
-        """Serve a request of the worker. flags: the fields that forwarding does not carry."""
+    async def _handle(self, serve: Handle, payload: bytes, sent_s: float, node_retries: bool) -> bytes:  # noqa: FBT001
+        """Serve a request of the worker. node_retries: the field of the request that forwarding does not carry."""
         parts = self._parts
+        self._on_hand_over()
         request = await json_worker.parse(payload, lambda: decode_request(payload, forwarded_by=""))
         known = request.token and await parts.core.inspector.knows_token(request.token, request.remote_address)
         if not known and not await parts.unauthenticated.admit(len(payload)):
@@ -164,8 +167,10 @@ class WorkerService:
         if request_id is not None and (waited_s := elapsed_s() - sent_s) > _NOTICEABLE_WAIT_S:
             request_id = idempotency.aged(request_id, waited_s)
         timeout_s = _remaining_s(sent_s + request.timeout_s)
-        request = msgspec.structs.replace(request, timeout_s=timeout_s, request_id=request_id, **flags)
-        return await response_codec.encode_async(await serve(request))
+        request = msgspec.structs.replace(
+            request, timeout_s=timeout_s, request_id=request_id, node_retries=node_retries
+        )
+        return await response_codec.encode_async(await serve(request) or Response())
 
     async def _take_tokens(self, buckets: Sequence[Any]) -> Refusal | None:
         return await self._parts.rate_limiter.take([(tuple(key), Limit(*limit)) for key, limit in buckets])

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import dataclasses
 import logging
 import mmap
 import os
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from functools import partial
 from typing import Any
@@ -18,6 +17,7 @@ import structlog
 
 import holdfast
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.pipeline.compatibility import leader_accepts_batches
 from holdfast.core.request import Request, Response
 from holdfast.gateways.asgi import App
@@ -29,7 +29,7 @@ from holdfast.server.workers.messages import Assignment, NodeHints
 from holdfast.server.workers.metrics import WorkerMetrics
 from holdfast.server.workers.process import PING_S, WorkerProcess
 from holdfast.server.workers.relay import serve_relayed
-from holdfast.server.workers.service import Handle, NodeParts, WorkerService
+from holdfast.server.workers.service import NodeParts, WorkerService
 from holdfast.storage.feature_level import SEAL_KEY, level_of
 
 EXIT_S = 2.0
@@ -78,27 +78,20 @@ class Supervisor:
         self._readiness_changed = asyncio.Event()
         self._stopped = False
         self._hints: NodeHints | None = None
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = BackgroundTasks()
 
     def attach(self, parts: NodeParts, *, app: App, ports: ClientPorts, leader_address: Callable[[], str]) -> None:
         """Connect the rest of the node. app: its gateways. leader_address: see `NodeHints`."""
-
-        def counted(serve: Handle, request: Request) -> Awaitable[Response]:
-            self.metrics.handovers += 1
-            return serve(request)
-
-        handle, hand_over = partial(counted, parts.handle), partial(counted, parts.hand_over)
-        self._parts = dataclasses.replace(parts, handle=handle, hand_over=hand_over)
-        self._app, self._ports, self._leader_address = app, ports, leader_address
+        self._parts, self._app, self._ports, self._leader_address = parts, app, ports, leader_address
 
     def start(self) -> None:
         """Start the workers whenever the node is unsealed. Call this once the client ports are open."""
         if self._config.workers:
             self._parts.consensus.on_role_change(lambda _: self._send_hints())
-            self._spawn(self._watch())
-            self._spawn(self._assign_ports())
+            self._tasks.spawn(self._watch())
+            self._tasks.spawn(self._assign_ports())
             for number in range(1, self._config.workers + 1):
-                self._spawn(self._keep_running(number))
+                self._tasks.spawn(self._keep_running(number))
 
     async def stop(self, drain_s: float) -> None:
         """Let the workers finish their requests for up to `drain_s`, and return once they have exited. Idempotent."""
@@ -241,7 +234,7 @@ class Supervisor:
         """Send the keys to a worker that has hardened its process, and from then on every change. Raises Sealed."""
         if worker.dismissed:
             raise HoldfastError("this worker is no longer needed")
-        self._services[worker] = WorkerService(worker.link, self._parts)
+        self._services[worker] = WorkerService(worker.link, self._parts, self.metrics.count_hand_over)
         serve_relayed(worker.link, self._app)
         self._hints = None
         self._send_hints()
@@ -288,7 +281,7 @@ class Supervisor:
                 for worker in self._workers.values():
                     worker.ping()
                 self._send_hints()
-            self._spawn(self.collect_metrics())
+            self._tasks.spawn(self.collect_metrics())
 
     def clear_caches(self) -> None:
         """Clear the caches of the workers."""
@@ -301,7 +294,7 @@ class Supervisor:
         consensus, seal = self._parts.consensus, self._parts.read(SEAL_KEY)
         has_route = consensus.leads() or leader_accepts_batches(level_of(None if seal is None else seal.value))
         return NodeHints(
-            accepts_batches=has_route and bool(consensus.leader_id()) and not self._parts.core.role.is_secondary,
+            accepts_batches=has_route and bool(consensus.leader_id()) and not self._parts.role().is_secondary,
             leader_address=self._leader_address(),
             log_levels={name: each.level for name, each in loggers if isinstance(each, logging.Logger) and each.level},
         )
@@ -322,9 +315,4 @@ class Supervisor:
 
     def _check_audit(self, number: int) -> None:
         """Record that a worker cannot audit. If this process cannot either, a leader steps down as usual."""
-        self._spawn(self._parts.audit.event("worker_cannot_audit", {"worker": str(number)}))
-
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.spawn(self._parts.audit.event("worker_cannot_audit", {"worker": str(number)}))

@@ -132,27 +132,42 @@ class Worker:
     def _wire_gateways(self) -> App:
         """Create the gateways for the calls that are not relayed. Those need neither watches nor snapshots."""
         core, interceptor, runtime, config = self._core, self._interceptor, self._runtime, self._assignment.config
-        kv = KvService(core.handle, core.read_all, cast("Watches", None))
+        kv = KvService(core.handle, core.main.authenticate, core.read_all, cast("Watches", None))
         methods = {
             **methods_of(kv_pb2.DESCRIPTOR.services_by_name["KvService"], kv),
-            **methods_of(logical_pb2.DESCRIPTOR.services_by_name["LogicalService"], LogicalService(core.handle)),
+            **methods_of(
+                logical_pb2.DESCRIPTOR.services_by_name["LogicalService"],
+                LogicalService(core.handle, core.main.authenticate),
+            ),
         }
         self._methods = {path: method for path, method in methods.items() if method.entry.stream_s is None}
         gateways = Gateways(
-            get_settings=core.get_http_settings,
-            is_vault_mode=core.is_vault_mode,
+            get_settings=core.inspector.get_http_settings,
+            is_vault_mode=core.inspector.is_vault_mode,
             grpc=GrpcGateway(interceptor, self._methods),
             vault=VaultGateway(
-                interceptor, core.handle, cast("SnapshotStreams", None), lambda: self._hints.leader_address
+                interceptor,
+                core.handle,
+                core.main.authenticate,
+                cast("SnapshotStreams", None),
+                lambda: self._hints.leader_address,
             ),
-            azure=AzureGateway(interceptor, core.handle, config.azure),
-            aws=AwsGateway(interceptor, core.handle, core.signer, config.aws, runtime.now, is_secondary=lambda: True),
+            azure=AzureGateway(interceptor, core.handle, core.main.authenticate, config.azure),
+            aws=AwsGateway(
+                interceptor,
+                core.handle,
+                core.main.authenticate,
+                core.signer,
+                config.aws,
+                runtime.now,
+                is_secondary=lambda: True,
+            ),
             ui=UiGateway() if config.ui else None,
         )
         signing_token = partial(token_of_access_key, core.signer, runtime.now)
         return LoadShedder(
             gateways,
-            Credentials(knows_token=core.knows_token, signing_token=signing_token, clock=runtime.monotonic),
+            Credentials(knows_token=core.inspector.knows_token, signing_token=signing_token, clock=runtime.monotonic),
             overdue=lambda: False,
             has_capacity=lambda: interceptor.in_flight < UNAUTHENTICATED_IN_FLIGHT_MAX,
             on_request=lambda: None,

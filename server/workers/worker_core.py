@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, cast
+from typing import cast
 
 from holdfast.cluster.drill import DRILL_KEY
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.assembly import Guards, Plugins, Settings
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.table import TABLE_PATH
@@ -55,7 +55,7 @@ class WorkerCore:
         self.suspension = SuspensionDetector(runtime.monotonic)
         proxy = ConsensusProxy(link)
         self._consensus = cast("Consensus", proxy)  # any other method would raise AttributeError
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = BackgroundTasks()
         self._audit = AuditDevices(
             **audit,
             node_id=node_id,
@@ -64,7 +64,9 @@ class WorkerCore:
             on_outage=on_audit_outage,
             main=main,
         )
-        network = NetworkGuard(runtime=runtime, event=lambda name, **data: self._spawn(self._audit.event(name, data)))
+        network = NetworkGuard(
+            runtime=runtime, event=lambda name, **data: self._tasks.spawn(self._audit.event(name, data))
+        )
         self.clients = clients = ClientCollector(self._consensus, main.barrier, partial(link.call, "clients"))
 
         def clear_dependent_caches() -> None:
@@ -90,9 +92,7 @@ class WorkerCore:
             on_clear=clear_dependent_caches,
             on_authorized=clients.note,
         )
-        self.knows_token = self._core.inspector.knows_token
-        self.get_http_settings = self._core.inspector.get_http_settings
-        self.is_vault_mode = self._core.inspector.is_vault_mode
+        self.inspector = self._core.inspector
         self._consensus.subscribe(self._applied)
         link.handlers["clear_caches"] = self._core.clear_caches
 
@@ -100,9 +100,9 @@ class WorkerCore:
         """Serve a request like `Core.handle`."""
         is_retry = request.request_id is not None and request.request_id.age_ms > 0
         # Only the main process has the node's operations, and knows whether a retry's first attempt can be found.
-        if request.path.startswith("sys/") or is_retry or request.authenticate_only:
+        if request.path.startswith("sys/") or is_retry:
             return await self.main.handle(request)
-        if "/login" in request.path and "auth/" in request.path and not await self._core.inspector.route(request):
+        if "/login" in request.path and "auth/" in request.path and not await self.inspector.route(request):
             return await self.main.handle(request)  # uncounted: only its auth method knows the role for a rate limit
         if request.consistency is Consistency.STALE:
             await self.main.synchronize()  # a paused or sealed node serves nothing, not even stale data
@@ -134,14 +134,9 @@ class WorkerCore:
     def _applied(self, _revision: int, changed: Sequence[bytes]) -> None:
         with suppress(Sealed):
             if self.main.barrier().physical(TABLE_PATH) in changed or DRILL_KEY in changed:
-                self._spawn(self._close_disabled_devices())
+                self._tasks.spawn(self._close_disabled_devices())
 
     async def _close_disabled_devices(self) -> None:
         """End the chains of disabled devices without waiting for a request: the main process waits for their ends."""
         with suppress(HoldfastError):  # the next request reports it
             await self._audit.current(Transaction(self._consensus, self.main.barrier()))
-
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)

@@ -138,8 +138,8 @@ MUTANTS = (
         "permissions_a_decision_on_making_a_secret_allows_changing_it",
         "who may only make secrets overwrites them once a secret of that name was made",
         "core/pipeline/admission.py",
-        "            if await self._effective_operation(txn, admitted.route, admitted.context) is operation:\n",
-        "            if admitted:\n",
+        "await self._effective_operation(txn, route, context) is operation:\n",
+        "True:\n",
         (f"tests/unit/core/test_core_request_path.py::{_KINDS_OF_WRITE}",),
     ),
     Mutant(
@@ -186,8 +186,8 @@ MUTANTS = (
         "permissions_preconditions_are_left_out_while_a_revocation_is_on_its_way",
         "a write takes effect behind the revocation of its token",
         "core/pipeline/committer.py",
-        "        return self._consensus.settled(relied_on)\n",
-        "        return self._consensus.settled(())\n",
+        "        return self.consensus.settled(relied_on)\n",
+        "        return self.consensus.settled(())\n",
         _KEPT,
     ),
     Mutant(
@@ -210,8 +210,8 @@ MUTANTS = (
     Mutant(
         "permissions_a_sealed_node_gives_the_answer_that_it_was_auditing",
         "a secret leaves a node that has dropped its keys",
-        "core/reads/read_path.py",
-        "        intake.gate()  # withhold the responses if the node was sealed during the audit write\n",
+        "core/reads/batch.py",
+        "        self._intake.gate()  # withhold the responses if the node was sealed during the audit write\n",
         "",
         _AUDITED_SEAL,
     ),

@@ -38,7 +38,15 @@ async def boto3_client(
     made = await node.ask("update", "auth/token/access-key", {"policies": [policy]})
     interceptor = Interceptor(meter=Meter(), runtime=node.runtime)
     places = places or AwsConfig()
-    gateway = AwsGateway(interceptor, node.core.handle, node.core.signer, places, node.runtime.now, lambda: secondary)
+    gateway = AwsGateway(
+        interceptor,
+        node.core.handle,
+        node.core.authenticate,
+        node.core.signer,
+        places,
+        node.runtime.now,
+        lambda: secondary,
+    )
     loop = asyncio.get_running_loop()
     client = boto3.session.Session(
         made["access_key_id"], made["secret_access_key"], region_name=region or places.region

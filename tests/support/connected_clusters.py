@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 from support.keyed_clusters import KeyedCluster, keyed_clusters
 from support.served_clusters import ServedCluster
@@ -39,7 +40,7 @@ class ConnectedCluster(ServedCluster):
         self.watches.start()
 
     def _on_state_changed(self) -> None:
-        connect_core(self.replication, self.consensus, self.core)
+        self.set_role(replace(self.role, primary=connect_core(self.replication, self.consensus, self.core)))
         self.watches.disturbed()
 
     async def create_root_token(self, *, bootstrap: bool) -> None:

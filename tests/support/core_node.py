@@ -24,6 +24,7 @@ from holdfast.core.core import Core
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.network.guard import NetworkGuard
 from holdfast.core.pipeline.call import Limits
+from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.core.policy import Policy
@@ -88,6 +89,7 @@ class CoreNode:
         self.time = 1_800_000_000.0
         self.runtime = Runtime(monotonic=lambda: self.time, wall_clock=lambda: self.time)
         self.sealed = False
+        self.role = ClusterRole()
         self.waited_s = 0.0
         self.token = ""
         self.forwarder = forwarder or Unreachable()
@@ -117,6 +119,7 @@ class CoreNode:
                 network=network or NetworkGuard(runtime=self.runtime),
                 rate_limiter=rate_limiter,
                 policy=policy,
+                role=lambda: self.role,
                 check_disk_space=check_disk_space,
                 check_fence=check_fence,
                 check_side_effects=check_side_effects,
@@ -134,6 +137,12 @@ class CoreNode:
             on_clear=on_clear,
             on_authorized=on_authorized,
         )
+
+    def set_role(self, role: ClusterRole) -> None:
+        """Adopt a replication role, as a node does."""
+        before, self.role = self.role, role
+        if role.check_serving != before.check_serving:
+            self.core.clear_caches()
 
     def open_barrier(self) -> Barrier:
         if self.sealed:

@@ -174,8 +174,8 @@ class FrontEndNode:
             runtime=replace(runtime, random_bytes=lambda size: next(counter).to_bytes(size, "big")),
             in_flight_max=in_flight_max,
         )
-        self.kv = KvService(self.core.handle, self.core.read_all, self.watches)
-        self.logical = LogicalService(self.core.handle)
+        self.kv = KvService(self.core.handle, self.core.authenticate, self.core.read_all, self.watches)
+        self.logical = LogicalService(self.core.handle, self.core.authenticate)
         self.raft = RaftService(self.core.handle)
         self.sys = SysService(self.core.handle)
         self.keys = KeysService(self.core.handle)

@@ -110,7 +110,8 @@ async def answered(
         "headers": headers,
         "extensions": {},
     }
-    await VaultGateway(interceptor, handle, unused, lambda: "")(scope, receive, send)
+    authenticate = getattr(getattr(handle, "__self__", None), "authenticate", unused)  # that of the same core
+    await VaultGateway(interceptor, handle, authenticate, unused, lambda: "")(scope, receive, send)
     return sent[0]["status"], sent[1]["body"]
 
 

@@ -38,7 +38,7 @@ class ServedCluster(CoreNode):
             check_side_effects=self.replication.fence.check_side_effects,
         )
         consensus.check, consensus.check_read = self.replication.check, self.replication.check_read
-        self.core.set_role(
+        self.set_role(
             ClusterRole(check_serving=self.replication.check_serving, check_tokens=self.replication.check_whole)
         )
         self.replication.amend_filters = self.filters.amend

@@ -94,6 +94,7 @@ class WorkerRig:
             rate_limiter=self._limiter,
             audit=self.audit,
             send_clients=self.node.client_recorder.receive,
+            role=lambda: self.node.role,
         )
 
     async def _handle(self, request: Request) -> Response:

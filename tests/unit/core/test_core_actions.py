@@ -365,6 +365,6 @@ async def test_an_action_that_is_sent_again_is_done_where_it_would_be_forgotten_
     def forgotten(_age_ms: int) -> None:
         raise NotFound("a write would be refused")
 
-    node.core.set_role(ClusterRole(check_retry=forgotten))
+    node.set_role(ClusterRole(check_retry=forgotten))
     again = request_id(1, age_ms=7)
     assert await node.ask("update", "sys/levers/cluster", {"name": "a"}, request_id=again) == {"times": 1}

@@ -219,7 +219,7 @@ async def test_a_retry_is_refused_where_it_may_be_forgotten_whether_it_took_effe
         asked.append(age_ms)
         raise FailedPrecondition("not known here")
 
-    node.core.set_role(ClusterRole(check_retry=forgotten))
+    node.set_role(ClusterRole(check_retry=forgotten))
     await put(node, 1)
     retry = RequestId(client=request_id(2).client, sequence=2, age_ms=7)
     with pytest.raises(FailedPrecondition, match="not known here"):

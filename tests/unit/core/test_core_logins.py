@@ -515,5 +515,5 @@ async def test_work_for_strangers_stands_back_for_the_nodes_own() -> None:
         return os.getpriority(os.PRIO_PROCESS, threading.get_native_id())
 
     node = await CoreNode().bootstrap()
-    strangers = await node.core._admission.contexts._unauthenticated.run(priority)
+    strangers = await node.core._admission.contexts.public.run(priority)
     assert min(priority() + 10, 19) == strangers

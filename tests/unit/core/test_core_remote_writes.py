@@ -98,9 +98,9 @@ async def test_a_route_that_is_not_listed_is_forwarded_although_its_decision_is_
 
 async def test_below_feature_level_3_and_on_a_secondary_a_follower_forwards() -> None:
     pair = await Pair().start()
-    pair.follower.core.set_role(ClusterRole(check_serving=lambda: None))
+    pair.follower.set_role(ClusterRole(check_serving=lambda: None))
     await pair.follower.ask("update", SECRET, PUT)
-    pair.follower.core.set_role(ClusterRole())
+    pair.follower.set_role(ClusterRole())
     pair.leader.consensus.apply(Batch(puts=(Put(SEAL_KEY, bytes((FeatureLevel.V0_3,))),)))
     await pair.follower.ask("update", SECRET, PUT)
     assert (pair.outcomes, pair.forwarded) == ([], [SECRET] * 2)
@@ -175,7 +175,7 @@ async def test_the_leader_rejects_a_batch_after_its_deadline(delay: dict[str, fl
 
 async def test_the_leader_of_a_secondary_rejects_batches() -> None:
     pair = await Pair().start()
-    pair.leader.core.set_role(dataclasses.replace(pair.leader.core.role, check_serving=lambda: None))
+    pair.leader.set_role(dataclasses.replace(pair.leader.role, check_serving=lambda: None))
     await pair.follower.ask("update", SECRET, PUT)
     assert (pair.outcomes, pair.forwarded) == ([REJECTED], [SECRET])
 

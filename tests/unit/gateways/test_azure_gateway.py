@@ -53,7 +53,8 @@ async def told(
         "extensions": {},
     }
     interceptor = Interceptor(meter=Meter(), runtime=Runtime(on_fatal=pytest.fail))
-    await AzureGateway(interceptor, node.core.handle, places or AzureConfig())(scope, receive, send)
+    authenticate = getattr(node.core, "authenticate", None)  # the stand-ins get no large body
+    await AzureGateway(interceptor, node.core.handle, authenticate, places or AzureConfig())(scope, receive, send)
     found = {name.decode(): value.decode() for name, value in sent[0]["headers"]}
     return sent[0]["status"], found, json.loads(sent[1]["body"] or b"null")
 

@@ -50,7 +50,9 @@ class Azure:
 
         headers = [(b"host", b"kv.example.com"), (b"authorization", f"Bearer {token or self.node.token}".encode())]
         scope = {"method": method, "raw_path": path.encode(), "query_string": b"api-version=7.6", "headers": headers}
-        gateway = AzureGateway(Interceptor(meter=Meter(), runtime=self.node.runtime), handle, AzureConfig())
+        gateway = AzureGateway(
+            Interceptor(meter=Meter(), runtime=self.node.runtime), handle, self.node.core.authenticate, AzureConfig()
+        )
         await gateway(scope | {"extensions": {}, "client": ("127.0.0.1", 50000)}, receive, send)
         return sent[0]["status"], json.loads(sent[1]["body"] or b"null")
 

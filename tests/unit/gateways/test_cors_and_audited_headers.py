@@ -23,7 +23,9 @@ CORS, HEADERS = "sys/config/cors", "sys/config/auditing/request-headers"
 async def send(node: CoreNode, *headers: str, method: str = "GET") -> str:
     """Request a secret over HTTP with the root token, and return the response in lower case."""
     unused: Any = None
-    vault = VaultGateway(Interceptor(meter=Meter(), runtime=Runtime()), node.core.handle, unused, str)
+    vault = VaultGateway(
+        Interceptor(meter=Meter(), runtime=Runtime()), node.core.handle, node.core.authenticate, unused, str
+    )
     app = Gateways(grpc=echo, vault=vault, azure=echo, aws=echo, get_settings=node.core.inspector.get_http_settings)
     lines = [f"{method} /v1/secret/data/a HTTP/1.0", f"X-Vault-Token: {node.token}", *headers, "\r\n"]
     async with connect(app) as wire:

@@ -250,7 +250,9 @@ async def test_an_access_key_in_use_outlives_its_period() -> None:
     asked = {"policies": ["root"], "period": "24h"}
     made = await node.ask("update", "auth/token/access-key", asked)
     interceptor = Interceptor(meter=Unmetered(), runtime=node.runtime)
-    gateway = AwsGateway(interceptor, node.core.handle, node.core.signer, AwsConfig(), node.runtime.now)
+    gateway = AwsGateway(
+        interceptor, node.core.handle, node.core.authenticate, node.core.signer, AwsConfig(), node.runtime.now
+    )
 
     async def ask() -> int:
         now, statuses = node.runtime.now(), []

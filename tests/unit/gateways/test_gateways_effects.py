@@ -51,7 +51,11 @@ class Client:
     async def grpc(self, method: str, message: Any) -> bool:
         core = self.node.core
         watches: Any = None
-        service = LogicalService(core.handle) if method == "Execute" else KvService(core.handle, core.read_all, watches)
+        service = (
+            LogicalService(core.handle, core.authenticate)
+            if method == "Execute"
+            else KvService(core.handle, core.authenticate, core.read_all, watches)
+        )
         try:
             await getattr(service, method)(message, Call(id="", token=self.token))
         except PermissionDenied:
@@ -90,7 +94,9 @@ class Client:
             "extensions": {},
         }
         interceptor = Interceptor(meter=Meter(), runtime=self.node.runtime)
-        await AzureGateway(interceptor, self.node.core.handle, AzureConfig())(scope, receive, send)
+        await AzureGateway(interceptor, self.node.core.handle, self.node.core.authenticate, AzureConfig())(
+            scope, receive, send
+        )
         return _succeeded(sent[0]["status"], sent[1]["body"])
 
 

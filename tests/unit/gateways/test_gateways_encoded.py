@@ -21,7 +21,7 @@ async def test_a_batch_is_encoded_once(tmp_path: Path) -> None:
         return [NotFound(request.path) for request in requests]
 
     unused: Any = None
-    service = KvService(unused, read_all, unused)
+    service = KvService(unused, unused, read_all, unused)
     asked = pb.BatchGetRequest(requests=[pb.GetRequest(path=name) for name in ("a", "b")])
     assert type(await service.BatchGet(asked, Call(id="id"))) is Encoded
     async with asyncio.timeout(30), served(tmp_path, methods_of(SERVICE, service)) as front, front.channel() as channel:

@@ -101,9 +101,9 @@ async def test_so_they_are_over_http(protocol: str, monkeypatch: pytest.MonkeyPa
     unused: Any = None
     interceptor = Interceptor(meter=Meter(), runtime=Runtime())
     gateway: Any = (
-        VaultGateway(interceptor, unused, unused, unused)
+        VaultGateway(interceptor, unused, unused, unused, unused)
         if protocol == "vault"
-        else AwsGateway(interceptor, unused, unused, AwsConfig(), Runtime().now)
+        else AwsGateway(interceptor, unused, unused, unused, AwsConfig(), Runtime().now)
     )
 
     async def answer(*_request: Any) -> vault.VaultResponse | aws.AwsResponse:

@@ -207,9 +207,11 @@ async def test_each_protocol_returns_its_own_retryable_error(
     async with serving_node() as front:
         gateways = Gateways(
             grpc=GrpcGateway(interceptor, methods_of(kv_pb2.DESCRIPTOR.services_by_name["KvService"], front.kv)),
-            vault=VaultGateway(interceptor, handle, unused, lambda: ""),
-            azure=AzureGateway(interceptor, handle, AzureConfig()),
-            aws=AwsGateway(interceptor, handle, node.core.signer, AwsConfig(), node.runtime.now),
+            vault=VaultGateway(interceptor, handle, node.core.authenticate, unused, lambda: ""),
+            azure=AzureGateway(interceptor, handle, node.core.authenticate, AzureConfig()),
+            aws=AwsGateway(
+                interceptor, handle, node.core.authenticate, node.core.signer, AwsConfig(), node.runtime.now
+            ),
         )
         rig = Rig(node, gateways)
         rig.has_capacity = False

@@ -92,7 +92,9 @@ async def test_an_azure_write_takes_effect_once(fault: Fault) -> None:
 
     headers = [(b"host", b"vault.test"), (b"authorization", f"Bearer {node.token}".encode())]
     scope = {"method": "PUT", "raw_path": b"/secrets/x", "query_string": b"api-version=7.6", "headers": headers}
-    gateway = AzureGateway(Interceptor(meter=Meter(), runtime=node.runtime), node.core.handle, AzureConfig())
+    gateway = AzureGateway(
+        Interceptor(meter=Meter(), runtime=node.runtime), node.core.handle, node.core.authenticate, AzureConfig()
+    )
     node.consensus.fail_next(fault)
     await gateway({**scope, "extensions": {}}, receive, send)
     assert (sent[0]["status"], await versions(node)) == (200, 1)
@@ -159,14 +161,10 @@ async def test_a_rejected_retry_does_not_claim_that_nothing_changed() -> None:
 
 async def test_a_two_part_write_is_retried_only_if_every_node_can_complete_it() -> None:
     node = await CoreNode().bootstrap()
-    node.core.set_role(
-        dataclasses.replace(node.core.role, primary=SimpleNamespace(resumes_writes=True, reachable=True))
-    )
+    node.set_role(dataclasses.replace(node.role, primary=SimpleNamespace(resumes_writes=True, reachable=True)))
     node.consensus.fail_next(Fault.LOST_REPLY)
     assert (await vault(node, "POST", "auth/token/create", b"{}"))[0] == 200
-    node.core.set_role(
-        dataclasses.replace(node.core.role, primary=SimpleNamespace(resumes_writes=False, reachable=True))
-    )
+    node.set_role(dataclasses.replace(node.role, primary=SimpleNamespace(resumes_writes=False, reachable=True)))
     node.consensus.fail_next(Fault.LOST_REPLY, Fault.LOST_REPLY)
     assert (await vault(node, "POST", "auth/token/create", b"{}"))[0] == 504
     assert (await vault(node, "POST", "secret/data/x", PUT))[0] == 200

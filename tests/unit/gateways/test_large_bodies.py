@@ -88,8 +88,14 @@ def _interceptor() -> Interceptor:
 async def _grpc_status(node: CoreNode, method: str, message: bytes, token: str) -> bytes:
     unused: Any = None
     methods = {
-        **methods_of(kv_pb2.DESCRIPTOR.services_by_name["KvService"], KvService(node.core.handle, unused, unused)),
-        **methods_of(logical_pb2.DESCRIPTOR.services_by_name["LogicalService"], LogicalService(node.core.handle)),
+        **methods_of(
+            kv_pb2.DESCRIPTOR.services_by_name["KvService"],
+            KvService(node.core.handle, node.core.authenticate, unused, unused),
+        ),
+        **methods_of(
+            logical_pb2.DESCRIPTOR.services_by_name["LogicalService"],
+            LogicalService(node.core.handle, node.core.authenticate),
+        ),
     }
     gateway = GrpcGateway(_interceptor(), methods)
     sent = await _respond(gateway, f"/holdfast.v1.{method}", frame(message), {"x-holdfast-token": token})
@@ -102,7 +108,7 @@ async def test_every_gateway_checks_the_token_before_it_parses(body: bytes, toke
     node, malformed = await CoreNode().bootstrap(), body + b"!"
     put = kv_pb2.PutRequest(path="a", data=malformed).SerializeToString()
     execute = logical_pb2.ExecuteRequest(operation=logical_pb2.OPERATION_WRITE, path="secret/data/a", data=malformed)
-    azure = AzureGateway(_interceptor(), node.core.handle, AzureConfig())
+    azure = AzureGateway(_interceptor(), node.core.handle, node.core.authenticate, AzureConfig())
 
     async def statuses(token: str) -> list[object]:
         headers = {"host": "vault.example.com", "authorization": f"Bearer {token}"}
@@ -138,7 +144,14 @@ async def test_a_login_takes_no_large_body(body: bytes) -> None:
 
 
 async def _untag(node: CoreNode, token: str, count: int) -> dict[str, str]:
-    aws = AwsGateway(_interceptor(), node.core.handle, node.core.signer, AwsConfig(), lambda: datetime.now(UTC))
+    aws = AwsGateway(
+        _interceptor(),
+        node.core.handle,
+        node.core.authenticate,
+        node.core.signer,
+        AwsConfig(),
+        lambda: datetime.now(UTC),
+    )
     body = json.dumps({"SecretId": "a", "TagKeys": [str(number) for number in range(count)]}).encode()
     sent = await _respond(aws, "/", body, aws_headers("UntagResource", body, "test", token, token))
     error: dict[str, str] = json.loads(sent[1]["body"])
@@ -156,7 +169,7 @@ async def test_the_lists_of_aws_and_azure_are_bounded_for_a_valid_token() -> Non
     node = await CoreNode().bootstrap()
     assert "length less than or equal to 64" in (await _untag(node, node.token, 65))["message"]
     assert "more than 4096 JSON values" in (await _untag(node, node.token, 5000))["message"]
-    azure = AzureGateway(_interceptor(), node.core.handle, AzureConfig())
+    azure = AzureGateway(_interceptor(), node.core.handle, node.core.authenticate, AzureConfig())
     headers = {"host": "vault.example.com", "authorization": f"Bearer {node.token}"}
     assert (
         b"more than 4096 JSON values" in (await _respond(azure, "/secrets/a", MANY_VALUES, headers, "PUT"))[1]["body"]
@@ -166,7 +179,8 @@ async def test_the_lists_of_aws_and_azure_are_bounded_for_a_valid_token() -> Non
 
 
 async def test_the_login_form_of_azure_is_limited() -> None:
-    azure = AzureGateway(_interceptor(), (await CoreNode().bootstrap()).core.handle, AzureConfig())
+    core = (await CoreNode().bootstrap()).core
+    azure = AzureGateway(_interceptor(), core.handle, core.authenticate, AzureConfig())
     sent = await _respond(azure, "/adfs/oauth2/token", b"a=" + b"%" * UNAUTHENTICATED_BYTES_MAX, {"host": "vault"})
     assert sent[0]["status"] == 400
     assert b"the login form is too large" in sent[1]["body"]
@@ -247,7 +261,7 @@ def test_a_copy_of_a_prepared_request_with_other_data_is_not_prepared() -> None:
 async def test_the_time_spent_on_a_large_body_counts_towards_the_age_of_its_request_id() -> None:
     node = await CoreNode().bootstrap()
     call = Call(id="", token=node.token, timeout_s=90, request_id=request_id(1, age_ms=60_000))
-    _, call = await BodyParser(node.core.handle).parse(call, Operation.UPDATE, "secret/data/a", MANY_VALUES, len)
+    _, call = await BodyParser(node.core.authenticate).parse(call, Operation.UPDATE, "secret/data/a", MANY_VALUES, len)
     assert call.timeout_s < 30
 
 

@@ -75,7 +75,12 @@ async def test_writes_and_reads_over_http_and_grpc(path: str, secret: bytes, use
         for _ in range(2):  # the second read uses the cached decision
             status, response = await answered(node.core.handle, "GET", path, token=token)
             assert (status, b'"data":' + secret in response) == (200, True)
-        assert secret in (await LogicalService(node.core.handle).Execute(read, Call(id="", token=token))).data
+        assert (
+            secret
+            in (
+                await LogicalService(node.core.handle, node.core.authenticate).Execute(read, Call(id="", token=token))
+            ).data
+        )
 
 
 @secrets

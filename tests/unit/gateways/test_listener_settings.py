@@ -293,7 +293,7 @@ async def test_request_limits_and_custom_headers_apply() -> None:
     async def handle(request: Request) -> Response:
         return Response(data={"timeout_s": request.timeout_s})
 
-    gateway = VaultGateway(Interceptor(meter=Meter(), runtime=Runtime(on_fatal=pytest.fail)), handle, None, str)
+    gateway = VaultGateway(Interceptor(meter=Meter(), runtime=Runtime(on_fatal=pytest.fail)), handle, None, None, str)
     headers = {"default": {"X-A": ("1", "2"), "X-B": ("default",)}, "4xx": {"X-B": ("class",)}, "413": {"X-A": ("3",)}}
     settings = ListenerSettings(
         bind="", max_request_size=10, max_request_duration="2s", custom_response_headers=headers

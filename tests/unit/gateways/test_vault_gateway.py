@@ -40,7 +40,7 @@ async def test_bodies_that_have_not_come_whole_take_a_bounded_share_of_a_node(by
         sent.append(event)
 
     scope = {"method": "POST", "raw_path": b"/v1/a/b", "query_string": b"", "headers": [], "extensions": {}}
-    await VaultGateway(interceptor, handle, unused, lambda: "")(scope, receive, send)
+    await VaultGateway(interceptor, handle, unused, unused, lambda: "")(scope, receive, send)
     assert (sent[0]["status"], interceptor.intake.held_bytes) == (status, 0)
 
 
@@ -61,7 +61,7 @@ async def test_what_unknown_clients_may_ask_takes_small_requests_only(path: str,
     unused: Any = None
     sent = list[Event]()
     scope = {"method": "POST", "raw_path": f"/v1/{path}".encode(), "query_string": b"", "headers": [], "extensions": {}}
-    await VaultGateway(interceptor, handle, unused, lambda: "")(scope, receive, send)
+    await VaultGateway(interceptor, handle, unused, unused, lambda: "")(scope, receive, send)
     assert sent[0]["status"] == status
 
 
@@ -153,7 +153,7 @@ async def test_a_redirect_never_moves_a_client_from_tls_to_plain_http(
     headers = [(b"x-vault-no-request-forwarding", b"true"), (b"x-forwarded-proto", proxy_scheme)]
     scope = {"method": "PUT", "raw_path": b"/v1/a", "query_string": b"", "headers": headers, "extensions": {}}
     interceptor = Interceptor(meter=Meter(), runtime=Runtime(on_fatal=pytest.fail))
-    await VaultGateway(interceptor, handle, unused, lambda: leader)(scope | {"scheme": scheme}, receive, send)
+    await VaultGateway(interceptor, handle, unused, unused, lambda: leader)(scope | {"scheme": scheme}, receive, send)
     expected = (307, f"{leader}/v1/a".encode()) if redirected else (204, None)
     assert (sent[0]["status"], dict(sent[0]["headers"]).get(b"location")) == expected
 
@@ -192,7 +192,7 @@ async def test_vault_mode_changes_statuses(method: str, path: str, statuses: tup
             "extensions": {},
         }
         previous = VAULT_MODE.set(vault_mode)
-        await VaultGateway(interceptor, handle, unused, lambda: "")(scope, receive, send)
+        await VaultGateway(interceptor, handle, unused, unused, lambda: "")(scope, receive, send)
         VAULT_MODE.reset(previous)
         return int(sent[0]["status"])
 

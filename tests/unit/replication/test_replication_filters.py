@@ -337,7 +337,7 @@ async def test_the_primary_rejects_changes_to_what_the_filter_excludes() -> None
         ]:
             with pytest.raises(FailedPrecondition, match="paths filter"):
                 await rome.ask(operation, path, data)
-        rome.core.set_role(dataclasses.replace(rome.core.role, primary=rome.replication.shared_writes))
+        rome.set_role(dataclasses.replace(rome.role, primary=rome.replication.shared_writes))
         with pytest.raises(FailedPrecondition, match="paths filter"):
             await rome.ask("delete", "kv/metadata/x")  # changes nothing in rome's copy
         await rome.ask("delete", "x-kv/metadata/missing")

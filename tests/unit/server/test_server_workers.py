@@ -140,11 +140,11 @@ async def test_a_worker_serves_no_cached_read_while_its_node_may_not() -> None:
                 await read(worker)
             assert await read(worker, consistency=Consistency.STALE) == 1
         node.consensus.set_role(Role.LEADER)
-        node.core.set_role(ClusterRole(check_serving=refuse, check_tokens=None))
+        node.set_role(ClusterRole(check_serving=refuse, check_tokens=None))
         for request in (("read", SECRET), ("update", SECRET, value(2))):
             with pytest.raises(Unavailable, match="DR secondary"):
                 await worker.ask(*request)
-        node.core.set_role(ClusterRole(check_serving=None, check_tokens=None))
+        node.set_role(ClusterRole(check_serving=None, check_tokens=None))
         assert await read(worker) == 1
         node.sealed = True
         with pytest.raises(Sealed):
