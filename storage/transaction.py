@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeVar
 
 from holdfast.proto.errors import InvalidArgument
-from holdfast.storage import envelope
+from holdfast.storage import compatibility, envelope
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import (
     MAX_BATCH_BYTES,
@@ -508,7 +508,7 @@ class Transaction:
         if not self._checks_listings:
             return False
         seal = await self._reader.get(SEAL_KEY)
-        if seal is None or level_of(seal.value) >= FeatureLevel.V0_4:
+        if seal is None or compatibility.checks_listings(level_of(seal.value)):
             return True
         self._listings.append(Precondition(SEAL_KEY, seal.revision))
         return False

@@ -46,8 +46,8 @@ from holdfast.proto.errors import (
     Sealed,
     Unavailable,
 )
+from holdfast.storage import compatibility
 from holdfast.storage.batch import Batch, Put, Replicated
-from holdfast.storage.feature_level import FeatureLevel
 
 EPOCH_REVISIONS = 2**32
 """How far a promotion advances the revision, so that later writes at the old primary never share a revision with a
@@ -399,7 +399,7 @@ class Transitions(Secondaries):
         them may have missed that cluster's promotion, and would keep serving if that cluster is lost.
         """
         siblings = [entry for entry in part.siblings if part.mode is Mode.DR or entry.mode is part.mode]
-        if self._raft.state.feature_level < FeatureLevel.V0_4:  # 0.3.0 would ignore `demote_only`
+        if not compatibility.knows_demote_only(self._raft.state.feature_level):
             return siblings
         former = (
             entry for entry in part.siblings if entry not in siblings and entry.id == former_primary_id(entry.site)
@@ -419,7 +419,7 @@ class Transitions(Secondaries):
         Below feature level 2 the limit is not carried over. A node that runs release 0.2.0 could then become the
         leader, and it would reject all writes until a secondary replicates from the new primary.
         """
-        if not stop_writes_after_s or self._raft.state.feature_level < FeatureLevel.V0_3:
+        if not stop_writes_after_s or not compatibility.inherits_write_fence(self._raft.state.feature_level):
             return primary
         return replace(primary, stop_writes_after_s=stop_writes_after_s, awaiting_secondary=True)
 

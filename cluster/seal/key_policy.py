@@ -6,7 +6,7 @@ import msgspec
 
 from holdfast.cluster.seal.usage import BLOCK
 from holdfast.proto.errors import InvalidArgument
-from holdfast.storage import envelope
+from holdfast.storage import compatibility, envelope
 from holdfast.storage.decoding import decode_after_format, encode_after_format
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
@@ -76,13 +76,15 @@ async def store(transaction: Transaction, policy: KeyPolicy) -> None:
         (await transaction.feature_level()).require(FeatureLevel.V0_4, "disabling automatic key rotation")
     _check(policy.rate, 1, RATE_MAX, "rate")
     _check(policy.keep_terms, 1, KEEP_TERMS_MAX, "keep_terms")
-    shared = await transaction.feature_level() >= FeatureLevel.V0_3
+    shared = compatibility.replicates_key_policy(await transaction.feature_level())
     transaction.put(SHARED_PATH if shared else PATH, encode_after_format(policy))
 
 
 async def migrate(transaction: Transaction) -> None:
     """Move a policy that was stored at feature level 1 to the replicated path, if the level allows it."""
-    if await transaction.get(PATH) is not None and await transaction.feature_level() >= FeatureLevel.V0_3:
+    if await transaction.get(PATH) is not None and compatibility.replicates_key_policy(
+        await transaction.feature_level()
+    ):
         await store(transaction, await load(transaction))
         transaction.delete(PATH)
 

@@ -22,11 +22,11 @@ from holdfast.cluster.seal import rotation
 from holdfast.cluster.seal.key_policy import KeyPolicy
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.usage import load_replication_state
-from holdfast.storage import envelope
+from holdfast.storage import compatibility, envelope
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Precondition, Put, Record
 from holdfast.storage.decoding import decode_after_format, encode_after_format
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of
+from holdfast.storage.feature_level import SEAL_KEY, level_of
 from holdfast.storage.keys import CLEAR_SEGMENT_BYTES_MAX, KeyClass
 from holdfast.storage.transaction import Transaction
 
@@ -189,7 +189,7 @@ class Reencryption:
         replication_state, seal = await load_replication_state(self._consensus), await self._consensus.get(SEAL_KEY)
         if replication_state is None or not replication_state.secondaries or seal is None:
             return False
-        return level_of(seal.value) < FeatureLevel.V0_3
+        return not compatibility.retains_needed_keys(level_of(seal.value))
 
 
 def _uses_older_term(target: int, key: bytes, record: Record) -> bool:

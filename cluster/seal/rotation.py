@@ -16,8 +16,9 @@ from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.proto.errors import Conflict
+from holdfast.storage import compatibility
 from holdfast.storage.batch import Batch, Precondition, Put
-from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, level_of
+from holdfast.storage.feature_level import SEAL_KEY, level_of
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.keys import cluster_key
 
@@ -76,7 +77,7 @@ async def revocation_is_due(consensus: Consensus) -> bool:
     if await consensus.get(REVOCATION_DUE_KEY) is None:
         return False
     seal = await consensus.get(SEAL_KEY)
-    return seal is not None and level_of(seal.value) >= FeatureLevel.V0_3
+    return seal is not None and compatibility.rotates_root_key(level_of(seal.value))
 
 
 async def revoke_exposed_terms(

@@ -35,6 +35,7 @@ from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.cluster.snapshot.safety_copies import SafetyCopies
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, Fatal, HoldfastError, Unavailable
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotMetadata, SnapshotReader
+from holdfast.storage import compatibility
 from holdfast.storage.batch import Precondition, Put
 from holdfast.storage.feature_level import FeatureLevel, level_of
 from holdfast.storage.keyring import split_link
@@ -263,7 +264,7 @@ class Restorer:
         """Return the record that tells secondaries whether a forced restore continues the log that they follow."""
         state = self._raft.state
         seal, own = state.values([SEAL_KEY, timelines.OWN_KEY])
-        if seal is None or head.replication is None or level_of(seal) < FeatureLevel.V0_3:
+        if seal is None or head.replication is None or not compatibility.stores_timelines(level_of(seal)):
             return ()
         if decode_config(seal).cluster_id == head.metadata.cluster_id:
             return () if own is None else (Put(timelines.OWN_KEY, own),)
@@ -287,7 +288,7 @@ class Restorer:
         if revoked:
             names = ", ".join(site.name or site.cluster_id for site in revoked)
             level_of(seal).require(FeatureLevel.V0_3, f"Restoring a snapshot that trusts a revoked cluster ({names})")
-        if level_of(seal) < FeatureLevel.V0_3:
+        if not compatibility.applies_restore_overrides(level_of(seal)):
             return ()
         overrides = []
         if earlier is not None:

@@ -36,7 +36,8 @@ from holdfast.proto.snapshot_file import (
     encode_record,
     unknown_totals,
 )
-from holdfast.storage.feature_level import FeatureLevel, level_of
+from holdfast.storage import compatibility
+from holdfast.storage.feature_level import level_of
 from holdfast.storage.keys import successor
 from holdfast.storage.store import Store
 
@@ -210,7 +211,7 @@ class _SnapshotJob:
         expected = sum(size for _, size in self._copied.copy.files)
         seal = await asyncio.get_running_loop().run_in_executor(self._worker, self._open)
         metadata, writer = self._maker.metadata(self._copied, seal), SnapshotWriter()
-        streamed = format_max >= STREAMED_FORMAT and level_of(seal) >= FeatureLevel.V0_3
+        streamed = format_max >= STREAMED_FORMAT and compatibility.reads_streamed_snapshots(level_of(seal))
         if not streamed:
             survey = Survey()
             async for block in self._blocks():

@@ -14,7 +14,7 @@ from holdfast.core.identity.context import IDENTITY_NAME, identity_prefix
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.records import MERGED_MAX
 from holdfast.core.mounts.scope import Scope
-from holdfast.storage.feature_level import FeatureLevel
+from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
 
@@ -31,7 +31,7 @@ async def is_unknown(
     It may if the replicated identity store has no entity for any of the login's names and no group for any of its
     groups, so there is no restriction to bypass.
     """
-    if await txn.feature_level() < FeatureLevel.V0_3:  # older nodes would reject the token
+    if not compatibility.accepts_provisional_entities(await txn.feature_level()):
         return False
     shared = Directory(txn.view(identity_prefix(scope)))
     for name in names:

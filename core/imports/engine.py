@@ -33,6 +33,7 @@ from holdfast.core.tokens import ROOT_POLICY, tokens_prefix
 from holdfast.core.tokens.store import entry_at
 from holdfast.core.vault_mode.state import store_vault_mode
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
+from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
 _SHA256 = re.compile(r"[0-9a-f]{64}")
@@ -88,7 +89,7 @@ class ImportEngine:
                 )
             dropping = (await mount_table(txn, ROOT)).dropping
             txn.put(ROOT.shared(MOUNTS_NAME), MountTable({}, dropping).encode())  # removes the unused secret/
-            if await txn.feature_level() >= FeatureLevel.V0_4:
+            if compatibility.knows_vault_mode(await txn.feature_level()):
                 store_vault_mode(txn, enabled=True)
             state = ImportState(phase=Phase.IMPORTING, digest=ctx.data["digest"], begun=rfc3339(ctx.now))
         _check_digest(ctx, state)

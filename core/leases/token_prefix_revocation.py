@@ -22,8 +22,8 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.tokens import revoked_prefixes
 from holdfast.core.tokens.store import tokens_prefix
+from holdfast.storage import compatibility
 from holdfast.storage.decoding import FORMAT, decode_record
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 _PENDING, _CURSOR = "token-cleanup", "token-cleanup-cursor"
@@ -49,7 +49,7 @@ def is_token_prefix(prefix: str) -> bool:
 
 async def revoke_tokens(ctx: HandlerContext, txn: Transaction, prefix: str) -> Response:
     """Revoke the tokens created under a path prefix in the request's namespace. Count them if there are few."""
-    if await txn.feature_level() < FeatureLevel.V0_4:
+    if not compatibility.checks_revoked_prefixes(await txn.feature_level()):
         return await token_prefix_scan.revoke_tokens(ctx, txn, prefix)
     view = txn.view(tokens_prefix(ctx.scope))
     before = await revoked_prefixes.load(view)

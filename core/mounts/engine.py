@@ -51,6 +51,7 @@ from holdfast.core.plugin.forms import Options
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, Conflict, FailedPrecondition, InvalidArgument, NotFound
+from holdfast.storage import compatibility
 
 MOUNTS_MAX = 10_000
 """The maximum number of secrets engines and auth methods in a namespace."""
@@ -402,7 +403,7 @@ async def _is_replaceable(view: StorageView, mount: Mount | None) -> bool:
 
     The first write to the mount rewrites the mount table (`mark_used`), so it conflicts with the replacement.
     """
-    return mount is not None and mount.unused and await view.feature_level() >= FeatureLevel.V0_3
+    return mount is not None and mount.unused and compatibility.marks_used_mounts(await view.feature_level())
 
 
 async def _exists(ctx: HandlerContext, view: StorageView) -> bool:

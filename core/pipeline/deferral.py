@@ -10,8 +10,8 @@ from collections.abc import Callable, Mapping
 from holdfast.core.background import deferred_writes
 from holdfast.core.mounts.table import MOUNTS_NAME
 from holdfast.core.pipeline.call import Admitted, Evaluated
-from holdfast.core.pipeline.compatibility import leader_sends_deferred_writes
 from holdfast.core.plugin import Engine
+from holdfast.storage import compatibility
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.keys import KeyClass, segment_at
 from holdfast.storage.transaction import Savepoint, Transaction
@@ -35,7 +35,7 @@ class Deferral:
         mount, context = admitted.route.mount, admitted.context
         if mount is None or mount.local or evaluated.intent is not None or not self._folders.get(mount.type):
             return
-        if not leader_sends_deferred_writes(await txn.feature_level()):
+        if not compatibility.sends_deferred_writes(await txn.feature_level()):
             return
         folder = f"{admitted.route.view_prefix}/{self._folders[mount.type]}"
         above, before, read = txn.physical(folder), txn.savepoint(), txn.revisions

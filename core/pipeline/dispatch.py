@@ -11,12 +11,13 @@ from dataclasses import dataclass, field
 import msgspec
 
 from holdfast.cluster.raft.consensus import Role
-from holdfast.core.pipeline import compatibility, idempotency
+from holdfast.core.pipeline import idempotency
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call, HandOver, Limits, MainProcess
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.leader_link import LeaderLink
 from holdfast.core.pipeline.remote import RemoteWritePath
+from holdfast.core.pipeline.role import Primary
 from holdfast.core.pipeline.shield import Shield
 from holdfast.core.pipeline.write_path import WritePath, rejection_error
 from holdfast.core.request import Request, RequestId, Response
@@ -77,7 +78,7 @@ class Dispatcher:
                 request.node_retries
                 and request.request_id is None
                 and not request.authorize_only
-                and compatibility.can_retry_under_own_id(request, self.intake.role().primary)
+                and _can_retry_under_own_id(request, self.intake.role().primary)
             ):
                 return await self._write_under_own_id(call, begun)
             return await self._attempt(call, begun)
@@ -221,6 +222,13 @@ def _may_run_remotely(call: Call) -> bool:
     request = call.request
     is_retry = request.request_id is not None and request.request_id.age_ms > 0
     return not (call.from_worker or is_retry or request.mfa or request.authorize_only)
+
+
+def _can_retry_under_own_id(request: Request, primary: Primary | None) -> bool:
+    """Return False for a login or a wrapped response that may be committed in two parts which a retry cannot resume."""
+    if primary is None or primary.resumes_writes:
+        return True
+    return not (request.wrap_ttl_s or not request.token or "auth/" in request.path)
 
 
 def _repeat(first: Call, request_id: RequestId) -> Call:

@@ -9,12 +9,12 @@ from typing import Protocol, TypeVar
 import msgspec
 
 from holdfast.cluster.raft.consensus import ConsensusStatus, Outcome
-from holdfast.core.pipeline import compatibility
 from holdfast.core.pipeline.call import Call, Forwarder
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.submission import REJECTED, BatchReceiver
 from holdfast.core.request import Response
 from holdfast.proto.errors import OutcomeUnknown
+from holdfast.storage import compatibility
 
 T = TypeVar("T")
 
@@ -44,7 +44,7 @@ class LeaderLink:
         """Return whether another node's leader would consider a batch of this node."""
         if self._submitter is None or self._intake.role().is_secondary:
             return False
-        return compatibility.leader_accepts_batches(await self._intake.committer.transaction().feature_level())
+        return compatibility.accepts_batches(await self._intake.committer.transaction().feature_level())
 
     async def submit(self, submission: bytes, timeout_s: float, *, is_retried: bool) -> Outcome:
         """Have the leader order a batch of this process or of one of its workers. Raises Sealed and OutcomeUnknown.
@@ -65,7 +65,7 @@ class LeaderLink:
         request, intake = call.request, self._intake
         if request.unique_name:
             level = await intake.committer.transaction().feature_level()
-            request = msgspec.structs.replace(request, unique_name=compatibility.leader_accepts_unique_names(level))
+            request = msgspec.structs.replace(request, unique_name=compatibility.accepts_unique_names(level))
         request = msgspec.structs.replace(request, forwarded_by=intake.node_id, timeout_s=call.deadline.remaining_s())
         sending = self._forwarder.forward(leader_id, request)
         is_retried = request.node_retries and request.request_id is not None

@@ -9,14 +9,14 @@ New code needs no marker. Delete this module when levels below 3 are no longer s
 from __future__ import annotations
 
 from holdfast.core.plugin.contract import StorageView
-from holdfast.storage.feature_level import FeatureLevel
+from holdfast.storage import compatibility
 
 _CHILD_CREATED = "child-created"
 _LAST_WRITE = "last-write"
 
 
 async def _needed(view: StorageView) -> bool:
-    return await view.feature_level() < FeatureLevel.V0_4
+    return not compatibility.checks_listings(await view.feature_level())
 
 
 async def mark_child_token(tokens: StorageView, parent_hash: str) -> None:

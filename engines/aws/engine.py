@@ -13,7 +13,6 @@ import msgspec
 from holdfast.common import insecure
 from holdfast.core.plugin import (
     Duration,
-    FeatureLevel,
     Field,
     HandlerContext,
     NewLease,
@@ -28,6 +27,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
+from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, NO_WORKLOAD_IDENTITY
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, do_first_due, due_at, succeeds
@@ -324,7 +324,7 @@ class AwsEngine:
         root = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
         found = await self._threads.undo(self._cloud.remove_user, root, name)
         now, settled = context.now.timestamp(), context.issued.timestamp() + _SETTLED_S
-        if not found and now < settled and await view.feature_level() >= FeatureLevel.V0_3:
+        if not found and now < settled and compatibility.retries_aws_user_removal(await view.feature_level()):
             for moment in (now + AGAIN_S, settled):
                 view.put(due_at(moment, USERS, name), b"")
 

@@ -6,8 +6,9 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from holdfast.core.plugin import FeatureLevel, HandlerContext, Operation, StorageView
+from holdfast.core.plugin import HandlerContext, Operation, StorageView
 from holdfast.core.plugin.delegation import Delegate
+from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.kv.bulk import (
     KvMount,
@@ -80,7 +81,9 @@ def _may_be_replaced_unlogged(value: _Value) -> bool:
     Older releases keep no log, and overwriting a KV version 1 secret is not logged.
     """
     assert value.source is not None
-    return value.number != NO_VALUE and (value.source.snapshot.feature_level < FeatureLevel.V0_3 or not value.secret.id)
+    return value.number != NO_VALUE and (
+        not compatibility.logs_erasures(value.source.snapshot.feature_level) or not value.secret.id
+    )
 
 
 class SecretRestore:
@@ -178,7 +181,7 @@ class SecretRestore:
         """Return whether a value in a snapshot was, or may have been, destroyed or purged afterwards."""
         assert value.source is not None
         snapshot, earlier = value.source.snapshot, value.source.mount.entry
-        if snapshot.feature_level < FeatureLevel.V0_3:  # older releases do not record erasures
+        if not compatibility.logs_erasures(snapshot.feature_level):
             return True
         if snapshot.is_foreign:  # this cluster lacks the logs of the other cluster's local and filtered mounts
             return True

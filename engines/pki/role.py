@@ -11,6 +11,7 @@ import msgspec
 
 from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Field, Integer, Text, Texts
 from holdfast.core.plugin.declared import parameters, response
+from holdfast.core.plugin.helpers import compatibility
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.certificate_policies import PolicyIdentifiers
 from holdfast.engines.pki.records import Record
@@ -201,7 +202,9 @@ def role_from_request(data: Mapping[str, Any], current: Role | None, level: Feat
     }
     for name, default in _SUBJECT_RULES.items():
         legacy = getattr(Role(), name)
-        inherited = getattr(current, name) if current else default if level >= FeatureLevel.V0_3 else legacy
+        inherited = (
+            getattr(current, name) if current else default if compatibility.applies_pki_subject_rules(level) else legacy
+        )
         values[name] = values[name] or inherited
         if values[name] != legacy:
             level.require(FeatureLevel.V0_3, f"{name}={values[name]}")
@@ -209,11 +212,13 @@ def role_from_request(data: Mapping[str, Any], current: Role | None, level: Feat
     if 0 < role.max_ttl < role.ttl:
         raise InvalidArgument("ttl must not be longer than max_ttl", field="ttl")
     check_signature_bits(role.signature_bits)
-    can_encode_any_country = role.subject_order == VAULT_ORDER and level >= FeatureLevel.V0_4
+    can_encode_any_country = role.subject_order == VAULT_ORDER and compatibility.encodes_any_country(level)
     if not (can_encode_any_country or all(map(_PRINTABLE.fullmatch, role.country))):
         raise InvalidArgument("country must be two-letter codes, such as DE", field="country")
     # An unused size is read back unchanged, as in Vault. Releases before 0.3 would require it of Ed25519 keys.
-    is_unused = role.key_type == ANY_KEY or (role.key_type == "ed25519" and level >= FeatureLevel.V0_3)
+    is_unused = role.key_type == ANY_KEY or (
+        role.key_type == "ed25519" and compatibility.ignores_ed25519_key_bits(level)
+    )
     bits = role.key_bits if is_unused else keys.resolve_key_bits(role.key_type, role.key_bits)
     return msgspec.structs.replace(role, key_bits=bits, generate_lease=role.generate_lease and not role.no_store)
 

@@ -9,6 +9,7 @@ from typing import Any, Protocol
 import msgspec
 
 from holdfast.core.plugin import Compute, FeatureLevel, StorageView
+from holdfast.core.plugin.helpers import compatibility
 from holdfast.engines.transit import store
 from holdfast.engines.transit.key_types import HMAC_BYTES_MIN, KeyType, generate, public_key_bytes
 from holdfast.engines.transit.keyring import CONVERGENT, Key, Material, Version
@@ -78,7 +79,9 @@ async def with_separate_cbc(view: StorageView, key: Key, version: Version) -> Ve
     """
     if not key.type.startswith("aes") or key.derived or key.exportable:
         return version
-    return msgspec.structs.replace(version, separate_cbc=await view.feature_level() >= FeatureLevel.V0_3)
+    return msgspec.structs.replace(
+        version, separate_cbc=compatibility.reads_separate_cbc_keys(await view.feature_level())
+    )
 
 
 async def check_restorable(view: StorageView, key: Key) -> None:

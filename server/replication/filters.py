@@ -28,9 +28,9 @@ from holdfast.server.replication.filter_rules import (
     sends,
     update_filter,
 )
+from holdfast.storage import compatibility
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Batch, Precondition, Put, Record
-from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 EVERY_S = 2.0
@@ -207,7 +207,9 @@ class PathFilters:
         All nodes must derive the same identifier for the set of keys that the secondary receives.
         """
         level = await Transaction(self._consensus, self._barrier()).feature_level()
-        return chosen if level >= FeatureLevel.V0_3 else replace(chosen, version=b"", base=None, added=())
+        return (
+            chosen if compatibility.versions_path_filters(level) else replace(chosen, version=b"", base=None, added=())
+        )
 
     async def _layout(self) -> Layout:
         return await load_layout(Transaction(self._consensus, self._barrier()), yielding=True)

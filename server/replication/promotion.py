@@ -19,8 +19,8 @@ from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
 from holdfast.server.replication.drill_promotion import DRILL_WARNING
 from holdfast.server.replication.gaps import find_gaps
 from holdfast.server.replication.readiness import CANNOT_AUDIT, Readiness
+from holdfast.storage import compatibility
 from holdfast.storage.barrier import Barrier
-from holdfast.storage.feature_level import FeatureLevel
 
 REQUEST_WAIT_S_MAX = 25.0
 """The longest wait inside a promotion request; a client would time out soon after."""
@@ -144,4 +144,4 @@ class Promoter:
         following = self._replication.state_tracker.following
         if following is None or not following.stop_writes_after_s:
             return [_TWO_PRIMARIES]
-        return [] if self._raft.state.feature_level >= FeatureLevel.V0_3 else [_SETTING_NOT_KEPT]
+        return [] if compatibility.inherits_write_fence(self._raft.state.feature_level) else [_SETTING_NOT_KEPT]

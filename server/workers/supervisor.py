@@ -18,7 +18,6 @@ import structlog
 import holdfast
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.tasks import BackgroundTasks
-from holdfast.core.pipeline.compatibility import leader_accepts_batches
 from holdfast.core.request import Request, Response
 from holdfast.gateways.asgi import App
 from holdfast.gateways.common.usage import Usage
@@ -30,6 +29,7 @@ from holdfast.server.workers.metrics import WorkerMetrics
 from holdfast.server.workers.process import PING_S, WorkerProcess
 from holdfast.server.workers.relay import serve_relayed
 from holdfast.server.workers.service import NodeParts, WorkerService
+from holdfast.storage import compatibility
 from holdfast.storage.feature_level import SEAL_KEY, level_of
 
 EXIT_S = 2.0
@@ -292,7 +292,7 @@ class Supervisor:
     def _current_hints(self) -> NodeHints:
         loggers = logging.root.manager.loggerDict.items()
         consensus, seal = self._parts.consensus, self._parts.read(SEAL_KEY)
-        has_route = consensus.leads() or leader_accepts_batches(level_of(None if seal is None else seal.value))
+        has_route = consensus.leads() or compatibility.accepts_batches(level_of(None if seal is None else seal.value))
         return NodeHints(
             accepts_batches=has_route and bool(consensus.leader_id()) and not self._parts.role().is_secondary,
             leader_address=self._leader_address(),

@@ -19,6 +19,7 @@ from holdfast.core.plugin.fields import Boolean, Duration, Text
 from holdfast.core.plugin.forms import Defaulted
 from holdfast.core.plugin.helpers.http_json import split, trust_of
 from holdfast.proto.errors import InvalidArgument
+from holdfast.storage import compatibility
 from holdfast.storage.feature_level import FeatureLevel
 
 _TLS_VERSIONS = ("tls10", "tls11", "tls12", "tls13")
@@ -169,8 +170,8 @@ async def updated_endpoint(ctx: HandlerContext, view: StorageView, before: E | t
     sent, level = {name: value for name, value in ctx.data.items() if value is not None}, await view.feature_level()
     if isinstance(before, type):
         sent = {**(VAULT_DEFAULTS if ctx.like_vault else {}), **sent}
-        sent.setdefault("dereference_aliases", "never" if level >= FeatureLevel.V0_3 else None)
-    if not sent.get("dereference_aliases") and level < FeatureLevel.V0_3:
+        sent.setdefault("dereference_aliases", "never" if compatibility.applies_ldap_alias_setting(level) else None)
+    if not sent.get("dereference_aliases") and not compatibility.applies_ldap_alias_setting(level):
         sent["dereference_aliases"] = None
     key = sent.pop("client_tls_key", "")
     after = updated(before, sent)
