@@ -9,6 +9,7 @@ This module does not depend on any particular engine, protocol or storage backen
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import Any
@@ -39,6 +40,7 @@ from holdfast.core.pipeline.logins import Logins
 from holdfast.core.pipeline.node_operations import ActionRunner
 from holdfast.core.pipeline.postprocess import Postprocessor, add_lenient_fields
 from holdfast.core.pipeline.remote import RemoteCommitter, RemoteWritePath
+from holdfast.core.pipeline.role import NO_REPLICATION
 from holdfast.core.pipeline.secondary import SecondaryWrites
 from holdfast.core.pipeline.shield import Shield
 from holdfast.core.pipeline.side_effects import SideEffectRunner
@@ -167,7 +169,9 @@ class Core:
         receiver = BatchReceiver(intake, local.locks, self._guards.check_disk_space)
         self.leader_link = link = LeaderLink(intake, forwarder, submitter, receiver)
         committer = RemoteCommitter(**vars(self._committer), node_id=self._node_id, upstream=main or link)
-        remote = RemoteWritePath(self._stages._replace(check_disk_space=lambda: None), committer)  # the leader checks
+        # Only the leader checks the disks, and only it contacts the primary.
+        alone = dataclasses.replace(self._stages.secondary, role=lambda: NO_REPLICATION)
+        remote = RemoteWritePath(self._stages._replace(secondary=alone, check_disk_space=lambda: None), committer)
         self._dispatcher = Dispatcher(
             intake, self._admission, local, remote, link, main, self._shield, committer.limits
         )

@@ -47,10 +47,9 @@ class HandOver(Exception):
 class MainProcess(Protocol):
     """The main process of the node, as the core of a worker process uses it."""
 
-    @property
-    def accepts_batches(self) -> bool:
-        """Whether `submit` is likely to accept a batch. This is only a hint."""
-        ...
+    accepts_batches: bool
+    """Whether `submit` is likely to accept a batch. Like `is_secondary`, this is only a hint."""
+    is_secondary: bool
 
     async def hand_over(self, request: Request) -> Response:
         """Call `Core.handle_for_worker` in the main process."""

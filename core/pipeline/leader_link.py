@@ -40,11 +40,15 @@ class LeaderLink:
         self._forwards: dict[asyncio.Timeout, str] = {}
         intake.consensus.on_role_change(self._interrupt_forwards)
 
+    @property
+    def is_secondary(self) -> bool:
+        """Whether this cluster is a secondary."""
+        return self._intake.role().is_secondary
+
     async def can_submit(self) -> bool:
         """Return whether another node's leader would consider a batch of this node."""
-        if self._submitter is None or self._intake.role().is_secondary:
-            return False
-        return compatibility.accepts_batches(await self._intake.committer.transaction().feature_level())
+        txn = self._intake.committer.transaction()
+        return self._submitter is not None and compatibility.accepts_batches(await txn.feature_level())
 
     async def submit(self, submission: bytes, timeout_s: float, *, is_retried: bool) -> Outcome:
         """Have the leader order a batch of this process or of one of its workers. Raises Sealed and OutcomeUnknown.

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from holdfast.cluster.raft.consensus import Conflicted, Outcome
-from holdfast.core.mounts.table import mount_table
+from holdfast.core.mounts.router import Route
+from holdfast.core.mounts.table import Kind, mount_table
 from holdfast.core.pipeline.allowlist import RENEWAL_METHODS, is_listed
 from holdfast.core.pipeline.call import Admitted, Call, Evaluated, HandOver, MainProcess, Write
 from holdfast.core.pipeline.committer import Committer, Proposal, Step
@@ -57,8 +58,9 @@ class RemoteCommitter(Committer):
         barrier, request = self.gate(), call.request
         encryptions = barrier.unreported_encryptions + 1
         expires_s = min(self.runtime.wall_clock() + timeout_s, proposal.decided_s + DECISION_AGE_S_MAX)
+        needs_primary = call.route is None or _is_replicated(call.route)
         submission = Submission(
-            proposal.batch, proposal.lock_key, proposal.needs_entry, encryptions, timeout_s, expires_s
+            proposal.batch, proposal.lock_key, proposal.needs_entry, encryptions, timeout_s, expires_s, needs_primary
         )
         payload = sign(submission, barrier, self.node_id)
         barrier.unreported_encryptions -= encryptions
@@ -112,6 +114,8 @@ class RemoteWritePath(WritePath):
         # A follower's decision cache also holds routes that are not listed.
         if not is_listed(route.endpoint, call.request.operation) or has_user_lockout(admitted):
             raise HandOver
+        if self._committer.upstream.is_secondary and _is_replicated(route):
+            raise HandOver
         if route.endpoint == ("auth/token", "renew-self") and token.entry.mount:
             method = (await mount_table(txn, token.scope)).by_uuid.get(token.entry.mount)
             if method is None or method.type not in RENEWAL_METHODS:
@@ -131,3 +135,8 @@ class RemoteWritePath(WritePath):
         if admitted.is_public and write.call.trail.issued_token is None:  # the login needs MFA
             raise HandOver
         return evaluated._replace(decided_s=admitted.context.now.timestamp())
+
+
+def _is_replicated(route: Route) -> bool:
+    """Return whether a route is that of a replicated secrets engine. Logins and tokens belong to one cluster."""
+    return route.mount is not None and route.mount.kind is Kind.SECRET and not route.mount.local

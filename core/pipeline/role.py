@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Protocol
+
+from holdfast.storage.keys import KeyClass
 
 
 class Primary(Protocol):
@@ -50,3 +52,8 @@ class ClusterRole:
 
 
 NO_REPLICATION = ClusterRole()
+
+
+def has_shared_key(keys: Iterable[bytes]) -> bool:
+    """Return whether one of these storage keys names a record that only the primary can commit."""
+    return any(key.startswith(KeyClass.SHARED.value) for key in keys)

@@ -21,7 +21,7 @@ from holdfast.core.pipeline.call import Admitted, Write
 from holdfast.core.pipeline.committer import Committer, Reevaluate
 from holdfast.core.pipeline.delegation import CallerDelegate
 from holdfast.core.pipeline.locks import KeyedLocks
-from holdfast.core.pipeline.role import ClusterRole, Primary
+from holdfast.core.pipeline.role import ClusterRole, Primary, has_shared_key
 from holdfast.core.request import Operation, Response
 from holdfast.core.tokens import AuthenticatedToken, store
 from holdfast.proto.errors import (
@@ -33,7 +33,6 @@ from holdfast.proto.errors import (
     Unauthenticated,
     Unavailable,
 )
-from holdfast.storage.keys import KeyClass
 from holdfast.storage.transaction import Transaction
 
 _CLAIM_BYTES = 16
@@ -60,7 +59,7 @@ class SecondaryWrites:
         """
         if not (_needs_confirmation(write, admitted) and _acknowledges(admitted, response)):
             return
-        if txn.listed or not writes_shared(txn):
+        if txn.listed or not has_shared_key(txn.savepoint().written):
             route = admitted.route
             await self._catch_up(write, b"" if route.mount is None else txn.physical(route.view_prefix))
 
@@ -112,7 +111,7 @@ class SecondaryWrites:
 
     async def claim_use(self, write: Write, txn: Transaction, token: AuthenticatedToken) -> None:
         """Reserve one use of a limited-use token in its local record, before the primary commits the write."""
-        if not writes_shared(txn) or _owns_pending_use(write, token):
+        if not has_shared_key(txn.savepoint().written) or _owns_pending_use(write, token):
             return
         await write.call.trail.decision()  # nothing is proposed before the request is audited
         write.use_claim = write.use_claim or _claim_of(write) or self.committer.runtime.random_bytes(_CLAIM_BYTES)
@@ -154,11 +153,6 @@ async def count_use(write: Write, txn: Transaction, token: AuthenticatedToken) -
     if _has_abandoned_use(write, token):
         await tokens.use(view, token)
     await tokens.use(view, token)
-
-
-def writes_shared(txn: Transaction) -> bool:
-    """Return whether a transaction changes records that only the primary can commit."""
-    return any(key.startswith(KeyClass.SHARED.value) for key in txn.savepoint().written)
 
 
 def _claim_of(write: Write) -> bytes:

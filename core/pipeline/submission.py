@@ -10,6 +10,7 @@ from holdfast.cluster.raft.consensus import Conflicted, Outcome
 from holdfast.core.pipeline.committer import Proposal
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.locks import KeyedLocks
+from holdfast.core.pipeline.role import has_shared_key
 from holdfast.proto.errors import Corruption, Fatal, HoldfastError, OutcomeUnknown
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Batch
@@ -35,6 +36,8 @@ class Submission(Redacted, frozen=True, array_like=True):
     timeout_s: float
     expires_s: float
     """The time on the leader's clock after which the evaluation is too old, in case the message is delayed."""
+    needs_primary: bool = True
+    """On a performance secondary, the write must be confirmed by the primary, whatever its batch changes."""
 
 
 _decode = msgspec.msgpack.Decoder(Submission).decode
@@ -85,11 +88,13 @@ class BatchReceiver:
 
     async def _order(self, sender: str, payload: bytes) -> Outcome:
         barrier, queues = self._intake.gate(), self._committer.queues
-        if not self._consensus.leader_term() or self._intake.role().is_secondary:
+        if not self._consensus.leader_term() or (submission := verify(payload, barrier, sender)) is None:
             return REJECTED
-        if (submission := verify(payload, barrier, sender)) is None:
+        batch, lock_key, role = submission.batch, submission.lock_key, self._intake.role()
+        if role.check_serving is not None:
+            role.check_serving()
+        if role.is_secondary and (submission.needs_primary or has_shared_key(batch.written)):
             return REJECTED
-        batch, lock_key = submission.batch, submission.lock_key
         if barrier.fence is not None and barrier.fence not in batch.preconditions:
             return REJECTED
         timeout_s = submission.timeout_s - self._intake.waited_s()

@@ -139,7 +139,7 @@ class MainProxy:
         self._link = link
         self._runtime = runtime
         self.worker = worker
-        self.accepts_batches = False
+        self.accepts_batches = self.is_secondary = False
         self._barrier: Barrier | None = None
         self._sealed = False
         link.handlers["keys"] = self._adopt_keys

@@ -292,9 +292,11 @@ class Supervisor:
     def _current_hints(self) -> NodeHints:
         loggers = logging.root.manager.loggerDict.items()
         consensus, seal = self._parts.consensus, self._parts.read(SEAL_KEY)
-        has_route = consensus.leads() or compatibility.accepts_batches(level_of(None if seal is None else seal.value))
+        is_secondary, level = self._parts.role().is_secondary, level_of(None if seal is None else seal.value)
+        has_route = compatibility.accepts_batches(level) or (consensus.leads() and not is_secondary)
         return NodeHints(
-            accepts_batches=has_route and bool(consensus.leader_id()) and not self._parts.role().is_secondary,
+            accepts_batches=has_route and bool(consensus.leader_id()),
+            is_secondary=is_secondary,
             leader_address=self._leader_address(),
             log_levels={name: each.level for name, each in loggers if isinstance(each, logging.Logger) and each.level},
         )

@@ -114,7 +114,7 @@ class Worker:
         self._relay = Relay(link)
         self._local = self._wire_gateways()
         self._ports = ClientPorts(config, self._serve_call)
-        self._hints = NodeHints(accepts_batches=False, leader_address="", log_levels={})
+        self._hints = NodeHints(accepts_batches=False, is_secondary=False, leader_address="", log_levels={})
         self._outage_due_s = float("-inf")
         self._dismissed: asyncio.Future[float] = asyncio.get_running_loop().create_future()
         link.handlers |= {
@@ -219,6 +219,7 @@ class Worker:
     def _adopt_hints(self, hints: Mapping[str, Any]) -> None:
         before, self._hints = self._hints, msgspec.convert(hints, NodeHints)
         self._core.main.accepts_batches = self._hints.accepts_batches
+        self._core.main.is_secondary = self._hints.is_secondary
         for name in before.log_levels.keys() | self._hints.log_levels.keys():
             logging.getLogger(name).setLevel(self._hints.log_levels.get(name, logging.NOTSET))
 

@@ -1,10 +1,11 @@
 """A follower evaluates allowlisted writes and sends only their batches; the leader checks and orders them."""
 
 import asyncio
-import dataclasses
 import secrets
 from collections.abc import Awaitable, Callable
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from structlog.testing import capture_logs
@@ -18,6 +19,7 @@ from holdfast.core.pipeline.call import Limits
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.pipeline.submission import REJECTED, Submission, sign
 from holdfast.core.request import Request, Response
+from holdfast.engines.ssh import SshEngine
 from holdfast.proto.errors import NoSpace, PermissionDenied, Sealed, Unauthenticated, Unavailable
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Batch, Precondition, Put
@@ -30,12 +32,17 @@ SECRET, PUT, LOGIN = "secret/data/db", {"data": {"a": 1}}, "auth/approle/login"
 class Pair:
     """A leader and a follower. in_transit: runs once, between the next batch's evaluation and its arrival."""
 
-    def __init__(self, follower_audit: Any = None, **leader_settings: Any) -> None:
+    def __init__(self, follower_audit: Any = None, engines: Any = (), **leader_settings: Any) -> None:
         keyring = Keyring.generate(secrets.token_bytes)
         consensus = LocalConsensus("node-2", role=Role.FOLLOWER, leader_id="node-1")
-        self.leader = CoreNode(keyring=keyring, **leader_settings)
+        self.leader = CoreNode(keyring=keyring, engines=engines, **leader_settings)
         self.follower = CoreNode(
-            consensus, keyring=keyring.without(()), forwarder=self, submitter=self, audit=follower_audit
+            consensus,
+            keyring=keyring.without(()),
+            forwarder=self,
+            submitter=self,
+            audit=follower_audit,
+            engines=engines,
         )
         self.leader.consensus.attach(consensus)
         self.forwarded: list[str] = []
@@ -96,14 +103,11 @@ async def test_a_route_that_is_not_listed_is_forwarded_although_its_decision_is_
     assert (pair.outcomes, pair.forwarded) == ([], [SECRET])
 
 
-async def test_below_feature_level_3_and_on_a_secondary_a_follower_forwards() -> None:
+async def test_below_feature_level_3_a_follower_forwards() -> None:
     pair = await Pair().start()
-    pair.follower.set_role(ClusterRole(check_serving=lambda: None))
-    await pair.follower.ask("update", SECRET, PUT)
-    pair.follower.set_role(ClusterRole())
     pair.leader.consensus.apply(Batch(puts=(Put(SEAL_KEY, bytes((FeatureLevel.V0_3,))),)))
     await pair.follower.ask("update", SECRET, PUT)
-    assert (pair.outcomes, pair.forwarded) == ([], [SECRET] * 2)
+    assert (pair.outcomes, pair.forwarded) == ([], [SECRET])
 
 
 async def test_a_batch_conflicts_with_the_revocation_of_a_cached_token() -> None:
@@ -173,11 +177,44 @@ async def test_the_leader_rejects_a_batch_after_its_deadline(delay: dict[str, fl
     assert await pair.leader.core.leader_link.receiver.receive("node-2", payload) == REJECTED
 
 
-async def test_the_leader_of_a_secondary_rejects_batches() -> None:
+def make_secondary(*nodes: CoreNode) -> None:
+    """Give nodes the role of a performance secondary whose primary confirms everything."""
+    primary = SimpleNamespace(reachable=True, resumes_writes=True, catch_up=AsyncMock())
+    for node in nodes:
+        node.set_role(ClusterRole(check_serving=lambda: None, primary=primary))
+
+
+async def test_a_follower_of_a_secondary_evaluates_only_writes_that_stay_in_its_cluster() -> None:
     pair = await Pair().start()
-    pair.leader.set_role(dataclasses.replace(pair.leader.role, check_serving=lambda: None))
-    await pair.follower.ask("update", SECRET, PUT)
-    assert (pair.outcomes, pair.forwarded) == ([REJECTED], [SECRET])
+    follower, login = pair.follower, await pair.approle()
+    await pair.leader.ask("update", "sys/mounts/own", {"type": "kv", "local": True, "options": {"version": "1"}})
+    make_secondary(pair.leader, follower)
+    await follower.token_by(LOGIN, login, token="")  # creates the entity, which is replicated
+    await follower.ask("update", SECRET, PUT)
+    assert (pair.outcomes, pair.forwarded) == ([REJECTED], [LOGIN, SECRET])
+    await follower.auth("auth/token/renew-self", token=await follower.token_by(LOGIN, login, token=""))
+    await follower.token_by("auth/token/create")
+    await follower.ask("update", "own/db", {"a": 1})
+    assert ([type(outcome) for outcome in pair.outcomes[1:]], pair.forwarded) == ([Applied] * 4, [LOGIN, SECRET])
+
+
+async def test_the_leader_of_a_secondary_rejects_a_local_batch_of_a_replicated_engine() -> None:
+    pair = await Pair(engines=[SshEngine()]).start()
+    await pair.leader.ask("update", "sys/mounts/ssh", {"type": "ssh"})
+    await pair.leader.ask("update", "ssh/config/ca", {"key_type": "ed25519"})
+    await pair.leader.ask(
+        "update", "ssh/roles/r", {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "*"}
+    )
+    make_secondary(pair.leader)  # the follower does not know yet
+    await pair.follower.ask("update", "ssh/issue/r", {"key_type": "ed25519", "valid_principals": "a"}, wrap_ttl_s=60)
+    assert (pair.outcomes, pair.forwarded) == ([REJECTED], ["ssh/issue/r"])
+
+
+async def test_a_leader_that_serves_no_requests_rejects_batches() -> None:
+    pair = await Pair().start()
+    pair.leader.set_role(ClusterRole(check_serving=Mock(side_effect=Unavailable("a DR secondary"))))
+    payload = sign(Submission(Batch(), "", True, 1, 10, pair.leader.time + 10, False), pair.follower.barrier, "node-2")
+    assert await pair.leader.core.leader_link.receiver.receive("node-2", payload) == REJECTED
 
 
 async def test_the_leader_counts_every_encryption_of_a_follower() -> None:
