@@ -87,7 +87,10 @@ class Admission:
         if is_cacheable and (admitted := await self.admit_cached(call, txn, self.runtime.now())) is not None:
             return admitted
         target = await self.locate(call, txn)
-        return await self.route(target, await self.identify(target))
+        token = await self.identify(target)
+        if is_cacheable and (admitted := await self.admit_cached(call, txn, self.runtime.now())) is not None:
+            return admitted  # only the token was not cached, as after each renewal
+        return await self.route(target, token)
 
     async def admit_cached(self, call: Call, txn: Transaction, now: datetime) -> Admitted | None:
         """Admit a request by a cached decision. Raises InvalidArgument for invalid parameters.
@@ -101,9 +104,11 @@ class Admission:
             if (decision := find_decision(request, txn.cache_get, session, operation)) is None:
                 continue
             self.decision_cache.on_authorized(session.token, now)
-            target = decision.target_of(call, txn)
-            call.trail.resume(decision.audit_context_for(session, request, target.namespace_path))
-            call.route = route = self._routed(target)
+            place, match = decision.locate(request.path)
+            target, defaults = Target(call, txn, place, match, decision.vault_mode), decision.defaults
+            call.trail.resume(decision.audit_context_for(session, request, place))
+            is_bare = defaults is not None and not request.data
+            call.route = route = match.route(decision.spec, defaults or {}) if is_bare else self._routed(target)
             context = self.context_of(RoutedRequest(request, target, route, session.token), decision.auth_mounts, now)
             if operation not in _PUTS or await self._effective_operation(txn, route, context) is operation:
                 return Admitted(target, session.token, route, _with_sudo(context) if decision.has_sudo else context)

@@ -25,7 +25,8 @@ class Inspector:
     async def knows_token(self, token: str, remote_address: str) -> bool:
         """Return whether a token is valid from an address."""
         try:
-            session = await self.admission.session_of(token, self.committer.transaction())
+            session = self.committer.cache.value(self.admission.decision_cache.token_key(token))
+            session = session or await self.admission.session_of(token, self.committer.transaction())
             tokens.check(session.token, now=self.admission.runtime.now(), remote_address=remote_address)
         except HoldfastError:
             return False

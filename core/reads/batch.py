@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Sequence
+from contextlib import suppress
 from operator import itemgetter
 
+from holdfast.common.tracebacks import drop_traceback
 from holdfast.core.audit.broker import AuditBroker
 from holdfast.core.audit.reads import ReadLines
 from holdfast.core.audit.trail import AuditContext, AuditTrail
@@ -31,8 +33,12 @@ from holdfast.core.reads.decision_cache import (
 )
 from holdfast.core.request import Operation, Request, Response
 from holdfast.proto.errors import AuditFailed, Fatal, HoldfastError
+from holdfast.storage.transaction import Transaction
 
 Outcome = Response | HoldfastError
+
+RECORDS_WAIT_S = 0.025
+"""How long a worker's batch waits for handlers, which fetch their records from the main process."""
 
 
 class MustWrite(Exception):
@@ -126,47 +132,57 @@ class ReadBatch:
         self._admission.decision_cache.on_authorized(session.token, self._decided_at)
         return decision, decision.audit_context_for(session, request, decision.namespace_path)
 
-    def serve_cached_decisions(self, indexes: Sequence[int], deadline: Deadline) -> None:
+    async def serve_cached_decisions(self, indexes: Sequence[int], deadline: Deadline) -> None:
         """Run the handlers of the reads whose authorization is cached. Raises Fatal.
 
-        A read is left unserved if its handler waits or writes, so that no read can delay another.
+        A read is left unserved if its handler writes or waits, so that no read can delay another. In a worker, every
+        handler waits for its records, so they run concurrently and get RECORDS_WAIT_S.
         """
+        begin = self._intake.committer.transaction
+        if self._intake.in_worker:
+            tasks = [asyncio.create_task(self._serve_coalesced(index, deadline, begin())) for index in indexes]
+            try:
+                for task in (await asyncio.wait(tasks, timeout=RECORDS_WAIT_S))[0]:
+                    task.result()
+            finally:
+                for task in tasks:
+                    task.cancel()
+            return
         for index in indexes:
             if self._txn.writes or not self._txn.undisturbed:
-                self._txn = self._intake.committer.transaction()
-            serving = self._serve_coalesced(index, deadline)
-            try:
-                awaited = serving.send(None)
-            except Fatal:
-                raise
-            except (StopIteration, MustWrite, HandOver, HoldfastError):
-                continue
-            if isinstance(awaited, asyncio.Future):
-                awaited.cancel()
-            serving.close()
+                self._txn = begin()
+            serving = self._serve_coalesced(index, deadline, self._txn)
+            with suppress(StopIteration):
+                if isinstance(awaited := serving.send(None), asyncio.Future):
+                    awaited.cancel()
+                serving.close()
 
-    async def _serve_coalesced(self, index: int, deadline: Deadline) -> None:
-        request = self.requests[index]
+    async def _serve_coalesced(self, index: int, deadline: Deadline, txn: Transaction) -> None:
+        request, admitted = self.requests[index], None
         if request.request_id is not None or request.operation is not Operation.READ:
             return
-        call = self._intake.accept(request, deadline)
-        admitted = await self._admission.admit_cached(call, self._txn, self._decided_at)
-        if admitted is None or not admitted.route.spec.coalesces:
-            return
+        outcome: Outcome
+        audited: Outcome
         try:
+            call = self._intake.accept(request, deadline)
+            admitted = await self._admission.admit_cached(call, txn, self._decided_at)
+            if admitted is None or not admitted.route.spec.coalesces:
+                return
             response = await run_read(admitted)
+            outcome, audited = add_lenient_fields(call, response), await call.trail.prehash(response)
+        except (MustWrite, HandOver):
+            return
         except Fatal:
-            raise
+            if await txn.unchanged():  # a torn read can look like corruption
+                raise
+            return
         except HoldfastError as error:
-            self._set_outcome(index, call.trail, error, error)
-        else:
-            self._set_outcome(index, call.trail, add_lenient_fields(call, response), await call.trail.prehash(response))
-
-    def _set_outcome(self, index: int, trail: AuditTrail, outcome: Outcome, audited: Outcome) -> None:
-        if self._txn.writes:
+            outcome = audited = error
+            drop_traceback(error)
+        if admitted is None or txn.writes or not (txn.undisturbed or await txn.unchanged()):
             return
         self.responses[index] = outcome
-        if trail.has_additions:
+        if (trail := admitted.target.call.trail).has_additions:
             self.record(index, trail, audited)
         else:
             self._cache_hits.append((index, trail.audit_context(), self._time, audited))

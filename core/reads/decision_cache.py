@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import enum
 import hashlib
-from collections.abc import Callable, Container, Hashable
+from collections.abc import Callable, Container, Hashable, Mapping
 from datetime import datetime
 from typing import Any
 
@@ -20,7 +20,8 @@ from holdfast.core.audit.hashing import Hasher
 from holdfast.core.audit.trail import AuditContext, describe_caller
 from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.namespaces import NamespacePath
-from holdfast.core.pipeline.call import Admitted, Call, Target
+from holdfast.core.pipeline.call import Admitted
+from holdfast.core.plugin import OperationSpec
 from holdfast.core.request import Operation, Request, Response, StoredJson
 from holdfast.core.tokens import NOBODY, AuthenticatedToken
 from holdfast.core.tokens.batch import BATCH_PREFIX, BatchTokens
@@ -30,6 +31,9 @@ from holdfast.storage.transaction import Transaction
 
 _DECISION_BYTES = 2000
 """The approximate size of a cached decision."""
+
+_CACHED_SYSTEM_ROUTES = ("auth/token", "lookup-self"), ("auth/token", "renew-self")
+"""The only routes of system mounts whose decisions are cached. Every service uses them."""
 
 CacheLookup = Callable[[Hashable], Any]
 """Returns the valid value that is cached under a name, or None."""
@@ -85,20 +89,22 @@ class SharedDecision(Redacted, frozen=True):
     audit_context: AuditContext
     for_folder: bool
     """The decision covers all siblings of the matched path."""
-    coalesces: bool
+    spec: OperationSpec
+    defaults: Mapping[str, Any] | None
+    """The parameters of a request that sends none, if the request that caused the decision was one."""
     mount: object
     """Identifies the mount, its location and its settings."""
     mount_type: str
 
-    def target_of(self, call: Call, txn: Transaction) -> Target:
-        """Return the target of a request that this decision admits."""
+    def locate(self, path: str) -> tuple[NamespacePath, MatchedPath]:
+        """Return the namespace and the match of a request path that this decision covers."""
         match, place = self.match, self.namespace_path
-        if self.for_folder:
-            name, rest = call.request.path.rpartition("/")[2], list(match.fields)[-1]
-            fields = {**match.fields, rest: _folder(match.fields[rest]) + name}
-            match = msgspec.structs.replace(match, path=(*match.path[:-1], name), fields=fields)
-            place = NamespacePath(place.scope, _folder(place.path) + name)
-        return Target(call, txn, place, match, self.vault_mode)
+        if not self.for_folder:
+            return place, match
+        name, rest = path.rpartition("/")[2], list(match.fields)[-1]
+        fields = {**match.fields, rest: _folder(match.fields[rest]) + name}
+        match = msgspec.structs.replace(match, path=(*match.path[:-1], name), fields=fields)
+        return NamespacePath(place.scope, _folder(place.path) + name), match
 
     def audit_context_for(self, session: Session, request: Request, namespace_path: NamespacePath) -> AuditContext:
         """Return the audit state of a request that this decision admits."""
@@ -160,7 +166,9 @@ class DecisionCache:
             return
         if call.approval is not None:  # a resumed request has no token, so its decision must not be reusable
             return
-        if target.is_guarded or route.mount is None or admitted.token.entry.num_uses:
+        if target.is_guarded or admitted.token.entry.num_uses:
+            return
+        if route.mount is None and route.endpoint not in _CACHED_SYSTEM_ROUTES:
             return
         token_key = self.token_key(request.token)
         session = txn.cache_peek(token_key) if request.token else _NO_SESSION
@@ -178,7 +186,8 @@ class DecisionCache:
             context.caller.sudo,
             audit_context,
             same_for_siblings,
-            route.spec.coalesces,
+            route.spec,
+            None if request.data else route.data,
             _mount_identity(admitted),
             route.mount_type,
         )
@@ -217,7 +226,7 @@ class DecisionCache:
             return None
         if is_cacheable(request) and lookup(_response_key(request)) is not None:
             return Tier.RESPONSE
-        return Tier.DECISION if decision.coalesces else None
+        return Tier.DECISION if decision.spec.coalesces else None
 
     def token_key(self, token: str) -> Hashable:
         """Return the cache key of a token: its hash and, for a batch token, the identity of the keyring."""

@@ -69,7 +69,7 @@ class ReadPath:
                     await asyncio.sleep(0)  # yield to other tasks
                 indexes = pending[first : first + READS_PER_ITERATION_MAX]
                 if is_batch and await batch.begin_iteration():
-                    batch.serve_cached_decisions(indexes, deadline)
+                    await batch.serve_cached_decisions(indexes, deadline)
                 for index in indexes:
                     if batch.responses[index] is None:
                         batch.responses[index] = await self._read_alone(index, deadline, batch, from_worker=from_worker)
@@ -101,7 +101,7 @@ class ReadPath:
                 if await batch.begin_iteration():
                     await batch.serve_cached_responses([n for n, tier in enumerate(tiers) if tier is Tier.RESPONSE])
                     if indexes := [n for n, tier in enumerate(tiers) if tier is Tier.DECISION]:
-                        batch.serve_cached_decisions(indexes, Deadline(requests[0].timeout_s))
+                        await batch.serve_cached_decisions(indexes, Deadline(requests[0].timeout_s))
             finally:
                 batch.begin_recording()
             await batch.recorded()

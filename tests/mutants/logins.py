@@ -28,8 +28,8 @@ MUTANTS = (
         "logins_one_decision_does_for_all_networks",
         "machines log in from where a network rule refuses them, once another one has logged in",
         "core/reads/decision_cache.py",
-        "if target.is_guarded or route.mount is None",
-        "if route.mount is None",
+        "if target.is_guarded or admitted.token",
+        "if admitted.token",
         _approle("network_rules_look_at_each_login"),
     ),
 )

@@ -183,3 +183,17 @@ async def test_a_role_is_read_once_and_unknown_role_names_are_not_cached() -> No
     with patch.object(node.core._cache, "keep") as keep, pytest.raises(NotFound):
         await node.ask("read", "auth/jwt/role/unknown")
     assert not any(call.args[1].of_engine for call in keep.call_args_list)
+
+
+async def test_tokens_share_the_decision_to_renew_until_their_policy_changes() -> None:
+    node, tokens = await create_fleet("secret/*", ["a", "b"])
+    await node.auth("auth/token/renew-self", token=tokens[0])
+    with count(Acl, "decide") as decide:
+        renewed = [(await node.auth("auth/token/renew-self", token=token))["accessor"] for token in tokens * 2]
+    assert len(set(renewed)) == 2
+    assert not decide.called
+    await node.ask(
+        "update", "sys/policies/acl/p0", {"policy": 'path "auth/token/renew-self" { capabilities = ["deny"] }'}
+    )
+    with pytest.raises(PermissionDenied):
+        await node.auth("auth/token/renew-self", token=tokens[1])

@@ -1,6 +1,7 @@
 """A worker's request path against a main process's, over a real link in one event loop."""
 
 import asyncio
+import itertools
 import json
 import mmap
 import secrets
@@ -23,6 +24,7 @@ from holdfast.core.pipeline.allowlist import RENEWAL_METHODS, ROUTES
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.pipeline.submission import Submission, sign
 from holdfast.core.plugin import Operation
+from holdfast.core.reads.read_path import ReadPath
 from holdfast.core.request import Consistency
 from holdfast.engines.kv.engine import KvEngine
 from holdfast.engines.pki import PkiEngine
@@ -80,6 +82,39 @@ async def test_workers_read_and_write_secrets_without_the_request_path_of_the_ma
         assert await second.ask("list", "secret/metadata") == {"keys": ["db"]}
         assert (await second.ask("read", "auth/token/lookup-self"))["policies"] == ["root"]
         assert not rig.handed_over
+
+
+async def test_reads_that_wait_for_their_records_stay_in_one_batch(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("holdfast.core.reads.batch.RECORDS_WAIT_S", 600)
+    async with worker_rig() as rig:
+        worker = rig.workers[0]
+        for number in range(9):
+            await rig.node.ask("update", f"{SECRET}{number}", value(number))
+        await read(worker, f"{SECRET}8")  # caches the decision for the folder
+        with patch.object(ReadPath, "_read_alone") as read_alone:
+            assert await asyncio.gather(*(read(worker, f"{SECRET}{number}") for number in range(8))) == [*range(8)]
+        assert not read_alone.called
+
+
+async def test_a_batched_read_whose_secret_is_replaced_between_its_records_is_evaluated_again(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("holdfast.core.reads.batch.RECORDS_WAIT_S", 600)
+    async with worker_rig() as rig:
+        worker, node, call = rig.workers[0], rig.node, rig.workers[0].link.call
+        await node.ask("update", "secret/config", {"max_versions": 1})
+        for path in (SECRET, f"{SECRET}2"):
+            await node.ask("update", path, value(1))
+        await read(worker, f"{SECRET}2")
+        gets = itertools.count(1)
+
+        async def replace_before_the_second_get(name: str, *arguments: object) -> object:
+            if name == "get" and next(gets) == 2:
+                await node.ask("update", SECRET, value(2))
+            return await call(name, *arguments)
+
+        monkeypatch.setattr(worker.link, "call", replace_before_the_second_get)
+        assert await read(worker) == 2
 
 
 @pytest.mark.parametrize("consistency", list(Consistency))
