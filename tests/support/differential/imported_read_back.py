@@ -54,6 +54,8 @@ def compare_imported(servers: Servers, files: Sequence[str], *, draw: random.Ran
 
 
 def _compare(vault: Api, cluster: Api, path: str) -> object:
+    if path.startswith("sys/loggers"):
+        return None  # a log level belongs to the process, so no snapshot has it
     if vault.request("GET", path).status_code != 200:
         return None  # clearing a parameter can delete the object
     token = vault.token if path.startswith("cubbyhole/") else cluster.token  # a cubbyhole belongs to its token
