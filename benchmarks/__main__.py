@@ -12,6 +12,7 @@ from holdfast.benchmarks.browsing import browse
 from holdfast.benchmarks.consensus import consensus
 from holdfast.benchmarks.fleet.command import fleet
 from holdfast.benchmarks.overload import overload
+from holdfast.benchmarks.replay.command import replay
 from holdfast.benchmarks.replication import replication
 from holdfast.benchmarks.requests import requests
 from holdfast.benchmarks.results import results
@@ -54,6 +55,7 @@ main.add_command(replication)
 main.add_command(stalls)
 main.add_command(audit_search)
 main.add_command(vault_snapshot)
+main.add_command(replay)
 
 if __name__ == "__main__":
     main()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 from datetime import datetime
+from functools import partial
 from typing import Any, NamedTuple
 
 import msgspec
@@ -40,16 +41,29 @@ async def find_callers(txn: Transaction, question: Mapping[str, Any], target: Sc
         scope = namespaces.scope(canonical(question["token_namespace"]))
         scopes = [] if scope is None else [scope]
     for scope in scopes if question["accessor"] else ():
-        view, mounted = txn.view(store.tokens_prefix(scope)), (await mount_table(txn, scope)).auth_uuids
-        if (token := await store.by_accessor(view, question["accessor"], now=now, mounted=mounted)) is not None:
-            entry = token.entry if question["address"] else msgspec.structs.replace(token.entry, bound_cidrs=())
-            return Callers([await with_identity(txn, AuthenticatedToken(token.hash, entry, scope))], is_stored=True)
+        load = partial(_load_token, scope, question["accessor"])
+        token = await txn.cached(("token by accessor", scope.uuid, question["accessor"]), load)
+        if token is not None and token.expires_at > now:
+            if token.entry.bound_cidrs and not question["address"]:
+                token = dataclasses.replace(token, entry=msgspec.structs.replace(token.entry, bound_cidrs=()))
+            return Callers([await with_identity(txn, token)], is_stored=True)
     if question["policies"] is None:
         return Callers([])
     for scope in scopes if question["entity_id"] else ():
         if await _has_entity(txn, scope, question["entity_id"]):
             return Callers([_assume(question, scope, await cached_policies_of(txn, scope, question["entity_id"]), now)])
     return Callers([_assume(question, scope, None, now) for scope in scopes])
+
+
+async def _load_token(scope: Scope, accessor: str, txn: Transaction) -> AuthenticatedToken | None:
+    """Return the token with an accessor, expired or not."""
+    view, mounted = txn.view(store.tokens_prefix(scope)), (await mount_table(txn, scope)).auth_uuids
+    token = await store.by_accessor(view, accessor, now=store.LONG_AGO, mounted=mounted)
+    if token is None:
+        return None
+    return dataclasses.replace(
+        token, scope=scope, expires_at=await store.effective_expiration(view, token.entry, mounted)
+    )
 
 
 async def _has_entity(txn: Transaction, scope: Scope, entity_id: str) -> bool:

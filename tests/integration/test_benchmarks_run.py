@@ -98,6 +98,14 @@ def test_the_verification_of_a_snapshot_import_is_measured() -> None:
     assert all(verification[name] > 0 for name in ("seconds", "command_cpu_s", "nodes_cpu_s", "vault_cpu_s"))
 
 
+@pytest.mark.exhaustive
+def test_a_replay_is_measured_and_decides_every_request_as_logged() -> None:
+    result = json.loads(bench("replay", "--entries=4000", "--tokens=40", "--format=json"))
+    assert (result["entries"], result["same"]) == (4000, 2000)
+    assert 0 < result["stored_token_requests"] < 2000
+    assert all(result[name] > 0 for name in ("seconds", "command_cpu_s", "command_peak_mib", "node_cpu_s"))
+
+
 def test_reads_are_measured_in_a_storm_of_logins() -> None:
     few = ["--rounds=1", "--seconds=1", "--warm-up=0.1", "--nodes=1"]
     table = bench("run", "calm", "login-storm", *few)

@@ -12,6 +12,7 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
 from holdfast.client.cli.errors import EXIT_REMOTE
 from holdfast.client.cli.migrate.cutover import activate, verify
+from holdfast.client.cli.migrate.replay import replay
 from holdfast.client.cli.migrate.snapshot import vault_snapshot
 
 if TYPE_CHECKING:
@@ -43,6 +44,7 @@ def migrate() -> None:
 
 migrate.add_command(vault_snapshot)
 migrate.add_command(verify)
+migrate.add_command(replay)
 migrate.add_command(activate)
 
 

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import hmac
 import random
+import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 import pytest
+from support import declared
 from support.core_node import CoreNode, Recording
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.dry_run.messages import UNKNOWN
 from holdfast.core.plugin import HandlerContext, Login, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, PermissionDenied, Unauthenticated
+from holdfast.server.plugins import load
 
 DIGEST = {"digest": "a" * 64}
 REQUESTS = "sys/import/dry-run/requests"
@@ -178,6 +181,29 @@ async def test_unknown_values_matter_only_where_a_rule_restricts_them() -> None:
     assert await verdict(node, "read", "kv/data/a", **read) == ("unsupported", "invalid_parameter")
 
 
+async def test_every_operation_is_served_whatever_its_hashed_parameters() -> None:
+    plugins = [plugin for plugin in load(()) if plugin.kind in ("secret", "auth") and plugin.type != "kv"]
+    engines, methods = ([one.engine for one in plugins if one.kind == kind] for kind in ("secret", "auth"))
+    node = await imported(engines=engines, methods=methods)
+    for plugin in plugins:
+        table = "auth" if plugin.kind == "auth" else "mounts"
+        await node.ask("update", f"sys/{table}/own-{plugin.type}", {"type": plugin.type})
+    questions = [
+        {"operation": operation.value, "path": path, "data": dict.fromkeys(one.fields, UNKNOWN), "policies": ["root"]}
+        for mount in await declared.mounted(node, "")
+        for spec in mount.specs
+        for operation, one in spec.operations.items()
+        if (path := mount.path + re.sub(r"\{[^}]*\}", "x", spec.pattern))
+    ]
+    assert len(questions) > 500
+    failed = []
+    for start in range(0, len(questions), 500):
+        batch = questions[start : start + 500]
+        results = (await node.ask("update", REQUESTS, {"requests": batch}))["results"]
+        failed += [(one["path"], result) for one, result in zip(batch, results, strict=True) if result.get("cause")]
+    assert failed == []
+
+
 async def test_existence_is_assumed_as_asked() -> None:
     node = await imported()
     await put_policy(node, 'path "kv/*" { capabilities = ["update"] }')
@@ -209,6 +235,8 @@ async def test_bound_cidrs_and_missing_tokens() -> None:
     accessor = (await node.auth("auth/token/create/office", {"policies": ["default"]}))["accessor"]
     for address, expected in [("192.0.2.1", ("allowed", "")), ("", ("allowed", "")), ("::1", ("denied", "address"))]:
         assert await verdict(node, *lookup, accessor=accessor, address=address) == expected
+    node.time += 40 * 86_400
+    assert await verdict(node, *lookup, accessor=accessor) == ("denied", "token")
     assert await verdict(node, *lookup, accessor="revoked") == ("denied", "token")
     assert await verdict(node, *lookup, accessor="revoked", policies=["default"]) == ("allowed", "")
 

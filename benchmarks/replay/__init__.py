@@ -1,0 +1,1 @@
+"""The benchmark of `holdfast migrate replay`."""

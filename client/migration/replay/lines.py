@@ -1,0 +1,98 @@
+"""Finds the JSON objects of audit entries in the lines of a log, whatever syslog or a container runtime has added."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from typing import IO, Any, NamedTuple
+
+LINE_CHARS_MAX = 16 * 1024 * 1024
+
+_DECODE = json.JSONDecoder().raw_decode
+_OBJECT = re.compile(r'\{\s*"')
+_CRI = re.compile(r"\d{4}-\d\d-\d\dT\S+ (stdout|stderr) ([PF]) ")
+_SERVER_LOG = re.compile(r"\[(?:TRACE|DEBUG|INFO|WARN|ERROR)\] ")
+
+_ENVELOPE_KEYS = ("log", "message", "MESSAGE", "_raw")
+"""Where Docker, log shippers, journald and Splunk put the original line in their own JSON."""
+
+_NO_ENTRY = "it is not an audit entry in JSON on one line"
+
+
+class Problem(NamedTuple):
+    """Why a line cannot be read. It never quotes the line."""
+
+    reason: str
+
+
+def read_objects(stream: IO[str]) -> Iterator[tuple[int, dict[str, Any] | Problem]]:
+    """Yield each entry or problem with its line number. Blank lines and Vault's server log are skipped."""
+    fragments = _Fragments()
+    number = 0
+    while line := stream.readline(LINE_CHARS_MAX):
+        number += 1
+        if len(line) == LINE_CHARS_MAX and not line.endswith("\n"):
+            while (rest := stream.readline(LINE_CHARS_MAX)) and not rest.endswith("\n"):
+                pass
+            yield number, Problem(f"it is longer than {LINE_CHARS_MAX:,} characters")
+            continue
+        if cri := _CRI.match(line):
+            line = fragments.join(cri[1], line[cri.end() :].removesuffix("\n"), is_last=cri[2] == "F")
+        for found in _parse(line):
+            if isinstance(found, Problem) or "request" in found:
+                yield number, found
+            else:
+                yield from ((number, inner) for inner in _unwrap(found, fragments))
+    for rest in fragments.pending.values():
+        yield from ((number, _as_entry(found)) for found in _parse(rest))
+
+
+class _Fragments:
+    """Joins the parts into which a container runtime splits a long line. Each output stream is split separately."""
+
+    def __init__(self) -> None:
+        self.pending: dict[str, str] = {}
+
+    def join(self, output: str, text: str, *, is_last: bool) -> str:
+        """Return the whole line, or "" if more parts follow."""
+        text = self.pending.pop(output, "") + text
+        if is_last or len(text) > LINE_CHARS_MAX:
+            return text
+        self.pending[output] = text
+        return ""
+
+
+def _unwrap(envelope: dict[str, Any], fragments: _Fragments) -> Iterator[dict[str, Any] | Problem]:
+    """Yield the entries inside an object that is not one itself."""
+    inner = next((envelope[key] for key in _ENVELOPE_KEYS if key in envelope), envelope)
+    if isinstance(inner, str):
+        if envelope.get("stream") in ("stdout", "stderr") and envelope.keys() <= {"log", "stream", "time", "attrs"}:
+            inner = fragments.join(envelope["stream"], inner, is_last=inner.endswith(("\n", "\r")))
+        found = list(_parse(inner))
+    else:
+        found = [inner if isinstance(inner, dict) else Problem(_NO_ENTRY)]
+    yield from (_as_entry(one) for one in found if isinstance(one, Problem) or "@level" not in one)
+
+
+def _as_entry(found: dict[str, Any] | Problem) -> dict[str, Any] | Problem:
+    return found if isinstance(found, Problem) or "request" in found else Problem(_NO_ENTRY)
+
+
+def _parse(line: str) -> Iterator[dict[str, Any] | Problem]:
+    """Yield the JSON objects of a line. There are several if a line break was lost."""
+    start = _OBJECT.search(line)
+    if _SERVER_LOG.search(line, 0, start.start() if start else 256) and '"request"' not in line:
+        return
+    if start is None and line.strip(" \t\r\n\x00\x1a\ufeff"):
+        yield Problem("it is XML: only the audit format json is supported" if "<json:" in line else _NO_ENTRY)
+    while start is not None:
+        try:
+            found, end = _DECODE(line, start.start())
+        except (ValueError, RecursionError):
+            yield Problem("its JSON is truncated or damaged")
+            return
+        yield found
+        start = _OBJECT.search(line, end)
+        if start is None and "{" in line[end:]:
+            yield Problem("its JSON is truncated or damaged")
