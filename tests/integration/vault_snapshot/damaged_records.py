@@ -146,6 +146,8 @@ def check(case: Case, damaged: bytes | None) -> str:
     is_withheld = any(finding.severity is Severity.WITHHELD for finding in findings)
     if ESSENTIAL.match(case.name) and damaged is not None:  # a valid table with other mounts, or another quota
         return ""
+    if case.kind == "sys/audited-headers-config/" and damaged in (b"null", b"{}"):  # valid, and without any header
+        return ""
     if any(kind == "mount" for kind, _ in lost):
         return "a mount is dropped"
     if damaged is None and lost and not findings:

@@ -254,6 +254,11 @@ def convert(tmp_path: Path, text: str) -> Result:
     return CliRunner().invoke(config_commands, arguments)
 
 
+def test_the_conversion_advises_the_snapshot_import(tmp_path: Path) -> None:
+    (tmp_path / "vault.db").touch()
+    assert "holdfast migrate vault-snapshot" in convert(tmp_path, CHART.replace("/vault/data", str(tmp_path))).output
+
+
 def test_a_converted_file_means_the_same_as_its_source(tmp_path: Path) -> None:
     assert convert(tmp_path, with_listener('tls_min_version = "tls13"')).exit_code == 0
     source = load(tmp_path / "vault.hcl")
