@@ -93,6 +93,8 @@ class _User(Redacted, frozen=True, kw_only=True):
     params: TokenParams = TokenParams()
     bcrypt_hash: str = ""
     format: int = _FORMAT
+    has_imported_password: bool = False
+    """Whether the password is still the one that Vault had, even if a login has replaced its hash."""
 
 
 class UserpassMethod:
@@ -245,8 +247,11 @@ async def _with_new_password(ctx: HandlerContext, view: StorageView, user: _User
 
 async def _with_credentials(ctx: HandlerContext, view: StorageView, user: _User) -> _User:
     """Return the user with the request's password or password hash, if it has one."""
+    if not (ctx.data["password"] or ctx.data["password_hash"]):
+        return user
+    user = msgspec.structs.replace(user, has_imported_password=False)
     if not ctx.data["password_hash"]:
-        return await _with_new_password(ctx, view, user) if ctx.data["password"] else user
+        return await _with_new_password(ctx, view, user)
     if ctx.data["password"]:
         raise InvalidArgument(
             '"password" and "password_hash" cannot be supplied together: send only one', field="password_hash"
@@ -264,7 +269,7 @@ async def _import_user(ctx: HandlerContext, view: StorageView) -> Response:
     if (before := await _USERS.load(view, _name(ctx))) is not None:
         await _USERS.delete_dependents(ctx, view, before)
     user, _ = await _USERS.build_record(ctx, view, None)
-    _USERS.put(view, _name(ctx), user)
+    _USERS.put(view, _name(ctx), msgspec.structs.replace(user, has_imported_password=True))
     return Response()
 
 

@@ -10,6 +10,7 @@ import msgspec
 from holdfast.core.drill import check_not_drill
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.imports.findings import FINDINGS_PATH
+from holdfast.core.imports.manifest import MANIFEST_PATH
 from holdfast.core.imports.state import IMPORT_PATH, ImportState, Phase, import_state, store_state
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import ROOT
@@ -49,7 +50,7 @@ class ImportEngine:
 
     type = "import"
     help = "The import of a Vault snapshot into a new cluster."
-    sole_routes = ("", "begin", "finish", "activate")
+    sole_routes = ("", "begin", "finish", "activate", "deactivate")
 
     def __init__(self, is_secondary: Callable[[], bool]) -> None:
         self._is_secondary = is_secondary
@@ -66,6 +67,9 @@ class ImportEngine:
             "activate": OperationSpec(
                 self._activate, "Allow changes to external systems, and close the import paths permanently."
             ),
+            "deactivate": OperationSpec(
+                self._deactivate, "Stop all changes to external systems and all rotations until the next activation."
+            ),
         }
         return (
             PathSpec("", {Operation.READ: OperationSpec(_read, "Read the import state.")}, self.help, tree=True),
@@ -74,6 +78,7 @@ class ImportEngine:
                 PathSpec(name, {Operation.UPDATE: spec}, f"{spec.help} Requires a root token.", sudo=True, tree=True)
                 for name, spec in changes.items()
             ),
+            MANIFEST_PATH,
         )
 
     async def _begin(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -112,6 +117,10 @@ class ImportEngine:
 
     async def _activate(self, ctx: HandlerContext, view: StorageView) -> Response:
         txn, state = await self._prepare_change(ctx, view)
+        if state.deactivated:
+            state = msgspec.structs.replace(state, deactivated="")
+            if not state.awaits_activation:
+                return _store(txn, state)
         _check_begun(state)
         if state.phase is Phase.IMPORTING:
             raise FailedPrecondition(
@@ -120,6 +129,11 @@ class ImportEngine:
         if state.phase is Phase.ACTIVE:
             return _to_response(state)
         return _store(txn, msgspec.structs.replace(state, phase=Phase.ACTIVE, activated=rfc3339(ctx.now)))
+
+    async def _deactivate(self, ctx: HandlerContext, view: StorageView) -> Response:
+        txn, state = await self._prepare_change(ctx, view)
+        (await txn.feature_level()).require(FeatureLevel.V0_4, "deactivating a cluster")
+        return _store(txn, msgspec.structs.replace(state, deactivated=state.deactivated or rfc3339(ctx.now)))
 
     async def _prepare_change(self, ctx: HandlerContext, view: StorageView) -> tuple[Transaction, ImportState]:
         """Check that the caller may change the import state here. Return the transaction and the current state."""
@@ -188,5 +202,6 @@ def _to_response(state: ImportState) -> Response:
             "finish_time": state.finished,
             "activation_time": state.activated,
             "withheld": state.withheld,
+            **({"deactivation_time": state.deactivated} if state.deactivated else {}),
         }
     )

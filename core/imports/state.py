@@ -1,4 +1,4 @@
-"""The import state of a cluster: one replicated record, which exists only if an import was begun.
+"""The import state of a cluster: one replicated record, which exists only after an import or a deactivation.
 
     none -> importing -> inactive -> active
 
@@ -54,6 +54,8 @@ class ImportState(msgspec.Struct, frozen=True, kw_only=True):
     activated: str = ""
     withheld: int = 0
     format: int = FORMAT
+    deactivated: str = ""
+    """When an operator stopped all changes to external systems, in any phase; empty after the next activation."""
 
     @property
     def awaits_activation(self) -> bool:
@@ -80,14 +82,21 @@ def store_state(txn: Transaction, state: ImportState) -> None:
 
 
 async def is_activated(txn: Transaction) -> bool:
-    """Return whether the cluster may change external systems: it is not in a drill, and no import awaits activation."""
-    return not await is_drill(txn) and not (await import_state(txn)).awaits_activation
+    """Return whether the cluster may change external systems: it is not in a drill, inactive or deactivated."""
+    state = await import_state(txn)
+    return not (await is_drill(txn) or state.awaits_activation or state.deactivated)
 
 
 async def check_activated(txn: Transaction) -> None:
     """Raise FailedPrecondition unless `is_activated`."""
     await check_not_drill(txn, "changes no external system")
-    if (await import_state(txn)).awaits_activation:
+    state = await import_state(txn)
+    if state.deactivated:
+        raise FailedPrecondition(
+            "this request would contact an external system, and this cluster was deactivated for a rollback to Vault:"
+            " to keep using the cluster, stop Vault and run `holdfast migrate activate`"
+        )
+    if state.awaits_activation:
         raise FailedPrecondition(
             "this request would contact an external system, and this cluster was imported from a Vault snapshot and"
             " is not activated: stop Vault, then run `holdfast migrate activate`"

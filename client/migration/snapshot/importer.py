@@ -12,6 +12,7 @@ from typing import IO, TYPE_CHECKING
 from holdfast.client.migration.snapshot.archive import Archive, Limits
 from holdfast.client.migration.snapshot.barrier import Barrier
 from holdfast.client.migration.snapshot.errors import SnapshotError
+from holdfast.client.migration.snapshot.manifest import Manifest
 from holdfast.client.migration.snapshot.report import Report, Severity
 from holdfast.client.migration.snapshot.runner import run_translators
 from holdfast.client.migration.snapshot.scope import Step
@@ -70,17 +71,18 @@ def run_import(
     client: Client, barrier: Barrier, plan: Report, concurrency: int, progress: Progress = lambda _: None
 ) -> Report:
     """Send the snapshot to a cluster whose import has begun, and mark the import as complete."""
-    total = plan.imported.total()
+    total, manifest = plan.imported.total(), Manifest()
     try:
         report = run_translators(
             barrier,
-            partial(_send, client),
+            partial(_send, client, manifest),
             now=datetime.now(UTC),
             concurrency=concurrency,
             progress=lambda done: progress(f"Imported {done:,} of {total:,} objects"),
         )
     except SnapshotError as error:  # the exit code of a local error would claim that nothing was changed
         raise FailedPrecondition(error.message) from error
+    manifest.store(client, barrier)
     finish_import(client, report)
     return report
 
@@ -104,7 +106,9 @@ def _store_findings(client: Client, report: Report) -> None:
         client.logical.write("sys/import/findings", data)
 
 
-def _send(client: Client, step: Step) -> Sequence[str]:
+def _send(client: Client, manifest: Manifest, step: Step) -> Sequence[str]:
     logical = client.logical
     method = {"write": logical.write, "patch": logical.patch, "delete": logical.delete}[step.operation]
-    return method(step.path, step.data).warnings
+    warnings = method(step.path, step.data).warnings
+    manifest.add(step)
+    return warnings

@@ -377,3 +377,23 @@ async def test_a_drill_closes_the_import_paths() -> None:
     for path, data in (("probe/import/hash", {"hash": "h"}), ("sys/import/begin", DIGEST), ("sys/import/activate", {})):
         with pytest.raises(FailedPrecondition, match="import paths closed"):
             await node.ask("update", path, data)
+
+
+async def test_a_deactivated_cluster_revokes_no_external_lease_until_it_is_activated() -> None:
+    rig = LeaseRig()
+    rig.engine.revokes_in_view = False  # type: ignore[attr-defined]
+    await empty(rig.node)
+    await rig.ask("update", "sys/mounts/lease", {"type": "leasing"})
+    await rig.ask("update", "lease/config/r", {"ttl": "60s", "max_ttl": "1h"})
+    lease = {"lease_id": (await rig.give()).lease_id}
+    await rig.ask("update", "sys/import/deactivate")
+    with pytest.raises(FailedPrecondition, match="deactivated"):
+        await rig.ask("update", "sys/leases/renew", lease)
+    rig.restart()
+    await rig.keep()
+    rig.advance(3600)
+    await rig.keep()
+    assert len(await rig.live()) == 1
+    await rig.ask("update", "sys/import/activate")
+    await rig.keep()
+    assert (await rig.live(), await phase(rig.node)) == (set(), "none")

@@ -1,0 +1,109 @@
+"""Records in the cluster which objects an import carried, so that a rollback to Vault deletes only those.
+
+An object is named by its path in Vault's API. A mount's path ends in "/".
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import re
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+from holdfast.client.migration.snapshot.barrier import Barrier
+from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
+from holdfast.client.migration.snapshot.records import Records
+from holdfast.client.migration.snapshot.scope import BATCH_BYTES_MAX, Step
+
+if TYPE_CHECKING:
+    from holdfast.client.sync import Client
+
+_MOUNT = re.compile(r"(.*?)sys/import/mount/(mounts|auth)/(.+)")
+_NAMESPACE = "sys/import/namespace/"
+_POLICY = "sys/import/policy"
+_PAGE_OBJECTS_MAX = 2000
+
+
+class Manifest:
+    """The objects of the steps that the cluster has accepted. `add` may be called from several threads."""
+
+    def __init__(self) -> None:
+        self._objects: dict[str, str] = {}
+
+    def add(self, step: Step) -> None:
+        """Record an accepted step."""
+        self._objects.update(dict(_objects_of(step)))
+
+    def store(self, client: Client, barrier: Barrier) -> None:
+        """Send the manifest to the cluster."""
+        try:
+            cluster_id = Records.open(barrier).json("core/cluster/local/info")["id"]
+        except DECODING_ERRORS:  # only a rollback to a new Vault is then possible
+            cluster_id = ""
+        pages, size = [dict[str, str]()], 0
+        for path, detail in self._objects.items():
+            if size > BATCH_BYTES_MAX // 4 or len(pages[-1]) == _PAGE_OBJECTS_MAX:
+                pages.append({})
+                size = 0
+            pages[-1][path] = detail
+            size += len(path)
+        for number, objects in enumerate(pages):
+            page = {"page": number, "objects": objects, "more": number + 1 < len(pages)}
+            client.logical.write("sys/import/manifest", {"source_cluster_id": cluster_id, **page})
+
+
+def _objects_of(step: Step) -> Iterator[tuple[str, str]]:
+    if step.batch_field:
+        for name, item in zip(step.names, step.data[step.batch_field], strict=True):
+            yield from _objects_of_item(step, name, item)
+    elif step.kind == "mount" and (match := _MOUNT.fullmatch(step.path)):
+        yield f"{match[1]}{'auth/' if match[2] == 'auth' else ''}{match[3]}/", step.data["uuid"]
+    elif step.path.startswith(_NAMESPACE):
+        parent, separator, name = step.path.removeprefix(_NAMESPACE).rpartition("/")
+        yield f"{parent}{separator}sys/namespaces/{name}", ""
+    elif step.path.endswith(_POLICY):
+        if not step.data.get("block"):
+            yield f"{step.path.removesuffix(_POLICY)}sys/policies/acl/{step.data['name']}", ""
+    elif step.kind == "kv secret":
+        yield step.names[0], ""
+    elif step.kind == "MFA configuration":
+        base = step.path.removesuffix("import/mfa")
+        yield from ((f"{base}mfa/method/totp/{method['id']}", "") for method in step.data["methods"])
+        yield from ((f"{base}mfa/login-enforcement/{rule['name']}", "") for rule in step.data["enforcements"])
+    elif step.kind != "kv configuration":  # its path could be that of a secret
+        # An import path is the public path with "import/" after the mount, whose own path may contain that too.
+        mount = _common_folder(step.path, step.names[0])
+        yield mount + step.path.removeprefix(mount).removeprefix("import/"), ""
+
+
+def _objects_of_item(step: Step, name: str, item: Any) -> Iterator[tuple[str, str]]:
+    base, _, rest = step.path.rpartition("import/")
+    if step.kind == "kv secret":
+        yield name, ""  # without "data/" or "metadata/", because a mount's version can change
+    elif step.batch_field == "tokens":
+        yield f"{base}accessors/{item['accessor']}", ""
+    elif step.batch_field == "leases":
+        yield f"{step.path.removesuffix('import')}lookup/{item['lease_id']}", ""
+    elif step.batch_field == "secret_ids":
+        yield f"{base}role/{rest.removeprefix('secret-ids/')}/secret-id/{item['accessor']}", ""
+    elif step.batch_field == "groups":
+        yield f"{base}group/id/{item['id']}", ""
+        if item.get("alias"):
+            yield f"{base}group-alias/id/{item['alias']['id']}", ""
+    elif step.batch_field == "entities":
+        yield f"{base}entity/id/{item['id']}", ""
+        yield from ((f"{base}entity-alias/id/{alias['id']}", "") for alias in item.get("aliases") or ())
+        for secret in item.get("totp_secrets") or ():
+            key = base64.b32decode(secret["key"] + "=" * (-len(secret["key"]) % 8), casefold=True)
+            yield f"{base}mfa/secret/{item['id']}/{secret['method_id']}", hashlib.sha256(key).hexdigest()
+
+
+def _common_folder(one: str, other: str) -> str:
+    """Return the folders that two paths begin with, with a final "/"."""
+    common = ""
+    for first, second in zip(one.split("/")[:-1], other.split("/")[:-1], strict=False):
+        if first != second:
+            break
+        common += f"{first}/"
+    return common

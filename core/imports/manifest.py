@@ -1,0 +1,75 @@
+"""`sys/import/manifest`: what an import carried, and from which Vault cluster.
+
+A rollback to Vault deletes there what the manifest lists and this cluster no longer has, and nothing else.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.plugin import (
+    Boolean,
+    FeatureLevel,
+    HandlerContext,
+    Integer,
+    Object,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    Response,
+    StorageView,
+    Text,
+)
+from holdfast.proto.errors import InvalidArgument
+from holdfast.storage.decoding import FORMAT, decode_record
+
+_PAGES = ROOT.shared("import-manifest")
+
+
+class Manifest(msgspec.Struct, frozen=True):
+    """A manifest, or one of its pages."""
+
+    source_cluster_id: str = ""
+    objects: dict[str, str] = {}
+    """Each object's path in Vault's API, with its namespace. The value is a mount's UUID, a secret's digest, or ""."""
+    more: bool = False
+    """Whether another page follows. A repeated import can leave further, outdated pages."""
+    format: int = FORMAT
+
+
+async def stored_manifest(tree: StorageView) -> Manifest:
+    """Return the whole manifest, which is empty if the cluster has none. Raises Corruption."""
+    pages = [await _load(tree, 0)]
+    while pages[-1].more:
+        pages.append(await _load(tree, len(pages)))
+    objects = {path: detail for page in pages for path, detail in page.objects.items()}
+    return Manifest(pages[0].source_cluster_id, objects)
+
+
+async def _load(tree: StorageView, number: int) -> Manifest:
+    return decode_record(await tree.get(f"{_PAGES}/{number}"), Manifest, "the import's manifest") or Manifest()
+
+
+async def _write(ctx: HandlerContext, tree: StorageView) -> Response:
+    if not all(isinstance(detail, str) for detail in ctx.data["objects"].values()):
+        raise InvalidArgument("the values of objects must be strings", field="objects")
+    if await tree.feature_level() >= FeatureLevel.V0_4:  # below it, the import proceeds without a manifest
+        page = Manifest(ctx.data["source_cluster_id"], dict(ctx.data["objects"]), ctx.data["more"])
+        tree.put(f"{_PAGES}/{ctx.data['page']}", msgspec.msgpack.encode(page))
+    return Response()
+
+
+_FIELDS = {
+    "page": Integer("Number of the page.", default=0),
+    "source_cluster_id": Text("Cluster ID of the Vault that took the snapshot."),
+    "objects": Object("Paths of the imported objects, each with a UUID, a digest or an empty string.", default={}),
+    "more": Boolean("Whether another page follows.", default=False),
+}
+
+MANIFEST_PATH = PathSpec(
+    "manifest",
+    {Operation.UPDATE: OperationSpec(_write, "Store a page of the import's manifest.", _FIELDS, imports=True)},
+    "The objects that the import carried.",
+    tree=True,
+)
