@@ -23,6 +23,7 @@ from holdfast.server.diagnose.command import diagnose
 from holdfast.server.exits import EXIT_ERROR, EXIT_FATAL
 from holdfast.server.join.command import join
 from holdfast.server.recovery.command import recover
+from holdfast.server.rollback.command import rollback
 from holdfast.server.vault_seal import unwrap_vault_key
 
 if TYPE_CHECKING:
@@ -247,6 +248,7 @@ cli.add_command(join)
 cli.add_command(diagnose)
 cli.add_command(config_commands)
 cli.add_command(unwrap_vault_key)
+cli.add_command(rollback)
 
 
 def _load(path: Path, warn: Callable[[str], None]) -> NodeConfig:

@@ -60,6 +60,11 @@ _ATTRIBUTES, _TTL, _SEPARATE_CBC = "holdfast_attributes", "holdfast_version_ttl"
 _EMPTY_ENTRY = {"key": None, "hmac_key": None, "time": "0001-01-01T00:00:00Z", "creation_time": 0}
 
 
+def is_vault_type(name: str) -> bool:
+    """Return whether Vault's community edition can restore keys of a type."""
+    return name in _TYPE_NUMBERS
+
+
 def encode_backup(name: str, key: Key, secrets: Mapping[int, Material]) -> str:
     """Encode a key and all its versions as a backup."""
     entries = {number: _encode_version(key.kind, version, secrets[number]) for number, version in key.versions.items()}

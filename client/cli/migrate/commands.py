@@ -13,6 +13,7 @@ from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
 from holdfast.client.cli.errors import EXIT_REMOTE
 from holdfast.client.cli.migrate.cutover import activate, verify
 from holdfast.client.cli.migrate.replay import replay
+from holdfast.client.cli.migrate.rollback import deactivate, rollback
 from holdfast.client.cli.migrate.snapshot import vault_snapshot
 
 if TYPE_CHECKING:
@@ -46,6 +47,8 @@ migrate.add_command(vault_snapshot)
 migrate.add_command(verify)
 migrate.add_command(replay)
 migrate.add_command(activate)
+migrate.add_command(deactivate)
+migrate.add_command(rollback)
 
 
 @dataclass(frozen=True)

@@ -158,7 +158,7 @@ def activate(app: App, *, accept_withheld: bool, yes: bool) -> None:
     """Let an imported cluster change external systems.
 
     Stop Vault first. The cluster then revokes the leases and rotates the passwords that became due since the snapshot,
-    and issues dynamic credentials. Activation cannot be undone, and closes the import paths permanently.
+    and issues dynamic credentials. Activation closes the import paths permanently.
 
     Never activate a rehearsal cluster: it would revoke credentials that Vault has renewed since the snapshot.
 

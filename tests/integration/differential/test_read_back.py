@@ -39,6 +39,13 @@ def test_all_parameters_survive_a_snapshot_import(servers: Servers) -> None:
     compare_imported(servers, MOUNTS, draw=None)
 
 
+@pytest.mark.slow
+@pytest.mark.exhaustive
+@pytest.mark.timeout(1800)
+def test_some_parameters_survive_a_rollback_to_vault(servers: Servers) -> None:
+    compare_imported(servers, MOUNTS, draw=random.Random(1), roll_back=True)
+
+
 def test_every_stored_object_is_compared_or_listed_as_uncovered(servers: Servers) -> None:
     files = [parse_cases(name) for name in MOUNTS]
     with servers.compare("read-back") as api:

@@ -2,7 +2,9 @@
 
 import contextlib
 import itertools
+import json
 import random
+import re
 from collections.abc import Iterator, Sequence
 
 import pytest
@@ -21,15 +23,29 @@ from support.differential.servers import Servers
 from support.fork_server import patient
 from support.imported_engines import differences
 from support.openapi import Json
+from support.rollbacks import SavedCluster
 from support.running import eventually, running_cluster
-from support.vault_snapshots import Api, raft_vault
+from support.vault_snapshots import Api, RaftVault, raft_vault
+
+from holdfast.server.rollback.objects import is_same
 
 QUICK_COUNT = 2
 """How many parameters of each file the quick comparison draws."""
 
+_NOT_ROLLED_BACK = ("cubbyhole/", "sys/config/", "sys/quotas/config", "sys/internal/", "sys/rotate/", "sys/storage/")
+_CREDENTIAL = re.compile(r"(secret|secret_key|pass|password|jwt|keytab|tls_?key)$", re.IGNORECASE)
+_ASSIGNED = re.compile(
+    r"id|uuid|accessor|(issuer|key|client|role)_id|client_secret|.*_time|modify_index|last_vault_rotation|versions"
+)
 
-def compare_imported(servers: Servers, files: Sequence[str], *, draw: random.Random | None) -> None:
-    """Fail unless each object reads the same after the import. draw: chooses the parameters; None for all of them."""
+
+def compare_imported(
+    servers: Servers, files: Sequence[str], *, draw: random.Random | None, roll_back: bool = False
+) -> None:
+    """Fail unless each object reads the same after the import.
+
+    draw: chooses the parameters; None for all of them. roll_back: then also compare after a rollback.
+    """
     with servers.compare("read-back") as api:
         served = served_everywhere(api)
     with contextlib.ExitStack() as stack:
@@ -37,7 +53,9 @@ def compare_imported(servers: Servers, files: Sequence[str], *, draw: random.Ran
         writer, subjects = _Writer(vault), dict[str, str]()
         for cases in (stack.enter_context(load_cases(file)) for file in files):
             chosen = list_parameters(cases, *served)
-            for path, own, name, schema in draw.sample(chosen, min(QUICK_COUNT, len(chosen))) if draw else chosen:
+            credentials = [item for item in chosen if roll_back and _CREDENTIAL.search(item[2])]
+            chosen = draw.sample(chosen, min(QUICK_COUNT, len(chosen))) if draw else chosen
+            for path, own, name, schema in (*chosen, *credentials):
                 subjects.update(writer.write(cases, path, own, name, schema))
         snapshot = vault.save_snapshot(vault.directory / "vault.snap")
         running = stack.enter_context(running_cluster(1, lambda cluster: patient(cluster.nodes)))
@@ -51,6 +69,46 @@ def compare_imported(servers: Servers, files: Sequence[str], *, draw: random.Ran
         ]
         if problems:
             pytest.fail("\n".join([*problems, ended.out, ended.err]), pytrace=False)
+        if roll_back:
+            _compare_rolled_back(vault, SavedCluster.of(running, vault.directory / "final.hfsnap"), subjects)
+
+
+def _compare_rolled_back(vault: RaftVault, saved: SavedCluster, subjects: dict[str, str]) -> None:
+    """A new Vault must read like the original, and a rollback to the original must change none of its reads."""
+    paths = [path for path in subjects if not path.startswith(_NOT_ROLLED_BACK) and vault.request("GET", path).ok]
+    expected, problems = {path: _read(vault, path) for path in paths}, list[object]()
+    with raft_vault() as empty:
+        for name, target in (("new", empty), ("original", vault)):
+            report = saved.run(target, is_empty=target is empty)
+            problems += [f"{name}: {item}" for item in report.findings if item.severity in ("failed", "withheld")]
+            problems += [f"{name}: {item}" for item in report.changes if item.action == "delete"]
+            for path in paths:
+                read = _read(target, path)
+                if found := [key for key, value in expected[path].items() if not is_same(value, read.get(key))]:
+                    values = {key: (expected[path][key], read.get(key)) for key in found}
+                    problems.append(f"{name}: {path} ({subjects[path]}): {values!s:.300}")
+    if problems:
+        pytest.fail("\n".join(map(str, problems)), pytrace=False)
+
+
+def _read(vault: Api, path: str) -> dict[str, object]:
+    """Return the fields of an object, without those that Vault assigns and without deprecated names."""
+    response = vault.request("GET", path)
+    data = json.loads(response.text.replace(vault.url, "")).get("data") or {}
+    data |= _read_credentials(vault, path)
+    return {name: value for name, value in data.items() if not (_ASSIGNED.fullmatch(name) or f"token_{name}" in data)}
+
+
+def _read_credentials(vault: Api, path: str) -> dict[str, object]:
+    """Return the credentials in Vault's record of a configuration, which no read of the configuration reveals."""
+    mount, is_config, rest = path.partition("/config")
+    if not is_config or mount.startswith(("sys", "identity")):
+        return {}
+    uuid = vault.read(f"sys/{mount}" if mount.startswith("auth/") else f"sys/mounts/{mount}")["uuid"]
+    response = vault.request("GET", f"sys/raw/{'auth' if mount.startswith('auth/') else 'logical'}/{uuid}/config{rest}")
+    record = json.loads(response.json()["data"]["value"]) if response.ok else {}
+    record |= record.get("LDAP") or record.get("connection_details") or {}
+    return {f"stored {name}": value for name, value in record.items() if _CREDENTIAL.search(name)}
 
 
 def _compare(vault: Api, cluster: Api, path: str) -> object:

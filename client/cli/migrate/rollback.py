@@ -1,0 +1,85 @@
+"""`holdfast migrate deactivate` and `holdfast migrate rollback`: the way back to Vault."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import click
+
+from holdfast.client.cli.app import SETTINGS, App, Command, pass_app, yes_option
+from holdfast.client.cli.server import run_node
+
+
+@click.command(cls=Command, context_settings=SETTINGS)
+@yes_option
+@pass_app
+def deactivate(app: App, *, yes: bool) -> None:
+    """Stop the cluster's rotations and revocations, before a rollback.
+
+    The cluster keeps serving secrets, but changes no external system, issues no dynamic credentials and runs no
+    scheduled work, so its next snapshot stays current. `holdfast migrate activate` undoes this. It needs a root token.
+
+    \b
+    Example:
+      holdfast migrate deactivate
+    """
+    app.confirm("Dynamic credentials will no longer be issued, renewed or revoked. Deactivate the cluster?", yes=yes)
+    with app.without_vault_variables().client() as client:
+        state = client.logical.write("sys/import/deactivate").data or {}
+    app.show(dict(state), lambda: "Success! The cluster is deactivated.")
+
+
+@click.command(cls=Command, context_settings=SETTINGS)
+@click.argument("file", type=click.Path())
+@click.option("--target", metavar="URL", help="Address of Vault's active node. Default: VAULT_ADDR.")
+@click.option("--empty", is_flag=True, help="The target is a new Vault, and not the one that was imported.")
+@click.option(
+    "--unseal-key-file",
+    multiple=True,
+    type=click.Path(),
+    metavar="FILE",
+    help="File with Holdfast's key shares. Can be repeated.",
+)
+@click.option(
+    "--seal-config",
+    type=click.Path(),
+    metavar="FILE",
+    help="A node's configuration, to decrypt the snapshot with a seal provider instead of key shares.",
+)
+@click.option("--dry-run", is_flag=True, help="Compare Vault with the snapshot and show the report. Change nothing.")
+@click.option("--accept-findings", is_flag=True, help="Proceed although the preview has disabled or failed objects.")
+@click.option(
+    "--ignore-network-rules", is_flag=True, help="Do not disable what network rules govern: a firewall enforces them."
+)
+@pass_app
+def rollback(app: App, /, file: str, **flags: Any) -> None:
+    """Bring a running Vault or OpenBao up to date from a Holdfast snapshot.
+
+    FILE is the output of `holdfast operator raft snapshot save`. The target is the original Vault, restarted on its
+    old data, or a new one. VAULT_TOKEN must be an orphan root token of it. No Holdfast cluster is contacted, but the
+    server must be installed here. Follow the migration guide: the order of the steps matters.
+
+    The command prompts for Holdfast's key shares. Without a terminal, it reads them from standard input. No plaintext
+    is written to disk. After an interruption, run the same command again.
+
+    \b
+    Exit codes:
+      0  everything was carried
+      1  the file, the keys, the target or a flag is invalid; nothing was changed
+      2  the rollback is incomplete: correct what failed, and run it again
+      3  it is complete without some objects, such as tokens (see the report)
+      4  like 3, and objects were disabled to preserve a restriction
+
+    \b
+    Examples:
+      holdfast migrate rollback -dry-run final.hfsnap
+      holdfast migrate rollback -target=https://vault-1.example:8200 final.hfsnap
+      holdfast migrate rollback -empty -seal-config=/etc/holdfast/node.yaml final.hfsnap
+    """
+    arguments = ["rollback", f"--format={'table' if app.format == 'table' else 'json'}"]
+    for name, values in flags.items():
+        option = f"--{name.replace('_', '-')}"
+        given = values if isinstance(values, tuple) else (values,)
+        arguments += [option if value is True else f"{option}={value}" for value in given if value]
+    run_node([*arguments, str(Path(file).absolute())])

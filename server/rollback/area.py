@@ -1,0 +1,188 @@
+"""What every stage of a rollback works on: the pass as a whole (`Run`), and one mount or namespace (`Area`)."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, TypeVar
+
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import Mount
+from holdfast.core.plugin import StorageView
+from holdfast.server.rollback.baseline import Baseline
+from holdfast.server.rollback.report import Change, Finding, Report, Severity
+from holdfast.server.rollback.snapshot import Snapshot
+from holdfast.server.rollback.vault import Rejected, Vault
+
+T = TypeVar("T")
+
+_CONCURRENCY = 8
+_IDENTIFIER = re.compile(r"\b(?:[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|auth_[a-z0-9-]+_[0-9a-f]{8})\b")
+
+
+@dataclass
+class Run:
+    """One pass over a snapshot: the preview or the rollback."""
+
+    snapshot: Snapshot
+    vault: Vault
+    baseline: Baseline
+    report: Report
+    imported_at: datetime
+    identifiers: dict[str, str] = field(default_factory=dict)
+    """Vault's ID or accessor for each of Holdfast's that differs."""
+    denied: set[str] = field(default_factory=set)
+    """The paths, exact or with a final "*", that no policy may grant in Vault."""
+    left_groups: set[str] = field(default_factory=set)
+    """The entities that Vault still lists in an external group that they have left."""
+    parameters: dict[str, frozenset[str]] = field(default_factory=dict)
+    """The parameters that Vault declares for each kind of object."""
+
+    def translate(self, value: Any) -> Any:
+        """Return JSON data with Holdfast's IDs and accessors replaced by Vault's."""
+        if isinstance(value, str):
+            return _IDENTIFIER.sub(lambda match: self.identifiers.get(match[0], match[0]), value)
+        if isinstance(value, Mapping):
+            return {name: self.translate(item) for name, item in value.items()}
+        return [self.translate(item) for item in value] if isinstance(value, list | tuple) else value
+
+
+@dataclass(frozen=True)
+class Area:
+    """A mount or a whole namespace. Its methods take relative paths."""
+
+    run: Run
+    scope: Scope
+    mount_path: str
+    """Relative to the namespace; empty for the namespace itself."""
+    vault_path: str | None
+    """Where Vault has it now. In a preview, None if it is yet to be created."""
+    imported_path: str | None
+    """Where it was at the import; None if it was not imported."""
+    mount: Mount | None = None
+    vault_uuid: str = ""
+
+    @property
+    def path(self) -> str:
+        """The full API path in Holdfast, and in Vault after the rollback."""
+        return self.scope.path + self.mount_path
+
+    @property
+    def prefix(self) -> str:
+        """The mount's storage prefix in the snapshot."""
+        assert self.mount is not None
+        return self.mount.records(self.scope)
+
+    def within(self, path: str) -> Area:
+        """Return a built-in mount of this namespace."""
+        vault_path, imported_path = (None if at is None else at + path for at in (self.vault_path, self.imported_path))
+        return Area(self.run, self.scope, path, vault_path, imported_path)
+
+    def view(self) -> StorageView:
+        """Return the mount's records in the snapshot."""
+        return self.run.snapshot.transaction().view(self.prefix)
+
+    async def record(self, name: str) -> dict[str, Any]:
+        """Return the attributes of one of the mount's records."""
+        return await self.run.snapshot.record(f"{self.prefix}/{name}")
+
+    async def records(self, folder: str) -> list[str]:
+        """Return the names of the mount's records below a folder."""
+        return [name async for name in self.run.snapshot.walk(self.prefix, folder)]
+
+    async def read_holdfast(self, path: str) -> dict[str, Any] | None:
+        """Read an object from the snapshot."""
+        return await self.run.snapshot.read(self.scope, self.mount_path + path)
+
+    async def list_holdfast(self, path: str) -> list[str]:
+        """List objects in the snapshot."""
+        return await self.run.snapshot.names(self.scope, self.mount_path + path)
+
+    async def read_vault(self, path: str, **query: object) -> dict[str, Any] | None:
+        """Read an object from Vault."""
+        return None if self.vault_path is None else await self.run.vault.read(self.vault_path + path, **query)
+
+    async def list_vault(self, path: str) -> list[str]:
+        """List objects in Vault."""
+        return [] if self.vault_path is None else await self.run.vault.names(self.vault_path + path)
+
+    async def query_vault(self, path: str, data: Mapping[str, Any]) -> dict[str, Any] | None:
+        """Send a POST that changes nothing. Return None if Vault does not have the object that it names."""
+        if self.vault_path is None:
+            return None
+        try:
+            return (await self.run.vault.send("POST", self.vault_path + path, data)).get("data")
+        except Rejected as error:
+            if error.status not in (400, 403, 404):
+                raise
+            return None
+
+    async def write(self, path: str, data: Mapping[str, Any] | None = None, *, secret: bool = False) -> dict[str, Any]:
+        """Write to Vault, unless this is a preview. Return the response's data."""
+        if self.run.report.dry_run:
+            return {}
+        return (await self.run.vault.send("POST", self.path + path, data or {}, secret=secret)).get("data") or {}
+
+    async def delete(self, path: str) -> None:
+        """Delete from Vault, unless this is a preview."""
+        if not self.run.report.dry_run:
+            await self.run.vault.send("DELETE", self.path + path)
+
+    def imported(self, folder: str) -> list[str]:
+        """Return the names of the imported objects in a folder, which is empty or ends in "/"."""
+        return [] if self.imported_path is None else self.run.baseline.below(self.imported_path + folder)
+
+    def was_imported(self, path: str) -> bool:
+        """Return whether the import carried an object."""
+        return self.imported_path is not None and self.imported_path + path in self.run.baseline.objects
+
+    def was_left_out(self, name: str) -> bool:
+        """Return whether a finding of the import has this name."""
+        return self.imported_path is not None and self.imported_path + name in self.run.baseline.left_out
+
+    def changed(self, action: str, kind: str, name: str) -> None:
+        """Record a change."""
+        self.run.report.changes.add(Change(action, kind, self.path + name))
+
+    def add(self, severity: Severity, kind: str, name: str, reason: str) -> None:
+        """Record a finding."""
+        self.run.report.findings.add(Finding(severity, kind, self.path + name, reason))
+
+    def report_left_out(self, kind: str, name: str) -> None:
+        """Report an object that differs, but must not be touched."""
+        reason = "the import left out Vault's object of this name, so it stays as it is: compare the two yourself"
+        self.add(Severity.NOT_CARRIED, kind, name, reason)
+
+    def deny(self, kind: str, name: str, reason: str, patterns: Iterable[str]) -> None:
+        """Have all policies deny paths, because Vault cannot enforce a restriction on them."""
+        self.run.denied.update(self.path + pattern for pattern in patterns)
+        self.add(Severity.WITHHELD, kind, name, f"{reason}, so Vault's policies deny it")
+
+    @contextmanager
+    def carrying(self, kind: str, name: str) -> Iterator[None]:
+        """Report an object as failed, and continue after the block, if Vault rejects a request."""
+        try:
+            yield
+        except Rejected as error:
+            self.add(Severity.FAILED, kind, name, str(error))
+
+
+async def for_each(items: Iterable[T], carry: Callable[[T], Awaitable[None]]) -> None:
+    """Process independent items concurrently. The first error stops all of them."""
+    remaining = iter(items)
+
+    async def work() -> None:
+        for item in remaining:
+            await carry(item)
+
+    tasks = [asyncio.create_task(work()) for _ in range(_CONCURRENCY)]
+    try:
+        await asyncio.gather(*tasks)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)

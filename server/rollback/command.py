@@ -1,0 +1,160 @@
+"""`holdfastd rollback`, which `holdfast migrate rollback` runs: only the server can read a snapshot's records."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument
+
+if TYPE_CHECKING:
+    from holdfast.server.rollback.report import Report
+    from holdfast.server.rollback.runner import Rollback
+    from holdfast.server.rollback.vault import Vault
+    from holdfast.server.snapshots.loaded import LoadedFile
+
+_PATH = click.Path(path_type=Path)
+_SHARE = re.compile(r"hfs\d+\.[\w-]+")
+_EXIT_INCOMPLETE = 2
+
+
+@click.command(hidden=True)
+@click.argument("file", type=_PATH)
+@click.option("--target", default="", help="Address of Vault's active node.")
+@click.option("--empty", is_flag=True, help="The target is a new Vault.")
+@click.option("--unseal-key-file", multiple=True, type=_PATH, help="File with Holdfast's key shares.")
+@click.option("--seal-config", type=_PATH, help="A node's configuration, for its seal providers.")
+@click.option("--dry-run", is_flag=True, help="Show what would change.")
+@click.option("--accept-findings", is_flag=True, help="Proceed although the preview has withheld or failed objects.")
+@click.option("--ignore-network-rules", is_flag=True, help="Do not disable what network rules govern.")
+@click.option("--format", "style", type=click.Choice(["table", "json"]), default="table", help="The output format.")
+def rollback(file: Path, target: str, style: str, **flags: Any) -> int:
+    """Bring a Vault up to date from a Holdfast snapshot. See `holdfast migrate rollback -help`."""
+    import asyncio
+
+    from holdfast.cluster.seal.providers.process_hardening import guard_memory
+
+    guard_memory()
+    vault = _connect(target)
+    try:
+        report = asyncio.run(_run(file, vault, flags))
+    finally:
+        vault.close()
+    click.echo(json.dumps(report.as_json(), indent=2) if style == "json" else report.as_text())
+    if report.dry_run and not flags["dry_run"] and not report.already_complete:
+        raise FailedPrecondition("nothing was changed: review the findings above, then pass -accept-findings")
+    return report.exit_code
+
+
+async def _run(path: Path, vault: Vault, flags: dict[str, Any]) -> Report:
+    from holdfast.cluster.runtime import Runtime
+    from holdfast.server.rollback.runner import Rollback
+    from holdfast.server.rollback.snapshot import Snapshot
+    from holdfast.server.rollback.target import check_access, verify_target
+    from holdfast.server.rollback.vault import Rejected
+    from holdfast.server.snapshots.loaded import LoadedFile
+
+    try:
+        file = LoadedFile.load(path)
+    except OSError as error:
+        raise InvalidArgument(f"cannot read {path}: {error.strerror}") from None
+    await check_access(vault)  # before several people enter their keys
+    snapshot = Snapshot(file, await _root_key(file, flags["unseal_key_file"], flags["seal_config"]), Runtime())
+    try:
+        target = await verify_target(snapshot, vault, is_empty=flags["empty"])
+        plan = Rollback(snapshot, vault, target, flags["ignore_network_rules"], _show_progress)
+        return await _carry_out(plan, dry_run=flags["dry_run"], accept_findings=flags["accept_findings"])
+    except Rejected as error:
+        raise FailedPrecondition(f"cannot compare the target with the snapshot: {error}") from None
+    finally:
+        snapshot.close()
+
+
+async def _carry_out(plan: Rollback, *, dry_run: bool, accept_findings: bool) -> Report:
+    import asyncio
+
+    from holdfast.server.rollback.report import Report, Severity
+    from holdfast.server.rollback.vault import Rejected
+
+    if plan.target.is_complete and not dry_run:
+        return Report(dry_run=True, snapshot_time=plan.snapshot.metadata.created, already_complete=True)
+    if dry_run or not accept_findings:
+        preview = await plan.preview()
+        if dry_run or preview.select(Severity.WITHHELD) or preview.select(Severity.FAILED):
+            return preview
+    try:
+        return await plan.apply()
+    except (HoldfastError, Rejected, asyncio.CancelledError) as error:
+        click.echo(
+            f"holdfastd: {str(error) or 'interrupted'}. The rollback is incomplete: run the same command again.",
+            err=True,
+        )
+        raise click.exceptions.Exit(_EXIT_INCOMPLETE) from None
+
+
+def _show_progress(text: str) -> None:
+    if sys.stderr.isatty():
+        click.echo(text, err=True)
+
+
+def _variable(name: str) -> str:
+    return (os.environ.get(f"VAULT_{name}") or os.environ.get(f"BAO_{name}") or "").strip()
+
+
+def _connect(address: str) -> Vault:
+    from holdfast.common.tls import client_context
+    from holdfast.server.rollback.vault import Vault
+
+    address, token = address or _variable("ADDR"), _variable("TOKEN")
+    if not re.fullmatch(r"https?://[^/@\s]+/?", address):
+        raise InvalidArgument("specify the target with -target=https://vault.example:8200 or VAULT_ADDR")
+    if not re.fullmatch(r"[!-~]+", token):
+        raise InvalidArgument("set VAULT_TOKEN to a root token of the target")
+    try:
+        tls = client_context(cafile=_variable("CACERT") or None)
+        if certificate := _variable("CLIENT_CERT"):
+            tls.load_cert_chain(certificate, _variable("CLIENT_KEY") or None)
+    except OSError:
+        raise InvalidArgument("cannot read VAULT_CACERT, VAULT_CLIENT_CERT or VAULT_CLIENT_KEY as PEM") from None
+    return Vault(address, token, tls)
+
+
+async def _root_key(file: LoadedFile, key_files: Sequence[Path], seal_config: Path | None) -> bytes:
+    from holdfast.cluster.seal.records import decode_config
+    from holdfast.server.config_file import load
+    from holdfast.server.rollback.snapshot import root_key_from_providers, root_key_from_shares
+
+    if seal_config is not None:
+        if key_files:
+            raise InvalidArgument("specify either -unseal-key-file or -seal-config")
+        return await root_key_from_providers(file, load(seal_config).seal.providers)
+    return root_key_from_shares(file, _read_shares(key_files, decode_config(file.head.seal).threshold))
+
+
+def _read_shares(key_files: Sequence[Path], threshold: int) -> list[str]:
+    from holdfast.cluster.seal import shares
+
+    if key_files:
+        try:
+            return [share for file in key_files for share in _SHARE.findall(file.read_text(errors="replace"))]
+        except OSError as error:  # without the name, which may be a share that was passed by mistake
+            raise InvalidArgument(f"cannot read a file given with -unseal-key-file: {error.strerror}") from None
+    if not sys.stdin.isatty():
+        return _SHARE.findall(sys.stdin.read())
+    texts: list[str] = []
+    while len(texts) < threshold:  # a mistake does not discard the shares that other people have entered
+        text = click.prompt(f"Holdfast key share {len(texts) + 1} of {threshold}", hide_input=True, err=True).strip()
+        try:
+            shares.decode(text)
+        except HoldfastError as error:
+            click.echo(error.message, err=True)
+        else:
+            texts += [] if text in texts else [text]
+    return texts

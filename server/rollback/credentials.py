@@ -1,0 +1,150 @@
+"""Carries the keys and credentials that no read returns: of SSH, TOTP, RabbitMQ, AWS, AppRole and cert logins."""
+
+from __future__ import annotations
+
+import base64
+import ssl
+from functools import partial
+
+from holdfast.auth.approle import records as approle
+from holdfast.core.plugin.records import find
+from holdfast.engines.ssh import keys as ssh_keys
+from holdfast.server.rollback.area import Area, for_each
+from holdfast.server.rollback.objects import Unenforceable, read_optional
+from holdfast.server.rollback.report import Severity
+from holdfast.storage.paths import local_path
+
+
+async def carry_ssh(area: Area) -> None:
+    """Bring an SSH CA up to date."""
+    ours = await area.record("ca")
+    with area.carrying("SSH CA", "config/ca"):
+        current = (await read_optional(area, "config/ca") or {}).get("public_key", "")
+        if current.split()[:2] == ours.get("public", "").split()[:2]:
+            return
+        if current and not area.was_imported("ca"):
+            area.report_left_out("SSH CA", "config/ca")
+            return
+        if current:
+            area.changed("delete", "SSH CA", "config/ca")
+            await area.delete("config/ca")
+        if ours:
+            area.changed("create", "SSH CA", "config/ca")
+            pair = {"private_key": ssh_keys.pem_of(ours["private"]), "public_key": ours["written"] or ours["public"]}
+            await area.write("config/ca", pair, secret=True)
+
+
+async def carry_totp(area: Area) -> None:
+    """Write the TOTP keys. Vault does not reveal a key, so all of them are written."""
+    for name in sorted({*await area.records("keys"), *area.imported("keys/")}):
+        path = f"keys/{name}"
+        with area.carrying("TOTP key", path):
+            key, exists = await area.record(path), await area.read_vault(path) is not None
+            if exists and area.was_left_out(name):
+                area.report_left_out("TOTP key", path)
+            elif key:
+                area.changed("update" if exists else "create", "TOTP key", path)
+                data = {field: key[field] for field in ("issuer", "account_name", "algorithm", "digits", "skew")}
+                data |= {"key": base64.b32encode(key["secret"]).decode(), "period": key["period_s"]}
+                await area.write(path, data, secret=True)
+            elif exists:
+                area.changed("delete", "TOTP key", path)
+                await area.delete(path)
+
+
+async def carry_rabbitmq(area: Area) -> None:
+    """Write the connection, which neither side can read."""
+    path = "config/connection"
+    if connection := await area.record(path):
+        if area.was_left_out(path):
+            area.report_left_out("configuration", path)
+            return
+        if connection["certificate"]:
+            area.add(Severity.NOTE, "configuration", path, "Vault trusts its system's CAs instead of certificate")
+        names = ("connection_uri", "username", "password", "username_template", "password_policy")
+        with area.carrying("configuration", path):
+            area.changed("update", "configuration", path)
+            data = {name: connection[name] for name in names}
+            await area.write(path, {**data, "verify_connection": False}, secret=True)
+
+
+async def carry_aws(area: Area) -> None:
+    """Report the static roles whose access keys Vault lacks."""
+    for name in await area.records("static-roles"):
+        ours, theirs = await area.record(f"static-roles/{name}"), await read_optional(area, f"static-creds/{name}")
+        if ours["password"].partition(":")[0] != (theirs or {}).get("access_key"):
+            reason = "Vault cannot adopt its access key: create the role again there, and let applications read it"
+            area.add(Severity.NOT_CARRIED, "static role", f"static-roles/{name}", reason)
+
+
+async def carry_ldap_libraries(area: Area) -> None:
+    """Report the library accounts, whose passwords change at every check-in."""
+    for name in await area.list_holdfast("library"):
+        reason = "Vault may have outdated passwords: check each account out and in once, which sets a new password"
+        area.add(Severity.NOT_CARRIED, "library", f"library/{name}", reason)
+
+
+async def carry_crls(area: Area) -> None:
+    """Bring the CRLs of a cert auth method up to date. Raises Unenforceable."""
+    for name in sorted({*await area.records("crls"), *area.imported("crls/")}):
+        path = f"crls/{name}"
+        with area.carrying("CRL", path):
+            ours, current = await area.record(path), await read_optional(area, path)
+            if not ours:
+                if current is not None:
+                    area.changed("delete", "CRL", path)
+                    await area.delete(path)
+            elif ours.get("serials_only"):
+                if not (current and area.was_imported(path)):
+                    raise Unenforceable(f"only the serial numbers of {path} are known, and Vault needs the CRL")
+            else:
+                area.changed("create" if current is None else "update", "CRL", path)
+                pem = ssl.DER_cert_to_PEM_cert(await area.view().get(f"revoked/{name}") or b"")
+                crl = {"crl": pem.replace("CERTIFICATE", "X509 CRL")}
+                await area.write(path, {"url": ours["url"]} if ours.get("url") else crl)
+
+
+async def carry_approle(area: Area) -> None:
+    """Carry the role IDs, and destroy the secret IDs that Holdfast no longer accepts."""
+    for name in await area.records("role"):
+        role = await approle.load_role(area.view(), name)
+        assert role is not None
+        path = f"role/{name}"
+        with area.carrying("role", path):
+            current = await area.read_vault(f"{path}/role-id")
+            if current is not None and area.was_left_out(name) and not area.was_imported(path):
+                continue
+            if current is not None and current["role_id"] != role.role_id:
+                area.changed("update", "role ID", path)
+                await area.write(f"{path}/role-id", {"role_id": role.role_id}, secret=True)
+            await _carry_secret_ids(area, path, role, exists=current is not None)
+
+
+async def _carry_secret_ids(area: Area, path: str, role: approle.Role, *, exists: bool) -> None:
+    snapshot, valid = area.run.snapshot, {}
+    prefix = local_path(area.prefix) if role.local_secret_ids else area.prefix
+    async for hashed in snapshot.walk(prefix, f"secret/{role.uuid}/id"):
+        view = snapshot.transaction().view(prefix)
+        secret = await find(view, approle.secret_path(role.uuid, hashed), approle.SecretId)
+        if secret is not None and not secret.ended(snapshot.runtime.now()):
+            valid[secret.accessor] = secret
+    imported = area.imported(f"{path}/secret-id/") if exists else []
+    if count := len(valid.keys() - set(imported)):
+        reason = f"Vault cannot import secret IDs ({count:,}): their holders need new ones. The role ID is the same"
+        area.add(Severity.NOT_CARRIED, "secret IDs", path, reason)
+    await for_each(imported, partial(_destroy_if_spent, area, path, valid))
+
+
+async def _destroy_if_spent(area: Area, path: str, valid: dict[str, approle.SecretId], accessor: str) -> None:
+    ours, name, data = valid.get(accessor), f"{path} (accessor {accessor})", {"secret_id_accessor": accessor}
+    if ours is not None and not ours.uses_left:
+        return
+    with area.carrying("secret ID", name):
+        current = await area.query_vault(f"{path}/secret-id-accessor/lookup", data)
+        if current is None or (ours is not None and current["secret_id_num_uses"] <= ours.uses_left):
+            return
+        if ours is not None:
+            reason = "Vault cannot lower its remaining uses, so it is destroyed: its holder needs a new one"
+            area.add(Severity.NOT_CARRIED, "secret ID", name, reason)
+        area.changed("revoke", "secret ID", name)
+        await area.write(f"{path}/secret-id-accessor/destroy", data)

@@ -1,0 +1,258 @@
+"""Carries namespaces and mounts. An imported mount is recognized by its UUID, which survives a move."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any
+
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import AUTH_PREFIX, Kind, LockoutConfig, Mount
+from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.network.guard import NETWORK_NAME, RULES_NAME
+from holdfast.core.network.rules import NetworkRules
+from holdfast.server.rollback import kinds
+from holdfast.server.rollback.area import Area, Run
+from holdfast.server.rollback.objects import Data, is_same
+from holdfast.server.rollback.report import Severity
+from holdfast.server.rollback.vault import Rejected
+
+BUILT_IN_TYPES = frozenset({"system", "cubbyhole", "identity", "token", "agent_registry"})
+
+_TTLS = ("default_lease_ttl", "max_lease_ttl")
+_LISTS = (
+    "audit_non_hmac_request_keys",
+    "audit_non_hmac_response_keys",
+    "passthrough_request_headers",
+    "allowed_response_headers",
+)
+_POLL_S, _POLLS_MAX = 0.2, 3000
+
+
+async def carry_namespaces(run: Run) -> list[Area]:
+    """Create and delete namespaces. Return those that the target has, parents first."""
+    table, areas = await stored_namespaces(run.snapshot.transaction()), dict[str, Area]()
+    for scope in table.scopes():
+        parent_path, _, name = f"/{scope.path}"[:-1].rpartition("/")
+        parent = areas.get(f"{parent_path}/"[1:])
+        if scope.is_root:
+            areas[""] = Area(run, scope, "", "", "" if run.baseline.objects else None)
+        elif parent is not None and (area := await _carry_namespace(parent, scope, name)):
+            areas[scope.path] = area
+            if table.locked(scope.path):
+                area.deny("namespace", "", "it is locked, and the lock cannot be carried", ["*"])
+    for area in areas.values():
+        for name in area.imported("sys/namespaces/"):
+            if f"{area.path}{name}/" not in table.by_path and await area.read_vault(f"sys/namespaces/{name}"):
+                with area.carrying("namespace", name):
+                    area.changed("delete", "namespace", name)
+                    await area.delete(f"sys/namespaces/{name}")
+    return list(areas.values())
+
+
+async def _carry_namespace(parent: Area, scope: Scope, name: str) -> Area | None:
+    path = f"sys/namespaces/{name}"
+    imported_path = scope.path if parent.was_imported(path) else None
+    try:
+        if await parent.read_vault(path) is not None:
+            return Area(parent.run, scope, "", scope.path, imported_path)
+        if parent.vault_path is not None:
+            await parent.run.vault.parameters(parent.vault_path + path)
+        metadata = await parent.run.snapshot.record(parent.scope.shared(f"namespace/{name}"))
+        await parent.write(path, {"custom_metadata": metadata.get("custom_metadata") or {}})
+    except (Rejected, KeyError):
+        reason = "the target does not support namespaces, so nothing in or below this one exists there"
+        parent.add(Severity.NOT_CARRIED, "namespace", name, reason)
+        return None
+    parent.changed("create", "namespace", name)
+    return Area(parent.run, scope, "", None if parent.run.report.dry_run else scope.path, None)
+
+
+async def deny_network_rules(namespace: Area) -> None:
+    """Deny what the network rules of a namespace govern."""
+    path = f"{namespace.scope.shared(NETWORK_NAME)}/{RULES_NAME}"
+    for name, rule in NetworkRules.decode(await namespace.run.snapshot.transaction().get(path)).rules.items():
+        if rule.allowed is not None:
+            folder = rule.path.rstrip("/")
+            patterns = [folder, f"{folder}/*"] if folder and not folder.endswith("*") else [folder or "*"]
+            namespace.deny("network rule", name, f"Vault cannot restrict {patterns[-1]} to networks", patterns)
+
+
+async def list_mounts(namespace: Area) -> dict[str, Data]:
+    """Return the target's mounts by path, without the built-in ones."""
+    engines, methods = await namespace.read_vault("sys/mounts") or {}, await namespace.read_vault("sys/auth") or {}
+    entries = engines | {AUTH_PREFIX + path: entry for path, entry in methods.items()}
+    return {path: entry for path, entry in entries.items() if entry["type"].removeprefix("ns_") not in BUILT_IN_TYPES}
+
+
+async def carry_mounts(namespace: Area) -> list[Area]:
+    """Disable, move, enable and tune the mounts of a namespace. Return those whose contents are to be carried."""
+    run, areas = namespace.run, []
+    mounts, present = (await run.snapshot.mounts(namespace.scope)).mounts, await list_mounts(namespace)
+    uuids = {mount.uuid for mount in mounts.values()}
+    for path, entry in list(present.items()):
+        if entry["uuid"] in run.baseline.mounts and entry["uuid"] not in uuids:
+            with namespace.carrying("mount", path):
+                if await _disable_removed(namespace, path, run.baseline.mounts[entry["uuid"]]):
+                    del present[path]
+    # A mount that moves may vacate the path of a new one.
+    for path, mount in sorted(mounts.items(), key=lambda item: item[1].uuid not in run.baseline.mounts):
+        with namespace.carrying("mount", path):
+            if area := await _carry_mount(namespace, path, mount, present):
+                areas.append(area)
+    with namespace.carrying("mount", "auth/token/"):
+        if tokens := (await namespace.read_vault("sys/auth") or {}).get("token/"):
+            await _tune(namespace, "auth/token/", "auth/token/", tokens, None)
+    return areas
+
+
+async def withhold_mount(area: Area, reason: str) -> None:
+    """Make a mount unusable in Vault. No policy applies to a login, so an auth method is disabled."""
+    if not area.mount_path.startswith(AUTH_PREFIX):
+        area.deny("mount", "", reason, ["*"])
+        return
+    area.add(Severity.WITHHELD, "mount", "", f"{reason}, so the auth method is disabled, and its tokens are revoked")
+    if area.vault_path is not None:
+        area.changed("delete", "mount", "")
+        if not area.run.report.dry_run:
+            await area.run.vault.send("DELETE", area.scope.path + _table_path(area.mount_path))
+
+
+def _table_path(path: str) -> str:
+    return f"sys/{path}"[:-1] if path.startswith(AUTH_PREFIX) else f"sys/mounts/{path}"[:-1]
+
+
+async def _disable_removed(namespace: Area, path: str, imported_path: str) -> bool:
+    """Disable a mount that Holdfast no longer has, and return whether it is gone."""
+    if not path.startswith(AUTH_PREFIX) and any(
+        name.startswith(imported_path) for name in namespace.run.baseline.left_out
+    ):
+        reason = "it was disabled in Holdfast, but has objects that the import left out"
+        namespace.deny("mount", path, reason, [f"{path}*"])
+        return False
+    namespace.changed("delete", "mount", path)
+    await namespace.delete(_table_path(path))
+    return True
+
+
+async def _carry_mount(namespace: Area, path: str, mount: Mount, present: dict[str, Data]) -> Area | None:
+    run, scope = namespace.run, namespace.scope
+    if mount.type not in (kinds.AUTH_METHODS if mount.kind is Kind.AUTH else kinds.ENGINES):
+        namespace.add(Severity.NOT_CARRIED, "mount", path, f"the type {mount.type} cannot be carried: create it again")
+        return None
+    at = next((at for at, entry in present.items() if entry["uuid"] == mount.uuid), None)
+    imported_path = run.baseline.mounts.get(mount.uuid) if at else None
+    if at != path and path in present:
+        other = present[path]
+        is_foreign = other["uuid"] in run.baseline.mounts or namespace.was_left_out(path)
+        if at or is_foreign or other["type"] not in (mount.type, mount.alias):
+            reason = "Vault has another mount at this path: move that one, and run the command again"
+            namespace.add(Severity.FAILED, "mount", path, reason)
+            return None
+        at = path  # an interrupted run has enabled it
+    area = Area(run, scope, path, at and scope.path + at, imported_path, mount)
+    if mount.kind is Kind.AUTH and any(_governs_logins(pattern, area.path) for pattern in run.denied):
+        await withhold_mount(area, "Vault cannot enforce a network rule or a lock on its logins")
+        return None
+    if at is None:
+        await _enable(namespace, path, mount)
+    elif at != path:
+        await _move(namespace, at, path)
+        present[path] = present.pop(at)
+        at = at if run.report.dry_run else path
+    if at is None and not run.report.dry_run:
+        at, present[path] = path, (await list_mounts(namespace))[path]
+    if at is None:
+        return area
+    entry = present[path]
+    run.identifiers[mount.accessor] = entry["accessor"]
+    area = Area(run, scope, path, scope.path + at, imported_path, mount, entry["uuid"])
+    await _tune(namespace, path, at, entry, mount)
+    return await _upgrade_kv(namespace, area, entry) if is_versioned(mount) else area
+
+
+def _governs_logins(pattern: str, mount_path: str) -> bool:
+    login = f"{mount_path}login"
+    is_above = pattern.endswith("*") and login.startswith(pattern[:-1])
+    return is_above or pattern.startswith((login, f"{mount_path}oidc"))
+
+
+def is_versioned(mount: Mount) -> bool:
+    """Return whether a mount is KV version 2."""
+    return mount.type == "kv" and mount.options.get("version") != "1"
+
+
+async def _enable(namespace: Area, path: str, mount: Mount) -> None:
+    options = {**mount.options, "version": "2"} if is_versioned(mount) else mount.options
+    flags = {name: getattr(mount, name) for name in ("local", "seal_wrap", "external_entropy_access")}
+    namespace.changed("create", "mount", path)
+    await namespace.write(_table_path(path), {"type": mount.type, "options": options, **flags})
+
+
+async def _move(namespace: Area, old: str, new: str) -> None:
+    namespace.changed("move", "mount", new)
+    migration = (await namespace.write("sys/remount", {"from": old, "to": new})).get("migration_id")
+    for _ in range(_POLLS_MAX if migration else 0):
+        status = (await namespace.read_vault(f"sys/remount/status/{migration}") or {})["migration_info"]["status"]
+        if status == "success":
+            return
+        if status == "failure":
+            break
+        await asyncio.sleep(_POLL_S)
+    if migration:
+        raise Rejected(500, f"it could not move the mount from {old}")
+
+
+async def _tune(namespace: Area, path: str, at: str, entry: Mapping[str, Any], mount: Mount | None) -> None:
+    is_auth = path.startswith(AUTH_PREFIX)
+    table = await namespace.read_holdfast("sys/auth" if is_auth else "sys/mounts") or {}
+    ours = table[path.removeprefix(AUTH_PREFIX)]
+    wanted, current = ({"description": side["description"], **side["config"]} for side in (ours, entry))
+    empty: Data = {"description": "", **dict.fromkeys(_TTLS, "system")}
+    if mount is not None:
+        empty |= {"listing_visibility": "hidden", **dict.fromkeys(_LISTS, ())}
+        empty |= {"token_type": "default-service"} if is_auth else {}
+    changes = {
+        name: wanted.get(name) or unset
+        for name, unset in empty.items()
+        if not is_same(wanted.get(name) or unset, current.get(name) or unset)
+    }
+    if mount is not None and (lockout := mount.config.user_lockout) and mount.type in ("userpass", "ldap", "approle"):
+        changes |= _lockout_changes(lockout, await namespace.read_vault(f"{_table_path(at)}/tune") or {})
+    if changes:
+        namespace.changed("update", "mount", path)
+        await namespace.write(f"{_table_path(path)}/tune", changes)
+
+
+def _lockout_changes(lockout: LockoutConfig, tuning: Mapping[str, Any]) -> Data:
+    default = LockoutConfig()
+    wanted = (lockout.threshold, lockout.duration_s, lockout.counter_reset_s, lockout.disabled)
+    current = (
+        tuning.get("user_lockout_threshold") or default.threshold,
+        tuning.get("user_lockout_duration") or default.duration_s,
+        tuning.get("user_lockout_counter_reset_duration") or default.counter_reset_s,
+        bool(tuning.get("user_lockout_disable")),
+    )
+    names = ("lockout_threshold", "lockout_duration", "lockout_counter_reset_duration")
+    settings = {**dict(zip(names, map(str, wanted), strict=False)), "lockout_disable": lockout.disabled}
+    return {} if wanted == current else {"user_lockout_config": settings}
+
+
+async def _upgrade_kv(namespace: Area, area: Area, entry: Mapping[str, Any]) -> Area:
+    """Enable versioning in Vault if Holdfast did, and wait until the mount serves requests."""
+    if (entry.get("options") or {}).get("version") != "2":
+        area.changed("update", "mount", "")
+        if area.run.report.dry_run:
+            return Area(area.run, area.scope, area.mount_path, None, area.imported_path, area.mount)
+        for name in area.imported(""):  # Vault would turn its outdated value into version 1
+            await area.delete(name)
+        await namespace.write(f"{_table_path(area.mount_path)}/tune", {"options": {"version": "2"}})
+    for attempt in range(_POLLS_MAX):
+        try:
+            await area.read_vault("config")
+            break
+        except Rejected as error:
+            if error.status != 400 or attempt + 1 == _POLLS_MAX:
+                raise
+        await asyncio.sleep(_POLL_S)
+    return area

@@ -1,0 +1,213 @@
+"""Carries the objects that Holdfast and Vault read and write alike, such as roles and configurations.
+
+A read of the snapshot is in Vault's spelling, and the path's declaration says which of its fields a write accepts.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from holdfast.core.plugin import Field
+from holdfast.server.rollback.area import Area
+from holdfast.server.rollback.report import Severity
+from holdfast.server.rollback.vault import Rejected
+
+Data = dict[str, Any]
+Credentials = Callable[[Area, str], Awaitable[Data]]
+
+_WRITES_MAX = 3
+
+
+@dataclass(frozen=True)
+class Kind:
+    """A single object or, if `path` ends in "/", a folder of objects."""
+
+    path: str
+    name: str
+    credentials: Credentials | None = None
+    """Returns the parameters that no read reveals, for an object's path. They cannot be compared, only written."""
+    convert: Callable[[Data], Data] = dict
+    """Turns what a read returns into the parameters of a write."""
+    listing: str = ""
+    """The path that lists the folder, if it is not `path`."""
+    record: str = ""
+    """The record of a single object. Without that record, a read returns only defaults."""
+    ignored: frozenset[str] = frozenset()
+    """Parameters that are neither sent nor compared. None of them restricts access."""
+    fixed: Mapping[str, Any] = field(default_factory=dict)
+    """Parameters of every write, which are not compared."""
+    free_form: bool = False
+    """Vault accepts parameters that it does not declare."""
+    assigned: tuple[str, ...] = ()
+    """Fields that Vault assigns, and that applications depend on."""
+
+    @property
+    def is_folder(self) -> bool:
+        """Whether this is a folder of objects, each of which can be deleted."""
+        return self.path.endswith("/")
+
+
+class Unenforceable(Exception):
+    """A mount's configuration has a restriction that Vault lacks."""
+
+
+async def carry_kind(area: Area, kind: Kind) -> None:
+    """Bring all objects of a kind up to date, and leave deletions to `delete_removed`. Raises Unenforceable."""
+    if kind.is_folder:
+        for name in await area.list_holdfast(kind.listing or kind.path[:-1]):
+            await carry_object(area, kind, name)
+    elif not kind.record or await area.record(kind.record):
+        await carry_object(area, kind)
+
+
+async def delete_removed(area: Area, kind: Kind) -> None:
+    """Delete the imported objects of a kind that Holdfast no longer has."""
+    if kind.is_folder:
+        present = set(await area.list_holdfast(kind.listing or kind.path[:-1]))
+        names = [name for name in area.imported(kind.path) if name not in present and "/secret-id/" not in name]
+    else:
+        is_gone = not (await area.record(kind.record) if kind.record else await area.read_holdfast(kind.path))
+        names = [""] if is_gone and area.was_imported(kind.path) else []
+    for name in names:
+        path = kind.path + name
+        with area.carrying(kind.name, path):
+            if await read_optional(area, path):
+                area.changed("delete", kind.name, path)
+                await area.delete(path)
+
+
+async def carry_object(area: Area, kind: Kind, name: str = "") -> None:
+    """Bring one object up to date. Raises Unenforceable."""
+    path = kind.path + name
+    if (stored := await area.read_holdfast(path)) is None:
+        return
+    fields = await area.run.snapshot.fields(area.scope, area.mount_path + path)
+    wanted = area.run.translate(_writable(kind, stored, fields))
+    path = area.run.translate(path) if kind.path == "issuer/" else path
+    with area.carrying(kind.name, path):
+        current = await read_optional(area, path)
+        is_left_out = area.was_left_out(path) or (area.was_left_out(name or path) and not area.was_imported(path))
+        if current is not None and is_left_out:
+            area.report_left_out(kind.name, path)
+        elif missing := await _drop_unknown(area, kind, path, wanted, fields, current or {}):
+            await _withhold(area, kind, path, f"Vault has no parameter {', '.join(missing)}", exists=bool(current))
+        else:
+            secrets = await kind.credentials(area, path) if kind.credentials else {}
+            if (
+                current
+                and area.was_imported(path)
+                and any(stored.get(key) != current.get(key) for key in kind.assigned)
+            ):
+                area.changed("delete", kind.name, path)  # Holdfast has replaced these credentials
+                await area.delete(path)
+                current = None
+            if current is None or secrets or _differences(wanted, kind.convert(current)):
+                area.changed("create" if current is None else "update", kind.name, path)
+                current = await _replace(area, kind, path, wanted, secrets, current)
+            if changed := [key for key in kind.assigned if stored.get(key) != (current or {}).get(key)]:
+                reason = (
+                    f"Vault assigns another {' and '.join(changed)}: update the applications or aliases that use it"
+                )
+                area.add(Severity.NOT_CARRIED, kind.name, path, reason)
+
+
+async def read_optional(area: Area, path: str) -> Data | None:
+    """Read an object from Vault. Some plug-ins report a missing one as an error, which the write then settles."""
+    try:
+        return await area.read_vault(path)
+    except Rejected as error:
+        if error.status not in (400, 500):
+            raise
+        return None
+
+
+def is_same(one: Any, other: Any) -> bool:
+    """Compare JSON data, regardless of the order of lists and of how an empty value is spelled."""
+    return bool(_normalized(one) == _normalized(other))
+
+
+def _normalized(value: Any) -> Any:
+    if isinstance(value, Mapping):
+        return {name: _normalized(item) for name, item in value.items()} or None
+    if isinstance(value, list | tuple):
+        return sorted({json.dumps(_normalized(item), sort_keys=True) for item in value}) or None
+    return (value.strip() if isinstance(value, str) else value) or None
+
+
+def _writable(kind: Kind, stored: Data, fields: Mapping[str, Field]) -> Data:
+    """Return the parameters of a write. One that the read omits is None, so that Vault's older value is cleared."""
+    converted = kind.convert(stored)
+    names = [name for name, declared in fields.items() if not (declared.deprecated or declared.secret)]
+    wanted = {name: converted.get(name) for name in (converted if kind.free_form else names)}
+    return {name: value for name, value in wanted.items() if name not in kind.ignored and name not in kind.fixed}
+
+
+async def _drop_unknown(
+    area: Area, kind: Kind, path: str, wanted: Data, fields: Mapping[str, Field], current: Data
+) -> list[str]:
+    """Remove the parameters that Vault lacks. Return those that are set, any of which may be a restriction."""
+    if kind.free_form or area.vault_path is None:
+        return []
+    key = f"{area.mount.kind} {area.mount.type} {kind.path}" if area.mount else area.mount_path + kind.path
+    if key not in area.run.parameters:
+        area.run.parameters[key] = await area.run.vault.parameters(area.vault_path + path)
+    unknown = {name: wanted.pop(name) for name in sorted(wanted.keys() - area.run.parameters[key])}
+    differing = {name: value for name, value in unknown.items() if value and not is_same(value, current.get(name))}
+    return [name for name, value in differing.items() if value != "default" and _has_effect(fields[name], value)]
+
+
+def _has_effect(declared: Field, value: Any) -> bool:
+    if declared.hints is None:
+        return not is_same(value, declared.default)
+    return declared.hints.has_effect and not is_same(value, declared.hints.initial)
+
+
+def _differences(wanted: Data, current: Data) -> list[str]:
+    return [name for name, value in wanted.items() if name in current and not is_same(value, current[name])]
+
+
+async def _replace(area: Area, kind: Kind, path: str, wanted: Data, secrets: Data, current: Data | None) -> Data | None:
+    """Write an object. If Vault cannot update its older copy, delete that, because it may allow more."""
+    if area.run.report.dry_run:
+        return current
+    try:
+        return await _write(area, kind, path, wanted, secrets, current)
+    except Rejected as error:
+        if current is None or not kind.is_folder or error.status != 400 or kind.path in _NEVER_RECREATED:
+            raise
+    area.changed("delete", kind.name, path)
+    await area.delete(path)
+    return await _write(area, kind, path, wanted, secrets, None)
+
+
+_NEVER_RECREATED = ("issuer/", "static-roles/", "static-role/", "config/")
+"""The folders whose objects have a key or a password that would be lost."""
+
+
+async def _write(area: Area, kind: Kind, path: str, wanted: Data, secrets: Data, current: Data | None) -> Data | None:
+    """Write until a read agrees. Vault rejects many empty values, so one is sent only if Vault has another value."""
+    data = {name: value for name, value in wanted.items() if value or value is False}
+    shown = kind.convert(current) if current else {}
+    for _ in range(_WRITES_MAX):
+        for name in _differences(wanted, shown):
+            data[name] = type(shown[name])() if wanted[name] is None else wanted[name]
+        await area.write(path, {**data, **kind.fixed, **secrets}, secret=bool(secrets))
+        current = await read_optional(area, path)
+        shown = kind.convert(current) if current else {}
+        if not _differences(wanted, shown):
+            return current
+    reason = f"Vault does not store the values of {', '.join(_differences(wanted, shown))}: correct or delete it there"
+    area.add(Severity.FAILED, kind.name, path, reason)
+    return current
+
+
+async def _withhold(area: Area, kind: Kind, path: str, reason: str, *, exists: bool) -> None:
+    if not kind.is_folder:
+        raise Unenforceable(f"{path} cannot be carried: {reason}")
+    area.add(Severity.WITHHELD, kind.name, path, f"{reason}, so the object does not exist there")
+    if exists:
+        area.changed("delete", kind.name, path)
+        await area.delete(path)

@@ -1,0 +1,169 @@
+"""Carries the keys, issuers and revocations of a PKI mount. Vault assigns its own IDs to those that it lacks."""
+
+from __future__ import annotations
+
+import ssl
+
+from cryptography.hazmat.primitives import serialization
+
+from holdfast.core.plugin.helpers.crypto import private_keys
+from holdfast.engines.pki import records
+from holdfast.engines.pki.records import Certificate, Index, Issuer
+from holdfast.server.rollback.area import Area
+from holdfast.server.rollback.objects import Data, Kind, carry_object, read_optional
+from holdfast.server.rollback.report import Severity
+from holdfast.server.rollback.vault import Rejected
+
+_ISSUERS = Kind("issuer/", "pki issuer")
+_DEFAULTS = (Kind("config/issuers", "configuration"), Kind("config/keys", "configuration"))
+
+
+async def carry_pki(area: Area) -> None:
+    """Bring the CAs of a mount up to date. Revocations precede deletions, because they need their issuer."""
+    index = await records.load_index(area.view())
+    present = await _read_issuers(area)
+    await _add_keys(area, index, present)
+    issuers = {issuer_id: (await records.resolve_issuer(area.view(), issuer_id))[1] for issuer_id in index.issuers}
+    await _add_issuers(area, issuers, present)
+    await _revoke_certificates(area)
+    await _delete_removed(area, index)
+    await _configure(area, index, issuers)
+    await _carry_acme(area)
+    if await area.records("managed"):
+        reason = "Vault has no managed certificates: they stay valid, but nothing renews or serves them"
+        area.add(Severity.NOT_CARRIED, "managed certificates", "", reason)
+
+
+async def _read_issuers(area: Area) -> dict[bytes, Data]:
+    issuers = [await area.read_vault(f"issuer/{issuer_id}") or {} for issuer_id in await area.list_vault("issuers")]
+    return {ssl.PEM_cert_to_DER_cert(issuer["certificate"].strip()): issuer for issuer in issuers}
+
+
+async def _add_keys(area: Area, index: Index, present: dict[bytes, Data]) -> None:
+    known = set(await area.list_vault("keys"))
+    for issuer_id, entry in index.issuers.items():
+        issuer = (await records.resolve_issuer(area.view(), issuer_id))[1]
+        if entry.key_id and (key_id := present.get(issuer.certificate, {}).get("key_id")):
+            area.run.identifiers[entry.key_id] = key_id
+    for key_id in index.keys:
+        if area.run.translate(key_id) in known:
+            continue
+        with area.carrying("pki key", key_id):
+            key = await records.find(area.view(), f"keys/{key_id}", records.Key)
+            assert key is not None
+            pem = private_keys.load(key.private).private_bytes(
+                serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+            )
+            imported = await area.write("keys/import", {"pem_bundle": pem.decode()}, secret=True)
+            area.run.identifiers[key_id] = imported.get("key_id", key_id)
+            if area.run.identifiers[key_id] not in known:
+                area.changed("create", "pki key", key_id)
+
+
+async def _add_issuers(area: Area, issuers: dict[str, Issuer], present: dict[bytes, Data]) -> None:
+    for issuer_id, issuer in issuers.items():
+        with area.carrying(_ISSUERS.name, issuer_id):
+            if issuer.certificate in present:
+                area.run.identifiers[issuer_id] = present[issuer.certificate]["issuer_id"]
+                continue
+            area.changed("create", _ISSUERS.name, f"issuer/{issuer_id}")
+            pem = ssl.DER_cert_to_PEM_cert(issuer.certificate)
+            imported = await area.write("issuers/import/cert", {"pem_bundle": pem})
+            area.run.identifiers[issuer_id] = (imported.get("imported_issuers") or [issuer_id])[0]
+
+
+async def _revoke_certificates(area: Area) -> None:
+    now, unknown = area.run.snapshot.runtime.now().timestamp(), 0
+    stored, revoked = [set(map(_number, await area.list_vault(path))) for path in ("certs", "certs/revoked")]
+    index = await records.load_index(area.view())
+    of_issuers = {_number(entry.serial) for entry in index.issuers.values() if entry.serial}
+    for serial in await area.records("certs"):
+        certificate = await records.find(area.view(), f"certs/{serial}", Certificate)
+        number = _number(serial)
+        if certificate is None or certificate.expires <= now or number in revoked or number in of_issuers:
+            continue
+        if not certificate.revoked:
+            unknown += number not in stored
+            continue
+        with area.carrying("pki revocation", serial):
+            try:
+                await area.write("revoke", {"certificate": ssl.DER_cert_to_PEM_cert(certificate.certificate)})
+                area.changed("revoke", "certificate", serial)
+            except Rejected:
+                if certificate.issuer_id in index.issuers:
+                    raise
+                area.add(Severity.NOT_CARRIED, "pki revocation", serial, "its issuer was deleted, and signs no CRL")
+    if unknown:
+        reason = (
+            f"Vault cannot store those that Holdfast issued ({unknown:,}). They stay valid. To revoke one, send the"
+            " certificate instead of its serial number"
+        )
+        area.add(Severity.NOTE, "certificates", "", reason)
+    if index.issuers:
+        reason = "Vault's are lower than Holdfast's: a client that compares them keeps its CRL until that expires"
+        area.add(Severity.NOTE, "CRL numbers", "", reason)
+
+
+def _number(serial: str) -> int:
+    return int(serial.replace(":", "").replace("-", ""), 16)
+
+
+async def _delete_removed(area: Area, index: Index) -> None:
+    for kind, ours in (("issuer", index.issuers), ("key", index.keys)):
+        in_use = {area.run.translate(identifier) for identifier in ours}
+        for identifier in set(area.imported(f"{kind}s/")).intersection(await area.list_vault(f"{kind}s")) - in_use:
+            with area.carrying(f"pki {kind}", identifier):
+                area.changed("delete", f"pki {kind}", identifier)
+                await area.delete(f"{kind}/{identifier}")
+
+
+async def _configure(area: Area, index: Index, issuers: dict[str, Issuer]) -> None:
+    """Write the names, settings and defaults. A name that moves to another issuer or key is released first."""
+    if area.vault_path is None:
+        return
+    renamed = []
+    for kind, entries in (("issuer", index.issuers), ("key", index.keys)):
+        for identifier, entry in entries.items():
+            path = f"{kind}/{area.run.translate(identifier)}"
+            with area.carrying(f"pki {kind}", path):
+                current = await read_optional(area, path)
+                if current and current[f"{kind}_name"] != entry.name and not area.was_left_out(identifier):
+                    area.changed("update", f"pki {kind}", path)
+                    if current[f"{kind}_name"]:
+                        await area.write(path)  # an omitted name is reset
+                    renamed += [(path, entry.name)] if kind == "key" else []
+    for path, name in renamed:
+        with area.carrying("pki key", path):
+            await area.write(path, {"key_name": name})
+    for issuer_id, issuer in issuers.items():
+        path = f"issuer/{area.run.translate(issuer_id)}"
+        with area.carrying(_ISSUERS.name, path):
+            if (current := await read_optional(area, path)) is None:
+                continue
+            if issuer.revoked and not current["revoked"]:
+                area.changed("revoke", _ISSUERS.name, path)
+                await area.write(f"{path}/revoke")
+            await carry_object(area, _ISSUERS, issuer_id)
+    for kind_, default in zip(_DEFAULTS, (index.issuer, index.key), strict=True):
+        if default:
+            await carry_object(area, kind_)
+
+
+async def _carry_acme(area: Area) -> None:
+    """Revoke the imported ACME accounts that are no longer valid, and delete the EAB keys that were used or deleted."""
+    accounts = set(await area.list_holdfast("acme/mgmt/account/keyid"))
+    for account in area.imported("acme-accounts/"):
+        path = f"acme/mgmt/account/keyid/{account}"
+        with area.carrying("ACME account", account):
+            ours, theirs = await area.read_holdfast(path) or {}, await read_optional(area, path) or {}
+            if ours.get("status") != "valid" and theirs.get("status") == "valid":
+                area.changed("revoke", "ACME account", account)
+                await area.write(path, {"status": "revoked"})
+    if imported_keys := set(area.imported("acme-eab/")):
+        for key in imported_keys.intersection(await area.list_vault("eab")) - set(await area.list_holdfast("eab")):
+            with area.carrying("ACME EAB key", key):
+                area.changed("delete", "ACME EAB key", key)
+                await area.delete(f"eab/{key}")
+    if count := len(accounts.difference(area.imported("acme-accounts/"))):
+        reason = f"Vault cannot import accounts ({count:,}): their clients must register again"
+        area.add(Severity.NOT_CARRIED, "ACME accounts", "", reason)

@@ -1,0 +1,136 @@
+"""Carries ACL policies. They also close the paths whose restrictions Vault cannot enforce (`Run.denied`)."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from typing import Any
+
+from holdfast.core.policy.rules import Capability, Rule, read
+from holdfast.core.policy.store import BLOCKING_TEXT
+from holdfast.server.rollback.area import Area
+from holdfast.server.rollback.report import Severity
+from holdfast.server.rollback.vault import Rejected
+
+FOLDER = "sys/policies/acl/"
+MARKER = "holdfast-rollback"
+"""The policy without rules in which the target records a rollback."""
+
+BUILT_IN = frozenset({"root", "response-wrapping", "control-group", "default-ceiling", MARKER})
+
+_TEMPLATE = re.compile(r"\{\{.*?\}\}")
+_WILDCARD = re.compile(r"\{\{|(?:^|(?<=/))\+(?=/|$)|\*$")
+_DENY = frozenset({Capability.DENY})
+_HEADER = "# Rewritten by the rollback from Holdfast: a path is denied where Vault cannot enforce its restriction."
+
+
+async def carry_policies(namespace: Area) -> None:
+    """Bring the policies of a namespace up to date."""
+    denied = _relative(namespace.run.denied, namespace.path)
+    for name in sorted({*await namespace.list_holdfast(FOLDER[:-1]), *namespace.imported(FOLDER)} - BUILT_IN):
+        with namespace.carrying("policy", name):
+            await _carry_policy(namespace, name, denied)
+
+
+async def _carry_policy(namespace: Area, name: str, denied: Sequence[str]) -> None:
+    path = FOLDER + name
+    ours, current = await namespace.read_holdfast(path), await namespace.read_vault(path)
+    if current is not None and namespace.was_left_out(name) and not namespace.was_imported(path):
+        namespace.report_left_out("policy", name)
+        return
+    if ours is None:
+        if current is not None:
+            namespace.changed("delete", "policy", name)
+            await namespace.delete(path)
+        return
+    text = _TEMPLATE.sub(lambda match: namespace.run.translate(match[0]), ours["policy"])
+    rules = read(text)
+    _report_limits(namespace, name, text, rules)
+    if (restricted := restrict(rules, denied)) != list(rules):
+        text = render(restricted)
+        changed = [old for old, new in zip(rules, restricted, strict=False) if old != new and old.template]
+        if patterns := [rule.pattern for rule in changed if rule.conditions is None]:
+            reason = f"a template can resolve to a denied path, so {', '.join(patterns)} is denied for every entity"
+            namespace.add(Severity.WITHHELD, "policy", name, reason)
+    if current is not None and current["policy"].strip() == text.strip():
+        return
+    namespace.changed("create" if current is None else "update", "policy", name)
+    try:
+        await namespace.write(path, {"policy": text})
+    except Rejected as error:
+        if error.status != 400:
+            raise
+        await namespace.write(path, {"policy": render(map(_denying, restricted))})
+        namespace.add(Severity.WITHHELD, "policy", name, f"{error}, so all its rules deny their paths")
+
+
+def _report_limits(namespace: Area, name: str, text: str, rules: Sequence[Rule]) -> None:
+    if patterns := [rule.pattern for rule in rules if rule.conditions is not None]:
+        reason = f"Vault cannot enforce networks, times, MFA or approvals in a rule, so {', '.join(patterns)} is denied"
+        namespace.add(Severity.WITHHELD, "policy", name, reason)
+    if text == BLOCKING_TEXT:
+        reason = "it denies every request in Holdfast, but other policies can override it in Vault: write it there"
+        namespace.add(Severity.FAILED, "policy", name, reason)
+    if re.search(r"\{\{\s*identity\.(entity\.id|groups\.names\.[^}]*\.id|entity\.aliases\.[^.}]*\.id)\s*\}\}", text):
+        reason = "its paths contain IDs. An entity, alias or group that Vault did not have gets another ID, and path"
+        namespace.add(Severity.NOTE, "policy", name, reason)
+
+
+def _relative(denied: Iterable[str], namespace: str) -> list[str]:
+    """Return the denied paths as a policy of a namespace names them."""
+    above = ["*" for pattern in denied if pattern.endswith("*") and namespace.startswith(pattern[:-1])]
+    return sorted({*above, *(pattern.removeprefix(namespace) for pattern in denied if pattern.startswith(namespace))})
+
+
+def restrict(rules: Sequence[Rule], denied: Sequence[str]) -> list[Rule]:
+    """Return rules without conditions that grant nothing on the denied paths, alone or with other such rules.
+
+    The rule whose first wildcard is latest decides. A deny rule therefore overrides those that are less specific, and
+    those that may be more specific must deny too.
+    """
+    result, added = [], set()
+    for rule in rules:
+        wildcard = _WILDCARD.search(rule.pattern)
+        literal = rule.pattern[: wildcard.start()] if wildcard else rule.pattern
+        is_denied = rule.conditions is not None
+        for pattern in denied if rule.capabilities != _DENY else ():
+            prefix, is_glob = pattern.removesuffix("*"), pattern.endswith("*")
+            if rule.pattern == pattern or (is_glob and literal.startswith(prefix)):
+                is_denied = True
+                added.add(pattern)
+            elif wildcard and prefix.startswith(literal):
+                is_denied |= is_glob and wildcard[0] == "{{"
+                added.add(pattern)
+        result.append(_denying(rule) if is_denied else rule)
+    return result + [Rule(pattern, _DENY) for pattern in sorted(added - {rule.pattern for rule in result})]
+
+
+def _denying(rule: Rule) -> Rule:
+    return replace(Rule(rule.pattern, _DENY), template=rule.template)
+
+
+def render(rules: Iterable[Rule]) -> str:
+    """Return the text of a policy whose rules have no conditions."""
+    blocks = [_HEADER]
+    for rule in rules:
+        settings: dict[str, Any] = {
+            "capabilities": sorted(rule.capabilities),
+            "allowed_parameters": rule.allowed,
+            "denied_parameters": rule.denied or None,
+            "required_parameters": sorted(rule.required) or None,
+            "min_wrapping_ttl": rule.min_wrapping_s or None,
+            "max_wrapping_ttl": rule.max_wrapping_s or None,
+        }
+        lines = [f"  {name} = {_hcl(value)}" for name, value in settings.items() if value is not None]
+        blocks.append("\n".join([f"path {_hcl(rule.pattern)} {{", *lines, "}"]))
+    return "\n\n".join(blocks) + "\n"
+
+
+def _hcl(value: Any) -> str:
+    if isinstance(value, dict):
+        return "{ " + ", ".join(f"{_hcl(name)} = {_hcl(item)}" for name, item in value.items()) + " }"
+    if isinstance(value, list | tuple):
+        return f"[{', '.join(map(_hcl, value))}]"
+    return json.dumps(value, ensure_ascii=False)

@@ -1,0 +1,109 @@
+"""The result of a rollback or its preview. It has names of objects and parameters, but never a value."""
+
+from __future__ import annotations
+
+import enum
+from collections import Counter
+from dataclasses import asdict, dataclass, field
+from typing import Any
+
+_LINES_MAX = 100
+
+
+class Severity(enum.StrEnum):
+    """How a finding affects the result."""
+
+    NOTE = "note"
+    NOT_CARRIED = "not_carried"
+    WITHHELD = "withheld"
+    FAILED = "failed"
+
+
+_TITLES = {
+    Severity.NOTE: "Notes",
+    Severity.NOT_CARRIED: "Not carried",
+    Severity.WITHHELD: "Disabled in Vault, because it cannot enforce a restriction",
+    Severity.FAILED: "Failed",
+}
+_EXIT_CODES = {Severity.FAILED: 2, Severity.WITHHELD: 4, Severity.NOT_CARRIED: 3}
+
+
+@dataclass(frozen=True, order=True)
+class Change:
+    """A change to Vault."""
+
+    action: str
+    kind: str
+    name: str
+
+
+@dataclass(frozen=True, order=True)
+class Finding:
+    """Something that the operator must know."""
+
+    severity: Severity
+    kind: str
+    name: str
+    reason: str
+
+
+@dataclass
+class Report:
+    """The changes and findings of one pass over a snapshot."""
+
+    dry_run: bool
+    snapshot_time: str
+    already_complete: bool = False
+    changes: set[Change] = field(default_factory=set)
+    findings: set[Finding] = field(default_factory=set)
+
+    def select(self, severity: Severity) -> list[Finding]:
+        """Return the findings of one severity, in order."""
+        return sorted(finding for finding in self.findings if finding.severity is severity)
+
+    @property
+    def exit_code(self) -> int:
+        """The exit code for the most severe finding."""
+        return next((code for severity, code in _EXIT_CODES.items() if self.select(severity)), 0)
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the full report as JSON data."""
+        return {
+            "dry_run": self.dry_run,
+            "already_complete": self.already_complete,
+            "snapshot_time": self.snapshot_time,
+            "changes": [asdict(change) for change in sorted(self.changes)],
+            "findings": [asdict(finding) for finding in sorted(self.findings)],
+        }
+
+    def as_text(self) -> str:
+        """Format the report. It counts the changes, and lists the removals and the findings."""
+        counts = Counter((change.action, change.kind) for change in self.changes)
+        removals = sorted(change for change in self.changes if change.action == "delete")
+        parts = [
+            f"Holdfast snapshot of {self.snapshot_time}.",
+            _section("Changes", [f"{action} {kind}: {count:,}" for (action, kind), count in sorted(counts.items())]),
+            _section("Deletions", [f"{change.kind} {change.name}" for change in removals]),
+            *(
+                _section(title, [f"{f'{item.kind} {item.name}'.strip()}: {item.reason}" for item in self.select(level)])
+                for level, title in _TITLES.items()
+            ),
+            self._conclude(),
+        ]
+        return "\n\n".join(filter(None, parts))
+
+    def _conclude(self) -> str:
+        if self.already_complete:
+            return "Nothing was changed: this rollback is already complete, and Vault may have newer data."
+        if self.dry_run:
+            return "Preview: nothing was changed. The rollback also reports the objects that Vault rejects."
+        if self.select(Severity.FAILED):
+            return "The rollback is incomplete. Correct what failed, and run the command again before you switch."
+        return "The rollback is complete."
+
+
+def _section(title: str, lines: list[str]) -> str:
+    shown = ["  " + "".join(c if c.isprintable() else "?" for c in line) for line in lines[:_LINES_MAX]]
+    if len(lines) > _LINES_MAX:
+        shown.append(f"  and {len(lines) - _LINES_MAX:,} more (use -format=json to list all)")
+    return "\n".join([title, *shown]) if shown else ""

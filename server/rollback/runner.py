@@ -1,0 +1,145 @@
+"""The stages of a rollback, in their order."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from holdfast.core.imports.state import import_state
+from holdfast.core.mounts.table import Kind
+from holdfast.core.vault_mode.state import is_vault_mode
+from holdfast.server.rollback import credentials, kinds, mounts, objects
+from holdfast.server.rollback.area import Area, Run
+from holdfast.server.rollback.identity import carry_identity
+from holdfast.server.rollback.kv import carry_kv
+from holdfast.server.rollback.pki import carry_pki
+from holdfast.server.rollback.policies import carry_policies
+from holdfast.server.rollback.report import Report, Severity
+from holdfast.server.rollback.snapshot import Snapshot
+from holdfast.server.rollback.static_roles import carry_static_roles
+from holdfast.server.rollback.target import Target, mark
+from holdfast.server.rollback.tokens import carry_leases, carry_tokens
+from holdfast.server.rollback.transit import carry_transit
+from holdfast.server.rollback.vault import Vault
+
+Carry = Callable[[Area], Awaitable[None]]
+
+_BEFORE_OBJECTS: Mapping[str, Sequence[Carry]] = {
+    "kv": (carry_kv,),
+    "pki": (carry_pki,),
+    "rabbitmq": (credentials.carry_rabbitmq,),
+    "ssh": (credentials.carry_ssh,),
+    "totp": (credentials.carry_totp,),
+    "transit": (carry_transit,),
+    "auth/cert": (credentials.carry_crls,),
+}
+_AFTER_OBJECTS: Mapping[str, Sequence[Carry]] = {
+    "aws": (credentials.carry_aws,),
+    "database": (carry_static_roles,),
+    "ldap": (carry_static_roles, credentials.carry_ldap_libraries),
+    "auth/approle": (credentials.carry_approle,),
+}
+
+_NEVER_CARRIED = {
+    "audit devices and sys/config": "enable or change them in Vault, like the quota settings and lease count quotas",
+    "cubbyholes": "an imported token has the contents that it had at the cutover",
+    "identity tokens": "the keys that Holdfast generated, so clients need new tokens, and the issuer of a provider",
+    "one-time values": "lockouts, used SSH passwords and TOTP codes, and AWS nonces are as they were at the cutover",
+}
+
+
+@dataclass(frozen=True)
+class Rollback:
+    """A rollback from a snapshot to a verified target."""
+
+    snapshot: Snapshot
+    vault: Vault
+    target: Target
+    ignore_network_rules: bool = False
+    progress: Callable[[str], None] = lambda _: None
+
+    async def preview(self) -> Report:
+        """Compare the target with the snapshot, and change nothing."""
+        return await self._run(Report(dry_run=True, snapshot_time=self.snapshot.metadata.created))
+
+    async def apply(self) -> Report:
+        """Bring the target up to date. Every step can be repeated. Raises Unavailable."""
+        await mark(self.snapshot, self.vault, is_complete=False)
+        report = await self._run(Report(dry_run=False, snapshot_time=self.snapshot.metadata.created))
+        if not report.select(Severity.FAILED):
+            await mark(self.snapshot, self.vault, is_complete=True)
+        return report
+
+    async def _run(self, report: Report) -> Report:
+        state = await import_state(self.snapshot.transaction())
+        imported_at = datetime.fromisoformat(state.begun) if state.begun else datetime.min.replace(tzinfo=UTC)
+        run = Run(self.snapshot, self.vault, self.target.baseline, report, imported_at)
+        namespaces = await mounts.carry_namespaces(run)
+        await _report_limits(namespaces[0])
+        areas = {}
+        for namespace in namespaces:
+            if not self.ignore_network_rules:
+                await mounts.deny_network_rules(namespace)
+            areas[namespace.path] = await mounts.carry_mounts(namespace)
+        for namespace in namespaces:
+            self._show(report, f"{namespace.path}identity/")
+            await carry_identity(namespace.within("identity/"))
+            await objects.carry_kind(namespace, kinds.PASSWORD_POLICIES)
+            for area in areas[namespace.path]:
+                self._show(report, area.path)
+                await _carry_contents(area)
+        for namespace in namespaces:  # a policy can govern paths of a child namespace
+            self._show(report, f"{namespace.path}sys/")
+            await carry_policies(namespace)
+            await carry_leases(namespace, areas[namespace.path])
+            await carry_tokens(namespace)
+            for area in areas[namespace.path]:  # a lease needs its role and connection until it is revoked
+                await _delete_removed(area, _kinds_of(area))
+            for kind in kinds.NAMESPACE:
+                await objects.carry_kind(namespace, kind)
+            await _delete_removed(namespace, (kinds.PASSWORD_POLICIES, kinds.MFA_METHODS, *kinds.NAMESPACE))
+        return report
+
+    def _show(self, report: Report, path: str) -> None:
+        self.progress(f"{'Comparing' if report.dry_run else 'Updating'} {path}")
+
+
+def _kinds_of(area: Area) -> Sequence[objects.Kind]:
+    assert area.mount is not None
+    return (kinds.AUTH_METHODS if area.mount.kind is Kind.AUTH else kinds.ENGINES)[area.mount.type]
+
+
+async def _carry_contents(area: Area) -> None:
+    assert area.mount is not None
+    key = f"auth/{area.mount.type}" if area.mount.kind is Kind.AUTH else area.mount.type
+    with area.carrying("mount", ""):
+        try:
+            for carry in _BEFORE_OBJECTS.get(key, ()):
+                await carry(area)
+            for kind in _kinds_of(area):
+                await objects.carry_kind(area, kind)
+            for carry in _AFTER_OBJECTS.get(key, ()):
+                await carry(area)
+        except objects.Unenforceable as error:
+            await mounts.withhold_mount(area, str(error))
+
+
+async def _delete_removed(area: Area, selected: Sequence[objects.Kind]) -> None:
+    for kind in reversed(selected):
+        await objects.delete_removed(area, kind)
+
+
+async def _report_limits(root: Area) -> None:
+    txn = root.run.snapshot.transaction()
+    state = await import_state(txn)
+    for kind, reason in _NEVER_CARRIED.items():
+        root.add(Severity.NOTE, kind, "", f"not carried: {reason}")
+    if not (state.deactivated or state.awaits_activation):
+        reason = "the cluster was not deactivated, so Vault lacks any password that it has rotated since the snapshot"
+        root.add(Severity.NOTE, "snapshot", "", reason)
+    if not await is_vault_mode(txn):
+        reason = (
+            "it was off, so policies grant other rights in Vault: see `holdfast operator vault-mode enable -dry-run`"
+        )
+        root.add(Severity.NOTE, "Vault mode", "", reason)

@@ -1,0 +1,210 @@
+"""A Holdfast snapshot, decrypted in memory. The plug-ins' own handlers read it, as they would for Vault's API."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any
+
+import msgspec
+
+from holdfast.cluster.runtime import Runtime
+from holdfast.cluster.seal import shamir, shares
+from holdfast.cluster.seal.providers import envelope, records
+from holdfast.cluster.seal.providers.contract import ProviderError
+from holdfast.cluster.seal.providers.credentials import Credentials
+from holdfast.cluster.seal.providers.processes import ProviderProcesses
+from holdfast.cluster.seal.providers.requests import ProviderRequest
+from holdfast.cluster.seal.records import decode_config
+from holdfast.core.mounts.router import Route, Router
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.system import system_mounts
+from holdfast.core.mounts.table import MountTable, find_mount_table
+from holdfast.core.pipeline.contexts import view_of
+from holdfast.core.plugin import Caller, Field, HandlerContext, Operation, StorageView
+from holdfast.core.plugin.names import scan
+from holdfast.core.policy.engine import policy_mounts
+from holdfast.core.policy.passwords import password_mounts
+from holdfast.core.policy.store import StoredPolicies
+from holdfast.core.quotas.engine import quota_mounts
+from holdfast.core.request import Request
+from holdfast.core.tokens import ROOT_POLICY
+from holdfast.core.tokens.batch import BatchTokens
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
+from holdfast.server import plugins
+from holdfast.server.snapshots.loaded import LoadedFile
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.keyring import Keyring
+from holdfast.storage.transaction import Transaction
+
+_ROOT = Caller(policies=(ROOT_POLICY,), token_policies=(ROOT_POLICY,), sudo=True)
+
+
+def root_key_from_shares(file: LoadedFile, texts: Sequence[str]) -> bytes:
+    """Combine key shares. Raises ShareRejected or InvalidArgument."""
+    config = decode_config(file.head.seal)
+    decoded = {share.x: share for share in map(shares.decode, texts)}
+    if any(share.set_id != config.set_id for share in decoded.values()):
+        raise InvalidArgument("a key share is not from the set that the cluster had when the snapshot was taken")
+    if len(decoded) < config.threshold:
+        raise InvalidArgument(f"the snapshot needs {config.threshold} different key shares, but got {len(decoded)}")
+    return config.unwrap(shamir.combine([share.core for share in decoded.values()][: config.threshold]))
+
+
+async def root_key_from_providers(file: LoadedFile, credentials: Mapping[str, Credentials]) -> bytes:
+    """Decrypt the root key with the first seal provider that can. Raises FailedPrecondition."""
+    stored, problems = await file.records.get(records.PROVIDERS_KEY), []
+    for provider in records.decode(stored.value).providers if stored else ():
+        if provider.name in credentials:
+            binding = provider.binding(file.head.metadata.cluster_id)
+            try:
+                request = ProviderRequest(
+                    name=provider.name,
+                    type=provider.type,
+                    parameters=dict(provider.parameters),
+                    credentials=credentials[provider.name],
+                    operation="unwrap",
+                    data=envelope.sealed_key(provider.wrap),
+                    binding=binding,
+                )
+                return envelope.unseal(provider.wrap, await ProviderProcesses().run(request), binding)
+            except ProviderError as error:
+                problems.append(f"{provider.name}: {error.message}")
+    reason = "; ".join(problems) or "the configuration has none of the snapshot's providers"
+    raise FailedPrecondition(f"no seal provider decrypts the snapshot ({reason}): use the key shares instead")
+
+
+class Snapshot:
+    """The state of a cluster. Reading it starts no background job and contacts nothing."""
+
+    def __init__(self, file: LoadedFile, root_key: bytes, runtime: Runtime) -> None:
+        self.metadata = file.head.metadata
+        self.is_of_secondary = file.head.replication is not None and file.head.replication.following is not None
+        self.runtime = runtime
+        self._file = file
+        self._barrier = Barrier(Keyring.unwrap(file.head.keyring, root_key, file.head.retained), runtime.random_bytes)
+        self._tables: dict[Scope, MountTable] = {}
+        loaded, batch = plugins.load(()), BatchTokens(lambda: self._barrier)
+        engines, methods = plugins.served(loaded, "secret"), plugins.served(loaded, "auth")
+        self._router = Router(
+            engines,
+            lambda router: [
+                *system_mounts(engines, methods, batch),
+                *password_mounts(),
+                *policy_mounts(StoredPolicies(), batch, router.find),
+                *quota_mounts(_NO_LEASE_COUNTS),
+            ],
+            methods,
+        )
+
+    def transaction(self) -> Transaction:
+        """Begin a transaction. It retains what it has read, so use a new one for each object."""
+        return Transaction(self._file.records, self._barrier)
+
+    async def mounts(self, scope: Scope) -> MountTable:
+        """Return the mounts of a namespace."""
+        if scope not in self._tables:
+            self._tables[scope] = await find_mount_table(self.transaction(), scope) or MountTable({})
+        return self._tables[scope]
+
+    async def record(self, path: str) -> dict[str, Any]:
+        """Return the attributes of a stored record, or none if it does not exist."""
+        stored = await self.transaction().get(path)
+        return {} if stored is None else dict(msgspec.msgpack.decode(stored))
+
+    async def walk(self, prefix: str, folder: str) -> AsyncIterator[str]:
+        """Yield the relative names of all records below a folder of a storage prefix."""
+        async for name in scan(self.transaction().view(prefix), folder):
+            if name.endswith("/"):
+                async for below in self.walk(prefix, f"{folder}/{name[:-1]}"):
+                    yield name + below
+            else:
+                yield name
+
+    async def read(self, scope: Scope, path: str) -> dict[str, Any] | None:
+        """Return what a read of an API path returns, or None if there is no such object."""
+        try:
+            return await self._handle(scope, Operation.READ, path, {})
+        except (NotFound, FailedPrecondition, InvalidArgument):  # some plug-ins use Vault's status for "missing"
+            return None
+
+    async def names(self, scope: Scope, path: str) -> list[str]:
+        """List an API path and its subfolders."""
+        names, after = list[str](), ""
+        while True:
+            try:
+                page = (await self._handle(scope, Operation.LIST, path, {"after": after} if after else {})) or {}
+            except NotFound:
+                break
+            if not (keys := [key for key in page.get("keys") or () if key > after]):
+                break
+            for key in keys:
+                names += (
+                    [key + name for name in await self.names(scope, f"{path}/{key[:-1]}")] if key[-1] == "/" else [key]
+                )
+            after = max(keys)
+        return names
+
+    async def fields(self, scope: Scope, path: str) -> Mapping[str, Field]:
+        """Return the parameters of a write to an API path."""
+        operations = self._router.find(await self.mounts(scope), path, Operation.UPDATE, scope).spec.operations
+        return (operations.get(Operation.UPDATE) or operations[Operation.CREATE]).fields
+
+    async def context(self, scope: Scope, path: str) -> tuple[HandlerContext, StorageView]:
+        """Return the inputs of a handler that reads an API path."""
+        route = self._router.route(await self.mounts(scope), Request(operation=Operation.READ, path=path), scope)
+        return self._context(scope, Operation.READ, route), view_of(self.transaction(), route)
+
+    async def _handle(
+        self, scope: Scope, operation: Operation, path: str, data: Mapping[str, Any]
+    ) -> dict[str, Any] | None:
+        request = Request(operation=operation, path=path, data=dict(data), lenient=True)
+        route = self._router.route(await self.mounts(scope), request, scope)
+        response = await route.spec.handler(self._context(scope, operation, route), view_of(self.transaction(), route))
+        return None if response.data is None else dict(response.data)
+
+    def _context(self, scope: Scope, operation: Operation, route: Route) -> HandlerContext:
+        return HandlerContext(
+            operation=operation,
+            path=route.path,
+            fields=route.fields,
+            data=route.data,
+            now=self.runtime.now(),
+            random_bytes=self.runtime.random_bytes,
+            options=route.options,
+            caller=_ROOT,
+            scope=scope,
+            allows=_allow,
+            effects=route.spec.effects,
+            elsewhere=partial(self._subrequest, scope),
+            sorted_lists=True,
+            vault_api=True,
+            vault_mode=True,
+        )
+
+    async def _subrequest(
+        self, scope: Scope, operation: Operation, path: str, data: Mapping[str, Any]
+    ) -> Mapping[str, Any]:
+        return await self._handle(scope, operation, path, data) or {}
+
+    def close(self) -> None:
+        """Discard the keys."""
+        self._barrier.close()
+
+
+async def _allow(operation: Operation, path: str) -> bool:
+    return True
+
+
+class _NoLeaseCounts:
+    async def count_active(self, *_: object) -> int:
+        return 0
+
+
+_NO_LEASE_COUNTS: Any = _NoLeaseCounts()
+
+
+def parse_time(text: str | None) -> datetime:
+    """Parse one of Vault's times. An unset time is the earliest possible one."""
+    return datetime.fromisoformat(text) if text else datetime.min.replace(tzinfo=UTC)

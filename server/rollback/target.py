@@ -1,0 +1,110 @@
+"""Verifies that a Vault is the intended target, and records the rollback in it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from holdfast.core.imports.findings import stored_findings
+from holdfast.core.imports.manifest import stored_manifest
+from holdfast.core.imports.state import Phase, import_state
+from holdfast.core.mounts.scope import ROOT
+from holdfast.proto.errors import FailedPrecondition
+from holdfast.server.rollback import policies, tokens
+from holdfast.server.rollback.baseline import Baseline
+from holdfast.server.rollback.mounts import BUILT_IN_TYPES
+from holdfast.server.rollback.snapshot import Snapshot
+from holdfast.server.rollback.vault import Rejected, Vault
+
+_MARKER_PATH = policies.FOLDER + policies.MARKER
+_COMPLETE = "# complete"
+
+
+@dataclass(frozen=True)
+class Target:
+    """A verified target."""
+
+    baseline: Baseline
+    is_complete: bool
+    """Whether a rollback from this snapshot has finished, so that the target may be serving clients again."""
+
+
+async def check_access(vault: Vault) -> str:
+    """Check that the address is a Vault's, and the token an orphan root token. Return the token's accessor."""
+    try:
+        if "holdfast" in str((await vault.send("GET", "sys/seal-status")).get("version")):
+            raise FailedPrecondition(f"{vault.address} is Holdfast: use Vault's own address, not the load balancer's")
+        token = await vault.read("auth/token/lookup-self") or {}
+    except Rejected as error:
+        raise FailedPrecondition(f"cannot use the token at {vault.address}: {error}") from None
+    if "root" not in token.get("policies", ()) or not token.get("orphan"):
+        raise FailedPrecondition("the rollback needs a root token without a parent: run `vault token create -orphan`")
+    return str(token["accessor"])
+
+
+async def verify_target(snapshot: Snapshot, vault: Vault, *, is_empty: bool) -> Target:
+    """Raise FailedPrecondition unless the snapshot belongs into this Vault."""
+    accessor, txn = await check_access(vault), snapshot.transaction()
+    if (await import_state(txn)).phase is Phase.IMPORTING:
+        raise FailedPrecondition("the snapshot was taken during an import, so it is incomplete: use a later one")
+    if snapshot.is_of_secondary:  # what it lacks would count as deleted
+        raise FailedPrecondition(
+            "the snapshot is from a replication secondary, which may lack tokens or mounts: take it at the primary,"
+            " or promote a DR secondary first"
+        )
+    manifest, cluster_id = await stored_manifest(txn), (await vault.send("GET", "sys/seal-status")).get("cluster_id")
+    marker = (await vault.read(_MARKER_PATH) or {}).get("policy", "").splitlines()
+    if _cluster_line(snapshot) not in marker:
+        marker = []  # from an earlier migration
+    elif _snapshot_line(snapshot) not in marker:
+        raise FailedPrecondition(
+            "a rollback from another snapshot of this cluster has already changed this Vault: use that snapshot, or"
+            " start again with Vault's data from the cutover or with an empty Vault"
+        )
+    if is_empty:
+        if cluster_id == manifest.source_cluster_id:
+            raise FailedPrecondition("this is the Vault that the cluster was imported from: omit -empty")
+        if not marker and (content := await _find_content(vault)):
+            raise FailedPrecondition(f"-empty needs a new Vault, but {vault.address} has {content}")
+        return Target(Baseline({}, ()), _COMPLETE in marker)
+    if not manifest.source_cluster_id or cluster_id != manifest.source_cluster_id:
+        origin = (
+            f"the Vault cluster {manifest.source_cluster_id}" if manifest.source_cluster_id else "no recorded Vault"
+        )
+        raise FailedPrecondition(
+            f"the snapshot's cluster was imported from {origin}, but {vault.address} is the cluster {cluster_id}: use"
+            " the original Vault, or a new one with -empty"
+        )
+    if tokens.ACCESSORS + accessor in manifest.objects and accessor not in await tokens.valid_tokens(snapshot, ROOT):
+        raise FailedPrecondition(
+            "this token was revoked in Holdfast, so the rollback revokes it too: use a new one from"
+            " `vault token create -orphan`"
+        )
+    baseline = Baseline(manifest.objects, (finding.name for finding in await stored_findings(txn)))
+    return Target(baseline, _COMPLETE in marker)
+
+
+async def mark(snapshot: Snapshot, vault: Vault, *, is_complete: bool) -> None:
+    """Record in the target that a rollback from this snapshot has begun or is complete."""
+    lines = [_cluster_line(snapshot), _snapshot_line(snapshot), _COMPLETE if is_complete else "# begun"]
+    await vault.send("POST", _MARKER_PATH, {"policy": "\n".join(lines) + "\n"})
+
+
+def _cluster_line(snapshot: Snapshot) -> str:
+    return f"# Rollback from the Holdfast cluster {snapshot.metadata.cluster_id}"
+
+
+def _snapshot_line(snapshot: Snapshot) -> str:
+    return f"# Snapshot {snapshot.metadata.index} of {snapshot.metadata.created}"
+
+
+async def _find_content(vault: Vault) -> str:
+    for path in ("sys/mounts", "sys/auth"):
+        entries = (await vault.read(path) or {}).values()
+        if any(entry["type"].removeprefix("ns_") not in BUILT_IN_TYPES for entry in entries):
+            return "secrets engines or auth methods"
+    if set(await vault.names(policies.FOLDER)) - policies.BUILT_IN - {"default"}:
+        return "policies"
+    for path, content in (("identity/entity/id", "entities"), ("identity/group/id", "groups")):
+        if await vault.names(path):
+            return content
+    return ""

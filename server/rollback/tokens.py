@@ -1,0 +1,143 @@
+"""Revokes and renews Vault's tokens and leases as Holdfast did. Vault cannot import those that Holdfast issued."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterable
+from datetime import datetime
+from functools import partial
+
+import msgspec
+
+from holdfast.core.leases import store as leases
+from holdfast.core.leases.entries import LeaseEntry, LeaseState
+from holdfast.core.leases.holders import Holders
+from holdfast.core.leases.revocation_jobs import Job
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.tokens import store
+from holdfast.core.tokens.entries import TokenEntry
+from holdfast.core.tokens.validity import load_valid_token
+from holdfast.server.rollback.area import Area, for_each
+from holdfast.server.rollback.report import Severity
+from holdfast.server.rollback.snapshot import Snapshot, parse_time
+from holdfast.server.rollback.vault import Rejected
+
+ACCESSORS = "auth/token/accessors/"
+_LEASES = "sys/leases/lookup/"
+
+
+async def valid_tokens(snapshot: Snapshot, scope: Scope) -> dict[str, TokenEntry]:
+    """Return the tokens of a namespace that Holdfast would accept now, by accessor."""
+    prefix, mounted, tokens = store.tokens_prefix(scope), (await snapshot.mounts(scope)).auth_uuids, {}
+    async for token_hash in snapshot.walk(prefix, "id"):
+        view = snapshot.transaction().view(prefix)
+        if token := await load_valid_token(view, token_hash, snapshot.runtime.now(), mounted):
+            tokens[token.entry.accessor] = token.entry
+    return tokens
+
+
+async def carry_tokens(namespace: Area) -> None:
+    """Revoke and renew the imported tokens of a namespace, and report the others."""
+    valid, imported = await valid_tokens(namespace.run.snapshot, namespace.scope), set(namespace.imported(ACCESSORS))
+    present = imported.intersection(await namespace.list_vault(ACCESSORS)) if imported else set[str]()
+    revoked = set[str]()
+    await for_each(sorted(present), partial(_carry_token, namespace, valid, revoked))
+    if revoked and not namespace.run.report.dry_run:  # Vault also revokes the children that Holdfast had orphaned
+        present &= set(await namespace.list_vault(ACCESSORS))
+    lost = (valid.keys() - present) | (valid.keys() & revoked)
+    for (path, was_imported), count in Counter((valid[name].path, name in imported) for name in lost).items():
+        cause = "they have expired or are revoked in Vault" if was_imported else "Vault cannot import them"
+        reason = f"{cause} ({count:,}): their holders must log in again or get new tokens, and lose their cubbyholes"
+        namespace.add(Severity.NOT_CARRIED, "tokens", path, reason)
+
+
+async def _carry_token(namespace: Area, valid: dict[str, TokenEntry], revoked: set[str], accessor: str) -> None:
+    run, ours, data = namespace.run, valid.get(accessor), {"accessor": accessor}
+    must_revoke = ours is None or ours.entity_id in run.left_groups
+    was_renewed = ours is not None and ours.renewed is not None and ours.renewed >= run.imported_at
+    if ours is not None and not (must_revoke or was_renewed or ours.num_uses):
+        return
+    with namespace.carrying("token", accessor):
+        if (current := await namespace.query_vault("auth/token/lookup-accessor", data)) is None:
+            return
+        if ours is None or must_revoke or current["num_uses"] > ours.num_uses:  # Vault cannot lower the uses
+            revoked.add(accessor)
+            namespace.changed("revoke", "token", accessor)
+            try:
+                await namespace.write("auth/token/revoke-accessor", data)
+            except Rejected:
+                if await namespace.query_vault("auth/token/lookup-accessor", data):  # else it went with its parent
+                    raise
+        elif was_renewed and ours.expires and _is_behind(current, ours.renewed):
+            namespace.changed("renew", "token", accessor)
+            increment = max(1, ours.remaining_s(run.snapshot.runtime.now()))
+            try:
+                await namespace.write("auth/token/renew-accessor", {**data, "increment": increment})
+            except Rejected as error:
+                reason = f"it expires at {current['expire_time']}, because Vault does not renew it: {error}"
+                namespace.add(Severity.NOT_CARRIED, "token", accessor, reason)
+
+
+def _is_behind(current: dict[str, str], renewed: datetime | None) -> bool:
+    return renewed is not None and parse_time(current.get("last_renewal")) < renewed
+
+
+async def carry_leases(namespace: Area, mounts: Iterable[Area]) -> None:
+    """Revoke and renew the imported leases of a namespace, and report the others."""
+    snapshot, prefix = namespace.run.snapshot, leases.LEASES_PREFIX
+    jobs = [
+        msgspec.convert(await snapshot.record(f"{prefix}/job/{name}"), Job)
+        async for name in snapshot.walk(prefix, "job")
+    ]
+    lease_ids = set(namespace.imported(_LEASES))
+    for mount in mounts:
+        lease_ids |= {mount.mount_path + name async for name in snapshot.walk(prefix, f"entry/{mount.path[:-1]}")}
+    await for_each(sorted(lease_ids), partial(_carry_lease, namespace, jobs))
+
+
+async def _carry_lease(namespace: Area, jobs: list[Job], lease_id: str) -> None:
+    snapshot, data = namespace.run.snapshot, {"lease_id": lease_id}
+    now, txn = snapshot.runtime.now(), snapshot.transaction()
+    ours = await leases.load(txn.view(leases.LEASES_PREFIX), namespace.path + lease_id)
+    is_valid = ours is not None and _is_held(ours, jobs, now) and not (await Holders(txn, now).ends(ours))[0]
+    with namespace.carrying("lease", lease_id):
+        is_imported = namespace.was_imported(_LEASES + lease_id)
+        current = await namespace.query_vault(_LEASES[:-1], data) if is_imported else None
+        if current is None:
+            if ours is not None:
+                _report_unknown(namespace, lease_id, ours, is_imported=is_imported, is_valid=is_valid)
+        elif ours is None:  # Holdfast has removed the credential, so a revocation statement may fail
+            namespace.changed("revoke", "lease", lease_id)
+            await namespace.write(f"sys/leases/revoke-force/{lease_id}")
+        elif not is_valid:
+            namespace.changed("revoke", "lease", lease_id)
+            await namespace.write("sys/leases/revoke", {**data, "sync": True})
+        elif parse_time(current["expire_time"]) <= now:
+            _report_unknown(namespace, lease_id, ours, is_imported=True, is_valid=True)
+        elif ours.renewed and ours.renewed >= namespace.run.imported_at and _is_behind(current, ours.renewed):
+            namespace.changed("renew", "lease", lease_id)
+            await namespace.write("sys/leases/renew", {**data, "increment": max(1, ours.remaining_s(now))})
+
+
+def _is_held(lease: LeaseEntry, jobs: list[Job], now: datetime) -> bool:
+    def covers(job: Job) -> bool:
+        if job.tidy or (job.before is not None and lease.generation >= job.before):
+            return False
+        return job.mount == lease.mount if job.mount else f"{lease.id}/".startswith(f"{job.prefix}/".lstrip("/"))
+
+    return lease.state is LeaseState.HELD and lease.expires > now and not any(map(covers, jobs))
+
+
+def _report_unknown(namespace: Area, lease_id: str, lease: LeaseEntry, *, is_imported: bool, is_valid: bool) -> None:
+    if is_imported and not is_valid:
+        return
+    username = json.loads(lease.private).get("username")
+    credential = f"the credential of {username}" if username else "the credential"
+    if is_imported:
+        reason = f"it or its token has expired in Vault, which revokes {credential}: its holder needs a new one"
+    elif is_valid:
+        reason = f"Vault cannot renew or revoke it: remove {credential} yourself once its holder has a new one"
+    else:
+        reason = f"it has ended, but Holdfast had not revoked it yet: remove {credential} yourself"
+    namespace.add(Severity.NOT_CARRIED, "lease", lease_id, reason)

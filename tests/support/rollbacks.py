@@ -1,0 +1,88 @@
+"""Runs a rollback from a Holdfast snapshot to a real Vault: as a command, or in this process."""
+
+import asyncio
+import os
+import subprocess
+import sys
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from support.command import Ended, Holdfast
+from support.running import Running
+from support.vault_snapshots import RaftVault
+
+from holdfast.cluster.runtime import Runtime
+from holdfast.proto.errors import Unavailable
+from holdfast.server.rollback.report import Report
+from holdfast.server.rollback.runner import Rollback
+from holdfast.server.rollback.snapshot import Snapshot, root_key_from_shares
+from holdfast.server.rollback.target import verify_target
+from holdfast.server.rollback.vault import Vault
+from holdfast.server.snapshots.loaded import LoadedFile
+
+
+class InterruptedVault(Vault):
+    """Loses the response to one write, and the connection with it."""
+
+    def __init__(self, vault: RaftVault, writes: float) -> None:
+        super().__init__(vault.url, vault.token, None)
+        self._writes = writes
+
+    async def send(self, method: str, path: str, data: Mapping[str, Any] | None = None, **options: Any) -> Any:
+        response = await super().send(method, path, data, **options)
+        self._writes -= method != "GET" and "lookup" not in path and "/hmac/" not in path
+        if self._writes < 0:
+            raise Unavailable("the connection was lost")
+        return response
+
+
+@dataclass(frozen=True)
+class SavedCluster:
+    """A snapshot of a Holdfast cluster with its key shares."""
+
+    file: Path
+    shares: tuple[str, ...]
+
+    @classmethod
+    def of(cls, running: Running, file: Path) -> "SavedCluster":
+        Holdfast(running)("operator raft snapshot save", str(file))
+        return cls(file, tuple(running.shares))
+
+    def command(self, vault: RaftVault, *flags: str, stdin: str | None = None, **variables: str) -> Ended:
+        """Run `holdfast migrate rollback` in a directory of its own, which must stay empty."""
+        home = self.file.parent / "home"
+        home.mkdir(exist_ok=True)
+        environment = {"PATH": os.environ["PATH"], "HOME": str(home), "TMPDIR": str(home)}
+        environment |= {"VAULT_ADDR": vault.url, "VAULT_TOKEN": vault.token, **variables}
+        command = [str(Path(sys.executable).with_name("holdfast")), "migrate", "rollback", *flags, str(self.file)]
+        keys = "\n".join(self.shares) if stdin is None else stdin
+        done = subprocess.run(command, input=keys, capture_output=True, text=True, env=environment, cwd=home)
+        assert not list(home.iterdir())
+        return Ended(done.returncode, done.stdout, done.stderr)
+
+    def run(
+        self, vault: RaftVault, *, is_empty: bool = False, dry_run: bool = False, writes: float = float("inf")
+    ) -> Report:
+        """Run one pass in this process. Raises Unavailable after `writes` writes."""
+
+        async def run() -> Report:
+            file, client = LoadedFile.load(self.file), InterruptedVault(vault, writes)
+            snapshot = Snapshot(file, root_key_from_shares(file, self.shares), Runtime())
+            try:
+                rollback = Rollback(snapshot, client, await verify_target(snapshot, client, is_empty=is_empty))
+                return await (rollback.preview() if dry_run else rollback.apply())
+            finally:
+                await asyncio.get_running_loop().shutdown_default_executor()
+                client.close()
+
+        return asyncio.run(run())
+
+
+def cut_over(vault: RaftVault, running: Running, file: Path, code: int = 0) -> None:
+    """Import a Vault into a cluster, stop it, and activate the cluster."""
+    holdfast = Holdfast(running)
+    holdfast("migrate vault-snapshot", str(vault.save_snapshot(file)), stdin="\n".join(vault.keys[:2]), code=code)
+    vault.stop()
+    holdfast("migrate activate -yes -accept-withheld")
