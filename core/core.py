@@ -315,7 +315,7 @@ class Core:
         if before is None:
             await self._intake.apply_rate_limit(call)
         else:
-            call.approval = before.settled
+            call.approval = before.approval
         await self._intake.catch_up(call)
 
         async def decide(call: Call, txn: Transaction) -> Access:

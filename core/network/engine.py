@@ -228,7 +228,7 @@ def _put(ctx: HandlerContext, view: StorageView, stored: NetworkRules, rules: di
     if not ctx.data["force"]:
         compiled = Compiled(changed)
         for path in (f"{MOUNT}rule/{ctx.fields['name']}", MOUNT.removesuffix("/")):
-            if compiled.refusing(path, address) is not None:
+            if compiled.find_enforced_denial(path, address) is not None:
                 raise FailedPrecondition(
                     "this change would stop your own address from changing the network rules: allow your"
                     " address too, or send force=true if you have another way in"

@@ -32,7 +32,7 @@ NETWORK_DENIAL = (
     " 'Clients are cut off' in the operations manual"
 )
 
-RefusalListener = Callable[[str, str, str], None]
+DenialListener = Callable[[str, str, str], None]
 """Called when a network rule denies or would deny a request.
 
 The arguments are the rule's name, its namespace ID, and "enforced", "staged" (report-only) or "open" (suspended by
@@ -61,18 +61,18 @@ def _ignores_case(target: Target) -> bool:
 
 
 class NetworkGuard:
-    """Checks requests against the network rules. on_refused: for metrics. event: records an audit event."""
+    """Checks requests against the network rules. on_rejected: for metrics. event: records an audit event."""
 
     def __init__(
         self,
         *,
         runtime: Runtime,
-        on_refused: RefusalListener | None = None,
+        on_rejected: DenialListener | None = None,
         event: Callable[..., None] | None = None,
     ) -> None:
         self.report = Report()
         self._runtime = runtime
-        self._on_refused = on_refused
+        self._on_rejected = on_rejected
         self._event = event
         self._open: BreakGlass | None = None
 
@@ -116,7 +116,7 @@ class NetworkGuard:
             ):
                 for query, is_alias in queries:
                     full, own = spell(base + query), spell(base + place.path) if is_alias else None
-                    if (name := rules.refusing(full, address, unless_covers=own)) is not None:
+                    if (name := rules.find_enforced_denial(full, address, unless_covers=own)) is not None:
                         return self._is_exempt(target, name, scope, now, report=report)
                     if staged is None and (matched := rules.find_denying_rule(full, address, unless_covers=own)):
                         staged = matched[0], scope, matched[1]
@@ -148,8 +148,8 @@ class NetworkGuard:
             call.trail.network_rule = name
         address = address_of(call.request.remote_address)
         first = self.report.note(scope.id, name, what, address, now, staged=mode != "enforced")
-        if self._on_refused is not None:
-            self._on_refused(name, scope.id, mode)
+        if self._on_rejected is not None:
+            self._on_rejected(name, scope.id, mode)
         if first:  # later denials appear only in the report and the metrics
             log.warning("network_rule_refuses", rule=name, namespace=scope.id, mode=mode)
 

@@ -105,7 +105,9 @@ class Compiled:
         lowered = {name: msgspec.structs.replace(rule, path=rule.path.lower()) for name, rule in rules}
         return Compiled(NetworkRules(rules=lowered))
 
-    def refusing(self, path: str, address: Address | None, *, unless_covers: str | None = None) -> str | None:
+    def find_enforced_denial(
+        self, path: str, address: Address | None, *, unless_covers: str | None = None
+    ) -> str | None:
         """Return the name of the enforced rule that denies an address access to a path, or None.
 
         unless_covers: ignore a rule that matches this path too.

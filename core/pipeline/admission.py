@@ -392,7 +392,9 @@ class Admission:
         """Build the policy query for a request. path: replaces its own."""
         call, now, is_approved = target.call, self.runtime.now(), target.call.approval is not None
         place = target.namespace_path if path is None else NamespacePath(target.namespace_path.scope, path)
-        return access_request(call.request, place, token, operation, now, sudo=sudo, settled=is_approved, fields=fields)
+        return access_request(
+            call.request, place, token, operation, now, sudo=sudo, is_approved=is_approved, fields=fields
+        )
 
     async def _access_of_invalid(self, target: Target, token: AuthenticatedToken) -> AccessRequest:
         """Return the access that a caller needs to learn why its request is invalid.

@@ -103,8 +103,8 @@ class CallerDelegate:
         if call.counted_steps is None:
             call.counted_steps = {0: {quota.bucket for quota in await limiter.quotas_of(call.request, self._txn)}}
         counted: set[Hashable] = call.counted_steps.setdefault(self._object, set())
-        if (refused := await limiter.admit(request, self._txn, counted)) is not None:
-            raise refused.error
+        if (rejection := await limiter.admit(request, self._txn, counted)) is not None:
+            raise rejection.error
 
     @contextmanager
     def attempt(self) -> Iterator[Discard]:

@@ -67,7 +67,7 @@ class EffectGuard:
         for effect in effects:
             call.trail.note_effect(effect.effect.name, _audited_path(route, effect.full_path(route.mount_path)))
             resolvable = effect.operation is operation  # approvals are configured per operation
-            decision = await self._decide(routed, effect, own, settled=resolvable and call.approval is not None)
+            decision = await self._decide(routed, effect, own, is_approved=resolvable and call.approval is not None)
             is_denied = decision is not None and not (
                 decision.allowed or (resolvable and decision.reason in RESOLVABLE)
             )
@@ -95,7 +95,7 @@ class EffectGuard:
             return ""
         if audit and path != route.mount_path + route.path:
             routed.target.call.trail.note_effect(effect.effect.name, _audited_path(route, path))
-        decision = await self._decide(routed, effect, own, settled=False)
+        decision = await self._decide(routed, effect, own, is_approved=False)
         detail = "" if decision is None or decision.allowed else decision.detail or "the token's policies deny it"
         return describe_denial(effect, detail) or await self._network_denial(routed, effect, report=audit)
 
@@ -122,12 +122,12 @@ class EffectGuard:
         return [route.mount_path + name for name in names if name and name.partition("/")[0] not in reserved]
 
     async def _decide(
-        self, routed: RoutedRequest, effect: EffectRequest, own: Decision, *, settled: bool
+        self, routed: RoutedRequest, effect: EffectRequest, own: Decision, *, is_approved: bool
     ) -> Decision | None:
         """Return the policy decision for the canonical route of an operation that was requested by another route.
 
         Return None if the policy rule on the canonical route does not apply to this request.
-        own: the decision for the request's own path. settled: the request has passed MFA and obtained its approvals.
+        own: the decision for the request's own path. is_approved: the request has passed MFA and has its approvals.
         """
         in_namespace = _in_namespace(routed)
         path = effect.full_path(routed.route.mount_path)
@@ -138,7 +138,7 @@ class EffectGuard:
             self._access(in_namespace, path, effect.operation),
             fields={} if spec is None else spec.fields,
             sudo=(routed.route.path_spec if found is None else found.spec).sudo,
-            settled=settled,
+            is_approved=is_approved,
         )
         decide = partial(self.policy.decide, routed.target.txn, routed.token)
         return await decide_effect(decide, access, effect, own, routed.request.operation)
@@ -196,7 +196,7 @@ def access_request(
     now: datetime,
     *,
     sudo: bool = False,
-    settled: bool = False,
+    is_approved: bool = False,
     fields: Mapping[str, Field] | None = None,
 ) -> AccessRequest:
     """Build a policy query. The path is relative to the token's namespace; as in Vault, a list path ends in "/"."""
@@ -205,5 +205,5 @@ def access_request(
         path = path.removesuffix("/") + "/"
     wrap_s = request.wrap_ttl_s or None
     return AccessRequest(
-        path, operation, request.data, sudo, wrap_s, request.remote_address, now, settled, fields or {}
+        path, operation, request.data, sudo, wrap_s, request.remote_address, now, is_approved, fields or {}
     )

@@ -53,7 +53,7 @@ STAGED_WRITES_MIN = 8
 
 _NO_TURN = nullcontext()
 
-REFUSED_BY = "refused_by"
+LOGIN_METHOD = "refused_by"
 """The error detail that holds the auth method's type when Unauthenticated refers to a login, not to a token."""
 
 
@@ -94,7 +94,7 @@ class WritePath:
                 await self._consume_use(write)
             if isinstance(error, LoginRefused):
                 origin = {"id": call.request.id, "remote_address": call.request.remote_address}
-                log.info("login_refused", method=error.details[REFUSED_BY], reason=error.why, **origin)
+                log.info("login_refused", method=error.details[LOGIN_METHOD], reason=error.why, **origin)
             raise
         if response.refusal:
             raise rejection_error(response)
@@ -216,7 +216,7 @@ class WritePath:
         except Unauthenticated as error:
             if login is not None:
                 login.rejected = not isinstance(error, LoginRefused) or error.counts
-            error.details[REFUSED_BY] = admitted.route.mount_type
+            error.details[LOGIN_METHOD] = admitted.route.mount_type
             raise
         except HoldfastError as error:
             attribute_to_mount(error, admitted)

@@ -87,7 +87,7 @@ class AccessRequest(msgspec.Struct, frozen=True):
 
     wrap_s: the requested wrapping TTL, or None.
     address, now: the client address and the time, for conditional rules.
-    settled: the request has passed MFA and obtained its approvals.
+    is_approved: the request has passed MFA and obtained its approvals.
     fields: the declarations of the parameters, by which other spellings of a value are recognized.
     indirect: `data` was derived from a request on another route, so its spelling is not the client's.
     """
@@ -99,7 +99,7 @@ class AccessRequest(msgspec.Struct, frozen=True):
     wrap_s: int | None = None
     address: str = ""
     now: datetime | None = None
-    settled: bool = False
+    is_approved: bool = False
     fields: Mapping[str, Field] = {}
     indirect: bool = False
 
@@ -362,7 +362,7 @@ def _evaluate(granted: MergedRules, access: AccessRequest) -> tuple[Reason, Capa
             Capability.SUDO,
             'the path also requires the capability "sudo", which the rule does not grant',
         )
-    if not access.settled and (
+    if not access.is_approved and (
         detail := _check_wrapping(granted, access.wrap_s)
     ):  # an approved request was already wrapped
         return Reason.WRAPPING, None, detail
@@ -373,7 +373,7 @@ def _evaluate(granted: MergedRules, access: AccessRequest) -> tuple[Reason, Capa
     ):
         return Reason.PARAMETER, None, detail
     missing = [
-        condition.missing(access.address, access.now, needed, settled=access.settled)
+        condition.missing(access.address, access.now, needed, is_approved=access.is_approved)
         for condition in granted.conditions
     ]
     if lacks := next((wanted for wanted in UnmetCondition if wanted in missing), None):

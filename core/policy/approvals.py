@@ -76,9 +76,9 @@ class PendingRequest(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def approved(self) -> bool:
         """Whether the request has enough approvals."""
-        return self.settles(self.factors, ())
+        return self.satisfies(self.factors, ())
 
-    def settles(self, factors: Sequence[Factor], methods: Collection[str]) -> bool:
+    def satisfies(self, factors: Sequence[Factor], methods: Collection[str]) -> bool:
         """Return whether the request has the given approvals and has passed the given MFA methods."""
         return self.methods.issuperset(methods) and all(self.count_approvals(one) >= one.approvals for one in factors)
 

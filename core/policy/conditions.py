@@ -95,18 +95,20 @@ class Conditions:
     factors: tuple[Factor, ...] = ()
     waits_s: int = APPROVAL_S
 
-    def missing(self, address: str, now: datetime | None, operation: str, *, settled: bool) -> UnmetCondition | None:
+    def missing(
+        self, address: str, now: datetime | None, operation: str, *, is_approved: bool
+    ) -> UnmetCondition | None:
         """Return the first condition that a request does not meet, or None.
 
-        address: "host:port". settled: the request has passed MFA and obtained its approvals.
+        address: "host:port". is_approved: the request has passed MFA and obtained its approvals.
         """
         if self.networks and not contained(address, self.networks):
             return UnmetCondition.NETWORK
         if self.windows and not (now is not None and any(window.holds(now) for window in self.windows)):
             return UnmetCondition.TIME
-        if self.methods and not settled:
+        if self.methods and not is_approved:
             return UnmetCondition.SECOND_FACTOR
-        if not settled and self.factors_for(operation):
+        if not is_approved and self.factors_for(operation):
             return UnmetCondition.APPROVAL
         return None
 

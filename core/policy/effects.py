@@ -96,11 +96,11 @@ async def decide_effect(
         if effect.check is not Check.GRANTED:
             decision, implied = Decision(Reason.ALLOWED, deciding=rule), {**effect.parameters, **implied}
         elif effect.operation is operation:
-            decision = await decide(msgspec.structs.replace(access, settled=True))
+            decision = await decide(msgspec.structs.replace(access, is_approved=True))
     elif not (is_strict or effect.check is Check.GRANTED or _applies(effect, decision, own)):
         return None
     elif effect.operation is operation and _has_same_conditions(decision, own):
-        decision = await decide(msgspec.structs.replace(access, settled=True))
+        decision = await decide(msgspec.structs.replace(access, is_approved=True))
     if rule is not None and (detail := implied_denial(implied, rule.allowed, rule.denied, access.fields)):
         return Decision(Reason.PARAMETER, detail=detail, deciding=rule)
     return decision

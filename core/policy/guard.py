@@ -31,7 +31,7 @@ class MfaProof(msgspec.Struct, frozen=True):
 
     methods: frozenset[str]
 
-    def settles(self, factors: Sequence[Factor], methods: Collection[str]) -> bool:
+    def satisfies(self, factors: Sequence[Factor], methods: Collection[str]) -> bool:
         """Return whether this MFA proof suffices: no approvals are required and the given methods have been passed."""
         return not factors and self.methods.issuperset(methods)
 
@@ -58,16 +58,16 @@ def without_handler(admitted: Admitted) -> Admitted:
 
 
 def check_authorization(
-    settled: PendingRequest | MfaProof | None, decisions: Sequence[Decision], operation: str
+    approval: PendingRequest | MfaProof | None, decisions: Sequence[Decision], operation: str
 ) -> None:
     """Raise NeedsAuthorization if a rule requires MFA or approval that the request has not yet obtained.
 
     Raises FailedPrecondition if the rules now require more than the request has obtained.
     """
     _, methods, approvals = _requirements(decisions, operation)
-    if settled is None and (methods or approvals):
+    if approval is None and (methods or approvals):
         raise NeedsAuthorization(MfaProof(frozenset(methods)))
-    if settled is not None and not settled.settles(approvals, methods):
+    if approval is not None and not approval.satisfies(approvals, methods):
         raise FailedPrecondition(
             "the policies have changed and now require additional MFA or approval: send the request again"
         )

@@ -56,14 +56,14 @@ class _Tally:
 class LeaseReservation:
     """A request's reservation for a lease at a full path.
 
-    refused_by: the name and namespace ID of the quota that last rejected it.
+    rejected_by: the name and namespace ID of the quota that last rejected it.
     """
 
-    __slots__ = ("path", "refused_by", "tallies")
+    __slots__ = ("path", "rejected_by", "tallies")
 
     def __init__(self, path: str) -> None:
         self.path = path
-        self.refused_by: tuple[str, str] | None = None
+        self.rejected_by: tuple[str, str] | None = None
         self.tallies: list[_Tally] = []
 
 

@@ -41,7 +41,7 @@ class LeaseQuotas:
     """Enforces lease count quotas.
 
     barrier: returns the open barrier; raises Sealed.
-    on_refused: called with the name and namespace ID of the quota that rejected a lease.
+    on_rejected: called with the name and namespace ID of the quota that rejected a lease.
     """
 
     def __init__(
@@ -50,12 +50,12 @@ class LeaseQuotas:
         *,
         barrier: Callable[[], Barrier],
         runtime: Runtime,
-        on_refused: Callable[[str, str], None] | None = None,
+        on_rejected: Callable[[str, str], None] | None = None,
     ) -> None:
         self._consensus = consensus
         self._barrier = barrier
         self._runtime = runtime
-        self._on_refused = on_refused
+        self._on_rejected = on_rejected
         self._tallies = LeaseCounts()
         self._term = -1
         self._unknown = self._settled = 0
@@ -73,12 +73,12 @@ class LeaseQuotas:
                 self._check_leading()
             full = self._tallies.take(reservation, [(target, quota.max_leases) for target, _, _, quota in quotas])
             if full is None:
-                reservation.refused_by = None
+                reservation.rejected_by = None
                 return
             wait_s = self._tallies.wait_s(full, self._runtime.monotonic())
             if wait_s > 0.0:
                 name, of = next((name, of) for target, name, of, _ in quotas if target == full)
-                reservation.refused_by = name, of.id
+                reservation.rejected_by = name, of.id
                 raise Overloaded(
                     "a lease count quota is exhausted: revoke leases, wait for some to expire, or ask for a"
                     " higher quota",
@@ -93,8 +93,8 @@ class LeaseQuotas:
         """
         self._unknown += unknown
         self._tallies.ended(reservation, given=given or unknown)
-        if reservation.refused_by is not None and self._on_refused is not None:
-            self._on_refused(*reservation.refused_by)
+        if reservation.rejected_by is not None and self._on_rejected is not None:
+            self._on_rejected(*reservation.rejected_by)
 
     async def count_active(self, scope: Scope, name: str) -> int:
         """Count the leases under a quota in this node's state."""

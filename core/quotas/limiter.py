@@ -19,7 +19,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Engine
 from holdfast.core.quotas.login_roles import find_login_role
 from holdfast.core.quotas.rules import Config, Quotas, RateLimit, Rules, exempt
-from holdfast.core.quotas.token_buckets import Buckets, Limit, Refusal
+from holdfast.core.quotas.token_buckets import Buckets, Exhausted, Limit
 from holdfast.core.request import Request
 from holdfast.proto.errors import InvalidArgument, Overloaded
 from holdfast.storage.transaction import Transaction
@@ -33,7 +33,7 @@ IPV6_NETWORK_BITS = 64
 """The IPv6 prefix length that identifies a client. One customer commonly has a whole /64."""
 
 
-class Refused(NamedTuple):
+class Rejection(NamedTuple):
     """A rate limit's rejection. audit: whether to record it in the audit log."""
 
     error: Overloaded
@@ -63,17 +63,17 @@ class _Compiled(NamedTuple):
 
 
 class RateLimiter:
-    """Enforces rate limit quotas. on_refused: called with the quota's name and its namespace ID."""
+    """Enforces rate limit quotas. on_rejected: called with the quota's name and its namespace ID."""
 
     def __init__(
         self,
         *,
         runtime: Runtime,
-        on_refused: Callable[[str, str], None] | None = None,
+        on_rejected: Callable[[str, str], None] | None = None,
         buckets: Buckets | None = None,
     ) -> None:
         self._runtime = runtime
-        self._on_refused = on_refused
+        self._on_rejected = on_rejected
         self._buckets = buckets or Buckets()
 
     @property
@@ -105,7 +105,7 @@ class RateLimiter:
         counted: set[Hashable] | None = None,
         *,
         methods: Mapping[str, Engine] | None = None,
-    ) -> Refused | None:
+    ) -> Rejection | None:
         """Count a request. Return None if it is allowed, and otherwise the rejection with its retry delay.
 
         counted: for a step of another request, the buckets that have counted it already. Its own are added.
@@ -115,16 +115,16 @@ class RateLimiter:
             return None
         quotas = [quota for quota in await self.quotas_of(request, txn, methods) if quota.bucket not in (counted or ())]
         buckets = [(quota.bucket, quota.capacity) for quota in quotas]
-        if not buckets or (refusal := await self.take(buckets)) is None:
+        if not buckets or (exhausted := await self.take(buckets)) is None:
             if counted is not None:
                 counted.update(quota.bucket for quota in quotas)
             return None
         if (await import_state(txn)).phase is Phase.IMPORTING:  # imported quotas must not throttle the import itself
             return None
-        quota = quotas[refusal.place]
-        if self._on_refused is not None:
-            self._on_refused(quota.name, quota.scope.id)
-        return _refused(quota.limit, quota.config, refusal.wait_s)
+        quota = quotas[exhausted.place]
+        if self._on_rejected is not None:
+            self._on_rejected(quota.name, quota.scope.id)
+        return _rejection(quota.limit, quota.config, exhausted.wait_s)
 
     async def quotas_of(
         self, request: Request, txn: Transaction, methods: Mapping[str, Engine] | None = None
@@ -152,12 +152,12 @@ class RateLimiter:
             quotas.append(AppliedQuota((scope.id, name, client), name, scope, limit, rules.config))
         return quotas
 
-    async def take(self, buckets: Sequence[tuple[Hashable, Limit]]) -> Refusal | None:
+    async def take(self, buckets: Sequence[tuple[Hashable, Limit]]) -> Exhausted | None:
         """Take a token from all of these buckets or from none. A worker process uses those of the main process."""
         return self._buckets.take(buckets, self._runtime.monotonic())
 
 
-def _refused(limit: RateLimit, config: Config, wait_s: float) -> Refused:
+def _rejection(limit: RateLimit, config: Config, wait_s: float) -> Rejection:
     wait_ms = math.ceil(wait_s * 1000)
     details = {}
     if config.headers:
@@ -167,7 +167,7 @@ def _refused(limit: RateLimit, config: Config, wait_s: float) -> Refused:
         retry_after_ms=wait_ms,
         details=details,
     )
-    return Refused(error, config.audit)
+    return Rejection(error, config.audit)
 
 
 def _compiled(record: bytes | None) -> _Compiled:

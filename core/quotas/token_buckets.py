@@ -55,7 +55,7 @@ class _Bucket:
         return now - self.used_at >= full_s and now >= self.blocked_until
 
 
-class Refusal(NamedTuple):
+class Exhausted(NamedTuple):
     """A rejection: the index of the bucket that rejected the request, and the seconds until it has a token."""
 
     place: int
@@ -70,7 +70,7 @@ class Buckets:
         self._kept: OrderedDict[Hashable, _Bucket] = OrderedDict()  # least recently used first
         self._shared: dict[Hashable, _Bucket] = {}
 
-    def take(self, limits: Sequence[tuple[Hashable, Limit]], now: float) -> Refusal | None:
+    def take(self, limits: Sequence[tuple[Hashable, Limit]], now: float) -> Exhausted | None:
         """Take a token from all given buckets or from none. On rejection, return the bucket with the longest wait.
 
         now: monotonic seconds.
@@ -84,7 +84,7 @@ class Buckets:
             if refusing.limit.block_s and now >= refusing.blocked_until:
                 refusing.blocked_until = now + refusing.limit.block_s
                 longest = max(longest, refusing.limit.block_s)
-            return Refusal(place, longest)
+            return Exhausted(place, longest)
         for bucket in buckets:
             bucket.tokens -= 1.0
         return None

@@ -73,7 +73,7 @@ class Access:
     view_prefix: the engine's storage prefix.
     decided_by: the revision of each record that the decision read, by physical key.
     expires_at: the effective expiration of the token.
-    settled: the MFA proof that the request obtained, if any.
+    approval: the MFA proof that the request obtained, if any.
     context: returns the watch request's context, for checks against the current state.
     """
 
@@ -83,10 +83,10 @@ class Access:
     decided_by: Mapping[bytes, int] = field(repr=False)
     expires_at: datetime
     context: Callable[[], HandlerContext] = field(repr=False)
-    settled: Any = None
+    approval: Any = None
 
 
-def access_of(admitted: Admitted, txn: Transaction, settled: Any, context: Callable[[], HandlerContext]) -> Access:
+def access_of(admitted: Admitted, txn: Transaction, approval: Any, context: Callable[[], HandlerContext]) -> Access:
     """Return the authorization of an admitted watch request. txn: the transaction that admitted it."""
     route = admitted.route
     return Access(
@@ -96,5 +96,5 @@ def access_of(admitted: Admitted, txn: Transaction, settled: Any, context: Calla
         decided_by=txn.revisions,
         expires_at=admitted.token.expires_at,
         context=context,
-        settled=settled,
+        approval=approval,
     )

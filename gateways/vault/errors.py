@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from holdfast.core.mounts.table import NO_ROUTE
-from holdfast.core.pipeline.write_path import REFUSED_BY
+from holdfast.core.pipeline.write_path import LOGIN_METHOD
 from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.gateways.vault.internal_errors import failure_status
 from holdfast.gateways.vault.requests import WRITING
@@ -162,8 +162,8 @@ def error_response(error: HoldfastError, path: str = "", method: str = "GET") ->
 def _find_vault_phrase(error: HoldfastError, path: str, *, writes: bool) -> tuple[str, int | None]:
     """Return Vault's phrase for an error, or "", and its status if that differs from the class's."""
     if isinstance(error, Unauthenticated):
-        if REFUSED_BY in error.details:
-            return _LOGINS.get(error.details[REFUSED_BY], ("", None))
+        if LOGIN_METHOD in error.details:
+            return _LOGINS.get(error.details[LOGIN_METHOD], ("", None))
         if path == "sys/wrapping/unwrap":  # the wrapping token was sent as the request's token
             return _NOT_WRAPPED, 400
         return "invalid token", None  # this phrase makes `vault agent` log in again

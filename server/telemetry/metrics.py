@@ -117,7 +117,7 @@ class Metrics:
         self._registry.register(self.calls)
         self._count_requests()
         self._measure_consensus()
-        self._count_refusals()
+        self._count_rejections()
         self._measure_snapshots()
         self._measure_leader_work()
 
@@ -160,20 +160,20 @@ class Metrics:
             "Free space above the reserve on this node's fullest disk; below 0, writes are rejected.",
         ).set_function
 
-    def _count_refusals(self) -> None:
-        self.rate_limit_refused = self._counter(
+    def _count_rejections(self) -> None:
+        self.rate_limit_rejected = self._counter(
             "rate_limit_refusals",
             "Requests that a rate limit quota rejected, by quota name and namespace id.",
             "quota",
             "namespace",
         )
-        self.lease_quota_refused = self._counter(
+        self.lease_quota_rejected = self._counter(
             "lease_quota_refusals",
             "Leases that a lease count quota rejected, by quota name and namespace id.",
             "quota",
             "namespace",
         )
-        self.network_rule_refused = self._counter(
+        self.network_rule_rejected = self._counter(
             "network_rule_refusals",
             "Requests that a network rule rejected (enforced) or would have rejected (staged, or open for"
             " break-glass), by rule name and namespace id.",

@@ -15,7 +15,7 @@ from holdfast.common.json_codec import is_expensive_value
 from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.pipeline import response_codec
 from holdfast.core.quotas.limiter import RateLimiter
-from holdfast.core.quotas.token_buckets import Limit, Refusal
+from holdfast.core.quotas.token_buckets import Exhausted, Limit
 from holdfast.core.request import Request, Response
 from holdfast.proto.errors import HoldfastError, NoLeader, Sealed
 from holdfast.server.forwarding import encode_request, unpack_outcome
@@ -209,11 +209,11 @@ class MainProxy:
 class RateLimiterProxy(RateLimiter):
     """Selects the quotas in the worker, and takes tokens from the buckets of the main process."""
 
-    def __init__(self, link: Link, *, runtime: Runtime, on_refused: Callable[[str, str], None]) -> None:
-        super().__init__(runtime=runtime, on_refused=on_refused)
+    def __init__(self, link: Link, *, runtime: Runtime, on_rejected: Callable[[str, str], None]) -> None:
+        super().__init__(runtime=runtime, on_rejected=on_rejected)
         self._link = link
 
-    async def take(self, buckets: Sequence[tuple[Hashable, Limit]]) -> Refusal | None:
+    async def take(self, buckets: Sequence[tuple[Hashable, Limit]]) -> Exhausted | None:
         """Take a token from all of these buckets or from none."""
-        refusal = await self._link.call("take_tokens", buckets)
-        return None if refusal is None else Refusal(*refusal)
+        exhausted = await self._link.call("take_tokens", buckets)
+        return None if exhausted is None else Exhausted(*exhausted)

@@ -19,7 +19,7 @@ from holdfast.core.core import Core
 from holdfast.core.pipeline import idempotency, response_codec
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.quotas.limiter import RateLimiter
-from holdfast.core.quotas.token_buckets import Limit, Refusal
+from holdfast.core.quotas.token_buckets import Exhausted, Limit
 from holdfast.core.request import Request, Response
 from holdfast.gateways.common.shedding import RETRY_AFTER_MS, WAITING_MAX, Lane
 from holdfast.proto.errors import Overloaded, Unavailable
@@ -172,7 +172,7 @@ class WorkerService:
         )
         return await response_codec.encode_async(await serve(request) or Response())
 
-    async def _take_tokens(self, buckets: Sequence[Any]) -> Refusal | None:
+    async def _take_tokens(self, buckets: Sequence[Any]) -> Exhausted | None:
         return await self._parts.rate_limiter.take([(tuple(key), Limit(*limit)) for key, limit in buckets])
 
     async def _start_chain(self, device: str, chain: str) -> None:

@@ -81,7 +81,7 @@ class WorkerCore:
             audit=self._audit,
             plugins=Plugins(engines=engines, methods=worker_methods()),
             guards=Guards(
-                rate_limiter=RateLimiterProxy(link, runtime=runtime, on_refused=metrics.rate_limit_refused),
+                rate_limiter=RateLimiterProxy(link, runtime=runtime, on_rejected=metrics.rate_limit_rejected),
                 lease_quotas=LeaseQuotas(self._consensus, barrier=main.barrier, runtime=runtime),
                 network=network,
                 waited_s=self.suspension.waited_s,

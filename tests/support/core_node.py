@@ -98,7 +98,7 @@ class CoreNode:
             self.consensus,
             barrier=self.open_barrier,
             runtime=Runtime(monotonic=lease_clock),
-            on_refused=lambda *quota: self.lease_refusals.append(quota),
+            on_rejected=lambda *quota: self.lease_refusals.append(quota),
         )
         served: Mapping[str, Engine] = {engine.type: engine for engine in (KvEngine(), *engines)}
         self.client_recorder = ClientRecorder(self.consensus, self.open_barrier, self.runtime)

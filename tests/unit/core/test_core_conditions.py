@@ -59,8 +59,8 @@ def test_conditions_of_all_rules_on_a_path_hold_together() -> None:
     assert decided(text) is Reason.ALLOWED
     assert decided(text, "10.2.0.1:9") is Reason.NETWORK
     assert decided(rule('mfa_methods = ["phone"]')) is Reason.SECOND_FACTOR
-    assert decided(rule('mfa_methods = ["phone"]'), settled=True) is Reason.ALLOWED
-    assert decided(rule('mfa_methods = ["phone"] bound_cidrs = ["192.0.2.1"]'), settled=True) is Reason.NETWORK
+    assert decided(rule('mfa_methods = ["phone"]'), is_approved=True) is Reason.ALLOWED
+    assert decided(rule('mfa_methods = ["phone"] bound_cidrs = ["192.0.2.1"]'), is_approved=True) is Reason.NETWORK
 
 
 OPS = 'identity { group_names = ["ops"] approvals = 1 }'

@@ -30,7 +30,7 @@ class Ruled(CoreNode):
         self.device = Recording()
         self.guard = NetworkGuard(
             runtime=Runtime(wall_clock=lambda: self.time),
-            on_refused=lambda *what: self.refused.append(what),
+            on_rejected=lambda *what: self.refused.append(what),
             event=lambda name, **_data: self.events.append(name),
         )
         super().__init__(network=self.guard, audit=AuditBroker([self.device]))

@@ -27,7 +27,7 @@ class Limited(CoreNode):
         self.now = 1000.0
         self.refused: list[tuple[str, str]] = []
         limiter = RateLimiter(
-            runtime=Runtime(monotonic=lambda: self.now), on_refused=lambda *name: self.refused.append(name)
+            runtime=Runtime(monotonic=lambda: self.now), on_rejected=lambda *name: self.refused.append(name)
         )
         super().__init__(consensus, rate_limiter=limiter, **more)
 

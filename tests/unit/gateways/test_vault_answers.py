@@ -7,7 +7,7 @@ import pytest
 from holdfast.common import json_codec
 from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.pipeline.failures import FAILED_IN
-from holdfast.core.pipeline.write_path import REFUSED_BY
+from holdfast.core.pipeline.write_path import LOGIN_METHOD
 from holdfast.core.request import Operation, RawBody, Response
 from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.gateways.vault.differences import explain_unsupported
@@ -142,12 +142,12 @@ def test_refusals_have_vaults_statuses(error, status) -> None:
         (AlreadyExists("x"), "sys/auth/userpass", 400, "path is already in use at userpass/"),
         (Conflict("x"), "secret/data/a", 400, "check-and-set parameter did not match the current version"),
         (
-            Unauthenticated("x", details={REFUSED_BY: "userpass"}),
+            Unauthenticated("x", details={LOGIN_METHOD: "userpass"}),
             "auth/u/login/amy",
             400,
             "invalid username or password",
         ),
-        (Unauthenticated("x", details={REFUSED_BY: "approle"}), "auth/a/login", 400, "invalid role or secret ID"),
+        (Unauthenticated("x", details={LOGIN_METHOD: "approle"}), "auth/a/login", 400, "invalid role or secret ID"),
         (Unauthenticated("x"), "auth/u/login/amy", 403, "permission denied: invalid token"),
         (Unauthenticated("x"), "sys/wrapping/unwrap", 400, "wrapping token is not valid or does not exist"),
         (NotFound("x"), "auth/token/lookup", 403, "permission denied: bad token"),
