@@ -13,6 +13,7 @@ from typing import Any, TypedDict
 import msgspec
 
 from holdfast.audit_devices.common.destinations import STDOUT, Destinations
+from holdfast.audit_devices.common.discarding import DiscardingDevice
 from holdfast.audit_devices.file import FileDevice
 from holdfast.audit_devices.http import HttpDevice
 from holdfast.audit_devices.socket import SocketDevice
@@ -37,6 +38,10 @@ _ADDRESS_PATTERN = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9_.*-]+):([1-9][0-9
 _DEVICE_PATH = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}/?")
 
 
+class DiscardingAuditSettings(AuditSettings, frozen=True, kw_only=True):
+    """The settings of a rehearsal's node, which opens no device. node.yaml cannot select them."""
+
+
 class DeviceSettings(TypedDict):
     """The arguments of `AuditDevices` that come from node.yaml, which the main process and the workers must share."""
 
@@ -56,9 +61,14 @@ def device_settings(
     allowed = settings.allowed_destinations
     if allowed is not None:
         allowed = tuple(entry.replace("{node_id}", node_id) for entry in allowed)
+    types = _device_types(Destinations(protected, allowed))
+    declared = {_path(entry): _declare(entry, protected) for entry in settings.devices}
+    if isinstance(settings, DiscardingAuditSettings):
+        types = {name: DiscardingDevice(kind) for name, kind in types.items()}
+        declared = {path: entry._replace(kind=DiscardingDevice(entry.kind)) for path, entry in declared.items()}
     return DeviceSettings(
-        types=_device_types(Destinations(protected, allowed)),
-        declared={_path(entry): _declare(entry, protected) for entry in settings.devices},
+        types=types,
+        declared=declared,
         allow_api_creation=settings.allow_api_creation,
         drill_device=_drill_device(Path(data_dir)) if data_dir else None,
     )

@@ -12,7 +12,7 @@ import re
 import sys
 from collections.abc import Callable, Hashable, Iterable, Mapping
 from pathlib import Path
-from typing import Any, get_args
+from typing import Any, NamedTuple, get_args
 
 import msgspec
 import yaml
@@ -61,6 +61,7 @@ from holdfast.server.config import (
 )
 from holdfast.server.risks import node_risks
 from holdfast.server.snapshots import snapshot_config
+from holdfast.server.vault_config.reader import Note, Severity
 
 CONFIG_BYTES_MAX = 1024 * 1024
 """The maximum size of node.yaml in bytes."""
@@ -98,6 +99,28 @@ def convert(path: Path, *, data_dir: str = "") -> tuple[dict[str, Any], list[str
     translation = vault_config.translate(path, files, os.environ, converting=True, data_dir=data_dir)
     config = _validate_translation(translation, path, _folder_of(files))
     return translation.document, [*map(str, translation.notes), *_risk_warnings(config, path)]
+
+
+class Review(NamedTuple):
+    """What `convert` would do with Vault's configuration. document: empty if its settings are invalid."""
+
+    document: dict[str, Any]
+    notes: list[Note]
+
+
+def review(path: Path) -> Review:
+    """Like `convert`, but return errors as notes. Raises ConfigError only if the files cannot be read."""
+    files = _read_files(path)
+    document, notes = vault_config.translate(path, files, os.environ, converting=True)
+    if not document:
+        return Review({}, notes)
+    try:
+        config = _validate(copy.deepcopy(document), path, _folder_of(files))
+    except ConfigError as error:
+        problems = (line.removeprefix(f"{path}: ").partition(": ") for line in str(error).splitlines())
+        return Review({}, [*notes, *(Note(path, 0, field, text, Severity.ERROR) for field, _, text in problems)])
+    risks = (Note(path, 0, risk.field, str(risk), Severity.WARNING) for risk in node_risks(config))
+    return Review(document, [*notes, *risks])
 
 
 def load_vault_seal(path: Path, seal_type: str) -> tuple[dict[str, str], provider_credentials.Credentials]:

@@ -83,6 +83,7 @@ class DevOptions:
     root_token_id: the root token to use instead of a random token.
     store_token: whether the root token is written to TOKEN_FILES.
     kv_v1: whether secret/ is a version 1 key/value engine.
+    for_import: whether secret/ stays unused, so that the cluster counts as empty.
     tls_only: whether plain HTTP is rejected.
     cert_dir: a folder that receives copies of the CA, certificate and key, under Vault's file names.
     extra_hosts: additional host names and IP addresses for the certificate.
@@ -95,6 +96,7 @@ class DevOptions:
     store_token: bool = False
     kv_v1: bool = False
     vault_mode: bool = False
+    for_import: bool = False
     tls_only: bool = False
     cert_dir: Path | None = None
     extra_hosts: Sequence[str] = ()
@@ -103,13 +105,13 @@ class DevOptions:
 async def run_dev(options: DevOptions, *, echo: Callable[[str], None]) -> int:
     """Run the development node until Ctrl-C, and return the exit code. echo: prints a message to the user."""
     with _temporary_folder() as folder:
-        config = _config(folder, options)
+        config = node_config(folder, options)
         configure(config.log, node_id=config.node_id)
         ca_file = config.api.tls.ca_file if options.cert_dir is None else _copy_tls(config.api.tls, options.cert_dir)
         credentials: dict[str, str] = {}
 
         async def prepare(handle: Handle) -> None:
-            credentials["share"], credentials["root_token"] = await _set_up(handle, options)
+            credentials["share"], credentials["root_token"] = await set_up(handle, options)
             if options.store_token:
                 _store_token(credentials["root_token"], echo)
 
@@ -135,7 +137,8 @@ def _temporary_folder() -> Iterator[Path]:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def _config(folder: Path, options: DevOptions) -> NodeConfig:
+def node_config(folder: Path, options: DevOptions) -> NodeConfig:
+    """Create the certificates of a one-node cluster in a folder, and return its configuration."""
     bind = Address(LOOPBACK, options.port or 0)
     if text := options.listen_address:
         try:
@@ -216,7 +219,7 @@ def _store_token(token: str, echo: Callable[[str], None]) -> None:
         echo(f"  The root token was not stored: {error}")
 
 
-async def _set_up(handle: Handle, options: DevOptions) -> tuple[str, str]:
+async def set_up(handle: Handle, options: DevOptions) -> tuple[str, str]:
     """Initialize, unseal and configure the node. Return its key share and its root token."""
 
     async def send(path: str, token: str = "", operation: Operation = Operation.UPDATE, **data: Any) -> dict[str, Any]:
@@ -237,7 +240,9 @@ async def _set_up(handle: Handle, options: DevOptions) -> tuple[str, str]:
     if options.kv_v1:
         await send("sys/mounts/secret", token, Operation.DELETE)
         await send("sys/mounts/secret", token, type="kv", options={"version": "1"})
-    else:  # a tuned mount is not replaced by enabling an engine there, as on Vault's development server
+    elif (
+        not options.for_import
+    ):  # a tuned mount is not replaced by enabling an engine there, as on Vault's development server
         await send("sys/mounts/secret/tune", token)
     if options.root_token_id:
         try:

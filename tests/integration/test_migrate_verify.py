@@ -97,6 +97,17 @@ def test_a_mount_that_the_import_left_out_is_listed_separately(migration: Migrat
     assert migration.holdfast.run("migrate verify -format=json").json["reported"] == left_out
 
 
+def test_verification_fails_only_on_differences_that_are_not_accepted(migration: Migration, tmp_path: Path) -> None:
+    accepted = tmp_path / "accepted.txt"
+    accepted.touch()
+    line = f"migrate verify -format=json -accepted={accepted}"
+    new = {item["subject"]: item["id"] for item in migration.holdfast.run(line).json["not_accepted"]}
+    assert new.keys() >= {"mount consul/", "secret v2/faulty"}
+    for omitted, code in (("mount consul/", 2), ("secret v2/faulty", 2), ("", 0)):
+        accepted.write_text("\n".join(f"{id_} {subject}" for subject, id_ in new.items() if subject != omitted))
+        assert migration.holdfast.run(line).code == code
+
+
 def test_lost_altered_and_extra_objects_in_the_cluster_are_named(migration: Migration) -> None:
     cluster, tokens, before = migration.cluster, migration.tokens, migration.verify()
     cluster.write("transit/keys/lost/config", deletion_allowed=True)

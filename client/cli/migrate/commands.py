@@ -12,6 +12,7 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
 from holdfast.client.cli.errors import EXIT_REMOTE
 from holdfast.client.cli.migrate.cutover import activate, verify
+from holdfast.client.cli.migrate.rehearse import rehearse
 from holdfast.client.cli.migrate.replay import replay
 from holdfast.client.cli.migrate.rollback import deactivate, rollback
 from holdfast.client.cli.migrate.snapshot import vault_snapshot
@@ -37,12 +38,14 @@ def migrate() -> None:
 
     \b
     Examples:
+      holdfast migrate rehearse vault.snap audit.log
       holdfast migrate vault -dry-run
       holdfast migrate aws -region=eu-central-1 -to=secret/aws
       holdfast migrate azure -source=https://myapp.vault.azure.net
     """
 
 
+migrate.add_command(rehearse)
 migrate.add_command(vault_snapshot)
 migrate.add_command(verify)
 migrate.add_command(replay)

@@ -13,6 +13,7 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app, yes_option
 from holdfast.client.cli.errors import EXIT_REMOTE
 from holdfast.client.cli.migrate import snapshot
+from holdfast.client.cli.migrate.acceptance import Acceptance, accepted_option
 from holdfast.client.cli.output import plain, table
 from holdfast.client.local_errors import LocalError
 
@@ -49,6 +50,7 @@ _NOT_COMPARED_WITH_SNAPSHOT = (
     help="The imported snapshot. With it, verification is much faster and detects every change in Vault.",
 )
 @snapshot.key_options
+@accepted_option
 @click.option(
     "--concurrency",
     type=click.IntRange(1, 64),
@@ -59,21 +61,28 @@ _NOT_COMPARED_WITH_SNAPSHOT = (
 )
 @pass_app
 def verify(
-    app: App, source: str, file: Path | None, key_files: Sequence[Path], seal_config: Path | None, concurrency: int
+    app: App,
+    source: str,
+    file: Path | None,
+    key_files: Sequence[Path],
+    seal_config: Path | None,
+    accepted: Path | None,
+    concurrency: int,
 ) -> int:
     """Compare an imported cluster with the running Vault.
 
     Compares secrets by digest, policies, entities, groups, tokens and their capabilities, leases, secret IDs, keys
     and certificates, in every namespace. If they changed in Vault after the snapshot, that is a difference. The output
     lists what is not compared, such as passwords and cubbyholes. Neither side is modified, and no secret is printed.
-    What the import reported as left out or withheld is listed separately, and is not a difference.
+    What the import reported as left out or withheld is listed separately. It is a difference only if -accepted is
+    given and does not list it.
 
     With -snapshot, which needs Vault's unseal keys, the cluster is compared with the snapshot in bulk. A second
     snapshot shows whether Vault has changed since, and only a sample of the secrets and tokens is read from Vault.
 
     The VAULT_* variables describe Vault, and the HOLDFAST_* variables describe the cluster. Both need a root token.
 
-    Exit codes: 0 no difference; 1 local error; 2 something differs or could not be compared.
+    Exit codes: 0 no difference, or all are accepted; 1 local error; 2 something differs or could not be compared.
 
     \b
     Examples:
@@ -81,12 +90,13 @@ def verify(
       holdfast migrate verify -snapshot=final.snap -format=json
     """
     from holdfast.client.cli.migrate.output import ProgressLine
+    from holdfast.client.migration.verification.stores import ClusterStore
 
     if file is not None:
         snapshot.check_prerequisites(key_files, seal_config)
     elif key_files or seal_config:
         raise LocalError("-unseal-key-file and -seal-config require -snapshot.")
-    line = ProgressLine()
+    line, acceptance = ProgressLine(), Acceptance(accepted)
     with ExitStack() as stack:
         stack.callback(line.end)
         vault = stack.enter_context(connect_to_vault(app, source, line))
@@ -96,9 +106,12 @@ def verify(
             stream = stack.enter_context(snapshot.open_file(file))
             barrier = stack.enter_context(snapshot.unlock(app, stream, key_files, seal_config, line))
         result = run_verification(client, vault, barrier, concurrency, line)
+        findings = [] if accepted is None else acceptance.select_findings(ClusterStore(client).read_findings())
+    differences = acceptance.select_differences(result.differences)
     facts, text = describe_result(result, with_snapshot=file is not None)
-    app.show(facts, lambda: text)
-    return EXIT_REMOTE if result.differences else 0
+    fields, paragraphs = acceptance.describe()
+    app.show(facts | fields, lambda: "\n\n".join((text, *paragraphs)))
+    return EXIT_REMOTE if findings or differences else 0
 
 
 @contextmanager

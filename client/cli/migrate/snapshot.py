@@ -6,12 +6,14 @@ import importlib.util
 import resource
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack
+from dataclasses import replace
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.migrate.acceptance import Acceptance, accepted_option
 from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import HoldfastError
 
@@ -49,7 +51,10 @@ def key_options(command: Callable[..., Any]) -> Callable[..., Any]:
 @click.command("vault-snapshot", cls=Command, context_settings=SETTINGS)
 @click.argument("file", type=click.Path(path_type=Path))
 @key_options
-@click.option("--dry-run", is_flag=True, help="Check the snapshot and show the report, without contacting a cluster.")
+@accepted_option
+@click.option(
+    "--dry-run", is_flag=True, help="Only check that the snapshot can be read. `migrate rehearse` predicts the import."
+)
 @click.option("--verify", is_flag=True, help="Then do what `migrate verify -snapshot` does, with Vault at VAULT_ADDR.")
 @click.option(
     "--concurrency",
@@ -65,6 +70,7 @@ def vault_snapshot(
     file: Path,
     key_files: Sequence[Path],
     seal_config: Path | None,
+    accepted: Path | None,
     concurrency: int,
     *,
     dry_run: bool,
@@ -84,7 +90,7 @@ def vault_snapshot(
 
     \b
     Exit codes:
-      0  everything was imported
+      0  everything was imported, apart from what -accepted lists
       1  the file, the keys or a flag is invalid; nothing was changed
       2  the cluster rejected the import or became unavailable
       3  the import finished without some objects (see the report)
@@ -93,8 +99,8 @@ def vault_snapshot(
 
     \b
     Examples:
-      holdfast migrate vault-snapshot -dry-run vault.snap
-      holdfast migrate vault-snapshot -verify vault.snap
+      holdfast migrate vault-snapshot vault.snap
+      holdfast migrate vault-snapshot -verify -accepted=accepted.txt vault.snap
       holdfast migrate vault-snapshot -seal-config=/etc/vault.d/vault.hcl vault.snap
     """
     if dry_run and verify:
@@ -104,7 +110,7 @@ def vault_snapshot(
     from holdfast.client.cli.migrate.output import ProgressLine
     from holdfast.client.migration.snapshot import importer
 
-    line = ProgressLine()
+    line, acceptance = ProgressLine(), Acceptance(accepted)
     with ExitStack() as stack:
         stack.callback(line.end)
         stream = stack.enter_context(open_file(file))
@@ -123,7 +129,7 @@ def vault_snapshot(
                 app.caution("the import is incomplete, and the cluster serves no requests. Run the same command again.")
                 raise
         facts, texts = snapshot_output.as_json(report), [snapshot_output.as_text(report)]
-        code = snapshot_output.exit_code(report)
+        code = snapshot_output.exit_code(replace(report, findings=acceptance.select_findings(report.findings)))
         if client is not None and vault is not None:
             try:
                 result = cutover.run_verification(client, vault, barrier, 2 * concurrency, line)
@@ -136,8 +142,9 @@ def vault_snapshot(
             else:
                 facts["verification"], text = cutover.describe_result(result, with_snapshot=True)
                 texts.append(text)
-                code = EXIT_NOT_VERIFIED if result.differences else code
-    app.show(facts, lambda: "\n\n".join(texts))
+                code = EXIT_NOT_VERIFIED if acceptance.select_differences(result.differences) else code
+    fields, paragraphs = acceptance.describe()
+    app.show(facts | fields, lambda: "\n\n".join((*texts, *paragraphs)))
     return code
 
 
@@ -152,9 +159,17 @@ def check_prerequisites(key_files: Sequence[Path], seal_config: Path | None) -> 
 
 
 def unlock(
-    app: App, stream: IO[bytes], key_files: Sequence[Path], seal_config: Path | None, line: ProgressLine
+    app: App,
+    stream: IO[bytes],
+    key_files: Sequence[Path],
+    seal_config: Path | None,
+    line: ProgressLine,
+    vault_config: Path | None = None,
 ) -> AbstractContextManager[Barrier]:
-    """Read a snapshot, and obtain its keys as the key options specify. Call `check_prerequisites` first."""
+    """Read a snapshot, and obtain its keys as the key options specify. Call `check_prerequisites` first.
+
+    vault_config: replaces a missing `seal_config` if the snapshot needs one.
+    """
     from holdfast.client.cli.migrate.snapshot_keys import choose_seal
     from holdfast.client.migration.snapshot import importer
 
@@ -163,7 +178,8 @@ def unlock(
 
     def get_seal(config: SealConfig) -> Seal:
         line.end()
-        return choose_seal(app, config, key_files, seal_config)
+        fallback = None if config.type == "shamir" else vault_config
+        return choose_seal(app, config, key_files, seal_config or fallback)
 
     return importer.open_snapshot(stream, get_seal, line.print_message)
 

@@ -63,6 +63,9 @@ def _format_section(title: str, findings: Sequence[Finding]) -> str:
 
 def _conclude(report: Report) -> str:
     if report.dry_run:
-        return "Dry run: nothing was changed. A real import also reports the objects that the cluster rejects."
+        return (
+            "Dry run: nothing was changed. This report is incomplete, because only a node can tell which objects it"
+            " rejects. Run `holdfast migrate rehearse` with this snapshot for all findings of the import."
+        )
     result = "The import finished without the objects listed above." if exit_code(report) else "The import is complete."
     return f"{result} The cluster changes nothing in external systems until you activate it."

@@ -1,0 +1,133 @@
+"""`holdfast migrate rehearse`: tries a migration on a throwaway node, and ends with a verdict."""
+
+from __future__ import annotations
+
+import os
+import signal
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import NoReturn
+
+import click
+
+from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.migrate.acceptance import accepted_option
+from holdfast.client.cli.migrate.snapshot import check_prerequisites, key_options, open_file, unlock
+from holdfast.client.cli.server import find_holdfastd
+from holdfast.client.local_errors import LocalError
+from holdfast.client.migration.accepted import read_accepted
+
+EXIT_NOT_READY = 3
+
+
+class _Terminated(BaseException):
+    """The process received a signal that ends it."""
+
+
+@click.command(cls=Command, context_settings=SETTINGS)
+@click.argument("snapshot", type=click.Path(path_type=Path))
+@click.argument("audit_logs", nargs=-1, type=click.Path(path_type=Path), metavar="[AUDIT_LOG]...")
+@click.option(
+    "--config",
+    type=click.Path(path_type=Path),
+    metavar="FILE",
+    help="Vault's configuration file or folder. It is checked, and its TTLs and its auto-unseal seal are used.",
+)
+@key_options
+@accepted_option
+@click.option(
+    "--report",
+    "folder",
+    type=click.Path(file_okay=False, path_type=Path),
+    metavar="FOLDER",
+    help="Write report.html, report.json, report.txt and differences.txt to this folder, replacing earlier ones.",
+)
+@pass_app
+def rehearse(
+    app: App,
+    snapshot: Path,
+    audit_logs: Sequence[Path],
+    config: Path | None,
+    key_files: Sequence[Path],
+    seal_config: Path | None,
+    accepted: Path | None,
+    folder: Path | None,
+) -> int:
+    """Try a migration from Vault on a throwaway local node.
+
+    SNAPSHOT is the output of `vault operator raft snapshot save`. The command asks for the keys once, imports the
+    snapshot and verifies the result. It replays each AUDIT_LOG, and evaluates every policy template for every entity
+    and the next renewal of every token. The report contains no secret values.
+
+    It needs the server package, but neither a cluster nor Vault. It contacts nothing but Vault's auto-unseal key,
+    opens no audit device, and removes the node when it ends.
+
+    \b
+    Exit codes:
+      0  ready: there is no difference, or all are accepted
+      1  a file, the keys or a flag is invalid, or the node cannot start
+      2  the node failed
+      3  not ready (see the report)
+
+    \b
+    Examples:
+      holdfast migrate rehearse vault.snap
+      holdfast migrate rehearse -config=vault.hcl -report=rehearsal vault.snap audit.log audit.log.1.gz
+      holdfast migrate rehearse -accepted=accepted.txt -format=json vault.snap audit.log
+    """
+    holdfastd = find_holdfastd()
+    check_prerequisites(key_files, seal_config)
+    from holdfast.client.cli.migrate import rehearsal_output
+    from holdfast.client.cli.migrate.output import ProgressLine
+    from holdfast.client.migration.rehearsal import run
+    from holdfast.client.migration.rehearsal.node import throwaway_node
+    from holdfast.client.migration.replay.files import check_files
+
+    # Everything that can fail is tried before several people enter their keys.
+    accepted_ids = read_accepted(accepted)
+    check_files(audit_logs)
+    if folder is not None:
+        if accepted is not None and accepted.resolve() == (folder / rehearsal_output.DIFFERENCES_FILE).resolve():
+            raise LocalError(f"the report would replace {accepted}: copy that file, and pass the copy as -accepted.")
+        _create_folder(folder)
+    line = ProgressLine()
+    try:
+        with _raising_on_termination(), ExitStack() as stack:
+            stack.callback(line.end)
+            stream = stack.enter_context(open_file(snapshot))
+            node = stack.enter_context(throwaway_node(holdfastd, config))
+            barrier = stack.enter_context(unlock(app, stream, key_files, seal_config, line, vault_config=config))
+            report = run.rehearse(barrier, node, audit_logs, accepted_ids, line.print_message)
+    except _Terminated as ended:
+        return -int(ended.args[0])
+    try:
+        if folder is not None:
+            rehearsal_output.write_files(report, folder)
+    finally:
+        app.show(rehearsal_output.as_json(report), lambda: rehearsal_output.as_text(report))
+    return 0 if report.is_ready else EXIT_NOT_READY
+
+
+def _create_folder(folder: Path) -> None:
+    try:
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    except OSError as error:
+        raise LocalError(f"cannot create {folder}: {error.strerror}.", field="report") from None
+    if not os.access(folder, os.W_OK | os.X_OK):
+        raise LocalError(f"cannot write to {folder}: choose another folder.", field="report")
+
+
+@contextmanager
+def _raising_on_termination() -> Iterator[None]:
+    """Turn SIGTERM and SIGHUP into an exception, so that the node is removed before this process ends."""
+
+    def stop(number: int, _frame: object) -> NoReturn:
+        raise _Terminated(number)
+
+    with ExitStack() as stack:
+        for number in (signal.SIGTERM, signal.SIGHUP) if threading.current_thread() is threading.main_thread() else ():
+            if signal.getsignal(number) is signal.SIG_DFL:  # nohup ignores SIGHUP
+                stack.callback(signal.signal, number, signal.signal(number, stop))
+        yield

@@ -1,0 +1,93 @@
+"""Starts the throwaway node as a process, and removes it. `server/rehearsal.py` is the other side."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import IO, NamedTuple
+
+from holdfast.client.config import ClientConfig
+from holdfast.client.local_errors import LocalError
+from holdfast.client.sync import Client
+from holdfast.proto.errors import HoldfastError, Unavailable
+
+_TIMEOUT_S = 120.0
+_LOG_BYTES_MAX = 4096
+
+
+class ConfigNote(NamedTuple):
+    """A remark about one setting of Vault's configuration. severity: "error", "warning" or "change"."""
+
+    severity: str
+    setting: str
+    text: str
+
+
+@dataclass(frozen=True)
+class ThrowawayNode:
+    """A running, empty one-node cluster."""
+
+    client: Client
+    """Has the root token."""
+    config: ClientConfig
+    has_vault_config: bool
+    notes: Sequence[ConfigNote]
+    seals: Sequence[str]
+    """The types of the auto-unseal providers in Vault's configuration."""
+
+
+@contextmanager
+def throwaway_node(holdfastd: str, vault_config: Path | None) -> Iterator[ThrowawayNode]:
+    """Run a node in a temporary folder. Raises LocalError if it cannot start."""
+    with ExitStack() as stack:
+        try:
+            folder = tempfile.mkdtemp(prefix="holdfast-rehearsal-")
+            stack.callback(shutil.rmtree, folder, ignore_errors=True)
+            log = stack.enter_context(tempfile.TemporaryFile())
+            options = [] if vault_config is None else [f"--vault-config={vault_config}"]
+            process = subprocess.Popen(  # noqa: S603 - the program is Holdfast's own
+                [holdfastd, "rehearsal-node", folder, *options],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=log,
+                start_new_session=True,  # only this process should receive Ctrl-C
+            )
+        except OSError as error:
+            raise LocalError(f"cannot start the rehearsal's node: {error}.") from None
+        stack.enter_context(process)
+        stack.callback(process.kill)
+        assert process.stdout is not None
+        if not (line := process.stdout.readline()):
+            process.wait()
+            reason = _read_end(log).removeprefix("holdfastd: ").rstrip(".")
+            raise LocalError(f"cannot start the rehearsal's node: {reason or f'exit code {process.returncode}'}.")
+        started = json.loads(line)
+        config = ClientConfig(
+            addresses=started["address"],
+            token=started["token"],
+            ca_file=Path(started["ca_file"]),
+            client_cert_file=Path(started["cert_file"]),
+            client_key_file=Path(started["key_file"]),
+            timeout_s=_TIMEOUT_S,
+        )
+        client = stack.enter_context(Client(config))
+        notes = [ConfigNote(**note) for note in started["notes"]]
+        try:
+            yield ThrowawayNode(client, config, vault_config is not None, notes, started["seals"])
+        except LocalError:
+            raise
+        except HoldfastError as error:  # its advice is for a cluster, and the log is about to be deleted
+            details = _read_end(log) or "(empty)"
+            raise Unavailable(f"the rehearsal's node failed: {error.message}\nIts log ends with:\n{details}") from error
+
+
+def _read_end(log: IO[bytes]) -> str:
+    start = max(0, os.fstat(log.fileno()).st_size - _LOG_BYTES_MAX)
+    return os.pread(log.fileno(), _LOG_BYTES_MAX, start).decode(errors="replace").strip()

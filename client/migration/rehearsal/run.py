@@ -1,0 +1,121 @@
+"""Runs the checks of a rehearsal in order, and converts their results into findings."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Callable, Generator, Iterator, Sequence
+from pathlib import Path
+
+from holdfast.client.migration import accepted
+from holdfast.client.migration.rehearsal import logs
+from holdfast.client.migration.rehearsal.node import ThrowawayNode
+from holdfast.client.migration.rehearsal.renewals import RENEWALS, check_renewals
+from holdfast.client.migration.rehearsal.report import Check, Finding, Level, Report
+from holdfast.client.migration.rehearsal.setup_checks import (
+    CONFIGURATION,
+    MOUNTS,
+    check_configuration,
+    check_mounts,
+    is_locked,
+)
+from holdfast.client.migration.rehearsal.templates import TEMPLATES, check_templates
+from holdfast.client.migration.snapshot import importer
+from holdfast.client.migration.snapshot.barrier import Barrier
+from holdfast.client.migration.snapshot.errors import SnapshotError
+from holdfast.client.migration.snapshot.layout import read_namespaces
+from holdfast.client.migration.snapshot.records import Records
+from holdfast.client.migration.snapshot.report import Finding as ImportFinding
+from holdfast.client.migration.snapshot.report import Severity
+from holdfast.client.migration.snapshot.seals import SealConfig
+from holdfast.client.migration.verification.checks import verify_snapshot
+from holdfast.proto.errors import FailedPrecondition
+
+IMPORT, VERIFICATION = "import", "verification"
+
+_CONCURRENCY = 4
+
+_IMPORT_FIXES = {
+    Severity.NOTE: "",
+    Severity.LEFT_OUT: "It is not imported. Correct it in Vault, or create it in Holdfast after the cutover.",
+    Severity.WITHHELD: "Access is denied instead. Correct it in Vault, or rewrite it in Holdfast after the import.",
+}
+
+_Check = Generator[Finding, None, str]
+"""Yields its findings, and returns a summary."""
+
+
+def rehearse(
+    barrier: Barrier,
+    node: ThrowawayNode,
+    audit_logs: Sequence[Path],
+    accepted_ids: frozenset[str],
+    progress: importer.Progress,
+) -> Report:
+    """Import a snapshot into an empty node, and compare that node with Vault."""
+    report = Report(barrier.archive.digest, barrier.archive.raft_index, accepted_ids)
+
+    def run(name: str, check: _Check) -> None:
+        progress(f"Checking: {name}")
+        started = time.monotonic()
+        try:
+            while True:
+                report.add([next(check)])
+        except StopIteration as end:
+            report.checks.append(Check(name, end.value, time.monotonic() - started))
+
+    run(CONFIGURATION, _check_configuration(barrier, node))
+    run(IMPORT, _import(barrier, node, progress))
+    if report.select(Level.BLOCKER):
+        return report
+    namespaces = read_namespaces(Records.open(barrier))
+    run(VERIFICATION, _verify(barrier, node, progress))
+    run(MOUNTS, _counting(lambda counts: check_mounts(namespaces, counts)))
+    unlocked = [namespace for namespace in namespaces if not is_locked(namespace, namespaces)]
+    run(RENEWALS, _counting(lambda counts: check_renewals(node.client, unlocked, counts)))
+    run(logs.REPLAY, logs.check_logs(node.client, audit_logs, progress))
+    run(TEMPLATES, _counting(lambda counts: check_templates(node.client, unlocked, counts)))  # last, because it writes
+    return report
+
+
+def _counting(check: Callable[[Counter[str]], Iterator[Finding]]) -> _Check:
+    counts: Counter[str] = Counter()
+    yield from check(counts)
+    return ", ".join(f"{noun}: {count:,}" for noun, count in counts.items())
+
+
+def _check_configuration(barrier: Barrier, node: ThrowawayNode) -> _Check:
+    seal_type = SealConfig.read(barrier.archive).type
+    yield from check_configuration(node, seal_type)
+    file = "the file was checked" if node.has_vault_config else "no file was given"
+    return f"the {seal_type} seal decrypts the snapshot; {file}"
+
+
+def _import(barrier: Barrier, node: ThrowawayNode, progress: importer.Progress) -> _Check:
+    try:
+        plan = importer.plan_import(barrier, progress)
+        importer.begin_import(node.client, barrier)
+        result = importer.run_import(node.client, barrier, plan, _CONCURRENCY, progress)
+    except (SnapshotError, FailedPrecondition) as error:
+        fix = "Correct it in Vault, and rehearse with a new snapshot."
+        yield Finding(accepted.make_id(IMPORT, error.message), IMPORT, Level.BLOCKER, "snapshot", error.message, fix)
+        return "stopped"
+    yield from map(_from_import, result.findings)
+    return f"objects: {result.imported.total():,}"
+
+
+def _from_import(finding: ImportFinding) -> Finding:
+    level = Level.NOTE if finding.severity is Severity.NOTE else Level.DIFFERENCE
+    name = accepted.stable_name(finding)
+    subject, fix = f"{finding.kind} {name}".strip(), _IMPORT_FIXES[finding.severity]
+    examples = () if name == finding.name else (finding.name,)
+    return Finding(accepted.finding_id(finding), IMPORT, level, subject, finding.reason, fix, 1, examples)
+
+
+def _verify(barrier: Barrier, node: ThrowawayNode, progress: importer.Progress) -> _Check:
+    result = verify_snapshot(barrier, node.client, progress=lambda done: progress(f"Compared {done:,} objects"))
+    fix = "The import's report does not explain this. Read the object in Vault, and write it again after the cutover."
+    for item in result.differences:
+        subject = f"{item.kind} {item.name}"
+        yield Finding(accepted.difference_id(item), VERIFICATION, Level.DIFFERENCE, subject, item.problem, fix)
+    return f"objects compared with the snapshot: {result.compared.total():,}"

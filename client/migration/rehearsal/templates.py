@@ -1,0 +1,157 @@
+"""Evaluates every policy template for every entity, whether or not it has the policy or a token today.
+
+Vault's rendering is computed here, from the snapshot. The node gets one probe policy for each template, which has only
+that rule, below `cubbyhole/`. No other rule and no route's requirements can then decide the rendered path.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+from holdfast.client.migration.accepted import make_id
+from holdfast.client.migration.rehearsal.report import Finding, Level
+from holdfast.client.migration.replay.dry_run import Decision, Question, decide
+from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
+from holdfast.client.migration.snapshot.layout import Namespace
+from holdfast.client.migration.snapshot.records import Records
+from holdfast.client.migration.verification.capabilities import read_attributes
+from holdfast.client.migration.verification.stored import read_identities
+from holdfast.client.sync import Client
+from holdfast.common.hcl import Body, HclError, Value, parse
+from holdfast.proto.errors import InvalidArgument
+
+TEMPLATES = "templates"
+
+_PROBE = "cubbyhole/probe/"
+_ANY_NAME = "any"
+_DIRECTIVE = re.compile(r"\{\{\s*(.*?)\s*\}\}")
+
+
+class Rule(NamedTuple):
+    """A templated rule, as far as it matters for matching."""
+
+    pattern: str
+    denies: bool
+
+
+class Entity(NamedTuple):
+    """An enabled entity. attributes: the value of each directive."""
+
+    id: str
+    name: str
+    attributes: Mapping[str, str]
+
+
+def check_templates(client: Client, namespaces: Sequence[Namespace], counts: Counter[str]) -> Iterator[Finding]:
+    """Yield the rules that would not apply to an entity as they do in Vault. This writes policies to the node."""
+    for namespace in namespaces:
+        rules = _read_rules(namespace.records)
+        probes = {rule: f"rehearsal-probe-{make_id(repr(rule))}" for rule in rules}
+        counts["templates"] += len(rules)
+        cases, asked = itertools.tee(_find_cases(client, namespace, probes, counts))
+        for (rule, entity, _), decision in zip(cases, decide(client, (case[2] for case in asked)), strict=True):
+            if _differs(rule, decision):
+                yield from (_describe(namespace, policy, rule, entity, decision) for policy in rules[rule])
+
+
+def render(pattern: str, attributes: Mapping[str, str]) -> str | None:
+    """Return a path that Vault's rendering of a pattern matches, or None if no request can match it."""
+    if any(attributes.get(directive) is None for directive in _DIRECTIVE.findall(pattern)):
+        return None
+    rendered = _DIRECTIVE.sub(lambda directive: attributes[directive[1]], pattern)
+    segments = re.sub(r"\*$", _ANY_NAME, rendered).split("/")
+    if not {"", ".", ".."}.isdisjoint(segments) or not rendered.isprintable():  # Vault redirects or rejects these
+        return None
+    return "/".join(_ANY_NAME if segment == "+" else segment for segment in segments)
+
+
+def _find_cases(
+    client: Client, namespace: Namespace, probes: Mapping[Rule, str], counts: Counter[str]
+) -> Iterator[tuple[Rule, Entity, Question]]:
+    written = set()
+    for entity in _read_entities(namespace):
+        counts["entities"] += 1
+        for rule, name in probes.items():
+            pattern = _PROBE + rule.pattern.strip("/")
+            if (path := render(pattern, entity.attributes)) is None:
+                continue
+            if name not in written:
+                written.add(name)
+                _write_probe(client, f"{namespace.path}sys/import/policy", name, pattern, denies=rule.denies)
+            holder: dict[str, Any] = {"policies": [name], "entity_id": entity.id, "identity_policies": ()}
+            yield rule, entity, Question("read", path, namespace.path, token_namespace=namespace.path, **holder)
+
+
+def _write_probe(client: Client, path: str, name: str, pattern: str, *, denies: bool) -> None:
+    rules = {"cubbyhole/*": "read", pattern: "deny"} if denies else {pattern: "read"}
+    text = json.dumps({"path": {key: {"capabilities": [capability]} for key, capability in rules.items()}})
+    with suppress(InvalidArgument):  # the node then stores a deny rule, as it did for the original
+        client.logical.write(path, {"name": name, "policy": text})
+
+
+def _differs(rule: Rule, decision: Decision) -> bool:
+    if decision.cause == "entity":  # the import disabled it or left it out, and reports that
+        return False
+    return (decision.outcome == "allowed") == rule.denies
+
+
+def _describe(namespace: Namespace, policy: str, rule: Rule, entity: Entity, decision: Decision) -> Finding:
+    subject = f"policy {namespace.path}{policy}"
+    if rule.denies:
+        problem = f'the rule "{rule.pattern}" denies these entities in Vault, but not in Holdfast'
+    else:
+        problem = f'the rule "{rule.pattern}" grants access to these entities in Vault, but not in Holdfast'
+    fix = (
+        "If they use this policy, change their values for the template, or give them a rule without a template."
+        f" Holdfast's reason: {decision.detail or 'the rule does not match'}."
+    )
+    example = f"{entity.name} (identity/entity/id/{entity.id})"
+    return Finding(
+        make_id(TEMPLATES, subject, problem), TEMPLATES, Level.DIFFERENCE, subject, problem, fix, 1, (example,)
+    )
+
+
+def _read_rules(records: Records) -> dict[Rule, list[str]]:
+    """Return each templated rule with the names of the policies that have it."""
+    rules = defaultdict(list)
+    for name in records.names("sys/policy/"):
+        with suppress(*DECODING_ERRORS, HclError, InvalidArgument):  # the import reports such a policy
+            for rule in set(find_rules(records.json(f"sys/policy/{name}")["Raw"])):
+                rules[rule].append(name)
+    return rules
+
+
+def find_rules(policy: str) -> Iterator[Rule]:
+    """Yield the templated rules of a policy in HCL or JSON."""
+    for block in parse(policy).items:
+        if block.key != "path":
+            continue
+        unlabelled = ((item.key, item.value) for body in _bodies(block.value) for item in body.items)
+        for pattern, value in [(block.labels[0], block.value)] if block.labels else unlabelled:
+            for body in _bodies(value) if "{{" in pattern else ():
+                rights = (item.value for item in body.items if item.key in ("capabilities", "policy"))
+                yield Rule(pattern, any(word.value == "deny" for right in rights for word in _elements(right)))
+
+
+def _elements(value: Value) -> list[Value]:
+    return value.value if isinstance(value.value, list) else [value]
+
+
+def _bodies(value: Value) -> list[Body]:
+    return [element.value for element in _elements(value) if isinstance(element.value, Body)]
+
+
+def _read_entities(namespace: Namespace) -> Iterator[Entity]:
+    for mount in namespace.find_mounts("mounts", "identity"):
+        entities, groups = read_identities(mount)
+        for entity_id, entity in entities.items():
+            if not entity["disabled"]:
+                own = ({**groups[key], "id": key} for key in entity["group_ids"] or () if key in groups)
+                facts = {**entity, "id": entity_id, "aliases": entity["aliases"].values()}
+                yield Entity(entity_id, entity["name"], read_attributes(facts, own))

@@ -1,0 +1,36 @@
+"""`holdfastd` with differences from Vault that earlier releases had. The first argument names them, with commas."""
+
+import sys
+
+from holdfast.core.mounts import vault_rights
+from holdfast.core.policy import templates
+from holdfast.core.tokens import engine
+from holdfast.server.main import main
+
+
+def _replace(module: object, name: str, value: object) -> None:
+    assert hasattr(module, name), f"{name} has moved"
+    setattr(module, name, value)
+
+
+def _drop_rights(*mounts: str) -> None:
+    rights = {mount: paths for mount, paths in vault_rights.VAULT_RIGHTS.items() if mount not in mounts}
+    _replace(vault_rights, "VAULT_RIGHTS", rights)
+
+
+def _reject_slashes() -> None:
+    is_safe = templates._is_safe
+    _replace(templates, "_is_safe", lambda value, slashes: is_safe(value, slashes=False))
+
+
+FAULTS = {
+    "sudo": lambda: _drop_rights("sys", "auth/token"),
+    "existence-check": lambda: _drop_rights("database"),
+    "template-slash": _reject_slashes,
+    "renewal-policies": lambda: _replace(engine, "_VAULT_IGNORES_POLICY_CHANGES", frozenset()),
+}
+
+if __name__ == "__main__":
+    for fault in sys.argv.pop(1).split(","):
+        FAULTS[fault]()
+    main()

@@ -1,0 +1,76 @@
+"""The parts of a rehearsal that need no node: IDs, the file of accepted differences, templates and arguments."""
+
+import json
+from pathlib import Path
+
+import pytest
+from support.command import carry_out
+
+from holdfast import installation
+from holdfast.client.cli.migrate import rehearsal_output
+from holdfast.client.local_errors import LocalError
+from holdfast.client.migration.accepted import finding_id, read_accepted
+from holdfast.client.migration.rehearsal import report
+from holdfast.client.migration.rehearsal.templates import Rule, find_rules, render
+from holdfast.client.migration.snapshot.report import Finding, Severity
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "reason"),
+    [
+        ("token", "auth/ldap/login/{object} (accessor {varying})", "its auth method was not imported"),
+        ("lease", "database/creds/{object}/{varying}", "its connection was not imported"),
+        ("lease", "{object}/", "the leases of this mount are not imported ({varying}): revoke them in Vault"),
+        ("storage entry", "{object}/wal", "Holdfast does not import this data (records: {varying})"),
+        ("kv secret", "kv/{object} (the {varying} oldest versions)", "Holdfast retains at most 10,000 versions"),
+    ],
+)
+def test_id_depends_on_the_object_but_not_on_counts_or_accessors(kind: str, name: str, reason: str) -> None:
+    def make_id(**values: str) -> str:
+        return finding_id(Finding(Severity.LEFT_OUT, kind, name.format(**values), reason.format(**values)))
+
+    assert (
+        make_id(object="a1", varying="7") == make_id(object="a1", varying="1,200") != make_id(object="a2", varying="7")
+    )
+
+
+def test_name_with_a_line_break_cannot_accept_another_difference(tmp_path: Path) -> None:
+    result = report.Report("digest", 1)
+    result.add(
+        [report.Finding("a" * 12, "import", report.Level.DIFFERENCE, f"x\n{'b' * 12} y\u2028{'c' * 12}", "\ud800")]
+    )
+    rehearsal_output.write_files(result, tmp_path)
+    assert read_accepted(tmp_path / "differences.txt") == {"a" * 12}
+
+
+def test_accepted_file_rejects_a_line_without_an_id(tmp_path: Path) -> None:
+    (tmp_path / "accepted.txt").write_text("# comment\n\n  0123456789ab retired\r\nmount nomad/\n")
+    with pytest.raises(LocalError, match="line 4"):
+        read_accepted(tmp_path / "accepted.txt")
+
+
+def test_templated_rules_are_found_in_hcl_and_json() -> None:
+    rules = {"a/{{x}}": {"capabilities": ["read"]}, "b/{{x}}": {"policy": "deny"}, "c": {"capabilities": ["deny"]}}
+    hcl = 'path "a/{{x}}" { capabilities = ["read"] }\npath "b/{{x}}" { capabilities = ["read", "deny"] }'
+    for text in (hcl, json.dumps({"path": rules}), json.dumps({"path": [{key: [rules[key]]} for key in rules]})):
+        assert list(find_rules(text)) == [Rule("a/{{x}}", denies=False), Rule("b/{{x}}", denies=True)]
+
+
+@pytest.mark.parametrize(
+    ("value", "path"), [("org/repo", "kv/org/repo/any"), ("+", "kv/any/any"), ("", None), ("https://a", None)]
+)
+def test_template_is_rendered_to_a_path_that_vault_can_serve(value: str, path: str | None) -> None:
+    assert render("kv/{{ name }}/*", {"name": value}) == path
+    assert render("kv/{{other}}/*", {"name": value}) is None
+
+
+def test_missing_server_is_reported_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(installation, "has_node", lambda: False)
+    ended = carry_out({}, tmp_path, "migrate rehearse missing.snap")
+    assert (ended.code, "only the client is installed" in ended.err) == (1, True)
+
+
+def test_report_does_not_replace_the_accepted_file(tmp_path: Path) -> None:
+    (tmp_path / "differences.txt").write_text("0123456789ab\n")
+    ended = carry_out({}, tmp_path, f"migrate rehearse -report={tmp_path} -accepted={tmp_path}/differences.txt a.snap")
+    assert (ended.code, "would replace" in ended.err) == (1, True)
