@@ -104,7 +104,7 @@ async def carry_object(area: Area, kind: Kind, name: str = "") -> None:
                 area.changed("delete", kind.name, path)  # Holdfast has replaced these credentials
                 await area.delete(path)
                 current = None
-            if current is None or secrets or _differences(wanted, kind.convert(current)):
+            if current is None or secrets or _is_outdated(wanted, kind.convert(current)):
                 area.changed("create" if current is None else "update", kind.name, path)
                 current = await _replace(area, kind, path, wanted, secrets, current)
             if changed := [key for key in kind.assigned if stored.get(key) != (current or {}).get(key)]:
@@ -165,6 +165,11 @@ def _has_effect(declared: Field, value: Any) -> bool:
     return declared.hints.has_effect and not is_same(value, declared.hints.initial)
 
 
+def _is_outdated(wanted: Data, current: Data) -> bool:
+    """Return whether an object must be written. Vault omits some parameters from a read until they are set."""
+    return any(not is_same(value, current.get(name)) for name, value in wanted.items())
+
+
 def _differences(wanted: Data, current: Data) -> list[str]:
     return [name for name, value in wanted.items() if name in current and not is_same(value, current[name])]
 
@@ -189,7 +194,11 @@ _NEVER_RECREATED = ("issuer/", "static-roles/", "static-role/", "config/")
 
 async def _write(area: Area, kind: Kind, path: str, wanted: Data, secrets: Data, current: Data | None) -> Data | None:
     """Write until a read agrees. Vault rejects many empty values, so one is sent only if Vault has another value."""
-    data = {name: value for name, value in wanted.items() if value or value is False}
+    data = {
+        name: value
+        for name, value in wanted.items()
+        if value or value is False or (kind.free_form and value is not None)
+    }
     shown = kind.convert(current) if current else {}
     for _ in range(_WRITES_MAX):
         for name in _differences(wanted, shown):

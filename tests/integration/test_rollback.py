@@ -60,6 +60,8 @@ def fill_vault(vault: RaftVault) -> dict[str, Any]:
     vault.write("auth/office/users/ann", password="plaintext-ann")
     vault.write("auth/approle/role/app", secret_id_num_uses=2)
     vault.write("auth/approle/role/dropped", token_ttl=60)
+    vault.write("sys/auth/gcp", type="gcp")
+    vault.write("auth/gcp/role/app", type="gce", bound_projects="shop")
     entities = {name: vault.write("identity/entity", name=name)["data"]["id"] for name in ("ann", "dropped", "twin")}
     vault.write("identity/group", name="ops", member_entity_ids=[entities["ann"], entities["dropped"]])
     method = vault.write("identity/mfa/method/totp", issuer="x")["data"]["method_id"]
@@ -93,6 +95,7 @@ def change_holdfast(cluster: Api, holdfast: Holdfast, held: dict[str, Any]) -> N
     cluster.write("totp/keys/a", key=base64.b32encode(TOTP_KEY).decode())
     cluster.write("ldap/static-role/new", username="new", rotation_period="48h", skip_import_rotation=True)
 
+    cluster.write("auth/gcp/role/app", bound_zones="zone-a")
     cluster.write("sys/auth/people", type="userpass")
     accessor = cluster.read("sys/auth")["people/"]["accessor"]
     template = f"secret/data/home/{{{{identity.entity.aliases.{accessor}.name}}}}"
@@ -202,6 +205,10 @@ def test_keys_and_static_roles_are_carried(returned: Returned) -> None:
     totp = TOTP(TOTP_KEY, 6, SHA1(), 30)
     assert code.encode() in {totp.generate(moment) for moment in range(int(before), int(after) + 1)}
     assert vault.read("ldap/static-role/new")["rotation_period"] == 48 * 3600
+
+
+def test_a_restriction_is_added_although_vault_omits_it_from_a_read(returned: Returned) -> None:
+    assert returned.vault.read("auth/gcp/role/app")["bound_zones"] == ["zone-a"]
 
 
 def test_a_version_written_to_vault_after_the_cutover_is_kept(returned: Returned) -> None:
