@@ -1,0 +1,44 @@
+"""The followers and workers of a performance secondary evaluate the writes that stay in their cluster."""
+
+import pytest
+from support.running import configure, eventually, running_cluster
+
+from holdfast.client.local import LocalCluster
+
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
+
+BASE, APPLIED = "sys/replication/performance", 'holdfast_batch_submissions_total{outcome="APPLIED"}'
+
+
+@pytest.mark.parametrize("workers", [0, 1])
+def test_logins_are_evaluated_by_a_follower_and_secrets_are_written_at_the_primary(workers: int) -> None:
+    def prepare(cluster: LocalCluster) -> None:
+        for node in cluster.nodes:
+            configure(node, workers=workers, raft={"election_timeout": "8s"}, seal={"quorum_loss_grace": "60s"})
+
+    with running_cluster(1) as primary, running_cluster(3, prepare) as secondary, primary.client() as there:
+        there.logical.write("sys/auth/approle", {"type": "approle"})
+        there.logical.write("auth/approle/role/app", {"token_ttl": "1h"})
+        login = dict(there.logical.read("auth/approle/role/app/role-id").data)
+        login["secret_id"] = there.logical.write("auth/approle/role/app/secret-id", {}).data["secret_id"]
+        there.kv.put("shared", {"from": "primary"})
+        there.logical.write(f"{BASE}/primary/enable", {})
+        token = there.logical.write(f"{BASE}/primary/secondary-token", {"id": "s"}).data["token"]
+        with secondary.client() as client:
+            client.logical.write(f"{BASE}/secondary/enable", {"token": token})
+        follower = next(node for node in secondary.cluster.nodes if node is not secondary.cluster.leader())
+
+        def log_in_and_renew() -> bool:
+            with secondary.client(follower.api_address, token="") as anonymous:
+                issued = anonymous.logical.write("auth/approle/login", login).auth["client_token"]
+            with secondary.client(follower.api_address, token=issued) as application:
+                return bool(application.logical.write("auth/token/renew-self", {}).auth)
+
+        eventually(log_in_and_renew, "the follower serves")  # this login creates the entity, at the primary
+        secondary.cluster.wait_for_workers()
+        before = secondary.metric(follower, APPLIED) or 0
+        assert log_in_and_renew()
+        with secondary.client(follower.api_address) as here:
+            assert here.kv.put("shared", {"from": "secondary"}).version == 2
+        assert there.kv.get("shared").data == {"from": "secondary"}
+        assert secondary.metric(follower, APPLIED) == before + 2
