@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -15,6 +16,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Engine, NewLease
 from holdfast.core.plugin.leasing import LEASE_CALL_S, PRIVATE_BYTES_MAX, LeaseContext, RenewalRejected
 from holdfast.core.policy.passwords import generate_password
+from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import Fatal, HoldfastError, Sealed
 from holdfast.storage.transaction import Transaction
 
@@ -78,7 +80,8 @@ class LeaseHooks:
         renew = getattr(self._engine(entry), "renew", None)
         if renew is None:
             return None
-        terms = await self._call(renew, self._context(txn, entry, now, increment_s), txn, entry, (RenewalRejected,))
+        context = replace(self._context(txn, entry, now, increment_s), vault_mode=await is_vault_mode(txn))
+        terms = await self._call(renew, context, txn, entry, (RenewalRejected,))
         if terms is not None and not isinstance(terms, NewLease):
             raise EngineFailed("TypeError")
         return terms

@@ -50,6 +50,8 @@ class LeaseContext:
     ends: datetime | None = None
     path: str = field(default="", repr=False)
     make_password: MakePassword = no_password
+    vault_mode: bool = False
+    """For a renewal, whether the cluster is in Vault mode."""
 
 
 class RenewalRejected(FailedPrecondition):

@@ -304,9 +304,12 @@ class AwsEngine:
         return lease.data
 
     async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:
-        """Apply the current TTLs of config/lease. Raises RenewalRejected if the role no longer issues IAM users."""
+        """Apply the current TTLs of config/lease.
+
+        Raises RenewalRejected if the role no longer issues IAM users, except in Vault mode.
+        """
         role = await find(view, f"{ROLES}/{context.path.partition('/')[2]}", Role)
-        if role is None or USER not in role.credential_types:
+        if not context.vault_mode and (role is None or USER not in role.credential_types):
             raise RenewalRejected(
                 "the lease cannot be renewed because its role has been deleted or no longer issues IAM users"
             )

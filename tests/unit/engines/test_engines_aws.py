@@ -120,6 +120,8 @@ async def test_a_renewal_checks_the_role_and_the_lease_configuration_again() -> 
     await rig.ask("delete", "aws/roles/user")
     with pytest.raises(FailedPrecondition, match="role has been deleted"):
         await rig.ask("update", "sys/leases/renew", renewal)
+    await rig.ask("update", "sys/config/vault-mode", {"enabled": True})
+    assert (await rig.whole("update", "sys/leases/renew", renewal)).lease_duration_s > 0
 
 
 @pytest.mark.parametrize("enabled", [False, True])

@@ -65,12 +65,14 @@ async def test_renewal_obeys_lowered_ttls_and_a_deleted_role(start: Any, path: s
         await renew(rig, recent)
 
 
-async def test_a_role_that_is_no_longer_allowed_is_not_renewed() -> None:
+async def test_a_role_that_is_no_longer_allowed_is_renewed_only_in_vault_mode() -> None:
     rig = await database()
     lease_id = (await rig.whole("read", "database/creds/web")).lease_id
     await rig.ask("update", "database/config/db", {"allowed_roles": "other"})
     with pytest.raises(FailedPrecondition, match="no longer allows its role"):
         await renew(rig, lease_id)
+    await rig.ask("update", "sys/config/vault-mode", {"enabled": True})
+    assert await renew(rig, lease_id) > 0
 
 
 async def test_a_static_role_that_is_no_longer_allowed_is_not_served_or_rotated_and_is_reported() -> None:
