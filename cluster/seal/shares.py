@@ -4,6 +4,8 @@
     payload  = set id (4 bytes) threshold (1) y (32) x (1) checksum (4), 42 bytes, so that base64 needs no padding
     checksum = the first 4 bytes of SHA-256("holdfast/seal/share/1" and the payload before it)
 
+In Vault mode, Vault's API returns the bare payload in hexadecimal and in standard base64. `decode` accepts both.
+
 The prefix carries the format version. The checksum detects a mistyped share, and the set id a share of another set (an
 older one, or another cluster's), both before the threshold is reached. Neither proves that a share is genuine: only the
 key check value of the whole set does. The set id and the threshold are public.
@@ -13,6 +15,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import re
 from dataclasses import dataclass
 from typing import Never
 
@@ -35,6 +38,8 @@ _PURPOSE = b"holdfast/seal/share/1"
 _CHECKSUM_BYTES = 4
 _PAYLOAD_BYTES = SET_ID_BYTES + 1 + CORE_BYTES + _CHECKSUM_BYTES
 _ENCODED_CHARS = _PAYLOAD_BYTES * 8 // 6
+_HEXADECIMAL = re.compile(f"[0-9a-fA-F]{{{2 * _PAYLOAD_BYTES}}}")
+_BASE64 = re.compile(f"[A-Za-z0-9+/]{{{_ENCODED_CHARS}}}")
 _CHECK_YOURS = "compare it with the original, character by character"
 
 assert _PAYLOAD_BYTES % 3 == 0, "base64 of the payload has neither padding nor spare bits"
@@ -92,7 +97,7 @@ def decode(text: str) -> Share:
     Raise ShareRejected with details["kind"] set to "not_a_share", "unknown_version" or "mistyped" (the prefix is
     correct, but the length, a character or the checksum is wrong).
     """
-    text = text.strip()
+    text = _with_prefix(text.strip())
     if not text.startswith(PREFIX):
         raise _malformed_share_error(text)
     encoded = text[len(PREFIX) :]
@@ -119,6 +124,22 @@ def decode(text: str) -> Share:
     return Share(set_id=body[:SET_ID_BYTES], threshold=threshold, core=core)
 
 
+def payload_of(text: str) -> bytes | None:
+    """Return the payload of an encoded share; None for any other text, such as an encrypted share."""
+    return base64.urlsafe_b64decode(text.removeprefix(PREFIX)) if text.startswith(PREFIX) else None
+
+
+def _with_prefix(text: str) -> str:
+    """Convert a bare payload in hexadecimal or base64 to the usual encoding. Return any other text unchanged."""
+    if _HEXADECIMAL.fullmatch(text):
+        payload = bytes.fromhex(text)
+    elif _BASE64.fullmatch(text):
+        payload = base64.b64decode(text)
+    else:
+        return text
+    return PREFIX + base64.urlsafe_b64encode(payload).decode("ascii")
+
+
 def rejected(kind: str, message: str) -> ShareRejected:
     """Return a share error with a machine-readable kind. The message must not contain any secret part of a share."""
     return ShareRejected(message, details={"kind": kind})
@@ -133,7 +154,8 @@ def _malformed_share_error(text: str) -> ShareRejected:
         )
     return rejected(
         "not_a_share",
-        f'this is not a share: a share begins with "{PREFIX}" and has {len(PREFIX) + _ENCODED_CHARS} characters',
+        f'this is not a share: a share begins with "{PREFIX}" and has {len(PREFIX) + _ENCODED_CHARS} characters,'
+        f" or has {_ENCODED_CHARS} in base64 or {2 * _PAYLOAD_BYTES} in hexadecimal",
     )
 
 

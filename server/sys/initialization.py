@@ -13,6 +13,7 @@ from holdfast.cluster.seal.recipients import KEY_CHARS_MAX, validate_recipients
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.core.plugin import Integer, Response, Text, Texts
 from holdfast.core.plugin.contract import ActionContext
+from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import InvalidArgument
 from holdfast.server.sys.key_answers import encode_shares, encode_token
 from holdfast.storage.transaction import Transaction
@@ -45,8 +46,12 @@ async def initialize_cluster(
     kind, keys_field = ("recovery", "recovery_pgp_keys") if recovery else ("secret", "pgp_keys")
     shares, threshold = split_counts(data[f"{kind}_shares"] or len(data[keys_field]), data[f"{kind}_threshold"])
 
+    vault_mode = False
+
     async def create_root_token(transaction: Transaction) -> str:
+        nonlocal vault_mode
         token, key = await bootstrap(transaction), data["root_token_pgp_key"]
+        vault_mode = await is_vault_mode(transaction)
         return _encrypt("root_token_pgp_key", [key] if key else [], [token])[0]
 
     created, root_token = await seal.initialize(
@@ -55,7 +60,7 @@ async def initialize_cluster(
         bootstrap=create_root_token,
         encrypt=partial(_encrypt, keys_field, data[keys_field]),
     )
-    fields = encode_shares(created.texts, vault_api=vault_api)
+    fields = encode_shares(created.texts, vault_api=vault_api, vault_mode=vault_mode)
     if recovery:
         fields = {name: [] for name in fields} | {f"recovery_{name}": texts for name, texts in fields.items()}
     return Response(

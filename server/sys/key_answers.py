@@ -11,6 +11,7 @@ from holdfast.cluster.seal.key_policy import KeyPolicy
 from holdfast.cluster.seal.recipients import dearmor
 from holdfast.cluster.seal.reencryption import ReencryptionPass
 from holdfast.cluster.seal.rekey import RekeyStatus, ShareBackup
+from holdfast.cluster.seal.shares import payload_of
 from holdfast.core.plugin import (
     Response,
 )
@@ -58,12 +59,17 @@ def verification_response(status: RekeyStatus) -> Response:
     )
 
 
-def encode_shares(texts: Sequence[str], *, vault_api: bool) -> dict[str, list[str]]:
+def encode_shares(texts: Sequence[str], *, vault_api: bool, vault_mode: bool = False) -> dict[str, list[str]]:
     """Return the fields `keys` and `keys_base64`.
 
-    Vault's API has an OpenPGP message in hexadecimal and in base64. Any other share is the same text in both fields.
+    Vault's API has an OpenPGP message in hexadecimal and in base64, and in Vault mode also an unencrypted share. Any
+    other share is the same text in both fields.
     """
-    messages = [(text, dearmor(text) if vault_api else None) for text in texts]
+
+    def binary(text: str) -> bytes | None:
+        return dearmor(text) or (payload_of(text) if vault_mode else None)
+
+    messages = [(text, binary(text) if vault_api else None) for text in texts]
     return {
         "keys": [packets.hex() if packets else text for text, packets in messages],
         "keys_base64": [base64.b64encode(packets).decode() if packets else text for text, packets in messages],

@@ -283,7 +283,7 @@ class KeyPaths:
             data={
                 "complete": True,
                 "nonce": ctx.data["nonce"],
-                **encode_shares(made.texts, vault_api=like_vault),
+                **encode_shares(made.texts, vault_api=like_vault, vault_mode=like_vault),
                 "pgp_fingerprints": list(made.fingerprints),
                 "backup": made.backup,
                 "verification_required": bool(made.verification_nonce),

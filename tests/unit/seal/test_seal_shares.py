@@ -8,7 +8,7 @@ import string
 
 import pytest
 
-from holdfast.cluster.seal.shares import Share, Shares, decode
+from holdfast.cluster.seal.shares import Share, Shares, decode, payload_of
 from holdfast.proto.errors import ShareRejected
 
 SHARE = Share(set_id=b"\x01\x02\x03\x04", threshold=3, core=bytes(range(32)) + b"\x07")
@@ -62,6 +62,15 @@ def test_two_swapped_neighbours_are_reported() -> None:
             assert kind(TEXT[:at] + TEXT[at + 1] + TEXT[at] + TEXT[at + 2 :]) == "mistyped"
 
 
+@pytest.mark.parametrize("share", [SHARE, Share(b"\xfb\xef\xff\xff", 1, b"\xff" * 33)])
+def test_a_bare_payload_is_accepted_in_hexadecimal_and_base64(share: Share) -> None:
+    payload = payload_of(share.encode())
+    assert payload is not None
+    for text in (payload.hex(), payload.hex().upper(), base64.b64encode(payload).decode()):
+        assert decode(f"{text}\n").encode() == share.encode()
+        assert kind(f"0{text[1:]}" if text[0] != "0" else f"1{text[1:]}") == "mistyped"
+
+
 def test_a_lost_or_added_character_is_reported_with_the_counts() -> None:
     with pytest.raises(ShareRejected, match="60 characters instead of 61"):
         decode(TEXT[:-1])
@@ -69,7 +78,7 @@ def test_a_lost_or_added_character_is_reported_with_the_counts() -> None:
     assert kind("hfs1.") == "mistyped"
 
 
-@pytest.mark.parametrize("text", ["", "   ", "hello", TEXT[5:], "HFS1." + TEXT[5:], "hfs", "s.token", "\0" * 61])
+@pytest.mark.parametrize("text", ["", "   ", "hello", TEXT[6:], "HFS1." + TEXT[5:], "hfs", "s.token", "\0" * 61])
 def test_what_does_not_look_like_a_share_is_reported(text: str) -> None:
     assert kind(text) == "not_a_share"
 
