@@ -165,6 +165,12 @@ def _decrypt_asymmetric(kind: KeyType, secret: bytes, ciphertext: bytes, associa
             return _suite(kind).decrypt(ciphertext, key, associated)
         plaintext: bytes = key.decrypt(ciphertext, _rsa_padding(associated, padded))
     except (ValueError, InvalidTag):
+        if kind.family is Family.RSA:
+            raise InvalidArgument(
+                "cipher: message authentication failed: the RSA ciphertext cannot be decrypted, because it was"
+                " modified, or encrypted with another key or padding_scheme",
+                field="ciphertext",
+            ) from None
         raise _decryption_failed() from None
     return plaintext
 

@@ -16,7 +16,7 @@ from holdfast.engines.transit import store
 from holdfast.engines.transit.ciphers import PADDINGS, Cipher, cipher
 from holdfast.engines.transit.hsm_cipher import HsmCipher
 from holdfast.engines.transit.key_creation import create_key
-from holdfast.engines.transit.key_types import DEFAULT, TYPES
+from holdfast.engines.transit.key_types import DEFAULT, TYPES, Family
 from holdfast.engines.transit.keyring import Key
 from holdfast.proto.errors import InvalidArgument
 
@@ -159,7 +159,7 @@ class _CipherCache:
         self._key.check_use(version, attributes.ENCRYPT, self._ctx.now)
         _reject_nonce(item)
         ciphertext = await (await self._version(version)).encrypt(
-            plaintext, context=item["context"], associated=item.get("associated_data", b""), padded=padded
+            plaintext, context=self._context(item), associated=item.get("associated_data", b""), padded=padded
         )
         return {"ciphertext": f"vault:v{version}:{base64.b64encode(ciphertext).decode()}", "key_version": version}
 
@@ -175,8 +175,12 @@ class _CipherCache:
         except (ValueError, binascii.Error):
             raise InvalidArgument("ciphertext must be base64 after its version prefix", field="ciphertext") from None
         return await (await self._version(version)).decrypt(
-            ciphertext, context=item["context"], associated=item.get("associated_data", b""), padded=padded
+            ciphertext, context=self._context(item), associated=item.get("associated_data", b""), padded=padded
         )
+
+    def _context(self, item: Mapping[str, Any]) -> bytes:
+        """Return an item's context. Vault ignores it for an RSA key, as for any key that is not derived."""
+        return b"" if self._ctx.like_vault and self._key.kind.family is Family.RSA else bytes(item["context"])
 
     async def _version(self, version: int) -> Cipher:
         if version not in self._made and self._key.versions[version].hsm:

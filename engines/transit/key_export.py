@@ -50,6 +50,8 @@ async def export(ctx: HandlerContext, view: StorageView) -> Response:
     for number in _requested_versions(ctx, key):
         secret = None if what in _PUBLIC_EXPORT_TYPES else await store.material(view, key, number)
         exported[str(number)] = _export_version(key, number, secret, what)
+    if what == CHAIN and ctx.like_vault and not all(exported.values()):
+        raise InvalidArgument("a requested version has no certificate chain: add one at keys/<name>/set-certificate")
     return Response(data={"name": name, "type": key.kind.api_name, "keys": exported})
 
 

@@ -45,7 +45,8 @@ CREATE = {
     "type": TYPE,
     "parameter_set": PARAMETER_SET,
     "key_size": Integer(
-        f"For type hmac: the key size, {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX} bytes. Defaults to {HMAC_BYTES_MIN}.",
+        f"For type hmac: the key size, {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX} bytes. Defaults to {HMAC_BYTES_MIN},"
+        " except in Vault mode.",
         default=0,
     ),
     "derived": DERIVED,
@@ -89,6 +90,8 @@ async def create(ctx: HandlerContext, view: StorageView) -> Response:
     if kind.family is not Family.HMAC and size:
         raise InvalidArgument("key_size is valid only for keys of type hmac", field="key_size")
     if kind.family is Family.HMAC:
+        if ctx.like_vault and not size:
+            raise InvalidArgument(f"key_size is missing: set {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX}", field="key_size")
         size = size or HMAC_BYTES_MIN
         if not HMAC_BYTES_MIN <= size <= HMAC_BYTES_MAX:
             raise InvalidArgument(f"key_size must be {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX} bytes", field="key_size")

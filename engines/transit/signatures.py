@@ -6,7 +6,7 @@ import base64
 import binascii
 import hashlib
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from cryptography.exceptions import InvalidSignature
@@ -71,6 +71,11 @@ class SignatureOptions:
             raise InvalidArgument(
                 "this key type does not support prehashed input: send the data itself", field="prehashed"
             )
+
+    def for_digest(self, digest: bytes) -> SignatureOptions:
+        """Return these options with a hash function that has the digest's length, if there is one."""
+        names = (name for name, hash_class in _HASHES.items() if hash_class().digest_size == len(digest))
+        return replace(self, hash=next(names, self.hash))
 
 
 def sign(kind: KeyType, secret: bytes, data: bytes, form: SignatureOptions) -> bytes:

@@ -101,12 +101,13 @@ async def sign_input(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Respon
     async def one(item: Mapping[str, Any]) -> dict[str, Any]:
         private = signing_seed(key, version, secret, item["context"])
         data = _required_input(item, "input") if ctx.data["batch_input"] else item["input"] or b""
+        options = _options_for_input(ctx, key, form, data)
         if in_hsm:
-            signature = await sign_by_hsm(hsm, key, version, data, form)
+            signature = await sign_by_hsm(hsm, key, version, data, options)
         elif key.kind.is_costly:
-            signature = await ctx.compute(sign, key.kind, private, data, form)
+            signature = await ctx.compute(sign, key.kind, private, data, options)
         else:
-            signature = sign(key.kind, private, data, form)
+            signature = sign(key.kind, private, data, options)
         result = {"signature": f"vault:v{version}:{encode_signature(signature, form)}", "key_version": version}
         if key.derived:
             result["public_key"] = base64.b64encode(public_key_bytes(key.kind, private)).decode()
@@ -135,7 +136,9 @@ async def verify(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
         public = key.versions[version].public
         if key.derived:
             public = public_key_bytes(key.kind, signing_seed(key, version, await secrets.of(version), item["context"]))
-        return {"valid": verify_signature(key.kind, public, item["input"] or b"", decode_signature(text, form), form)}
+        data = item["input"] or b""
+        options = _options_for_input(ctx, key, form, data)
+        return {"valid": verify_signature(key.kind, public, data, decode_signature(text, form), options)}
 
     return await answer(ctx.data, VERIFY, one, blank={"valid": False})
 
@@ -178,6 +181,11 @@ async def _verify_hmacs(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: K
         return {"valid": hmacs.compare_digest(digest, supplied)}
 
     return await answer(ctx.data, VERIFY, one, blank={"valid": False})
+
+
+def _options_for_input(ctx: HandlerContext, key: Key, form: SignatureOptions, data: bytes) -> SignatureOptions:
+    """Return the options for one input. Vault ignores `hash_algorithm` for a digest that an ECDSA key signs."""
+    return form.for_digest(data) if ctx.like_vault and form.prehashed and key.kind.family is Family.ECDSA else form
 
 
 def _signature_options(ctx: HandlerContext, key: Key) -> SignatureOptions:

@@ -60,6 +60,20 @@ _REJECTIONS: Mapping[str, str] = {
     r".+/static-roles/[^/]+": "unsupported credential_type",
     r".+/role/[^/]+": "creation_ldif is missing",
     r"(?:.+/)?cubbyhole/.+": "the data is empty",
+    # The transit engine.
+    r".+/keys/[^/]+": r"key_size is missing|a key of type \S+ does not support key derivation",
+    r".+/keys/[^/]+/import": "send the wrapped key|ciphertext (?:must be base64|cannot be decrypted)|public_key must",
+    r".+/keys/[^/]+/import_version": "encryption key not found",
+    r".+/(?:encrypt|decrypt|rewrap|sign)/.+": "batch_input must be a list",
+    r".+/encrypt/[^/]+": r"an rsa-\d+ key encrypts at most",
+    r".+/(?:decrypt|rewrap)/[^/]+": "cipher: message authentication failed: the RSA ciphertext",
+    r".+/datakey/.+": "nonce is not supported",
+    r".+/sign/.+": "key_version is (?:greater|less) than|with prehashed, input must|salt_length is too long",
+    r".+/(?:sign|verify)/.+": "missing 'context' for key derivation",
+    r".+/export/.+": r"a key of type \S+ has no public-key|a requested version has no certificate chain",
+    r".+/byok-export/.+": "the destination must be an RSA key|no key with this name exists",
+    r".+/backup/[^/]+": "this key cannot be backed up",
+    r".+/restore(?:/[^/]+)?": "backup cannot be parsed|a key with this name already exists",
 }
 """By path, the beginnings of the messages of the rejections that are internal errors."""
 

@@ -1,5 +1,7 @@
 """The transit and TOTP engines. tests/unit/engines/test_engines_transit_vault.py compares ciphertexts and RSA keys."""
 
+import base64
+
 from support.differential import Servers, Session
 
 DATA = "aGVsbG8="
@@ -13,6 +15,8 @@ def test_transit(servers: Servers) -> None:
             use_key(api, key_type)
         send_batches(api)
         reject_requests(api)
+        fail_internally(api)
+        use_asymmetric_keys(api)
         api.get("transit/cache-config")
         api.configure("transit/cache-config", size=500)
         api.reject("transit/cache-config", "size must be 0 or a value greater or equal to 10", size=5)
@@ -70,6 +74,40 @@ def reject_requests(api: Session) -> None:
     api.delete("transit/keys/old", error="deletion is not allowed for this key")
     api.post("transit/keys/derived", derived=True)
     api.reject("transit/encrypt/derived", "missing 'context' for key derivation", plaintext=DATA)
+
+
+def fail_internally(api: Session) -> None:
+    """Send the invalid requests for which Vault returns status 500."""
+    api.reject("transit/keys/new", type="hmac")
+    api.reject("transit/keys/new", type="ecdsa-p256", derived=True)
+    for body in ({}, {"ciphertext": "!"}, {"ciphertext": DATA}, {"type": "rsa-2048", "public_key": "x"}):
+        api.reject("transit/keys/new/import", **body)
+    api.reject("transit/keys/new/import_version", ciphertext=DATA)
+    api.reject("transit/decrypt/old", batch_input="x")
+    api.reject("transit/datakey/wrapped/old", nonce=DATA)
+    api.post("transit/keys/signer", type="ed25519", derived=True)
+    api.reject("transit/sign/signer", "missing 'context'", input=DATA)
+    api.reject("transit/verify/signer", "missing 'context'", input=DATA, signature="vault:v1:AAAA")
+    api.reject("transit/sign/signer", input=DATA, context=DATA, key_version=9)
+    api.reject("transit/restore/new", backup=DATA)
+    api.reject("transit/restore/old", backup=api.get("transit/backup/ed25519-copy")["data.backup"])
+    for path in ("backup/old", "export/public-key/old", "export/certificate-chain/signer", "byok-export/old/absent"):
+        api.get(f"transit/{path}", error="")
+    api.get("transit/byok-export/old/ed25519-copy", error="")
+
+
+def use_asymmetric_keys(api: Session) -> None:
+    api.post("transit/keys/rsa", type="rsa-2048")
+    ciphertext = api.post("transit/encrypt/rsa", plaintext=DATA, context=DATA)["data.ciphertext"]
+    api.post("transit/decrypt/rsa", ciphertext=ciphertext, context=DATA)
+    api.reject("transit/encrypt/rsa", plaintext="A" * 800)
+    api.reject("transit/decrypt/rsa", ciphertext=f"vault:v1:{DATA}")
+    api.reject("transit/sign/rsa", input=DATA, prehashed=True)
+    api.reject("transit/sign/rsa", input=DATA, salt_length=999)
+    for size in (20, 48, 64):
+        digest = {"input": base64.b64encode(bytes(range(size))).decode(), "prehashed": True}
+        signature = api.post("transit/sign/ecdsa-p256-copy", **digest)["data.signature"]
+        assert all(api.post("transit/verify/ecdsa-p256-copy", **digest, signature=signature).values("data.valid"))
 
 
 def test_totp(servers: Servers) -> None:

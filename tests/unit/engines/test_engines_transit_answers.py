@@ -32,6 +32,16 @@ def test_requests_are_answered_as_vault_answers_them() -> None:
     assert different == DIFFERENT
 
 
+async def test_without_vault_mode_vaults_special_cases_do_not_apply() -> None:
+    node = await CoreNode(engines=[TransitEngine()]).bootstrap()
+    await node.ask("update", "sys/mounts/transit", {"type": "transit"})
+    for name in ("hmac", "rsa-2048", "ecdsa-p256"):
+        assert (await ask(node, "POST", f"keys/{name}", {"type": name}))[0] == 200
+    assert (await ask(node, "POST", "encrypt/rsa-2048", {"plaintext": "aGk=", "context": "aGk="}))[0] == 400
+    assert (await ask(node, "POST", "sign/ecdsa-p256", {"input": "A" * 64, "prehashed": True}))[0] == 400
+    assert (await ask(node, "GET", "export/certificate-chain/ecdsa-p256", None))[0] == 200
+
+
 def as_ours(answer: list[Any]) -> list[Any]:
     """Vault answers 500 to some requests that are wrong."""
     path, status, data = answer
