@@ -51,6 +51,11 @@ CHANGES: Sequence[Change] = (
         "The token keeps all three; for AppRole, JWT, OIDC, Kubernetes, AWS and Azure, other policies do not stop it.",
     ),
     Change(
+        "lease renewal",
+        "It fails if a database role has left `allowed_roles`, or if an `aws` role no longer issues IAM users.",
+        "It succeeds until the lease's maximum TTL. To end such leases, revoke them by prefix.",
+    ),
+    Change(
         "audit entries",
         "`error` is a code such as `PERMISSION_DENIED`, a write is an `update`, and all numbers are hashed.",
         "Entries have Vault's fields, operations and error phrases, with readable token metadata, versions and TTLs.",
@@ -87,6 +92,13 @@ CHANGES: Sequence[Change] = (
         "A missing issuer or key has status 404, `issuer/NAME/crl/delta` is DER, and deleting an EAB key returns 204.",
         "The status is 500, which Terraform needs, the CRL is JSON, and the deletion returns 200. A new root and"
         " `tidy-status` report Vault's defaults.",
+    ),
+    Change(
+        "transit",
+        "An `hmac` key has 32 bytes by default, an RSA key rejects a `context`, a prehashed input must match"
+        " `hash_algorithm`, and a missing certificate chain is exported as empty.",
+        "`key_size` is required, the `context` is ignored, an ECDSA key signs the digest of any hash function, and the"
+        " export fails.",
     ),
     Change(
         "SSH CA",
@@ -170,6 +182,11 @@ CHANGES: Sequence[Change] = (
         "`local_secret_ids`",
         "A write to an existing `approle` role may repeat the value, also at `local-secret-ids`.",
         "The parameter is accepted only for a new role, and that path can only be read.",
+    ),
+    Change(
+        "key shares",
+        "`sys/init` and a rekey return the same text, which begins with `hfs1.`, in `keys` and `keys_base64`.",
+        "`keys` is hexadecimal and `keys_base64` is base64. All three forms are accepted in both modes.",
     ),
     Change(
         "OpenPGP messages",

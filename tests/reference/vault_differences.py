@@ -5,13 +5,44 @@ from support.differential.known import FOLDER, GENERAL, KnownDifference, load_kn
 from reference.markdown import literal, page, table
 
 INTRODUCTION = """\
-These are the differences in the API in [Vault mode](vault-mode.md), apart from added fields and
-[unsupported features](vault-api.md#supported-features). The page of an engine or auth method has its own limits.
+These are the general differences in the API in [Vault mode](vault-mode.md), apart from added fields and
+[unsupported features](vault-api.md#supported-features). [More differences](#differences-on-other-pages) concern one
+engine or auth method.
 
 The tests in `tests/integration/differential` send the same requests to Holdfast and to Vault 1.21, and compare the
 statuses and whole responses. They accept only the rows that name fields, and such a row fails them if it no longer
 differs. They also allow added fields that are not null, other warnings, another order in lists, and other wording after
 the phrase that clients match in an error. Random and measured values are compared by type."""
+
+OTHER_PAGES = """\
+## Differences on other pages
+The comparison does not cover these.
+
+| page | differences | reason |
+|---|---|---|
+| [Database](../secrets-engines/database.md#differences-from-vault) | Usernames have no characters that need quoting. \
+Revocation also ends sessions. | Security: a display name cannot inject SQL, and a revoked user loses access. |
+| [SSH](../secrets-engines/ssh.md#differences-from-vault) | A comma in a name does not add a principal. \
+| Security: users can choose some of their names. |
+| [KV](../secrets-engines/kv.md#differences-from-vault) | A secret retains at most 10,000 versions. \
+| Necessity: its metadata is one record. |
+| [AWS login](../auth-methods/aws.md#differences-from-vault) | A denied role tag never expires. \
+| Security: the tag itself stays valid. |
+| [Kubernetes login](../auth-methods/jwt.md), [Terraform](vault-api.md#terraform) | The pod's token and stored \
+credentials are not sent to another server. | Security: the right to write a configuration must not yield them. |
+| [LDAP login](../auth-methods/ldap.md) | A changed password does not stop renewals. \
+| Security: the user's password is not stored. |
+| [LDAP](../secrets-engines/ldap.md) | A library account's password is set at check-out. | Security: it is not stored. |
+| [Audit log](../operations/audit.md) | More values are hashed, and `error` is a fixed phrase. \
+| Security: no secret becomes readable. |
+| [Transit](../secrets-engines/transit.md#differences-from-vault) | Some malformed requests get another status. \
+| Not implemented. |
+| [Parameters](vault-api.md#parameters-and-errors) | In an action, `null` counts as omitted. Vault uses a zero value, \
+so its `renewable: null` creates a token that cannot be renewed. | Not implemented. |
+| [Cloud](../secrets-engines/cloud.md) | AWS calls are not retried, and Google Cloud keys are always RSA-2048. \
+| Not implemented. |
+| [Monitoring](../operations/monitoring.md#vaults-metric-names) | `vault monitor` omits the workers' lines. \
+Counters in `sys/metrics` are totals, not those of an interval. ACME clients are not counted. | Not implemented. |"""
 
 
 def pages() -> dict[str, str]:
@@ -19,7 +50,7 @@ def pages() -> dict[str, str]:
     areas = sorted((path.stem for path in FOLDER.glob("*.yaml")), key=lambda area: (area != GENERAL, area))
     rows = [_row(entry) for area in areas for entry in load_known(area)]
     differences = table(["requests", "fields", "difference", "reason"], rows)
-    return {"vault-differences.md": page("Differences from Vault", INTRODUCTION, differences)}
+    return {"vault-differences.md": page("Differences from Vault", INTRODUCTION, differences, OTHER_PAGES)}
 
 
 def _row(entry: KnownDifference) -> list[str]:

@@ -9,12 +9,10 @@
     A snapshot has Vault's archive format but Holdfast's state, so `vault operator raft snapshot inspect` cannot read it.
     `tar -xzOf FILE --exclude=SHA256SUMS.sealed` extracts the file for `holdfast operator raft snapshot`.
   reason: "Security: Vault's format stores the names of secrets in plaintext, and Holdfast encrypts them."
-- requests: [POST sys/init, POST sys/rekey/update]
+- requests: [GET sys/monitor]
   fields: []
-  difference: >
-    A key share is the same text in `keys` and `keys_base64`, unless it is
-    [encrypted with OpenPGP](../operations/keys.md#encrypt-the-first-keys-to-their-holders). Submit it unchanged.
-  reason: "Security: the prefix `hfs1.` lets a secret scanner find a leaked share, which hexadecimal or base64 would hide."
+  difference: "`vault monitor -log-level=debug` shows no lines below the levels in `sys/loggers`."
+  reason: "Security: the right to read the log does not include the right to turn on debug logging."
 - requests: [POST sys/config/ui/headers/*]
   fields: []
   difference: Custom headers are added to the web UI's own instead of replacing them, and only while the node is unsealed.
