@@ -54,9 +54,19 @@ def _flatten_connection(read: Data) -> Data:
     return {**details, **settings, "root_rotation_statements": read.get("root_credentials_rotate_statements")}
 
 
-def _without_iam_settings(read: Data) -> Data:
+def _convert_gcp_role(read: Data) -> Data:
     unused = ("allow_gce_inference", "max_jwt_exp") if read["type"] == "gce" else ()
-    return {name: value for name, value in read.items() if name not in unused}
+    labels = [f"{name}:{value}" for name, value in (read.get("bound_labels") or {}).items()]
+    return {name: value for name, value in read.items() if name not in unused} | {"bound_labels": labels}
+
+
+def _convert_aws_role(read: Data) -> Data:
+    unused = ("disallow_reauthentication", "allow_instance_migration") if read["auth_type"] == "iam" else ()
+    return {name: value for name, value in read.items() if value or name not in unused}
+
+
+def _convert_radius(read: Data) -> Data:
+    return read | {"unregistered_user_policies": ",".join(read.get("unregistered_user_policies") or ())}
 
 
 def _with_delays_in_seconds(read: Data) -> Data:
@@ -98,19 +108,22 @@ AUTH_METHODS: Mapping[str, Sequence[Kind]] = {
         _config(path="config/tidy/roletag-denylist"),
         Kind("config/certificate/", "certificate", listing="config/certificates"),
         Kind("config/sts/", "STS role"),
-        _role("role/", assigned=("role_id",)),
+        _role("role/", convert=_convert_aws_role, assigned=("role_id",)),
         Kind("roletag-denylist/", "denied role tag"),
     ),
     "azure": (_config("client_secret", convert=_with_delays_in_seconds), _role("role/")),
     "cert": (_config(), _role("certs/")),
-    "gcp": (_config("credentials"), _role("role/", convert=_without_iam_settings, assigned=("role_id",))),
+    "gcp": (_config("credentials"), _role("role/", convert=_convert_gcp_role, assigned=("role_id",))),
     "github": (_config(), Kind("map/teams/", "team mapping"), Kind("map/users/", "user mapping")),
     "jwt": _JWT,
     "kerberos": (_config("keytab"), _config(*_LDAP, path="config/ldap"), _GROUPS),
     "kubernetes": (_config("token_reviewer_jwt"), _role("role/")),
     "ldap": (_config(*_LDAP), _GROUPS, _USERS),
     "oidc": _JWT,
-    "radius": (_config("secret", ignored=frozenset({"require_message_authenticator"})), _USERS),
+    "radius": (
+        _config("secret", convert=_convert_radius, ignored=frozenset({"require_message_authenticator"})),
+        _USERS,
+    ),
     "userpass": (Kind("users/", "user", _password_hash),),
 }
 

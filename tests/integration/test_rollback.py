@@ -285,3 +285,21 @@ def test_a_complete_rollback_is_not_repeated(returned: Returned) -> None:
         empty.write("new-name/a", v="newer")
         again = returned.saved.command(empty, "-empty", "-accept-findings")
         assert (again.code, "already complete" in again.out, empty.read("new-name/a")) == (0, True, {"v": "newer"})
+
+
+def test_parameters_that_vault_writes_and_reads_in_different_forms_are_carried(tmp_path: Path) -> None:
+    inferred = {"inferred_entity_type": "ec2_instance", "inferred_aws_region": "us-east-1", "bound_ami_id": "ami-1"}
+    objects: dict[str, dict[str, Any]] = {
+        "aws/role/app": {"auth_type": "iam", **inferred},
+        "gcp/role/app": {"type": "gce", "bound_projects": "shop", "bound_labels": "a:b"},
+        "radius/config": {"host": "127.0.0.1", "secret": "a-long-shared-secret", "unregistered_user_policies": "a,b"},
+    }
+    with running_cluster(1) as running, contextlib.closing(Api.of_cluster(running)) as cluster, raft_vault() as vault:
+        for path, data in objects.items():
+            cluster.write(f"sys/auth/{path.partition('/')[0]}", type=path.partition("/")[0])
+            cluster.write(f"auth/{path}", **data)
+        report = SavedCluster.of(running, tmp_path / "final.hfsnap").run(vault, is_empty=True)
+        assert [item for item in report.findings if item.severity in ("failed", "withheld")] == []
+        assert vault.read("auth/aws/role/app")["bound_ami_id"] == ["ami-1"]
+        assert vault.read("auth/gcp/role/app")["bound_labels"] == {"a": "b"}
+        assert vault.read("auth/radius/config")["unregistered_user_policies"] == ["a", "b"]
