@@ -137,11 +137,14 @@ bench-fleet: dev ## compare a fleet with Vault, and write benchmarks/RESULTS.md:
 
 bench-results: bench-fleet ## the same as bench-fleet
 
+# Outside the checkout, because a node writes no audit log into its program's directory.
+CHAOS_REPORTS ?= $(HOME)/.cache/holdfast/chaos-reports
+
 chaos: dev ## run every chaos scenario and self-check (SEED=1; FROM=an older installation, for upgrades): 15 minutes
-	@$(BIN)/holdfast-chaos run --all --jobs 3 --seed $(SEED) $(if $(FROM),--from $(FROM)) --out chaos-reports/all-$(SEED)
+	@$(BIN)/holdfast-chaos run --all --jobs 3 --seed $(SEED) $(if $(FROM),--from $(FROM)) --out $(CHAOS_REPORTS)/all-$(SEED)
 
 chaos-results: ## write chaos/RESULTS.md from the last `make chaos` with this SEED
-	@$(BIN)/holdfast-chaos results chaos-reports/all-$(SEED) --write chaos/RESULTS.md
+	@$(BIN)/holdfast-chaos results $(CHAOS_REPORTS)/all-$(SEED) --write chaos/RESULTS.md
 
 chaos-tools: ## install missing system tools for the chaos harness (Debian; as root)
 	@for tool in nft ip unshare nsenter cc; do \
