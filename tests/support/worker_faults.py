@@ -86,6 +86,7 @@ class WorkerSimulation(Simulation):
         await self._until_done("update", f"sys/policies/acl/{name}", {"policy": _POLICY.format('"create", "read"')})
         token = (await self._until_done("update", "auth/token/create", {"policies": [name]})).auth["client_token"]
         await self._until_done("update", old, {"data": {"value": "old"}})
+        await asyncio.sleep(0.5)  # so that even a worker with an injected bug has these writes
         request = partial(worker.request, token=token, timeout_s=10)
         await request("read", old)
         await request("update", f"{old}-other", {"data": {}})  # the worker caches the token and its policy
@@ -97,7 +98,8 @@ class WorkerSimulation(Simulation):
         await self._apply(change, node, name, token)
         await self._until_done_elsewhere(node, "update", old, {"data": {"value": "new"}})
         reading = asyncio.create_task(_outcome(request("read", old)))
-        await asyncio.sleep(self._rng.choice((0.01, 0.5, 3.0)) if self.seen[change] else 0.01)
+        first_pause_s = 1.0 if change == "leader change" else 0.01  # a batch that has expired tests no other check
+        await asyncio.sleep(self._rng.choice((0.01, 0.5, 3.0)) if self.seen[change] else first_pause_s)
         worker.resume()
         read, written = await reading, await writing
         self.seen[change] += 1
