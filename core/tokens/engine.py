@@ -168,11 +168,18 @@ class TokenEngine:
         )
         self_lookup = OperationSpec(lookup_self, "Look up the calling token.")
         paths = (
-            PathSpec("create", {Operation.UPDATE: create}, "Creates a child of the calling token.", tree=True),
+            PathSpec(
+                "create",
+                {Operation.UPDATE: create},
+                "Creates a child of the calling token.",
+                tree=True,
+                null_clears=True,
+            ),
             PathSpec(
                 "create-orphan",
                 {Operation.UPDATE: create_orphan},
                 "Creates a token without a parent.",
+                null_clears=True,
                 sudo=True,
                 tree=True,
             ),
@@ -180,6 +187,7 @@ class TokenEngine:
                 "create/{role}",
                 {Operation.UPDATE: create},
                 "Creates a token from a token role.",
+                null_clears=True,
                 captures={"role": "Name of the token role."},
                 tree=True,
             ),

@@ -170,7 +170,7 @@ CHANGES: Sequence[Change] = (
     Change(
         "null",
         "A parameter that is `null` counts as omitted. A group without members or policies has empty lists.",
-        "It clears a parameter of a stored object, except most durations. Such lists begin as `null`.",
+        "It clears a parameter of a stored object or a new token, except most durations. Such lists begin as `null`.",
     ),
     Change(
         "loggers",

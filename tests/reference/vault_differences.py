@@ -37,8 +37,8 @@ credentials are not sent to another server. | Security: the right to write a con
 | Security: no secret becomes readable. |
 | [Transit](../secrets-engines/transit.md#differences-from-vault) | Some malformed requests get another status. \
 | Not implemented. |
-| [Parameters](vault-api.md#parameters-and-errors) | In an action, `null` counts as omitted. Vault uses a zero value, \
-so its `renewable: null` creates a token that cannot be renewed. | Not implemented. |
+| [Parameters](vault-api.md#parameters-and-errors) | In an action other than token creation, `null` counts as omitted. \
+Vault uses a zero value, which it often rejects. | Not implemented. |
 | [Cloud](../secrets-engines/cloud.md) | AWS calls are not retried, and Google Cloud keys are always RSA-2048. \
 | Not implemented. |
 | [Monitoring](../operations/monitoring.md#vaults-metric-names) | `vault monitor` omits the workers' lines. \

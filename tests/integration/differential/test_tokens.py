@@ -4,6 +4,8 @@ import json
 
 from support.differential import Servers
 
+from holdfast.core.tokens.creation import CREATE_FIELDS
+
 LIMITED = {"ttl": "1h", "explicit_max_ttl": "2h", "num_uses": 5, "meta": {"a": "b"}, "display_name": "job"}
 
 
@@ -98,3 +100,12 @@ def test_wrapping_token_in_the_header(servers: Servers) -> None:
         api.post("cubbyhole/response", response="an ordinary secret")
         api.get("cubbyhole/response")
         api.delete("cubbyhole/response")
+
+
+def test_null_parameters_of_token_creation(servers: Servers) -> None:
+    with servers.compare("tokens") as api:
+        api.post("auth/token/roles/app", allowed_policies="app")
+        for path in ("create", "create-orphan", "create/app"):
+            for name in CREATE_FIELDS:
+                created = api.post(f"auth/token/{path}", **{"policies": ["app"], "ttl": "1h", name: None})
+                api.post("auth/token/lookup", token=created["auth.client_token"])
