@@ -211,8 +211,8 @@ def malformed(field: Field) -> Iterator[Any]:
         yield schema.get("maximum", 2**63 - 1) + 1
         yield 1.5
         yield f"{10**4000}{SECRET}"
-    if "boolean" not in types:
-        yield 1.5 if "string" in types else True  # a boolean is converted to a string
+    if not types & {"boolean", "string"}:  # a boolean is converted to a string
+        yield True
     if isinstance(field, Text):
         yield SECRET + "x" * field.bytes_max
     if isinstance(field, Object) and field.members is not None:

@@ -15,6 +15,7 @@ from typing import Any
 from support import naive_policy
 
 from holdfast.proto.errors import (
+    FailedPrecondition,
     HoldfastError,
     InvalidArgument,
     NamespaceLocked,
@@ -102,7 +103,8 @@ class Token:
 class Path:
     """What a path is. exists: whether what it is about is there; None where a write is an update in any case. takes:
     the members that it knows; None for any. refusal: why this token can do nothing here. otherwise: what other
-    operations are refused with. caseless: whether it must be allowed in lower case, too."""
+    operations are refused with. caseless: whether it must be allowed in lower case, too. imports: the
+    operation that only a snapshot import may use."""
 
     operations: Mapping[str, Callable[[], Any]]
     exists: bool | None = None
@@ -111,6 +113,7 @@ class Path:
     refusal: HoldfastError | None = None
     otherwise: type[HoldfastError] = Unimplemented
     caseless: bool = False
+    imports: str = ""
 
 
 class Gate:
@@ -160,6 +163,8 @@ class Gate:
         if found is None or refusal is not None:  # who may not do it is not told why it cannot be done
             self.check_allowed(who, space, operation, path, data)
             raise refusal or AssertionError
+        if operation == found.imports and not data:
+            raise (FailedPrecondition if "root" in who.policies else PermissionDenied)("no import is in progress")
         if operation in ("create", "update"):
             operation = "create" if found.exists is False else "update"
         if path != _MOUNT_LIST:

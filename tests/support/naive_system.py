@@ -386,14 +386,15 @@ def _stored(records: Records, path: str, data: dict[str, Any]) -> Path:
 
 
 def _kv(records: Records, path: str, data: dict[str, Any]) -> Path:
-    """KV version 1. A patch of the mount itself is the snapshot import, whose required parameter no test sends."""
+    """KV version 1. A patch of the mount itself is the snapshot import, whose parameters no test sends."""
 
     def import_secrets() -> None:
-        raise InvalidArgument("secrets is missing")
+        raise InvalidArgument("unknown parameter")
 
     found = _stored(records, path, data)
     if not path:
         found.operations = {**found.operations, "patch": import_secrets}
+        found.imports = "patch"
     return found
 
 
