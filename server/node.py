@@ -777,6 +777,7 @@ class Node:
         if (delay_s := shutdown_delay_s(self._config)) and not self.sealed:
             self._ports.disable_keep_alive()
             self._workers.disable_keep_alive()
+            await self.hand_over()  # otherwise no node would pass a health check that only the leader passes
             await asyncio.sleep(delay_s)
 
     async def _close_to_clients(self, drain_s: float) -> None:

@@ -27,7 +27,7 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True):
 class NodeHints(msgspec.Struct, frozen=True, kw_only=True):
     """State of the main process that a worker may see late. No safety property depends on it.
 
-    accepts_batches: the node leads or may send batches to its leader.
+    accepts_batches: the node leads or may send batches to its leader, and is not a DR secondary.
     leader_address: the leader's API URL, for redirects; empty if this node leads or no node does.
     log_levels: the levels that were set through `sys/loggers`.
     """

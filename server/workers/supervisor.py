@@ -76,7 +76,7 @@ class Supervisor:
         self._services: dict[WorkerProcess, WorkerService] = {}
         self._unsealed = asyncio.Event()
         self._readiness_changed = asyncio.Event()
-        self._stopped = False
+        self._stopped = self._ends_keep_alive = False
         self._hints: NodeHints | None = None
         self._tasks = BackgroundTasks()
 
@@ -136,7 +136,8 @@ class Supervisor:
         return handle_and_wait if self._config.workers else handle
 
     def disable_keep_alive(self) -> None:
-        """Have the workers close each HTTP/1 connection with its next response."""
+        """Have the workers, including later ones, close each HTTP/1 connection with its next response."""
+        self._ends_keep_alive = True
         self._broadcast("disable_keep_alive")
 
     def reload_certificates(self) -> None:
@@ -241,6 +242,8 @@ class Supervisor:
 
     def _ready(self, worker: WorkerProcess) -> None:
         worker.mark_ready()
+        if self._ends_keep_alive:
+            worker.link.notify("disable_keep_alive")
         log.info("worker_ready", worker=worker.number, pid=worker.pid)
         self._update_readiness()
 
@@ -292,11 +295,12 @@ class Supervisor:
     def _current_hints(self) -> NodeHints:
         loggers = logging.root.manager.loggerDict.items()
         consensus, seal = self._parts.consensus, self._parts.read(SEAL_KEY)
-        is_secondary, level = self._parts.role().is_secondary, level_of(None if seal is None else seal.value)
-        has_route = compatibility.accepts_batches(level) or (consensus.leads() and not is_secondary)
+        role, level = self._parts.role(), level_of(None if seal is None else seal.value)
+        has_route = compatibility.accepts_batches(level) or (consensus.leads() and not role.is_secondary)
+        is_dr_secondary = role.is_secondary and role.primary is None
         return NodeHints(
-            accepts_batches=has_route and bool(consensus.leader_id()),
-            is_secondary=is_secondary,
+            accepts_batches=has_route and bool(consensus.leader_id()) and not is_dr_secondary,
+            is_secondary=role.is_secondary,
             leader_address=self._leader_address(),
             log_levels={name: each.level for name, each in loggers if isinstance(each, logging.Logger) and each.level},
         )

@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import json
+import os
 import signal
 import ssl
 
@@ -31,6 +32,11 @@ def test_a_stopping_node_fails_health_checks_serves_and_ends_keep_alive(workers:
             eventually(lambda: client.sys.health().state is HealthState.STOPPING, "the node is stopping")
             eventually(lambda: send("GET", "sys/health?standbyok=true") == (503, True), "keep-alive ends")
             assert send("POST", "secret/data/a", {"data": {"value": 1}}) == (200, True)
+            for pid in node.worker_pids:  # the replacement ends keep-alive too
+                os.kill(pid, signal.SIGKILL)
+                eventually(lambda: running.metric(node, "holdfast_worker_restarts_total") == 1, "the worker is gone")
+                running.cluster.wait_for_workers()
+                eventually(lambda: send("GET", "secret/data/a") == (200, True), "keep-alive ends again", 20)
         assert client.kv.get("a").data == {"value": 1}
 
 
@@ -42,3 +48,16 @@ def test_a_node_exits_after_the_delay_or_at_once_if_it_is_sealed(delay: str, is_
         if is_sealed:
             client.sys.seal()
         assert running.cluster.nodes[0].stop(timeout_s=60) == 0
+
+
+@pytest.mark.slow
+@pytest.mark.exhaustive
+def test_another_node_passes_the_health_check_of_the_leader_during_the_delay() -> None:
+    with running_cluster(3, configured(shutdown_delay="5m")) as running:
+        leader = eventually(running.cluster.leader, "a node leads")
+        leader.signal(signal.SIGTERM)
+        successor = eventually(lambda: (node := running.cluster.leader()) is not leader and node, "another node leads")
+        with running.client(successor.api_address) as client:
+            assert client.sys.health().state is HealthState.ACTIVE
+        with running.client(leader.api_address) as client:
+            assert client.kv.put("a", {"value": 1}).version == 1
