@@ -59,7 +59,10 @@ def check_cluster(client: Client) -> None:
         raise FailedPrecondition("this cluster would reject parts of the import: upgrade it to Holdfast 0.4 or later")
     state = (client.logical.read("sys/import").data or {})["state"]
     if state not in ("none", "importing"):
-        raise FailedPrecondition("this cluster has already completed an import: initialize a new cluster")
+        raise FailedPrecondition(
+            "this cluster has already completed an import: to check it, run `holdfast migrate verify -snapshot=FILE`;"
+            " to import another snapshot, initialize a new cluster"
+        )
 
 
 def begin_import(client: Client, barrier: Barrier) -> None:

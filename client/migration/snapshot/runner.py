@@ -18,7 +18,7 @@ from holdfast.client.migration.snapshot.errors import (
 )
 from holdfast.client.migration.snapshot.layout import read_namespaces
 from holdfast.client.migration.snapshot.records import IRRELEVANT, READ, UNCLAIMED, Records
-from holdfast.client.migration.snapshot.report import Report, Severity
+from holdfast.client.migration.snapshot.report import Finding, Report, Severity
 from holdfast.client.migration.snapshot.scope import Scope, Step, Translator
 from holdfast.proto import errors
 
@@ -137,7 +137,8 @@ class _Sender:
                     )
                 continue
             if step.required:
-                raise _stop(step, error)
+                causes = [item for item in self._report.select(Severity.WITHHELD) if item.kind == step.requires]
+                raise _stop(step, error, causes)
             severity = Severity.WITHHELD if step.restriction else Severity.LEFT_OUT
             self._report.add(severity, step.kind, step.names[0], f"the cluster rejected it: {error.message}")
             for fallback in step.fallback:
@@ -148,11 +149,12 @@ class _Sender:
         self._progress(self._report.imported.total())
 
 
-def _stop(step: Step, error: errors.HoldfastError) -> SnapshotError:
+def _stop(step: Step, error: errors.HoldfastError, causes: Iterable[Finding] = ()) -> SnapshotError:
     subject = f"{step.kind} {step.names[0]}".strip()
     return SnapshotError(
         f"cannot import the {subject}: {error.message}. Continuing would lose a restriction, so the import is"
         " incomplete and the cluster serves no requests."
+        + "".join(f" The {item.kind} {item.name} was not imported, because {item.reason}." for item in causes)
     )
 
 

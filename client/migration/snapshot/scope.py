@@ -44,6 +44,7 @@ class Step:
     restriction: the step restricts access, so its rejection is reported as a withheld restriction.
     fallback: the steps to send if this step is rejected. If one of them is rejected too, the import stops.
     required: nothing can be disabled in place of this step, so its rejection stops the import.
+    requires: the kind of earlier steps whose rejections explain that of this required step.
     counted: the step adds to the number of imported objects. False for a further step on the same object.
     """
 
@@ -57,6 +58,7 @@ class Step:
     restriction: bool = False
     fallback: Sequence[Step] = ()
     required: bool = False
+    requires: str = ""
     counted: bool = True
 
 

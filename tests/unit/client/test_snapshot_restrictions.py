@@ -111,5 +111,5 @@ def test_a_sentinel_endpoint_policy_stops_the_import() -> None:
 def test_a_lost_audit_device_is_reported_and_the_import_stops_without_any() -> None:
     vault = vault_with({"core/audit": {"entries": [{"path": "file/", "type": "file", "uuid": "a"}]}})
     assert withheld(translate(vault, rejecting("sys/import/audit/device"))[0]) == {("audit device", "file/")}
-    with pytest.raises(SnapshotError, match=r"audit devices.*serves no requests"):
+    with pytest.raises(SnapshotError, match=r"audit devices.*serves no requests.*file/ was not imported, because the"):
         translate(vault, rejecting("sys/import/audit/"))

@@ -45,7 +45,7 @@ def translate(scope: Scope) -> Iterator[Step]:
         }
         yield scope.step(_KIND, device.path, path, {**data, "options": _to_options(scope, device)}, restriction=True)
     if devices:
-        yield scope.step("audit devices", "", "sys/import/audit/check", required=True, counted=False)
+        yield scope.step("audit devices", "", "sys/import/audit/check", required=True, requires=_KIND, counted=False)
     with scope.translating("audited header", "", restriction=True):
         for name, settings in (scope.records.optional_json(_HEADERS) or {}).items():
             path, hashing = f"sys/config/auditing/request-headers/{name}", {"hmac": bool(settings.get("hmac"))}
