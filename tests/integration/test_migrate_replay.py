@@ -22,6 +22,10 @@ from support.issuer import Issuer
 from support.running import eventually, running_cluster
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
+from holdfast.client.migration.rehearsal.logs import check_logs
+from holdfast.client.migration.rehearsal.report import Finding, Level
+from holdfast.client.sync import Client
+
 pytestmark = pytest.mark.slow
 
 SEED = int(os.environ.get("REPLAY_SEED", "42"))
@@ -61,6 +65,7 @@ class Estate:
 
     holdfast: Holdfast
     cluster: Api
+    client: Client
     logs: tuple[Path, Path]
     statuses: Counter[tuple[str, bool]]
     """The number of generated requests, by role and by whether Vault served them."""
@@ -68,6 +73,10 @@ class Estate:
     def replay(self, *files: Path, code: int, stdin: str = "") -> dict[str, Any]:
         names = map(str, files or self.logs[:1])
         return dict(self.holdfast.json("migrate replay", *names, code=code, stdin=stdin))
+
+    def rehearse(self, log: Path) -> list[Finding]:
+        """Return the differences that a rehearsal finds in a log."""
+        return [item for item in check_logs(self.client, [log], lambda _: None) if item.level is Level.DIFFERENCE]
 
     @contextlib.contextmanager
     def policy(self, name: str, text: str) -> Iterator[None]:
@@ -181,8 +190,8 @@ def estate(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Estate]:
         holdfast = Holdfast(running)
         assert "has not imported" in holdfast("migrate replay", str(logs[0]), code=2)
         holdfast("migrate vault-snapshot", str(snapshot), stdin=keys)
-        with contextlib.closing(Api.of_cluster(running)) as cluster:
-            yield Estate(holdfast, cluster, logs, statuses)
+        with contextlib.closing(Api.of_cluster(running)) as cluster, running.client() as client:
+            yield Estate(holdfast, cluster, client, logs, statuses)
 
 
 def _findings(report: dict[str, Any], *kinds: str) -> set[tuple[str, str, str]]:
@@ -310,10 +319,46 @@ def test_logged_text_cannot_control_the_terminal(estate: Estate, tmp_path: Path)
 
 
 def test_exit_codes_for_clean_damaged_and_missing_logs(estate: Estate, tmp_path: Path) -> None:
-    log = _write_log(tmp_path / "audit.log", {"path": "kv/data/a"})
+    accessor = estate.cluster.read("sys/mounts")["kv/"]["accessor"]
+    log = _write_log(tmp_path / "audit.log", {"path": "kv/data/a", "mount_accessor": accessor})
     assert estate.holdfast("migrate replay", str(log)).endswith("No differences were found.")
     log.write_text(log.read_text() + log.read_text()[:50])
     assert f"{log}:2: its JSON is truncated" in estate.holdfast("migrate replay", str(log), code=3)
     log.write_text("a server log\n")
     assert "found no audit entry" in estate.holdfast("migrate replay", str(log), code=1).lower()
     assert "cannot read" in estate.holdfast("migrate replay", str(log), str(tmp_path / "none"), code=1).lower()
+
+
+@pytest.mark.parametrize(
+    ("path", "is_own", "damaged", "defect"),
+    [
+        ("sys/mounts", True, 0, "no served request"),
+        ("kv/data/a", False, 0, "another Vault"),
+        ("kv/data/a", True, 2, "most lines"),
+    ],
+)
+def test_an_inconclusive_log_does_not_pass(
+    estate: Estate, tmp_path: Path, path: str, is_own: bool, damaged: int, defect: str
+) -> None:
+    accessor = estate.cluster.read("sys/mounts")["kv/"]["accessor"] if is_own else "kv_0123abcd"
+    log = _write_log(tmp_path / "audit.log", {"path": path, "mount_accessor": accessor})
+    log.write_text(log.read_text() + "truncated\n" * damaged)
+    assert defect in estate.replay(log, code=3)["defect"]
+    [difference] = estate.rehearse(log)
+    assert defect in difference.problem
+
+
+def test_applications_with_batch_tokens_are_named(estate: Estate) -> None:
+    named = estate.replay(code=3)["batch_applications"]
+    assert "jwt ci" in named
+    assert "approle daemon" not in named
+    assert [difference.subject for difference in estate.rehearse(estate.logs[0])] == named
+
+
+def test_another_mount_or_rule_is_another_difference(estate: Estate, tmp_path: Path) -> None:
+    requests = [{"path": path} for path in ("v1/a", "unused/a", "kv/data/a", "kv/data/b")]
+    log = _write_log(tmp_path / "audit.log", *requests, token_policies=["monitor"])
+    rules = _rule("kv/data/a", ["deny"]) + _rule("kv/data/b", ["deny"])
+    with estate.policy("monitor", rules):
+        differences = [item for item in estate.rehearse(log) if item.subject == "legacy"]
+    assert len({item.id for item in differences}) == 4

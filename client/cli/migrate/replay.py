@@ -31,7 +31,7 @@ def replay(app: App, files: Sequence[Path]) -> int:
       0  every request that can be compared has the same result
       1  a file cannot be opened, or the files have no audit entry
       2  the cluster rejected the replay or became unavailable
-      3  no difference, but some results are unknown or lines are unreadable
+      3  no difference, but results are unknown, lines are unreadable or the log is inconclusive
       4  some requests have another result
 
     \b

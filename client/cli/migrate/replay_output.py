@@ -17,13 +17,14 @@ _HEADINGS = {
     ALLOWED: "Vault denied, and Holdfast would allow",
     UNKNOWN: "Unknown",
 }
+_BATCH_TITLE = "Applications that must log in again, because their batch tokens are not imported"
 
 
 def exit_code(report: Report) -> int:
     """Return the command's exit code."""
     if report.differences:
         return EXIT_DIFFERENT
-    return EXIT_INCOMPLETE if report.unknowns or report.unreadable_count else 0
+    return EXIT_INCOMPLETE if report.unknowns or report.unreadable_count or report.defect else 0
 
 
 def as_text(report: Report) -> str:
@@ -33,6 +34,7 @@ def as_text(report: Report) -> str:
     ]
     sections = [
         *(_format_findings(title, [f for f in report.findings if f.kind == kind]) for kind, title in _HEADINGS.items()),
+        _format_list(_BATCH_TITLE, report.batch_applications, len(report.batch_applications)),
         _format_list("Lines that could not be read", unreadable, report.unreadable_count),
         _format_list("Mounts that the log does not cover", report.uncovered_mounts, len(report.uncovered_mounts)),
         _format_list("Roles that the log does not cover", report.uncovered_roles, len(report.uncovered_roles)),
@@ -81,5 +83,10 @@ def _format_summary(report: Report) -> Iterator[str]:
     if report.stored_token_requests:
         yield f"Requests of tokens that the cluster has: {report.stored_token_requests:,}"
     else:
-        yield "No logged token is in the cluster, so no renewal was checked. Is the log from the imported Vault?"
-    yield f"Differences: {len(report.differences):,}" if report.differences else "No differences were found."
+        yield "No logged token is in the cluster, so no renewal was checked."
+    if report.defect:
+        yield f"The replay is inconclusive: {report.defect}."
+    if report.differences:
+        yield f"Differences: {len(report.differences):,}"
+    elif not report.defect:
+        yield "No differences were found."

@@ -20,6 +20,8 @@ _PROBLEMS = {
     "allowed": "Vault denied {}, and Holdfast would allow it",
     "unknown": "the result of {} is unknown",
 }
+_BATCH = "it uses batch tokens, which Holdfast denies from the switch until it logs in again"
+_BATCH_FIX = "Make sure that it logs in again after a 403, or give it service tokens before the cutover."
 _LONGER_LOG = "Add logs of a period in which they were used, or test their clients."
 
 
@@ -37,6 +39,8 @@ def check_logs(client: Client, files: Sequence[Path], progress: Callable[[str], 
     for item in result.findings:
         level = Level.UNVERIFIED if item.kind == "unknown" else Level.DIFFERENCE
         request = f"{item.operation} on {item.route}" if item.route else item.operation
+        if not item.route.startswith(item.mount):
+            request += f" in {item.mount}"
         problem = f"{_PROBLEMS[item.kind].format(request)}: {item.detail}"
         examples = item.paths[:EXAMPLES_MAX]
         yield Finding(
@@ -48,8 +52,10 @@ def check_logs(client: Client, files: Sequence[Path], progress: Callable[[str], 
 
 
 def _find_gaps(result: Report) -> Iterator[Finding]:
-    if not result.requests:  # a wrong file must not lead to the verdict "ready"
-        yield _unusable("the files contain no request")
+    if result.defect:  # a wrong file must not lead to the verdict "ready"
+        yield _unusable(result.defect)
+    for name in result.batch_applications:
+        yield Finding(make_id(REPLAY, name, _BATCH), REPLAY, Level.DIFFERENCE, name, _BATCH, _BATCH_FIX)
     if result.unreadable_count:
         lines = [f"{item.file}, line {item.line}: {item.reason}" for item in result.unreadable[:EXAMPLES_MAX]]
         fix = "Their requests were not replayed. Check how the log was collected."

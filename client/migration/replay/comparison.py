@@ -41,6 +41,8 @@ class _Heading(NamedTuple):
     cause: str
     operation: str
     route: str
+    mount: str
+    rule: str
     detail: str
     fix: str
 
@@ -69,11 +71,17 @@ class Comparison:
         self._groups: dict[tuple[_Heading, tuple[Subject, ...]], _Requests] = {}
         self._used_mounts: set[str] = set()
         self._used_roles: set[str] = set()
+        self._batch_applications: set[str] = set()
         self._stored_roles = {role.lower() for role in inventory.roles}
 
     def add(self, entry: Entry, decision: Decision) -> None:
         """Compare one request."""
         self._report.stored_token_requests += decision.is_stored_token
+        self._report.is_recognized |= (
+            bool(entry.call.accessor) or entry.mount_accessor in self._inventory.mount_accessors
+        )
+        if entry.call.batch and entry.verdict is Verdict.SERVED and len(self._batch_applications) < GROUPS_MAX:
+            self._batch_applications.add(_name_application(entry))
         missing_role = self._note_coverage(entry, decision) if entry.verdict is Verdict.SERVED else ""
         if decision.is_public and entry.verdict in (Verdict.FAILED, Verdict.DENIED):
             self._report.not_compared += 1  # the handler checks a credential
@@ -90,7 +98,7 @@ class Comparison:
             if (changed := self._changes.find(subjects, requests.first, requests.last)) is not None:
                 detail = f"{changed} changed between the requests and the snapshot"
                 fix = suggest_fix(UNKNOWN, "changed", Decision(UNKNOWN))
-                heading = own._replace(kind=UNKNOWN, cause="changed", detail=detail, fix=fix)
+                heading = own._replace(kind=UNKNOWN, cause="changed", rule="", detail=detail, fix=fix)
             merged.setdefault(heading, _Requests(requests.first, requests.last)).add(requests)
         self._report.findings = [
             Finding(
@@ -102,6 +110,8 @@ class Comparison:
             )
             for heading, requests in sorted(merged.items(), key=lambda item: (KINDS.index(item[0].kind), item[0]))
         ]
+        self._report.batch_applications = sorted(self._batch_applications)
+        self._report.covered_mounts = len(self._used_mounts)
         uncovered = self._report.uncovered_mounts = sorted(self._inventory.mounts.keys() - self._used_mounts)
         prefixes = tuple(uncovered)
         self._report.uncovered_roles = sorted(
@@ -161,10 +171,12 @@ class Comparison:
             route = _mount_point(entry)
             route += "" if cause == "mount" else call.path.removeprefix(route).partition("/")[0]
         fix = suggest_fix(kind, cause, decision)
-        key = _Heading(kind, _name_application(entry), cause, call.operation, route, detail, fix), subjects
+        application, mount = _name_application(entry), decision.mount and call.namespace + decision.mount
+        rule = decision.rule if kind in (DENIED, ALLOWED) else ""
+        key = _Heading(kind, application, cause, call.operation, route, mount, rule, detail, fix), subjects
         if key not in self._groups and len(self._groups) >= GROUPS_MAX:
             fix = "Fix the other findings, and replay the log again."
-            key = _Heading(kind, "other applications", cause, call.operation, "", cause, fix), ()
+            key = _Heading(kind, "other applications", cause, call.operation, "", "", "", cause, fix), ()
         request = _Requests(entry.time, entry.time, 1, [call.namespace + call.path])
         self._groups.setdefault(key, _Requests(entry.time, entry.time)).add(request)
 

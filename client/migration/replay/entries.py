@@ -77,6 +77,7 @@ class Entry(NamedTuple):
     """The response has data, a lease or a token. Vault logs no error for a read that finds nothing."""
     mount_type: str
     mount_point: str
+    mount_accessor: str
     display_name: str
     role: str
     """The role or, without one, the user with which the token logged in."""
@@ -99,6 +100,7 @@ def parse_entry(entry: dict[str, Any], inventory: Inventory) -> Entry:
         bool(response.get("data") or response.get("auth") or response.get("secret") or response.get("wrap_info")),
         _text(request, "mount_type"),
         _text(request, "mount_point"),
+        _text(request, "mount_accessor"),
         _text(auth, "display_name"),
         role,
     )

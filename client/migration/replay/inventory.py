@@ -31,6 +31,7 @@ class Inventory:
 
     mounts: dict[str, str] = field(default_factory=dict)
     """The type of each mount."""
+    mount_accessors: set[str] = field(default_factory=set)
     roles: set[str] = field(default_factory=set)
     """The path of each role, user and named key."""
     accessors: dict[str, str] = field(default_factory=dict, repr=False)
@@ -73,6 +74,7 @@ def _read_mounts(client: Client, namespace: str, inventory: Inventory) -> None:
                 continue
             mount_path, mount_type = namespace + prefix + path, prefix + mount["type"].removeprefix("ns_")
             inventory.mounts[mount_path] = mount_type
+            inventory.mount_accessors.add(mount["accessor"])
             for folder in role_folders(mount_type):
                 inventory.roles.update(f"{mount_path}{folder}/{name}" for name in _list(client, mount_path + folder))
 

@@ -23,6 +23,10 @@ class Finding:
     fix: str
     operation: str
     route: str
+    mount: str
+    """With its namespace; empty if the cluster has none for the requests."""
+    rule: str
+    """The path of the policy rule that decides, if there is one."""
     requests: int
     paths: tuple[str, ...]
     """Examples, with their namespaces."""
@@ -32,7 +36,9 @@ class Finding:
     @property
     def key(self) -> str:
         """Identifies the finding across replays of different logs and snapshots."""
-        return f"{self.kind}: {self.application}: {self.operation} {self.route}: {self.cause}"
+        detail = "" if self.cause == "path" else self.detail  # it can quote a path, which varies with the requests
+        request = " ".join(filter(None, (self.operation, self.mount, self.route)))
+        return ": ".join(filter(None, (self.kind, self.application, request, self.cause, self.rule, detail)))
 
 
 @dataclass(frozen=True)
@@ -67,6 +73,23 @@ class Report:
     uncovered_roles: list[str] = field(default_factory=list)
     """The roles, users and named keys that no request used, in the mounts that were covered."""
 
+    covered_mounts: int = 0
+    is_recognized: bool = False
+    """A logged token or mount has the accessor of one in the cluster."""
+    batch_applications: list[str] = field(default_factory=list)
+    """The applications that used batch tokens. Their requests were decided as if they had logged in again."""
+
+    @property
+    def defect(self) -> str:
+        """Why the logs cannot show that applications will keep working, or "" if they can."""
+        if self.unreadable_count > self.entries:
+            return "most lines cannot be read"
+        if not self.covered_mounts:
+            return "the logs contain no served request for any imported mount"
+        if not self.is_recognized:
+            return "no logged token or mount is in the snapshot, so the logs may be from another Vault"
+        return ""
+
     @property
     def differences(self) -> list[Finding]:
         """The findings that are certain."""
@@ -86,4 +109,4 @@ class Report:
     def as_json(self) -> dict[str, Any]:
         """Return the report as JSON data."""
         findings = [{**asdict(one), "paths": list(one.paths), "key": one.key} for one in self.findings]
-        return {**asdict(self), "findings": findings}
+        return {**asdict(self), "findings": findings, "defect": self.defect}
