@@ -19,12 +19,13 @@ from support import faulty_server
 from support.command import Ended, Holdfast, carry_out
 from support.fork_server import patient
 from support.generated_snapshots import open_generated
-from support.rehearsal_estate import MARKUP, Estate, count_connections, estate
-from support.running import eventually, running_cluster
+from support.rehearsal_estate import MARKUP, Estate, count_connections, estate, rule, token_with
+from support.running import configured, eventually, running_cluster
 from support.vault_server import TOKEN, vault_server
 from support.vault_snapshots import raft_vault
 
 from holdfast.benchmarks.vault_snapshot.writer import SnapshotWriter
+from holdfast.client.cli.migrate import cutover
 from holdfast.client.cli.migrate import rehearse as command
 from holdfast.client.cli.server import find_holdfastd
 from holdfast.client.migration.accepted import finding_id
@@ -36,6 +37,7 @@ from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.snapshot.report import Finding, Severity
 from holdfast.client.migration.snapshot.seals import ShamirSeal
 from holdfast.client.migration.snapshot.unseal_keys import parse_keys
+from holdfast.proto.errors import Unavailable
 
 pytestmark = pytest.mark.slow
 
@@ -185,6 +187,43 @@ def test_accepted_differences_apply_to_a_later_snapshot(vault: Estate, awkward: 
     assert result.ended.code == 0
     assert [item["count"] for item in result.select("accepted", "templates")] == [2]
     assert result.report["unused_accepted_ids"] == ["0123456789ab"]
+
+
+@pytest.mark.exhaustive
+def test_cutover_through_a_follower_accepts_what_the_rehearsal_found(tmp_path: Path) -> None:
+    with raft_vault() as source, running_cluster(3, configured(workers=1)) as running:
+        token_with(source, "huge", rule("kv/a", "read") + f"# {'x' * 300_000}")
+        source.write("sys/policies/acl/team", policy=rule("kv/{{identity.entity.metadata.team}}/*", "read"))
+        source.write("sys/auth/userpass", type="userpass")
+        for name, team in (("ann", "a*"), ("bob", "")):
+            source.write(f"auth/userpass/users/{name}", password=name, token_policies="team")
+            entity_id = source.write(f"auth/userpass/login/{name}", password=name)["auth"]["entity_id"]
+            source.write(f"identity/entity/id/{entity_id}", metadata={"team": team})
+        keys = "\n".join(source.keys)
+        accepted = rehearse(tmp_path, keys, source.save_snapshot(tmp_path / "first.snap")).folder / "differences.txt"
+        source.write("auth/userpass/login/ann", password="ann")
+        follower = next(node for node in running.cluster.nodes if node is not running.cluster.leader())
+        holdfast = Holdfast(
+            running, HOLDFAST_ADDR=follower.api_address, VAULT_ADDR=source.url, VAULT_TOKEN=source.token
+        )
+        final = source.save_snapshot(tmp_path / "final.snap")
+        text = holdfast(f"migrate vault-snapshot -verify -accepted={accepted} {final}", stdin=keys)
+    assert "template team: the rule" in text
+    assert text.endswith("Every difference is accepted.")
+
+
+@pytest.mark.exhaustive
+def test_unfinished_verification_does_not_end_as_accepted(tmp_path: Path) -> None:
+    (tmp_path / "accepted.txt").touch()
+    with raft_vault() as source, running_cluster(1, lambda cluster: patient(cluster.nodes)) as running:
+        line = (
+            f"migrate vault-snapshot -verify -accepted={tmp_path}/accepted.txt {source.save_snapshot(tmp_path / 's')}"
+        )
+        holdfast = Holdfast(running, VAULT_ADDR=source.url, VAULT_TOKEN=source.token)
+        with mock.patch.object(cutover, "run_verification", side_effect=Unavailable("Vault is sealed")):
+            ended = holdfast.run(line, stdin="\n".join(source.keys))
+        assert "migrate verify -snapshot" in holdfast(line, code=2)
+    assert (ended.code, "did not finish" in ended.out.splitlines()[-1]) == (5, True)
 
 
 @pytest.mark.exhaustive

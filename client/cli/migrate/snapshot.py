@@ -110,7 +110,7 @@ def vault_snapshot(
     from holdfast.client.cli.migrate.output import ProgressLine
     from holdfast.client.migration.snapshot import importer
 
-    line, acceptance = ProgressLine(), Acceptance(accepted)
+    line, acceptance, is_complete = ProgressLine(), Acceptance(accepted), True
     with ExitStack() as stack:
         stack.callback(line.end)
         stream = stack.enter_context(open_file(file))
@@ -138,12 +138,15 @@ def vault_snapshot(
                 app.caution(
                     f"the verification did not finish: {error.message}. Run `holdfast migrate verify -snapshot=FILE`."
                 )
+                is_complete = False
                 code = EXIT_NOT_VERIFIED
             else:
                 facts["verification"], text = cutover.describe_result(result, with_snapshot=True)
                 texts.append(text)
                 code = EXIT_NOT_VERIFIED if acceptance.select_differences(result.differences) else code
     fields, paragraphs = acceptance.describe()
+    if not is_complete:  # an operator reads the last line, which must not suggest success
+        paragraphs.append("The verification did not finish, so there may be further differences.")
     app.show(facts | fields, lambda: "\n\n".join((*texts, *paragraphs)))
     return code
 

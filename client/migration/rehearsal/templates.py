@@ -14,13 +14,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from holdfast.client.migration.accepted import make_id
+from holdfast.client.migration.accepted import difference_id, make_id
 from holdfast.client.migration.rehearsal.report import Finding, Level
 from holdfast.client.migration.replay.dry_run import Decision, Question, decide
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
 from holdfast.client.migration.snapshot.layout import Namespace
 from holdfast.client.migration.snapshot.records import Records
-from holdfast.client.migration.verification.capabilities import read_attributes
+from holdfast.client.migration.verification.capabilities import describe_lost_grant, read_attributes
 from holdfast.client.migration.verification.stored import read_identities
 from holdfast.client.sync import Client
 from holdfast.common.hcl import Body, HclError, Value, parse
@@ -105,16 +105,16 @@ def _describe(namespace: Namespace, policy: str, rule: Rule, entity: Entity, dec
     subject = f"policy {namespace.path}{policy}"
     if rule.denies:
         problem = f'the rule "{rule.pattern}" denies these entities in Vault, but not in Holdfast'
+        id_ = make_id(TEMPLATES, subject, problem)
     else:
-        problem = f'the rule "{rule.pattern}" grants access to these entities in Vault, but not in Holdfast'
+        lost = describe_lost_grant(namespace.path + policy, rule.pattern)
+        id_, problem = difference_id(lost), lost.problem
     fix = (
         "If they use this policy, change their values for the template, or give them a rule without a template."
         f" Holdfast's reason: {decision.detail or 'the rule does not match'}."
     )
     example = f"{entity.name} (identity/entity/id/{entity.id})"
-    return Finding(
-        make_id(TEMPLATES, subject, problem), TEMPLATES, Level.DIFFERENCE, subject, problem, fix, 1, (example,)
-    )
+    return Finding(id_, TEMPLATES, Level.DIFFERENCE, subject, problem, fix, 1, (example,))
 
 
 def _read_rules(records: Records) -> dict[Rule, list[str]]:

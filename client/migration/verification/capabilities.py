@@ -5,12 +5,15 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping
 
+from holdfast.client.migration.verification.comparison import Difference
 from holdfast.client.migration.verification.stores import Data, Store
 from holdfast.common.hcl import Body, HclError, parse
 from holdfast.proto.errors import InvalidArgument
 
+ANY_NAME = "verify"
+DENIED = frozenset(("deny",))
+
 _PATHS_PER_REQUEST = 200
-_ANY_NAME = "verify"
 _DIRECTIVE = re.compile(r"\{\{\s*(.*?)\s*\}\}")
 _QUOTED_PATH = re.compile(r'\bpath\s+"([^"]*)"')
 _LIST_NEEDS_SUDO = re.compile(r"(^|/)(sys/leases/lookup|auth/token/accessors)/")
@@ -33,14 +36,24 @@ def find_patterns(policy: str) -> list[str]:
     return patterns
 
 
-def choose_paths(patterns: Iterable[str], attributes: Mapping[str, str]) -> list[str]:
-    """Return paths that match the patterns. attributes: the values of the template directives, for one entity."""
-    paths = {_ANY_NAME}
-    for pattern in patterns:
-        rendered = _DIRECTIVE.sub(lambda directive: attributes.get(directive[1], _ANY_NAME), pattern)
-        path = "/".join(_ANY_NAME if segment == "+" else segment for segment in rendered.lstrip("/").split("/"))
-        paths.update((f"{path[:-1]}{_ANY_NAME}", path[:-1]) if path.endswith("*") else (path,))
-    return sorted(path for path in paths if path and "," not in path)  # a comma separates paths
+def choose_paths(pattern: str, attributes: Mapping[str, str]) -> list[str]:
+    """Return paths that match a pattern. attributes: the values of the template directives, for one entity."""
+    rendered = _DIRECTIVE.sub(lambda directive: attributes.get(directive[1], ANY_NAME), pattern)
+    path = "/".join(ANY_NAME if segment == "+" else segment for segment in rendered.lstrip("/").split("/"))
+    paths = (f"{path[:-1]}{ANY_NAME}", path[:-1]) if path.endswith("*") else (path,)
+    # A comma separates paths, and Vault serves no path with an empty segment.
+    return [path for path in paths if path and "," not in path and "//" not in path]
+
+
+def describe_lost_grant(policy: str, pattern: str) -> Difference:
+    """Return the difference for a templated rule. The rehearsal and the cutover find it in different ways."""
+    problem = f'the rule "{pattern}" grants access to some entities in Vault, but not in Holdfast'
+    return Difference("template", policy, problem)
+
+
+def is_reduced(source: frozenset[str], target: frozenset[str]) -> bool:
+    """Return whether the cluster grants less than Vault on a path, and nothing else."""
+    return target - DENIED < source - DENIED
 
 
 def read_attributes(entity: Data, groups: Iterable[Data]) -> dict[str, str]:
@@ -68,7 +81,7 @@ def read_capabilities(store: Store, namespace: str, accessor: str, paths: list[s
         data = store.look_up(f"{namespace}sys/capabilities-accessor", accessor=accessor, paths=chunk)
         if data is None:
             return None
-        capabilities |= {path: _select_effective(path, data[path]) or frozenset(("deny",)) for path in chunk}
+        capabilities |= {path: _select_effective(path, data[path]) or DENIED for path in chunk}
     return capabilities
 
 

@@ -64,7 +64,7 @@ class Recorder:
         self.result = Result()
         self._pool = pool
         self._progress = progress
-        self._reported = reported
+        self.reported = reported
         self._count = 0
 
     def compare_each(
@@ -118,10 +118,10 @@ class Recorder:
             names = (prefix + name, (prefix if base is None else base) + name.replace(":", "-"))
             is_accessor = kind in ("token", "secret ID")
             problem = "only in Vault"
-            is_reported = self._reported.explains_absence(kind, (*names, name) if is_accessor else names)
+            is_reported = self.reported.explains_absence(kind, (*names, name) if is_accessor else names)
         elif changed := _find_changed({**dict.fromkeys(target, _ABSENT), **source} if exact else source, target):
             problem = f"differs in {', '.join(changed)}"
-            is_reported = self._reported.explains_change(kind, prefix + name, changed)
+            is_reported = self.reported.explains_change(kind, prefix + name, changed)
         else:
             return
         found = self.result.reported if is_reported else self.result.differences
@@ -144,6 +144,7 @@ class Comparison:
         self.source = source
         self.target = target
         self.fail = recorder.fail
+        self.reported = recorder.reported
         self._recorder = recorder
         self._samples = samples
 

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from functools import cache, partial
+from functools import partial
 
 from holdfast.client.local_errors import LocalError
-from holdfast.client.migration.verification import capabilities
 from holdfast.client.migration.verification.comparison import Comparison, select
+from holdfast.client.migration.verification.grants import compare_grants
 from holdfast.client.migration.verification.mounts import Collection, compare_collection, compare_mount
 from holdfast.client.migration.verification.stores import Data, Store
 
 _BUILT_IN = ("sys/", "identity/", "cubbyhole/")
-_NOT_PROBED = frozenset(("root", "response-wrapping"))
-"""Built-in policies. Vault's `response-wrapping` also grants a cubbyhole path that only obsolete clients read."""
-
 _TOKEN = ("policies", "identity_policies", "entity_id", "num_uses", "orphan", "expire_time", "explicit_max_ttl")
 _ALIAS = ("id", "name", "mount_accessor", "metadata", "custom_metadata")
 _ENFORCEMENT = (
@@ -162,25 +159,8 @@ def _compare_tokens(comparison: Comparison, namespace: str, own_accessor: str, m
             samples.setdefault((in_vault[accessor]["policies"], in_vault[accessor]["entity_id"]), accessor)
         return token
 
-    @cache
-    def read_source(path: str) -> Data:
-        return comparison.source.read(namespace + path) or {}
-
-    @cache
-    def find_patterns(policy: str) -> list[str]:
-        return capabilities.find_patterns(read_source(f"sys/policies/acl/{policy}").get("policy") or "")
-
-    def describe_capabilities(store: Store, accessor: str) -> Data | None:
-        token, attributes = in_vault[accessor], {}
-        if token["entity_id"] and (entity := read_source(f"identity/entity/id/{token['entity_id']}")):
-            groups = (read_source(f"identity/group/id/{group_id}") for group_id in entity.get("group_ids") or ())
-            attributes = capabilities.read_attributes(entity, filter(None, groups))
-        policies = {*(token["policies"] or ()), *(token["identity_policies"] or ())} - _NOT_PROBED
-        paths = capabilities.choose_paths((found for name in policies for found in find_patterns(name)), attributes)
-        return capabilities.read_capabilities(store, namespace, accessor, paths)
-
     listed = comparison.walk_both("token", f"{namespace}auth/token/accessors/")
     is_own_imported = comparison.source.look_up("auth/token/lookup-accessor", accessor=own_accessor) is not None
     accessors = (accessor for accessor in listed if accessor != own_accessor or is_own_imported)
     comparison.compare("token", namespace, accessors, describe_token)
-    comparison.compare("capabilities", namespace, sorted(samples.values()), describe_capabilities)
+    compare_grants(comparison, namespace, {accessor: in_vault[accessor] for accessor in samples.values()})

@@ -6,8 +6,10 @@ from typing import Any
 
 import pytest
 
+from holdfast.client.migration.snapshot.report import Finding, Severity
 from holdfast.client.migration.verification.capabilities import read_capabilities
 from holdfast.client.migration.verification.comparison import Comparison, Recorder
+from holdfast.client.migration.verification.grants import compare_grants
 from holdfast.client.migration.verification.mounts import compare_mount
 from holdfast.client.migration.verification.reported import ReportedObjects
 from holdfast.proto.errors import FailedPrecondition
@@ -85,3 +87,37 @@ def test_only_the_permission_to_list_a_folder_is_compared(
         for granted in (in_vault, in_cluster)
     )
     assert (vault == cluster) is is_same
+
+
+@pytest.mark.parametrize(
+    ("pattern", "reported", "in_cluster", "kinds"),
+    [
+        ("kv/a", None, ["deny"], ["capabilities"]),
+        ("kv/a", ("policy", "app"), ["deny"], []),
+        ("kv/a", ("policy", "other"), ["deny"], ["capabilities"]),
+        ("kv/a", ("policy", "app"), ["read"], ["capabilities"]),
+        ("kv/a", ("policy", "app"), ["delete", "read", "update"], ["capabilities"]),
+        ("kv/a", None, None, ["capabilities"]),
+        ("kv/a", ("disabled entity", "identity/entity/id/1"), None, []),
+        ("kv/{{identity.entity.name}}", None, ["deny"], ["template"]),
+        ("kv/{{identity.entity.name}}", None, ["delete"], ["capabilities"]),
+        ("kv/{{identity.entity.metadata.empty}}/a", None, ["deny"], []),
+    ],
+)
+def test_only_a_loss_of_capabilities_is_attributed_to_its_cause(
+    pattern: str, reported: tuple[str, str] | None, in_cluster: list[str] | None, kinds: list[str]
+) -> None:
+    def respond(granted: list[str] | None) -> dict[str, Any]:
+        return {"sys/capabilities-accessor": granted and {"verify": ["deny"], "kv/a": granted, "kv//a": granted}}
+
+    objects = {
+        "sys/policies/acl/app": {"policy": f'path "{pattern}" {{ capabilities = ["read", "update"] }}'},
+        "identity/entity/id/1": {"id": "1", "name": "a", "metadata": {"empty": ""}},
+    }
+    findings = [Finding(Severity.WITHHELD, *reported, "")] if reported else []
+    with ThreadPoolExecutor(1) as pool:
+        recorder = Recorder(pool, lambda _: None, ReportedObjects(findings))
+        vault, cluster = Responses(objects | respond(["read", "update"])), Responses(respond(in_cluster))
+        token = {"policies": ["app"], "identity_policies": None, "entity_id": "1"}
+        compare_grants(Comparison(vault, cluster, recorder, {}), "", {"accessor": token})
+    assert [difference.kind for difference in recorder.result.differences] == kinds

@@ -1,0 +1,80 @@
+"""Compares the capabilities that Vault and the cluster report for tokens.
+
+A loss that a policy or an entity explains is attributed to that object and not to each token, so that it has the ID
+under which it was accepted in the rehearsal. A capability that only the cluster grants is always the token's.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import cache
+
+from holdfast.client.migration.verification import capabilities
+from holdfast.client.migration.verification.comparison import Comparison
+from holdfast.client.migration.verification.stores import Data, Store
+
+_NOT_PROBED = frozenset(("root", "response-wrapping"))
+"""Built-in policies. Vault's `response-wrapping` also grants a cubbyhole path that only obsolete clients read."""
+
+
+def compare_grants(comparison: Comparison, namespace: str, tokens: Mapping[str, Data]) -> None:
+    """Compare the capabilities of tokens. tokens: Vault's properties of each, by accessor."""
+    grants = _Grants(comparison, namespace, tokens)
+    comparison.compare("capabilities", namespace, sorted(tokens), grants.describe)
+    for policy, pattern in sorted(grants.lost_templates):
+        lost = capabilities.describe_lost_grant(namespace + policy, pattern)
+        comparison.fail(lost.kind, lost.name, lost.problem)
+
+
+class _Grants:
+    """Reads the capabilities of tokens. lost_templates: the policies and templated rules that grant less."""
+
+    def __init__(self, comparison: Comparison, namespace: str, tokens: Mapping[str, Data]) -> None:
+        self.lost_templates: set[tuple[str, str]] = set()
+        self._comparison = comparison
+        self._namespace = namespace
+        self._tokens = tokens
+        self._in_vault: dict[str, Data | None] = {}
+        self._read = cache(lambda path: comparison.source.read(namespace + path) or {})
+        self._find_patterns = cache(
+            lambda policy: capabilities.find_patterns(self._read(f"sys/policies/acl/{policy}").get("policy") or "")
+        )
+
+    def describe(self, store: Store, accessor: str) -> Data | None:
+        """Return a token's capabilities by path. Vault is read first, and its values replace explained losses."""
+        token = self._tokens[accessor]
+        policies = {*(token["policies"] or ()), *(token["identity_policies"] or ())} - _NOT_PROBED
+        attributes = self._read_attributes(token["entity_id"])
+        paths = {
+            (policy, pattern): capabilities.choose_paths(pattern, attributes)
+            for policy in policies
+            for pattern in self._find_patterns(policy)
+        }
+        probed = sorted({capabilities.ANY_NAME}.union(*paths.values()))
+        found = capabilities.read_capabilities(store, self._namespace, accessor, probed)
+        if store is self._comparison.source:
+            self._in_vault[accessor] = found
+            return found
+        source = self._in_vault.pop(accessor)
+        if source is None or found is None:
+            is_disabled = self._was_changed("entity", f"identity/entity/id/{token['entity_id']}", "disabled")
+            return source if found is None and is_disabled else found
+        reduced = {path for path in probed if capabilities.is_reduced(source[path], found[path])}
+        explained = set()
+        if any(self._was_changed("policy", policy, "policy") for policy in policies):
+            explained = {path for path in reduced if found[path] == capabilities.DENIED}
+        reduced -= explained
+        for (policy, pattern), own in paths.items():
+            if "{{" in pattern and (lost := reduced.intersection(own)):
+                self.lost_templates.add((policy, pattern))
+                explained |= lost
+        return {**found, **{path: source[path] for path in explained}}
+
+    def _read_attributes(self, entity_id: str | None) -> dict[str, str]:
+        if not (entity := entity_id and self._read(f"identity/entity/id/{entity_id}")):
+            return {}
+        groups = (self._read(f"identity/group/id/{group_id}") for group_id in entity.get("group_ids") or ())
+        return capabilities.read_attributes(entity, filter(None, groups))
+
+    def _was_changed(self, kind: str, name: str, attribute: str) -> bool:
+        return self._comparison.reported.explains_change(kind, self._namespace + name, [attribute])
