@@ -91,11 +91,10 @@ async def _carry_out(plan: Rollback, *, dry_run: bool, accept_findings: bool) ->
             return preview
     try:
         return await plan.apply()
-    except (HoldfastError, Rejected, asyncio.CancelledError) as error:
-        click.echo(
-            f"holdfastd: {str(error) or 'interrupted'}. The rollback is incomplete: run the same command again.",
-            err=True,
-        )
+    except (Exception, asyncio.CancelledError) as error:  # noqa: BLE001 - exit code 1 means that nothing changed
+        is_expected = isinstance(error, HoldfastError | Rejected | asyncio.CancelledError)
+        cause = (str(error) or "interrupted") if is_expected else f"unexpected {type(error).__name__}"  # without values
+        click.echo(f"holdfastd: {cause}. The rollback is incomplete: run the same command again.", err=True)
         raise click.exceptions.Exit(_EXIT_INCOMPLETE) from None
 
 

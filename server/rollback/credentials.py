@@ -129,7 +129,8 @@ async def _carry_secret_ids(area: Area, path: str, role: approle.Role, *, exists
         if secret is not None and not secret.ended(snapshot.runtime.now()):
             valid[secret.accessor] = secret
     imported = area.imported(f"{path}/secret-id/") if exists else []
-    if count := len(valid.keys() - set(imported)):
+    present = set(await area.list_vault(f"{path}/secret-id")) if imported else set[str]()
+    if count := len(valid.keys() - present):
         reason = f"Vault cannot import secret IDs ({count:,}): their holders need new ones. The role ID is the same"
         area.add(Severity.NOT_CARRIED, "secret IDs", path, reason)
     await for_each(imported, partial(_destroy_if_spent, area, path, valid))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
 
@@ -12,7 +13,7 @@ from holdfast.core.identity.mfa.factors import factor_path
 from holdfast.core.identity.mfa.settings import settings_of
 from holdfast.core.identity.records import Alias, Entity, Group, GroupType
 from holdfast.server.rollback.area import Area, for_each
-from holdfast.server.rollback.kinds import MFA_METHODS
+from holdfast.server.rollback.kinds import MFA_ENFORCEMENTS, MFA_METHODS
 from holdfast.server.rollback.objects import Data, carry_object, is_same, read_optional
 from holdfast.server.rollback.report import Severity
 
@@ -26,6 +27,7 @@ async def carry_identity(area: Area) -> None:
     groups = {id_: await _directory(area).group(id_) async for id_ in snapshot.walk(prefix, "group")}
     await _remove(area, "entity", set(entities))
     await _remove(area, "group", set(groups))
+    await for_each(filter(None, [*entities.values(), *groups.values()]), partial(_release, area))
     # An imported object is renamed before a new one takes its name.
     for is_imported in (True, False):
         selected = [e for e in entities.values() if e and area.was_imported(f"entity/id/{e.id}") == is_imported]
@@ -64,6 +66,22 @@ async def _remove(area: Area, kind: str, present: set[str]) -> None:
                 await area.delete(f"{kind}/id/{id_}")
 
 
+async def _release(area: Area, owner: Entity | Group) -> None:
+    """Delete the imported aliases that an entity or a group no longer has, before another one takes them."""
+    kind = "entity" if isinstance(owner, Entity) else "group"
+    if not area.was_imported(path := f"{kind}/id/{owner.id}"):
+        return
+    aliases = owner.aliases if isinstance(owner, Entity) else filter(None, [owner.alias])
+    wanted = {(area.run.translate(alias.mount_accessor), alias.name) for alias in aliases}
+    with area.carrying(kind, owner.name):
+        current = await area.read_vault(path) or {}
+        for alias in filter(None, current.get("aliases") or [current.get("alias")]):
+            alias_path = f"{kind}-alias/id/{alias['id']}"
+            if (alias["mount_accessor"], alias["name"]) not in wanted and area.was_imported(alias_path):
+                area.changed("delete", f"{kind} alias", f"{owner.name} ({alias['name']})")
+                await area.delete(alias_path)
+
+
 async def _write(area: Area, kind: str, ours: Entity | Group, wanted: Data) -> Data:
     """Create or update an entity or a group. Return what Vault had before."""
     current = await area.read_vault(f"{kind}/id/{ours.id}") if area.was_imported(f"{kind}/id/{ours.id}") else None
@@ -92,8 +110,8 @@ async def _carry_group(area: Area, group: Group) -> None:
     wanted = {"name": group.name, "metadata": group.metadata, "policies": group.policies, "type": group.type.value}
     with area.carrying("group", group.name):
         current = await _write(area, "group", group, wanted)
-        ours, tsuccessors = group.alias, current.get("alias")
-        await _carry_aliases(area, "group", group, (ours,) if ours else (), [tsuccessors] if tsuccessors else [])
+        ours, theirs = group.alias, current.get("alias")
+        await _carry_aliases(area, "group", group, (ours,) if ours else (), [theirs] if theirs else [])
 
 
 async def _carry_aliases(
@@ -102,18 +120,14 @@ async def _carry_aliases(
     identifiers, label = area.run.identifiers, f"{kind} alias"
     wanted = {(identifiers.get(alias.mount_accessor), alias.name): alias for alias in aliases}
     current = {(alias["mount_accessor"], alias["name"]): alias for alias in present}
-    for key, alias in current.items():
-        if key not in wanted and area.was_imported(f"{kind}-alias/id/{alias['id']}"):
-            area.changed("delete", label, f"{owner.name} ({key[1]})")
-            await area.delete(f"{kind}-alias/id/{alias['id']}")
     for (accessor, name), ours in wanted.items():
-        tsuccessors = current.get((accessor or "", name))
-        if accessor is None or (tsuccessors and is_same(ours.custom_metadata, tsuccessors.get("custom_metadata"))):
+        theirs = current.get((accessor or "", name))
+        if accessor is None or (theirs and is_same(ours.custom_metadata, theirs.get("custom_metadata"))):
             continue  # without an accessor, Vault does not have the auth method
-        area.changed("update" if tsuccessors else "create", label, f"{owner.name} ({name})")
+        area.changed("update" if theirs else "create", label, f"{owner.name} ({name})")
         data: Data = {"name": name, "mount_accessor": accessor, "canonical_id": identifiers[owner.id]}
         data |= {"custom_metadata": ours.custom_metadata} if kind == "entity" else {}
-        await area.write(f"{kind}-alias/id/{tsuccessors['id']}" if tsuccessors else f"{kind}-alias", data)
+        await area.write(f"{kind}-alias/id/{theirs['id']}" if theirs else f"{kind}-alias", data)
 
 
 async def _carry_members(area: Area, group: Group, entity_ids: list[str]) -> None:
@@ -123,10 +137,61 @@ async def _carry_members(area: Area, group: Group, entity_ids: list[str]) -> Non
         if (current := await area.read_vault(path)) is None:
             return
         if group.type is GroupType.EXTERNAL:  # only a login changes its members
-            area.run.left_groups.update(set(current["member_entity_ids"] or ()) - set(wanted["member_entity_ids"]))
+            for entity_id in set(current["member_entity_ids"] or ()) - set(wanted["member_entity_ids"]):
+                await _withhold_former_member(area, entity_id, current)
         elif any(not is_same(value, current[name]) for name, value in wanted.items()):
             area.changed("update", "group", group.name)
             await area.write(path, wanted)
+
+
+async def _withhold_former_member(area: Area, entity_id: str, group: Data) -> None:
+    """Keep an entity from using an external group that it has left. Only a login with the group's method removes it."""
+    area.run.left_groups.add(entity_id)
+    entity = await area.read_vault(f"entity/id/{entity_id}") or {}
+    accessor = (group.get("alias") or {}).get("mount_accessor")
+    if accessor and any(alias["mount_accessor"] != accessor for alias in entity.get("aliases") or ()):
+        reason = (
+            f"it has left the external group {group['name']}, but would be a member after a login with another auth"
+            " method, so it is disabled: enable it when it is about to log in with the group's auth method"
+        )
+        area.add(Severity.WITHHELD, "entity", entity["name"], reason)
+        if not entity["disabled"]:
+            area.changed("update", "entity", entity["name"])
+            await area.write(f"entity/id/{entity_id}", {"disabled": True})
+
+
+async def carry_enforcements(namespace: Area) -> None:
+    """Write the MFA enforcements. Vault rejects a target that it lacks, and does not follow a merged entity."""
+    area, run = namespace.within("identity/"), namespace.run
+    accessors = {entry["accessor"] for entry in (await namespace.read_vault("sys/auth") or {}).values()}
+    for rule in (await settings_of(run.snapshot.transaction(), area.scope)).enforcements.values():
+        path = f"mfa/login-enforcement/{rule.name}"
+        successors = {id_: await _directory(area).moved(id_) for id_ in rule.entities}
+        entities = {entity.id if entity else id_ for id_, entity in successors.items()}
+        targets = {
+            "auth_method_types": list(rule.types),
+            "auth_method_accessors": [
+                run.translate(item) for item in rule.accessors if item in run.identifiers or item in accessors
+            ],
+            "identity_group_ids": await _existing(area, "group", rule.groups),
+            "identity_entity_ids": await _existing(area, "entity", sorted(entities)),
+        }
+        wanted = {**targets, "mfa_method_ids": run.translate(rule.methods)}
+        with area.carrying(MFA_ENFORCEMENTS.name, path):
+            current = await area.read_vault(path)
+            if current is not None and area.was_left_out(path):
+                area.report_left_out(MFA_ENFORCEMENTS.name, path)
+            elif not (any(targets.values()) or run.report.dry_run):  # a preview has not created the new targets
+                area.add(Severity.NOTE, MFA_ENFORCEMENTS.name, path, "it is not written: Vault has none of its targets")
+            elif current is None or any(not is_same(value, current.get(name)) for name, value in wanted.items()):
+                area.changed("create" if current is None else "update", MFA_ENFORCEMENTS.name, path)
+                await area.write(path, wanted)
+
+
+async def _existing(area: Area, kind: str, ids: Iterable[str]) -> list[str]:
+    """Return Vault's IDs of the entities or groups that it has."""
+    run = area.run
+    return [run.translate(id_) for id_ in ids if id_ in run.identifiers or await area.read_vault(f"{kind}/id/{id_}")]
 
 
 async def _carry_mfa(area: Area) -> None:

@@ -100,7 +100,7 @@ _JWT = (_config(credentials=_stored("provider_config", oidc_client_secret="clien
 _UNVERIFIED = {"verify_connection": False}
 
 AUTH_METHODS: Mapping[str, Sequence[Kind]] = {
-    "approle": (_role("role/", ignored=frozenset({"role_id"})),),
+    "approle": (_role("role/", ignored=frozenset({"role_id"}), immutable=frozenset({"local_secret_ids"})),),
     "aws": (
         _config("secret_key", path="config/client"),
         _config(path="config/identity"),
@@ -175,9 +175,10 @@ MFA_METHODS = Kind(
     "identity/mfa/method/totp/", "MFA method", convert=lambda read: read | {"method_name": read.get("name")}
 )
 
+MFA_ENFORCEMENTS = Kind("identity/mfa/login-enforcement/", "MFA enforcement")
+
 NAMESPACE: Sequence[Kind] = (
     Kind("auth/token/roles/", "token role"),
-    Kind("identity/mfa/login-enforcement/", "MFA enforcement"),
     Kind("identity/oidc/config", "OIDC issuer"),
     Kind("identity/oidc/key/", "OIDC key"),
     Kind("identity/oidc/role/", "OIDC role"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
@@ -23,6 +24,7 @@ from holdfast.server.rollback.report import Severity
 from holdfast.server.rollback.snapshot import parse_time
 
 _KIND = "kv secret"
+_WRITTEN_LATE = "Vault has versions that were written after the cutover: save them, then delete the secret"
 _ROUTES = ("data", "metadata", "subkeys", "delete", "undelete", "destroy")
 
 
@@ -67,6 +69,12 @@ def _is_same_data(ours: Data, theirs: Any) -> bool:
     return json.dumps(one, sort_keys=True) == json.dumps(other, sort_keys=True)
 
 
+def _is_rounded(data: Data) -> bool:
+    """Return whether the data has an integer that is not a double."""
+    text = json_codec.dumps(data)
+    return bool(json.loads(text) != json.loads(text, parse_int=float))
+
+
 async def _carry_unversioned(area: Area, path: str) -> None:
     with area.carrying(_KIND, path):
         record, current = await area.view().get(f"meta/{path}"), await area.read_vault(path)
@@ -95,9 +103,15 @@ async def _carry_versioned(area: Area, path: str) -> None:
             area.report_left_out(_KIND, path)
         elif secret is not None:
             await _History(area, path, secret, current).carry()
+        elif current is not None and _has_late_version(area, (current.get("versions") or {}).values()):
+            area.add(Severity.FAILED, _KIND, path, _WRITTEN_LATE)
         elif current is not None:
             area.changed("delete", _KIND, path)
             await area.delete(f"metadata/{path}")
+
+
+def _has_late_version(area: Area, versions: Iterable[Data]) -> bool:
+    return any(parse_time(version["created_time"]) > area.run.imported_at for version in versions)
 
 
 def _report_features(area: Area, path: str, secret: Secret) -> None:
@@ -129,14 +143,16 @@ class _History:
         versions = await self._load()
         if current is not None and (diverged := await self._find_diverged(versions)):
             is_same_secret = _is_same_time(self._secret.created, current["created_time"])
-            if is_same_secret or any(parse_time(item["created_time"]) > area.run.imported_at for item in diverged):
-                reason = "Vault has versions that were written after the cutover: save them, then delete the secret"
-                area.add(Severity.FAILED, _KIND, path, reason)
+            if is_same_secret or _has_late_version(area, diverged):
+                area.add(Severity.FAILED, _KIND, path, _WRITTEN_LATE)
                 return
             area.changed("delete", _KIND, path)  # Holdfast has deleted the secret, and created another one
             await area.delete(f"metadata/{path}")
             action, current = "create", None
         first = current["current_version"] + 1 if current else 1
+        if any(_is_rounded(version.data) for number, version in versions.items() if number >= first):
+            reason = "Vault rounds one of its integers: write that as a string, and have applications parse it"
+            area.add(Severity.NOT_CARRIED, "exact numbers", path, reason)
         is_tuned = current and all(is_same(value, current.get(name)) for name, value in self._settings.items())
         if first <= self._newest or not is_tuned:
             area.changed(action, _KIND, path)

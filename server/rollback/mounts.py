@@ -102,6 +102,8 @@ async def carry_mounts(namespace: Area) -> list[Area]:
                 areas.append(area)
     with namespace.carrying("mount", "auth/token/"):
         if tokens := (await namespace.read_vault("sys/auth") or {}).get("token/"):
+            ours = (await namespace.read_holdfast("sys/auth") or {})["token/"]
+            run.identifiers[ours["accessor"]] = tokens["accessor"]  # token roles create aliases too
             await _tune(namespace, "auth/token/", "auth/token/", tokens, None)
     return areas
 
@@ -131,8 +133,18 @@ async def _disable_removed(namespace: Area, path: str, imported_path: str) -> bo
         namespace.deny("mount", path, reason, [f"{path}*"])
         return False
     namespace.changed("delete", "mount", path)
+    await _discard_leases(namespace, path)
     await namespace.delete(_table_path(path))
     return True
+
+
+async def _discard_leases(namespace: Area, path: str) -> None:
+    """Remove an engine's leases. `tokens.py` reports those whose credentials may still exist.
+
+    Vault disables or moves an engine only after revoking them, which fails if Holdfast has rotated the root password.
+    """
+    if not path.startswith(AUTH_PREFIX):
+        await namespace.write(f"sys/leases/revoke-force/{path}"[:-1])
 
 
 async def _carry_mount(namespace: Area, path: str, mount: Mount, present: dict[str, Data]) -> Area | None:
@@ -191,6 +203,7 @@ async def _enable(namespace: Area, path: str, mount: Mount) -> None:
 
 async def _move(namespace: Area, old: str, new: str) -> None:
     namespace.changed("move", "mount", new)
+    await _discard_leases(namespace, old)
     migration = (await namespace.write("sys/remount", {"from": old, "to": new})).get("migration_id")
     for _ in range(_POLLS_MAX if migration else 0):
         status = (await namespace.read_vault(f"sys/remount/status/{migration}") or {})["migration_info"]["status"]

@@ -39,6 +39,8 @@ class Kind:
     """Parameters that are neither sent nor compared. None of them restricts access."""
     fixed: Mapping[str, Any] = field(default_factory=dict)
     """Parameters of every write, which are not compared."""
+    immutable: frozenset[str] = frozenset()
+    """Parameters that Vault rejects in an update, even with their current value."""
     free_form: bool = False
     """Vault accepts parameters that it does not declare."""
     assigned: tuple[str, ...] = ()
@@ -74,9 +76,19 @@ async def delete_removed(area: Area, kind: Kind) -> None:
     for name in names:
         path = kind.path + name
         with area.carrying(kind.name, path):
-            if await read_optional(area, path):
+            if await _exists(area, kind, name):
                 area.changed("delete", kind.name, path)
                 await area.delete(path)
+
+
+async def _exists(area: Area, kind: Kind, name: str) -> bool:
+    """Return whether Vault has an object. The list decides whether an error means that it is missing."""
+    try:
+        return bool(await area.read_vault(kind.path + name))
+    except Rejected as error:
+        if error.status not in (400, 500):
+            raise
+    return kind.is_folder and name in await area.list_vault(kind.listing or kind.path[:-1])
 
 
 async def carry_object(area: Area, kind: Kind, name: str = "") -> None:
@@ -201,6 +213,8 @@ async def _write(area: Area, kind: Kind, path: str, wanted: Data, secrets: Data,
     }
     shown = kind.convert(current) if current else {}
     for _ in range(_WRITES_MAX):
+        for name in kind.immutable if current else ():
+            data.pop(name, None)
         for name in _differences(wanted, shown):
             data[name] = type(shown[name])() if wanted[name] is None else wanted[name]
         await area.write(path, {**data, **kind.fixed, **secrets}, secret=bool(secrets))

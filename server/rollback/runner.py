@@ -11,7 +11,7 @@ from holdfast.core.mounts.table import Kind
 from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.server.rollback import credentials, kinds, mounts, objects
 from holdfast.server.rollback.area import Area, Run
-from holdfast.server.rollback.identity import carry_identity
+from holdfast.server.rollback.identity import carry_enforcements, carry_identity
 from holdfast.server.rollback.kv import carry_kv
 from holdfast.server.rollback.pki import carry_pki
 from holdfast.server.rollback.policies import carry_policies
@@ -92,13 +92,16 @@ class Rollback:
         for namespace in namespaces:  # a policy can govern paths of a child namespace
             self._show(report, f"{namespace.path}sys/")
             await carry_policies(namespace)
-            await carry_leases(namespace, areas[namespace.path])
             await carry_tokens(namespace)
+            await carry_leases(namespace)  # reports those that ended with their tokens
             for area in areas[namespace.path]:  # a lease needs its role and connection until it is revoked
                 await _delete_removed(area, _kinds_of(area))
+            await carry_enforcements(namespace)
             for kind in kinds.NAMESPACE:
                 await objects.carry_kind(namespace, kind)
-            await _delete_removed(namespace, (kinds.PASSWORD_POLICIES, kinds.MFA_METHODS, *kinds.NAMESPACE))
+            await _delete_removed(
+                namespace, (kinds.PASSWORD_POLICIES, kinds.MFA_METHODS, kinds.MFA_ENFORCEMENTS, *kinds.NAMESPACE)
+            )
         return report
 
     def _show(self, report: Report, path: str) -> None:

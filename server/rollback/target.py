@@ -44,7 +44,7 @@ async def check_access(vault: Vault) -> str:
 async def verify_target(snapshot: Snapshot, vault: Vault, *, is_empty: bool) -> Target:
     """Raise FailedPrecondition unless the snapshot belongs into this Vault."""
     accessor, txn = await check_access(vault), snapshot.transaction()
-    if (await import_state(txn)).phase is Phase.IMPORTING:
+    if (state := await import_state(txn)).phase is Phase.IMPORTING:
         raise FailedPrecondition("the snapshot was taken during an import, so it is incomplete: use a later one")
     if snapshot.is_of_secondary:  # what it lacks would count as deleted
         raise FailedPrecondition(
@@ -73,6 +73,11 @@ async def verify_target(snapshot: Snapshot, vault: Vault, *, is_empty: bool) -> 
         raise FailedPrecondition(
             f"the snapshot's cluster was imported from {origin}, but {vault.address} is the cluster {cluster_id}: use"
             " the original Vault, or a new one with -empty"
+        )
+    if state.awaits_activation and not state.deactivated:
+        raise FailedPrecondition(
+            "the snapshot's cluster was never activated, so it may be a rehearsal whose old data would overwrite"
+            " Vault's: if clients did write to it, run `holdfast migrate deactivate` and take another snapshot"
         )
     if tokens.ACCESSORS + accessor in manifest.objects and accessor not in await tokens.valid_tokens(snapshot, ROOT):
         raise FailedPrecondition(

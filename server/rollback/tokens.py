@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterable
 from datetime import datetime
 from functools import partial
 
@@ -15,6 +14,7 @@ from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders
 from holdfast.core.leases.revocation_jobs import Job
 from holdfast.core.mounts.scope import Scope
+from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.tokens import store
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.core.tokens.validity import load_valid_token
@@ -83,7 +83,7 @@ def _is_behind(current: dict[str, str], renewed: datetime | None) -> bool:
     return renewed is not None and parse_time(current.get("last_renewal")) < renewed
 
 
-async def carry_leases(namespace: Area, mounts: Iterable[Area]) -> None:
+async def carry_leases(namespace: Area) -> None:
     """Revoke and renew the imported leases of a namespace, and report the others."""
     snapshot, prefix = namespace.run.snapshot, leases.LEASES_PREFIX
     jobs = [
@@ -91,8 +91,12 @@ async def carry_leases(namespace: Area, mounts: Iterable[Area]) -> None:
         async for name in snapshot.walk(prefix, "job")
     ]
     lease_ids = set(namespace.imported(_LEASES))
-    for mount in mounts:
-        lease_ids |= {mount.mount_path + name async for name in snapshot.walk(prefix, f"entry/{mount.path[:-1]}")}
+    scopes = (await stored_namespaces(snapshot.transaction())).scopes()
+    children = tuple(scope.path for scope in scopes if len(scope.path) > len(namespace.path))
+    # Not by mount, because a lease keeps its ID when its mount is moved or disabled.
+    async for name in snapshot.walk(prefix, f"entry/{namespace.path}"[:-1]):
+        if not (namespace.path + name).startswith(children):
+            lease_ids.add(name)
     await for_each(sorted(lease_ids), partial(_carry_lease, namespace, jobs))
 
 
@@ -106,7 +110,10 @@ async def _carry_lease(namespace: Area, jobs: list[Job], lease_id: str) -> None:
         current = await namespace.query_vault(_LEASES[:-1], data) if is_imported else None
         if current is None:
             if ours is not None:
-                _report_unknown(namespace, lease_id, ours, is_imported=is_imported, is_valid=is_valid)
+                mounts = (await snapshot.mounts(namespace.scope)).mounts
+                is_in_place = any(lease_id.startswith(at) and item.uuid == ours.mount for at, item in mounts.items())
+                # Vault has discarded the leases of a mount that was moved or disabled, even if revoking them failed.
+                _report_unknown(namespace, lease_id, ours, is_managed=is_imported and is_in_place, is_valid=is_valid)
         elif ours is None:  # Holdfast has removed the credential, so a revocation statement may fail
             namespace.changed("revoke", "lease", lease_id)
             await namespace.write(f"sys/leases/revoke-force/{lease_id}")
@@ -114,7 +121,7 @@ async def _carry_lease(namespace: Area, jobs: list[Job], lease_id: str) -> None:
             namespace.changed("revoke", "lease", lease_id)
             await namespace.write("sys/leases/revoke", {**data, "sync": True})
         elif parse_time(current["expire_time"]) <= now:
-            _report_unknown(namespace, lease_id, ours, is_imported=True, is_valid=True)
+            _report_unknown(namespace, lease_id, ours, is_managed=True, is_valid=True)
         elif ours.renewed and ours.renewed >= namespace.run.imported_at and _is_behind(current, ours.renewed):
             namespace.changed("renew", "lease", lease_id)
             await namespace.write("sys/leases/renew", {**data, "increment": max(1, ours.remaining_s(now))})
@@ -129,12 +136,13 @@ def _is_held(lease: LeaseEntry, jobs: list[Job], now: datetime) -> bool:
     return lease.state is LeaseState.HELD and lease.expires > now and not any(map(covers, jobs))
 
 
-def _report_unknown(namespace: Area, lease_id: str, lease: LeaseEntry, *, is_imported: bool, is_valid: bool) -> None:
-    if is_imported and not is_valid:
+def _report_unknown(namespace: Area, lease_id: str, lease: LeaseEntry, *, is_managed: bool, is_valid: bool) -> None:
+    """Report a lease that Vault does not have. is_managed: Vault had it, and has revoked its credential."""
+    if is_managed and not is_valid:
         return
     username = json.loads(lease.private).get("username")
     credential = f"the credential of {username}" if username else "the credential"
-    if is_imported:
+    if is_managed:
         reason = f"it or its token has expired in Vault, which revokes {credential}: its holder needs a new one"
     elif is_valid:
         reason = f"Vault cannot renew or revoke it: remove {credential} yourself once its holder has a new one"

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import base64
 import hmac
+from collections.abc import Mapping
+from datetime import UTC, datetime
 
 from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes
 from holdfast.engines.transit import store
 from holdfast.engines.transit.backup_format import encode_backup, is_vault_type
-from holdfast.engines.transit.keyring import Key, Material
+from holdfast.engines.transit.keyring import Key
 from holdfast.server.rollback.area import Area
 from holdfast.server.rollback.objects import Data
 from holdfast.server.rollback.report import Severity
+from holdfast.server.rollback.snapshot import parse_time
 
 _KIND = "transit key"
 _PROBE = b"holdfast rollback"
@@ -35,14 +38,17 @@ async def _carry_key(area: Area, name: str) -> None:
         if key is not None:
             what = "it is in an HSM" if key.in_hsm else f"Vault has no type {key.type}"
             area.add(Severity.NOT_CARRIED, _KIND, name, f"{what}: Vault cannot decrypt or verify its data")
-        if current is not None and area.was_imported(path):
+        if current is not None and area.was_imported(path) and await _may_replace(area, name, current, {}):
             area.changed("delete", _KIND, name)
             await area.write(f"{path}/config", {"deletion_allowed": True})
             await area.delete(path)
     else:
         _deny_restricted(area, name, key)
         secrets = {number: await store.material(view, key, number) for number in key.versions}
-        is_same_key = current is not None and await _has_version(area, name, key, secrets[key.latest])
+        hmac_keys = {number: item.key if key.type == "hmac" else item.hmac_key for number, item in secrets.items()}
+        is_same_key = current is not None and await _has_version(area, name, key.latest, hmac_keys)
+        if current is not None and not is_same_key and not await _may_replace(area, name, current, hmac_keys):
+            return
         if current is not None and is_same_key and current["latest_version"] > key.latest:
             area.add(Severity.NOTE, _KIND, name, "Vault has rotated it since, and keeps its newer versions")
             if changes := {field: value for field, value in _config(key).items() if value != current.get(field)}:
@@ -70,12 +76,36 @@ def _has_settings(key: Key, current: Data) -> bool:
     return all(value == current.get(name) for name, value in wanted.items())
 
 
-async def _has_version(area: Area, name: str, key: Key, material: Material) -> bool:
-    """Return whether Vault has a key's latest version. Every version has an HMAC key, which identifies it."""
-    data = {"input": base64.b64encode(_PROBE).decode(), "key_version": key.latest}
-    digest = hmac.digest(material.key if key.type == "hmac" else material.hmac_key, _PROBE, "sha256")
+async def _has_version(area: Area, name: str, number: int, hmac_keys: Mapping[int, bytes]) -> bool:
+    """Return whether Vault and Holdfast have the same version of a key. Its HMAC key identifies it."""
+    if number not in hmac_keys:
+        return False
+    data = {"input": base64.b64encode(_PROBE).decode(), "key_version": number}
+    digest = hmac.digest(hmac_keys[number], _PROBE, "sha256")
     response = await area.query_vault(f"hmac/{name}", data) or {}
-    return bool(response.get("hmac") == f"vault:v{key.latest}:{base64.b64encode(digest).decode()}")
+    return bool(response.get("hmac") == f"vault:v{number}:{base64.b64encode(digest).decode()}")
+
+
+async def _may_replace(area: Area, name: str, current: Data, hmac_keys: Mapping[int, bytes]) -> bool:
+    """Return whether Vault's key may be overwritten or deleted. Report a version that Holdfast never had."""
+    latest, is_imported = current["latest_version"], area.was_imported(f"keys/{name}")
+    if is_imported and _creation_time(current, latest) <= area.run.imported_at:
+        return True
+    if await _has_version(area, name, latest, hmac_keys):
+        return True
+    if is_imported and current.get("auto_rotate_period"):  # a restarted Vault does this before it has clients
+        reason = f"Vault has rotated it since the cutover: whatever it encrypted with its version {latest} is lost"
+        area.add(Severity.NOT_CARRIED, _KIND, name, reason)
+        return True
+    reason = "Vault has a version that was created after the cutover: decrypt what depends on it, then delete the key"
+    area.add(Severity.FAILED, _KIND, name, reason)
+    return False
+
+
+def _creation_time(current: Data, number: int) -> datetime:
+    """Return when Vault created a version. It does not say that for an HMAC key."""
+    entry = (current.get("keys") or {}).get(str(number)) or {}
+    return datetime.fromtimestamp(entry, UTC) if isinstance(entry, int) else parse_time(entry.get("creation_time"))
 
 
 def _deny_restricted(area: Area, name: str, key: Key) -> None:
