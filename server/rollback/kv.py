@@ -25,7 +25,7 @@ from holdfast.server.rollback.snapshot import parse_time
 
 _KIND = "kv secret"
 _WRITTEN_LATE = "Vault has versions that were written after the cutover: save them, then delete the secret"
-_ROUTES = ("data", "metadata", "subkeys", "delete", "undelete", "destroy")
+ROUTES = ("data", "metadata", "subkeys", "delete", "undelete", "destroy")
 
 
 @dataclass(frozen=True)
@@ -117,7 +117,7 @@ def _has_late_version(area: Area, versions: Iterable[Data]) -> bool:
 def _report_features(area: Area, path: str, secret: Secret) -> None:
     if secret.guarded or secret.key or any(version.key for version in secret.versions.values()):
         what = "a resource policy" if secret.guarded else "the right to use a transit key"
-        area.deny(_KIND, path, f"Vault cannot require {what}", [f"{route}/{path}" for route in _ROUTES])
+        area.deny(_KIND, path, f"Vault cannot require {what}", [f"{route}/{path}" for route in ROUTES])
     if secret.rotates:
         area.add(Severity.NOT_CARRIED, "rotation", path, "Vault does not rotate KV secrets: its value stays the same")
     if secret.stages:

@@ -9,8 +9,6 @@ from typing import Any
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import AUTH_PREFIX, Kind, LockoutConfig, Mount
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.network.guard import NETWORK_NAME, RULES_NAME
-from holdfast.core.network.rules import NetworkRules
 from holdfast.server.rollback import kinds
 from holdfast.server.rollback.area import Area, Run
 from holdfast.server.rollback.objects import Data, is_same
@@ -66,16 +64,6 @@ async def _carry_namespace(parent: Area, scope: Scope, name: str) -> Area | None
         return None
     parent.changed("create", "namespace", name)
     return Area(parent.run, scope, "", None if parent.run.report.dry_run else scope.path, None)
-
-
-async def deny_network_rules(namespace: Area) -> None:
-    """Deny what the network rules of a namespace govern."""
-    path = f"{namespace.scope.shared(NETWORK_NAME)}/{RULES_NAME}"
-    for name, rule in NetworkRules.decode(await namespace.run.snapshot.transaction().get(path)).rules.items():
-        if rule.allowed is not None:
-            folder = rule.path.rstrip("/")
-            patterns = [folder, f"{folder}/*"] if folder and not folder.endswith("*") else [folder or "*"]
-            namespace.deny("network rule", name, f"Vault cannot restrict {patterns[-1]} to networks", patterns)
 
 
 async def list_mounts(namespace: Area) -> dict[str, Data]:

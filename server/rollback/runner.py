@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from holdfast.core.imports.state import import_state
 from holdfast.core.mounts.table import Kind
 from holdfast.core.vault_mode.state import is_vault_mode
-from holdfast.server.rollback import credentials, kinds, mounts, objects
+from holdfast.server.rollback import credentials, kinds, mounts, network, objects
 from holdfast.server.rollback.area import Area, Run
 from holdfast.server.rollback.identity import carry_enforcements, carry_identity
 from holdfast.server.rollback.kv import carry_kv
@@ -38,11 +38,13 @@ _AFTER_OBJECTS: Mapping[str, Sequence[Carry]] = {
     "aws": (credentials.carry_aws,),
     "database": (carry_static_roles,),
     "ldap": (carry_static_roles, credentials.carry_ldap_libraries),
+    "pki": (network.withhold_acme,),
     "auth/approle": (credentials.carry_approle,),
 }
 
 _NEVER_CARRIED = {
     "audit devices and sys/config": "enable or change them in Vault, like the quota settings and lease count quotas",
+    "equivalent paths": "in Vault, a rule restricts only its own path, and not other routes to the same object",
     "cubbyholes": "an imported token has the contents that it had at the cutover",
     "identity tokens": "the keys that Holdfast generated, so clients need new tokens, and the issuer of a provider",
     "one-time values": "lockouts, used SSH passwords and TOTP codes, and AWS nonces are as they were at the cutover",
@@ -80,7 +82,7 @@ class Rollback:
         areas = {}
         for namespace in namespaces:
             if not self.ignore_network_rules:
-                await mounts.deny_network_rules(namespace)
+                await network.deny_network_rules(namespace)
             areas[namespace.path] = await mounts.carry_mounts(namespace)
         for namespace in namespaces:
             self._show(report, f"{namespace.path}identity/")

@@ -20,7 +20,7 @@ from holdfast.cluster.seal.records import decode_config
 from holdfast.core.mounts.router import Route, Router
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.system import system_mounts
-from holdfast.core.mounts.table import MountTable, find_mount_table
+from holdfast.core.mounts.table import Mount, MountTable, find_mount_table
 from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.plugin import Caller, Field, HandlerContext, Operation, StorageView
 from holdfast.core.plugin.names import scan
@@ -150,6 +150,10 @@ class Snapshot:
         """Return the parameters of a write to an API path."""
         operations = self._router.find(await self.mounts(scope), path, Operation.UPDATE, scope).spec.operations
         return (operations.get(Operation.UPDATE) or operations[Operation.CREATE]).fields
+
+    def first_segments(self, mount: Mount) -> set[str]:
+        """Return the literal segments with which a mount's paths begin."""
+        return {first for pattern in self._router.patterns(mount) for first in pattern.segments[:1] if first}
 
     async def context(self, scope: Scope, path: str) -> tuple[HandlerContext, StorageView]:
         """Return the inputs of a handler that reads an API path."""

@@ -19,7 +19,11 @@ from holdfast.server.rollback.snapshot import parse_time
 _KIND = "transit key"
 _PROBE = b"holdfast rollback"
 _EXPORTS = ("encryption-key", "signing-key", "hmac-key")
-_USES = ("encrypt", "decrypt", "rewrap", "sign", "verify", "hmac", "datakey/plaintext", "datakey/wrapped", "backup")
+USES = (
+    *("encrypt", "decrypt", "rewrap", "sign", "verify", "hmac", "datakey/plaintext", "datakey/wrapped", "backup"),
+    *(f"export/{export}" for export in _EXPORTS),
+)
+"""The routes that use or reveal the key whose name follows them."""
 
 
 async def carry_transit(area: Area) -> None:
@@ -111,7 +115,6 @@ def _creation_time(current: Data, number: int) -> datetime:
 def _deny_restricted(area: Area, name: str, key: Key) -> None:
     attributes = [version.attributes or Attributes() for version in key.versions.values()]
     if any(not item.enabled or item.operations or item.not_before or item.expires for item in attributes):
-        routes = (*_USES, *(f"export/{export}" for export in _EXPORTS))
-        patterns = [f"{route}/{name}{rest}" for route in routes for rest in ("", "/*")]
+        patterns = [f"{route}/{name}{rest}" for route in USES for rest in ("", "/*")]
         patterns += ["byok-export/*"] if key.exportable else []
         area.deny(_KIND, name, "Vault cannot disable a version, or limit its operations or validity", patterns)

@@ -1,4 +1,4 @@
-"""A rollback that Vault's state obstructs: later writes, stale passwords, moved aliases and merged entities."""
+"""A rollback where Vault differs: later writes, stale passwords, moved aliases, merged entities and network rules."""
 
 import asyncio
 import base64
@@ -30,6 +30,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("va
 
 JWT_KEY = Ed25519PrivateKey.generate()
 MOVED_ALIASES = 8
+NETWORK_RULES = ("secret/lab", "transit/lab", "pki/issue/lab", "auth/machines/role/lab", "auth/people/ann")
 PASSWORD = "plaintext-password"
 
 
@@ -151,6 +152,23 @@ def change_engines(cluster: Api, held: dict[str, Any]) -> None:
     cluster.read("auth/token/lookup-self", token=held["token"])
 
 
+def add_network_rules(cluster: Api, holdfast: Holdfast) -> None:
+    for path in ("lab/a", "open"):
+        cluster.write(f"secret/data/{path}", data={"v": "1"})
+    cluster.write("sys/policies/acl/everything", policy='path "*" { capabilities = ["read", "update"] }')
+    cluster.write("transit/keys/lab")
+    cluster.write("sys/auth/machines", type="approle")
+    cluster.write("auth/machines/role/lab")
+    cluster.write("sys/auth/people", type="userpass")
+    cluster.write("sys/mounts/pki", type="pki")
+    cluster.write("pki/root/generate/internal", common_name="Root", key_type="ec", ttl="700h")
+    cluster.write("pki/roles/lab", allow_any_name=True, key_type="ec", ttl="1h")
+    cluster.write("pki/config/cluster", path="http://127.0.0.1:1/v1/pki")
+    cluster.write("pki/config/acme", enabled=True)
+    for number, path in enumerate(NETWORK_RULES):
+        holdfast(f"network-rule write rule-{number} -path={path} -cidr=127.0.0.0/8 -enforce")
+
+
 async def read_with_one_error(vault: Vault, path: str, **query: object) -> Any:
     if path == "auth/approle/role/unreadable":
         raise Rejected(500, "internal error")
@@ -186,6 +204,7 @@ def returned(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Returned]:
             holdfast("migrate activate -yes")
             change_identity(cluster)
             change_engines(cluster, held)
+            add_network_rules(cluster, holdfast)
             holdfast("operator rotate")  # the snapshot has records of several data keys, and a new root key
             rotate_root_key(running)
             saved = SavedCluster.of(running, folder / "final.hfsnap")
@@ -271,6 +290,26 @@ def test_an_mfa_enforcement_loses_only_the_targets_that_vault_lacks(returned: Re
     rule = returned.vault.read("identity/mfa/login-enforcement/changed")
     assert rule["auth_method_accessors"] == [returned.vault.read("sys/auth")["okta/"]["accessor"]]
     assert (rule["auth_method_types"], rule["identity_entity_ids"]) == (["jwt"], [])
+
+
+def test_a_network_rule_denies_every_path_to_its_object(returned: Returned) -> None:
+    vault, body = returned.vault, {"plaintext": "eA==", "common_name": "a.example"}
+    token = vault.write("auth/token/create", policies=["everything"])["auth"]["client_token"]
+    denied = {
+        "GET": ("secret/data/lab/a", "secret/subkeys/lab/a", "auth/machines/role/LAB/role-id"),
+        "POST": ("transit/encrypt/lab", "pki/issuer/default/issue/lab"),
+    }
+    for method, paths in denied.items():
+        for path in paths:
+            assert vault.request(method, path, body).ok, path
+            assert vault.request(method, path, body, token=token).status_code == 403, path
+    assert vault.request("GET", "secret/data/open", token=token).ok
+    assert vault.request("POST", "transit/encrypt/recreated", body, token=token).ok
+
+
+def test_a_network_rule_disables_the_logins_and_acme_that_it_governs(returned: Returned) -> None:
+    assert {"machines/", "people/"} & set(returned.vault.read("sys/auth")) == {"machines/"}
+    assert not returned.vault.read("pki/config/acme")["enabled"]
 
 
 def test_an_unexpected_error_does_not_claim_that_nothing_was_changed(capsys: pytest.CaptureFixture[str]) -> None:
