@@ -46,7 +46,7 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailab
 PAGES_MAX = 25
 """The number of pages, of 100 organizations or teams each, that are read at most."""
 
-_REFUSED = "the GitHub token is invalid, or its owner is not a member of the organization"
+_REJECTED = "the GitHub token is invalid, or its owner is not a member of the organization"
 _WHO = "GitHub"
 _DEPRECATED_NAMES = {"token_ttl": "ttl", "token_max_ttl": "max_ttl"}
 _ACCOUNT_ID = ":account_id"
@@ -149,7 +149,7 @@ class GithubMethod:
             _SETTINGS.spec(),
             *_TEAMS.paths(),
             *_USERS.paths(),
-            login_path(_REFUSED, _login, _LOGIN, "Log in with a GitHub personal access token."),
+            login_path(_REJECTED, _login, _LOGIN, "Log in with a GitHub personal access token."),
         )
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002

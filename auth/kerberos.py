@@ -64,7 +64,7 @@ USED_S = 900
 _AT_ONCE = threading.BoundedSemaphore(2)
 """Limits concurrent verifications: each starts a process, and unauthenticated clients trigger them."""
 
-_REFUSED = "the Kerberos ticket is missing, expired or for another service, or login is not allowed from this address"
+_REJECTED = "the Kerberos ticket is missing, expired or for another service, or login is not allowed from this address"
 
 _CONFIG: Mapping[str, Field] = {
     "keytab": Base64("Base64-encoded keytab with the service's key.", required=True, secret=True),
@@ -134,7 +134,7 @@ class KerberosMethod:
     sole_routes = ("config", "config/ldap", "groups", "groups/{name...}")
 
     def paths(self) -> Sequence[PathSpec]:
-        login = login_path(_REFUSED, _login, _LOGIN, "Log in with a Kerberos ticket.")
+        login = login_path(_REJECTED, _login, _LOGIN, "Log in with a Kerberos ticket.")
         challenge = OperationSpec(_challenge, "Respond with status 401, which starts an HTTP client's negotiation.")
         return (
             _SETTINGS.spec(),

@@ -44,7 +44,7 @@ from holdfast.core.plugin.helpers.kubernetes_pod import read_pod_credentials
 from holdfast.core.plugin.helpers.label_selectors import Selector, matches_selector
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
-_REFUSED = "the service account token is invalid or expired, or the role does not accept it"
+_REJECTED = "the service account token is invalid or expired, or the role does not accept it"
 
 _REVIEW = "/apis/authentication.k8s.io/v1/tokenreviews"
 _WHO = "the Kubernetes API server"
@@ -153,7 +153,7 @@ class KubernetesMethod:
         return (
             _SETTINGS.spec(),
             *_ROLES.paths(),
-            login_path(_REFUSED, _login, _LOGIN, "Log in with a service account token."),
+            login_path(_REJECTED, _login, _LOGIN, "Log in with a service account token."),
         )
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
@@ -278,8 +278,8 @@ def reviewed(host: str, ca_pem: str, reviewer: str, token: str, audience: str) -
         spec["audiences"] = [audience]
     body = json.dumps({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec})
     presented = (("Authorization", f"Bearer {reviewer}"),)
-    refusals = (401,) if reviewer == token else ()  # an invalid token cannot review itself
-    status = fetch_json(_WHO, f"{host.rstrip('/')}{_REVIEW}", ca_pem, body, presented, refusals).get("status")
+    rejections = (401,) if reviewer == token else ()  # an invalid token cannot review itself
+    status = fetch_json(_WHO, f"{host.rstrip('/')}{_REVIEW}", ca_pem, body, presented, rejections).get("status")
     if not isinstance(status, dict) or status.get("authenticated") is not True:
         return None
     if audience and audience not in (status.get("audiences") or ()):  # a server without audience support returns none

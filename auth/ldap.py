@@ -61,7 +61,7 @@ from holdfast.core.plugin.records import save
 from holdfast.core.plugin.side_effects import SideEffectContext, Threads
 from holdfast.proto.errors import FailedPrecondition
 
-_REFUSED = "invalid username or password, or login is not allowed from this address"
+_REJECTED = "invalid username or password, or login is not allowed from this address"
 
 _USER_ENTRY = "ldap_user_entry"
 """The key under which a login stores the user's canonical name (in `Login.known`).
@@ -217,7 +217,7 @@ async def _canonical_alias(ctx: HandlerContext, view: StorageView) -> str:
 
 
 async def _log_in(ctx: HandlerContext, view: StorageView) -> Response:
-    result = await login_handler(_REFUSED, _login)(ctx, view)
+    result = await login_handler(_REJECTED, _login)(ctx, view)
     return msgspec.structs.replace(result, data={}) if ctx.like_vault else result
 
 

@@ -44,7 +44,7 @@ ATTEMPTS = 2
 TIMEOUT_S_MAX = 10
 """The longest wait for the server, whatever read_timeout is. It is also Vault's default."""
 
-_REFUSED = "invalid username or password, or login is not allowed from this address"
+_REJECTED = "invalid username or password, or login is not allowed from this address"
 
 _LOGIN: Mapping[str, Field] = {
     "username": Text("Username, if the path does not include it."),
@@ -96,7 +96,7 @@ class RadiusMethod:
 
     def paths(self) -> Sequence[PathSpec]:
         login = OperationSpec(
-            login_handler(_REFUSED, _login), "Log in and receive a token.", _LOGIN, alias=_name, asks_outside=True
+            login_handler(_REJECTED, _login), "Log in and receive a token.", _LOGIN, alias=_name, asks_outside=True
         )
         return (
             _SETTINGS.spec(),

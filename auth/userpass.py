@@ -52,7 +52,7 @@ NAME_BYTES_MAX = 256
 
 _FORMAT = 1
 
-_REFUSED = "invalid username or password, or login is not allowed from this address"
+_REJECTED = "invalid username or password, or login is not allowed from this address"
 
 _NO_PASSWORD = "the user has no password and cannot log in: write `password` to the user's path"  # noqa: S105  (a sentence)
 
@@ -137,7 +137,7 @@ class UserpassMethod:
                 "login/{username}",
                 {
                     Operation.UPDATE: OperationSpec(
-                        login_handler(_REFUSED, _login),
+                        login_handler(_REJECTED, _login),
                         "Log in and receive a token.",
                         {"password": _GIVEN},
                         alias=_name,

@@ -52,11 +52,13 @@ class Coverage:
         self._wanted: dict[str, dict[str, None]] = {}
         self._lanes: list[Lane] = []
         self._gathering = False
-        self._refused_until = float("-inf")
+        self._rejected_until = float("-inf")
 
     def on_cached(self, key: Key, now: float) -> bool:
         """Register a newly cached secret. Return whether the caller must wait GATHER_S and then call `begin`."""
-        if now < self._refused_until or any(lane.mount == key.mount and key.path in lane.paths for lane in self._lanes):
+        if now < self._rejected_until or any(
+            lane.mount == key.mount and key.path in lane.paths for lane in self._lanes
+        ):
             return False
         self._wanted.setdefault(key.mount, {})[key.path] = None
         gathering, self._gathering = self._gathering, True
@@ -118,7 +120,7 @@ class Coverage:
         self._lanes.remove(lane)
         self._entries.doubt(lane.mount, lane.paths)
         if not lane.is_valid:
-            self._refused_until = now + REFUSED_S
+            self._rejected_until = now + REFUSED_S
         elif error is not None and not isinstance(error, Unavailable):
             for path in lane.paths:
                 self._entries.evict(path, lane.mount)
@@ -127,5 +129,5 @@ class Coverage:
         """Forget all watches, and return them for the caller to stop."""
         lanes, self._lanes = self._lanes, []
         self._wanted.clear()
-        self._refused_until = float("-inf")
+        self._rejected_until = float("-inf")
         return lanes

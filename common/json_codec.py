@@ -88,7 +88,7 @@ def parse_object(data: bytes, *, field: str = "data", empty_ok: bool = False) ->
         value = _decoder_for(data, _STRICT).decode(data.decode("utf-8"))
         if _SURROGATE_ESCAPE.search(data):
             dumps(value).encode()
-    except _Refused as error:
+    except _Rejected as error:
         raise InvalidArgument(f"{field}: {error}", field=field) from None
     except json.JSONDecodeError as error:
         # `error` holds the whole document, so it must not be chained or quoted.
@@ -156,7 +156,7 @@ def _ascii_only(parse: Callable[[str], Any]) -> Callable[[str], Any]:
 
     def parse_ascii(text: str) -> Any:
         if not text.isascii():
-            raise _Refused("a number has a digit that is not ASCII")
+            raise _Rejected("a number has a digit that is not ASCII")
         return parse(text)
 
     return parse_ascii
@@ -411,26 +411,26 @@ def _check_scalar(value: object, field: str) -> None:
         raise InvalidArgument("the data contains a value that JSON cannot represent: send a string", field=field)
 
 
-class _Refused(ValueError):
+class _Rejected(ValueError):
     """Valid JSON that would not survive a round trip."""
 
 
 def _members(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     members = dict(pairs)
     if len(members) != len(pairs):
-        raise _Refused("a key is given twice in one object")
+        raise _Rejected("a key is given twice in one object")
     return members
 
 
 def _double(text: str) -> float:
     value = float(text)
     if not math.isfinite(value):
-        raise _Refused("a number is beyond the range of a double")
+        raise _Rejected("a number is beyond the range of a double")
     return value if "e" not in text and repr(value) == text else SpelledFloat(text)
 
 
 def _no_constant(name: str) -> Any:
-    raise _Refused(f"{name} is not JSON")
+    raise _Rejected(f"{name} is not JSON")
 
 
 _STRICT = json.JSONDecoder(object_pairs_hook=_members, parse_float=_double, parse_constant=_no_constant)

@@ -184,8 +184,8 @@ class Sender:
         try:
             await self._settle_before()
             await self._send(batch)
-        except BatchRejected as refusal:
-            await self._one_by_one(batch, refusal)
+        except BatchRejected as rejection:
+            await self._one_by_one(batch, rejection)
         except (OSError, TimeoutError, HoldfastError) as error:
             _end(batch, error)
         except Exception as error:  # the entries are not known to be recorded

@@ -36,7 +36,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import common, contained
 from holdfast.core.plugin.periodic import PeriodicContext
 
-_REFUSED = "the role ID or secret ID is invalid or expired, or login is not allowed from this address"
+_REJECTED = "the role ID or secret ID is invalid or expired, or login is not allowed from this address"
 
 _LOGIN = {
     "role_id": Text("Role ID of the AppRole.", required=True, bytes_max=512),
@@ -62,7 +62,7 @@ class ApproleMethod:
 
     def paths(self) -> Sequence[PathSpec]:
         login = OperationSpec(
-            login_handler(_REFUSED, _login),
+            login_handler(_REJECTED, _login),
             "Log in and receive a token.",
             _LOGIN,
             in_turn=_meets,

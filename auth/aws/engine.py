@@ -49,7 +49,7 @@ from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
-_REFUSED = "the AWS identity could not be verified, or the role does not accept it"
+_REJECTED = "the AWS identity could not be verified, or the role does not accept it"
 _BYTES_MAX = 16 * 1024
 _SWEEP_PERIOD_S = 3600
 
@@ -153,7 +153,7 @@ class AwsMethod:
                 caseless=True,
             ),
             login_path(
-                _REFUSED, _login, _LOGIN, "Log in with a signed STS request or an EC2 instance identity document."
+                _REJECTED, _login, _LOGIN, "Log in with a signed STS request or an EC2 instance identity document."
             ),
         )
         return with_effects(paths, _EFFECTS)
@@ -348,8 +348,8 @@ async def _make_tag(ctx: HandlerContext, view: StorageView) -> Response:
     data = {"tag_key": role.role_tag, "tag_value": value}
     try:
         await role_tags.apply_role_tag(view, role, tag.instance_id, data["tag_value"])
-    except LoginRejected as refused:
-        return Response(data=data, warnings=(f"no instance can log in with this tag: {refused}",))
+    except LoginRejected as rejected:
+        return Response(data=data, warnings=(f"no instance can log in with this tag: {rejected}",))
     return Response(data=data)
 
 
@@ -414,9 +414,9 @@ async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:
             try:
                 access = await configuration.access(ctx, view, "iam", who.account)
                 resolved.append((await ctx.compute(api.principal, access, who))[1])
-            except LoginRejected as refused:
+            except LoginRejected as rejected:
                 raise InvalidArgument(
-                    f"bound_iam_principal_arn cannot be resolved to a unique ID: {refused}; with"
+                    f"bound_iam_principal_arn cannot be resolved to a unique ID: {rejected}; with"
                     " resolve_aws_unique_ids=false the role instead accepts any principal with this name,"
                     " even a later one",
                     field="bound_iam_principal_arn",

@@ -38,7 +38,7 @@ from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
-_REFUSED = "the Azure token is invalid or expired, or the role does not accept its identity"
+_REJECTED = "the Azure token is invalid or expired, or the role does not accept its identity"
 _PEM_BYTES_MAX = 64 * 1024
 
 _MACHINES = ("microsoft.compute/virtualmachines", "microsoft.compute/virtualmachinescalesets")
@@ -124,7 +124,7 @@ class AzureMethod:
             SETTINGS.spec(),
             ROTATION.spec("rotate-root"),
             *_ROLES.paths(),
-            login_path(_REFUSED, _login, _LOGIN, "Log in with the access token of a managed identity."),
+            login_path(_REJECTED, _login, _LOGIN, "Log in with the access token of a managed identity."),
         )
 
     def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002

@@ -46,7 +46,7 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 TRIED_MAX = 256
 """How many roles are tried for a login that names no role."""
 
-_REFUSED = "the client certificate is missing, or no role accepts it"
+_REJECTED = "the client certificate is missing, or no role accepts it"
 _ISSUER = "certificate_issuer"
 """Recorded with a token: the name of the client certificate's CA, as hexadecimal DER."""
 _KEY = "certificate_key"
@@ -90,7 +90,7 @@ class CertMethod:
             *_ROLES.paths(),
             *lists.LISTS.paths(),
             lists.import_path(),
-            login_path(_REFUSED, _login, _LOGIN, "Log in with the connection's client certificate."),
+            login_path(_REJECTED, _login, _LOGIN, "Log in with the connection's client certificate."),
         )
 
     async def login_role(self, ctx: HandlerContext, view: StorageView) -> str:
@@ -195,11 +195,11 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
             await _check(ctx, view, role, presented)
         except Revoked:
             raise
-        except LoginRejected as refused:
+        except LoginRejected as rejected:
             problem = (
-                str(refused)
+                str(rejected)
                 if wanted
-                else f"no role accepts the certificate; the last role tried, {name}, rejected it: {refused}"
+                else f"no role accepts the certificate; the last role tried, {name}, rejected it: {rejected}"
             )
             continue
         said = bindings.metadata(role, name, presented)

@@ -204,7 +204,7 @@ def _query_with_failover(
     for url in directory.urls():
         try:
             return _query_server(ldap3, directory, url, name, password, alias_only=alias_only)
-        except _Refused:
+        except _Rejected:
             raise Unavailable("the LDAP server rejected binddn and bindpass: update the configuration") from None
         except (ldap3.core.exceptions.LDAPException, OSError) as error:
             reason = describe_failure(error)
@@ -288,7 +288,7 @@ def set_bind_password(directory: Directory, until: Deadline) -> None:
                 # Active Directory may store userPassword as an ordinary attribute, and keep the old password.
                 _bind(ldap3, connection, directory.binddn, directory.next_bindpass)
                 return
-        except _Refused:
+        except _Rejected:
             raise NothingDone(FailedPrecondition("the LDAP server rejected binddn and bindpass")) from None
         except (errors.LDAPException, OSError) as error:
             reason = describe_failure(error)
@@ -308,7 +308,7 @@ def _import_ldap3() -> Any:
     return ldap3
 
 
-class _Refused(Exception):
+class _Rejected(Exception):
     """The LDAP server rejected the search account."""
 
 
@@ -325,7 +325,7 @@ def _search_as(ldap3: Any, connection: Any, directory: Directory) -> str:
         with suppress(ldap3.core.exceptions.LDAPInvalidCredentialsResult):
             _bind(ldap3, connection, dn, password)
             return password
-    raise _Refused
+    raise _Rejected
 
 
 def _search(

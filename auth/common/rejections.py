@@ -44,10 +44,10 @@ def login_handler(
     async def handle(ctx: HandlerContext, view: StorageView) -> Response:
         try:
             return Response(login=await authenticate(ctx, view))
-        except LoginRejected as refused:
-            counts = not isinstance(refused, LoginRejectedWithoutGuess)
-            error = LoginRefused(generic_error, why=str(refused), counts=counts)
-            if ctx.like_vault and isinstance(refused, LoginUnverifiable):
+        except LoginRejected as rejected:
+            counts = not isinstance(rejected, LoginRejectedWithoutGuess)
+            error = LoginRefused(generic_error, why=str(rejected), counts=counts)
+            if ctx.like_vault and isinstance(rejected, LoginUnverifiable):
                 error.details["kind"] = "unverifiable"
             raise error from None
 

@@ -52,7 +52,7 @@ from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
-_REFUSED = "the JWT is invalid or expired, or the role does not accept its service account or instance"
+_REJECTED = "the JWT is invalid or expired, or the role does not accept its service account or instance"
 
 _DOMAIN = ".iam.gserviceaccount.com"
 ISSUERS = ("https://accounts.google.com", "accounts.google.com")
@@ -168,7 +168,7 @@ class GcpMethod:
             ROTATION.spec("config/rotate-root"),
             *_ROLES.paths(),
             _ROLES.import_path({"role_id": Text("ID of the role, which is the default entity alias.", required=True)}),
-            login_path(_REFUSED, _login, _LOGIN, "Log in with the JWT of a service account or instance."),
+            login_path(_REJECTED, _login, _LOGIN, "Log in with the JWT of a service account or instance."),
         )
         return with_effects(paths, _EFFECTS)
 

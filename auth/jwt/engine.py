@@ -50,7 +50,7 @@ from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.records import save
 from holdfast.proto.errors import InvalidArgument
 
-_REFUSED = "the JWT is expired, is not signed by a trusted issuer, or does not match the role"
+_REJECTED = "the JWT is expired, is not signed by a trusted issuer, or does not match the role"
 
 _OIDC_LOGIN = "oidc_login"
 """Marks a token as issued by an interactive login at the OIDC provider, not by a login with a JWT."""
@@ -120,7 +120,7 @@ class JwtMethod:
                 captures=_ROLES.captures,
                 caseless=True,
             ),
-            login_path(_REFUSED, _login, _LOGIN, "Log in with a JWT."),
+            login_path(_REJECTED, _login, _LOGIN, "Log in with a JWT."),
             PathSpec(
                 "oidc/auth_url",
                 {
@@ -135,7 +135,7 @@ class JwtMethod:
                 "oidc/callback",
                 {
                     Operation.READ: OperationSpec(
-                        login_handler(_REFUSED, _return),
+                        login_handler(_REJECTED, _return),
                         "Log in and receive a token.",
                         browser.RETURN,
                         in_turn=False,
@@ -157,7 +157,7 @@ class JwtMethod:
                 "oidc/poll",
                 {
                     Operation.UPDATE: OperationSpec(
-                        login_handler(_REFUSED, _poll),
+                        login_handler(_REJECTED, _poll),
                         "Receive a token if the user has completed the device login.",
                         device.POLL,
                         in_turn=False,
@@ -245,13 +245,13 @@ async def _post_callback(ctx: HandlerContext, view: StorageView) -> Response:
         state = browser.decrypt_state(ctx, config, browser.State)
         is_from_ui = state.provider_redirect_uri != state.redirect_uri
         if not state.is_form_post or (is_from_ui and ctx.data["client_nonce"]):
-            return await login_handler(_REFUSED, _return)(ctx, view)
+            return await login_handler(_REJECTED, _return)(ctx, view)
         if browser.is_implicit(config):  # anyone can get a state, so store only what the provider signed for it
             if (await _verify_claims(ctx, view, config, ctx.data["id_token"])).get("nonce") != state.nonce:
                 raise LoginRejected("the nonce claim does not match")
             await posted.store(ctx, view, state, ctx.data["id_token"])
-    except LoginRejected as refused:
-        raise LoginRefused(_REFUSED, why=str(refused)) from None
+    except LoginRejected as rejected:
+        raise LoginRefused(_REJECTED, why=str(rejected)) from None
     if not is_from_ui:
         return Response()
     location = f"{state.redirect_uri}?{urlencode({name: ctx.data[name] for name in ('state', 'code')})}"
@@ -291,8 +291,8 @@ def _check_issuer(config: Config, issuer: str) -> None:
 async def _explain(ctx: HandlerContext, view: StorageView) -> Response:
     try:
         login = await _authenticate(ctx, view, await _config(view), _ROLES.named(ctx))
-    except LoginRejected as refused:
-        return Response(data={"accepted": False, "reason": str(refused)})
+    except LoginRejected as rejected:
+        return Response(data={"accepted": False, "reason": str(rejected)})
     explanation = {"accepted": True, "reason": "", "user": login.alias, "groups": list(login.groups or ())}
     return Response(data={**explanation, "policies": list(login.policies)})
 

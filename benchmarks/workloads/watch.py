@@ -48,7 +48,7 @@ class _Watchers:
                     if response.again and event == _STANDING:
                         connection.send(self._watch)  # the failure is retryable
                     elif response.failure:
-                        raise _refused(response.failure)
+                        raise _rejected(response.failure)
                     now = time.perf_counter_ns()
                     arrivals += [now for kind in self._messages((number, stream), response.body) if kind == event]
                 connection.flush()
@@ -64,7 +64,7 @@ class _Watchers:
             self._unread[stream] = data
 
 
-def _refused(failure: str) -> Exception:
+def _rejected(failure: str) -> Exception:
     """Return the exception for a failed watch. Older servers do not implement the method."""
     return (
         UnsupportedFeature("Watch")
@@ -95,9 +95,9 @@ def _ready(server: Server, _plan: Plan, chance: Random) -> Iterator[RunLoad]:
                 writer.flush()
                 heard = watchers.await_event(_CHANGE, _TOLD_S)
                 latencies += [at - sent_ns for at in heard]
-                refused = [response.failure for _, response in writer.receive() if response.failure]
+                rejected = [response.failure for _, response in writer.receive() if response.failure]
                 if len(heard) < WATCHERS:
-                    failures[refused[0] if refused else "not notified of a change"] += WATCHERS - len(heard)
+                    failures[rejected[0] if rejected else "not notified of a change"] += WATCHERS - len(heard)
                     break
             wall_s, cpu_s = time.perf_counter() - began, time.process_time() - cpu_began
             return LoadResult(len(latencies), 0, failures, wall_s, cpu_s, Histogram.of(latencies))

@@ -81,8 +81,8 @@ class CallServer:
             raise ValueError("the peer reused the id of a call that is still in progress")
         try:
             handler = self._admit(request, serving)
-        except HoldfastError as refusal:
-            session.send(encode_message(Failure.of(request.id, refusal)))
+        except HoldfastError as rejection:
+            session.send(encode_message(Failure.of(request.id, rejection)))
             return
         self._counters.calls_served += 1
         serving.request_bytes += len(request.payload)

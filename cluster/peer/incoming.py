@@ -76,10 +76,10 @@ class Incoming:
         assert session.kind is not None
         handler = self._handler(session.kind)
         if not self._admits(session.peer, session.kind):
-            self._refuse(session, Opening.NOT_A_MEMBER)
+            self._reject(session, Opening.NOT_A_MEMBER)
             return
         if handler is None:
-            self._refuse(session, Opening.NOT_READY)
+            self._reject(session, Opening.NOT_READY)
             return
         older = self._sessions.get((session.peer, session.kind))
         if older is not None:
@@ -88,7 +88,7 @@ class Incoming:
                 session.abort("superseded")
                 return
             if session.address != older.address == self._reached_at(session.peer):
-                self._refuse_copy(session)
+                self._reject_copy(session)
                 return
             self._mute(older, "superseded")
         self._sessions[session.peer, session.kind] = session
@@ -96,7 +96,7 @@ class Incoming:
         handler.session_made(session)
         session.send(Opening.WELCOME.value + self._lineage())
 
-    def _refuse_copy(self, session: Session) -> None:
+    def _reject_copy(self, session: Session) -> None:
         """Reject a second peer that presents the same node id, such as a clone of a running machine.
 
         The peer at the address that this node dials keeps its session. Normally a new session replaces the older one,
@@ -112,7 +112,7 @@ class Incoming:
         )
         session.refuse(Opening.NOT_READY, self._lineage(), "runs_twice")
 
-    def _refuse(self, session: Session, opening: Opening) -> None:
+    def _reject(self, session: Session, opening: Opening) -> None:
         cause = opening.name.lower()
         self._count(session.peer, cause)
         session.refuse(opening, self._lineage(), cause)

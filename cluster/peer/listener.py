@@ -108,7 +108,7 @@ class Listener:
             oldest = next(iter(self._waiting))
             del self._waiting[oldest]
             oldest.cancel()
-            self._refused("too_many_handshakes", address[0], "")
+            self._rejected("too_many_handshakes", address[0], "")
         task = self._handshakes.spawn(self._handshake(connection, address[0]), name="peer handshake")
         self._waiting[task] = None
         task.add_done_callback(lambda done: self._waiting.pop(done, None))
@@ -130,12 +130,12 @@ class Listener:
                 )
         except OSError as error:  # includes TimeoutError and ssl.SSLError
             cause, detail = describe(error)
-            self._refused(cause, host, detail)
+            self._rejected(cause, host, detail)
             return
         if not session.established:
-            self._refused(session.cause or "connection_lost", host, session.detail)
+            self._rejected(session.cause or "connection_lost", host, session.detail)
 
-    def _refused(self, cause: str, host: str, detail: str) -> None:
+    def _rejected(self, cause: str, host: str, detail: str) -> None:
         self._counters.refusals[cause] += 1
         self._log.warning("peer_refused", cause=cause, address=host, detail=detail)
 

@@ -166,14 +166,14 @@ class Chassis(SyncObj):
 
     # Never used: forwarding without duplicate detection, pickled commands, code versions, dumps, utility messages
 
-    def _refuse(self, *_args: Any, **_kwargs: Any) -> Any:
+    def _reject(self, *_args: Any, **_kwargs: Any) -> Any:
         raise AssertionError("a pysyncobj method that Holdfast disables was called")
 
-    _applyCommand = _checkCommandsToApply = _refuse  # noqa: N815
-    setCodeVersion = _setCodeVersion = forceLogCompaction = _forceLogCompaction = _refuse  # noqa: N815
-    addNodeToCluster = _addNodeToCluster = removeNodeFromCluster = _removeNodeFromCluster = _refuse  # noqa: N815
-    transferLeadership = _transferLeadership = _refuse  # noqa: N815
-    _SyncObj__loadDumpFile = _SyncObj__tryLogCompaction = _SyncObj__doApplyCommand = _refuse
-    _SyncObj__doChangeCluster = _SyncObj__changeCluster = _SyncObj__updateClusterConfiguration = _refuse
-    _SyncObj__sendNextNodeIdx = _SyncObj__deleteEntriesFrom = _SyncObj__deleteEntriesTo = _refuse
-    _SyncObj__sendAppendEntries = _SyncObj__applyLogEntries = _refuse
+    _applyCommand = _checkCommandsToApply = _reject  # noqa: N815
+    setCodeVersion = _setCodeVersion = forceLogCompaction = _forceLogCompaction = _reject  # noqa: N815
+    addNodeToCluster = _addNodeToCluster = removeNodeFromCluster = _removeNodeFromCluster = _reject  # noqa: N815
+    transferLeadership = _transferLeadership = _reject  # noqa: N815
+    _SyncObj__loadDumpFile = _SyncObj__tryLogCompaction = _SyncObj__doApplyCommand = _reject
+    _SyncObj__doChangeCluster = _SyncObj__changeCluster = _SyncObj__updateClusterConfiguration = _reject
+    _SyncObj__sendNextNodeIdx = _SyncObj__deleteEntriesFrom = _SyncObj__deleteEntriesTo = _reject
+    _SyncObj__sendAppendEntries = _SyncObj__applyLogEntries = _reject

@@ -73,7 +73,7 @@ def tokenize(text: str) -> list[Token]:
     while True:
         found = match(text, at)
         if found is None:
-            _refuse_at(text, at)
+            _reject_at(text, at)
         kind = str(found.lastgroup)
         tokens.append((kind, found[kind], found.start(kind)))
         if kind == "nothing":
@@ -92,7 +92,7 @@ def tokenize_with_comments(text: str) -> Iterator[Token]:
         end = at + len(source)
 
 
-def _refuse_at(text: str, at: int) -> Never:
+def _reject_at(text: str, at: int) -> Never:
     """Raise HclError explaining why the text at offset `at`, after white space and comments, is not a valid token."""
     if (space := _TRIVIA.match(text, at)) is not None:
         at = space.end()

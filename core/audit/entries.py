@@ -145,10 +145,10 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
         if self.effects:
             result += b',"effects":%b' % _ENCODER.encode([{"name": name, "path": path} for name, path in self.effects])
         if self.network_rule or self.error:
-            refusal = {"network_rule": self.network_rule, "error": self.error}
+            rejection = {"network_rule": self.network_rule, "error": self.error}
             if self.vault is not None:
-                refusal |= {"error": self.phrase, "error_code": self.error}
-            result += b"," + _ENCODER.encode({name: value for name, value in refusal.items() if value})[1:-1]
+                rejection |= {"error": self.phrase, "error_code": self.error}
+            result += b"," + _ENCODER.encode({name: value for name, value in rejection.items() if value})[1:-1]
         return b"".join((start_of(kind, self.time), self.about[0], result, b"}"))
 
     def about_others(self) -> Sequence[bytes]:

@@ -172,8 +172,8 @@ class Revoker:
             except EngineFailed as failure:
                 await self._commit_failure(lease_id, str(failure))
                 return
-            except InvalidArgument as refused:  # the engine's reads or writes exceed the batch limit
-                await self._commit_failure(lease_id, refused.reason)
+            except InvalidArgument as rejected:  # the engine's reads or writes exceed the batch limit
+                await self._commit_failure(lease_id, rejected.reason)
                 return
             except HoldfastError:
                 raise

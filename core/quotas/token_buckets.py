@@ -80,10 +80,10 @@ class Buckets:
         longest = max(waits, default=0.0)
         if longest > 0.0:
             place = waits.index(longest)
-            refusing = buckets[place]
-            if refusing.limit.block_s and now >= refusing.blocked_until:
-                refusing.blocked_until = now + refusing.limit.block_s
-                longest = max(longest, refusing.limit.block_s)
+            rejecting = buckets[place]
+            if rejecting.limit.block_s and now >= rejecting.blocked_until:
+                rejecting.blocked_until = now + rejecting.limit.block_s
+                longest = max(longest, rejecting.limit.block_s)
             return Exhausted(place, longest)
         for bucket in buckets:
             bucket.tokens -= 1.0

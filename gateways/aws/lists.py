@@ -224,7 +224,7 @@ def _attributes(secret: dict[str, Any], account: Account, key: str) -> list[str]
 
 def _matches(wanted: Filter, texts: list[str]) -> bool:
     """Return whether one of the filter's values matches, and none of its negated values ("!...") does."""
-    refused_values = [value[1:] for value in wanted.values if value.startswith("!")]
+    rejected_values = [value[1:] for value in wanted.values if value.startswith("!")]
     values = [value for value in wanted.values if not value.startswith("!")]
 
     words = _words_of(texts) if wanted.key in ("all", "description") else None
@@ -234,7 +234,7 @@ def _matches(wanted: Filter, texts: list[str]) -> bool:
             return _has_words(words, value)
         return any(text.startswith(value) for text in texts)
 
-    return (not values or any(map(fits, values))) and not any(map(fits, refused_values))
+    return (not values or any(map(fits, values))) and not any(map(fits, rejected_values))
 
 
 _WORD = re.compile(r"[^\W_]+")

@@ -13,8 +13,8 @@ def test_every_node_limits_reads_and_writes_before_it_looks_at_the_token(running
         client.kv.put("limited", {"n": 1})
         client.logical.write("sys/quotas/rate-limit/few", {"path": "secret/data/limited", "rate": 2, "interval": "1h"})
     for node in running.cluster.nodes:
-        eventually(lambda node=node: _refused(running, node.api_address) is not None, "the node has applied the limit")
-        refused = _refused(running, node.api_address)
+        eventually(lambda node=node: _rejected(running, node.api_address) is not None, "the node has applied the limit")
+        refused = _rejected(running, node.api_address)
         assert refused is not None
         assert refused.retry_after_ms is not None
         assert 0 < refused.retry_after_ms <= 1800 * 1000
@@ -30,7 +30,7 @@ def test_every_node_limits_reads_and_writes_before_it_looks_at_the_token(running
         eventually(lambda: client.kv.get("limited"), "the limit is gone")
 
 
-def _refused(running: Running, address: str, path: str = "limited") -> errors.Overloaded | None:
+def _rejected(running: Running, address: str, path: str = "limited") -> errors.Overloaded | None:
     with running.client(address, max_retries=0) as client:
         try:
             client.kv.get(path)
@@ -49,7 +49,7 @@ def test_a_client_waits_as_long_as_it_is_asked_to_and_does_not_ask_when_that_is_
             assert client.kv.get("paced").data == {"n": 1}
         assert time.monotonic() - began >= 2.5  # three of them waited for a second each
         client.logical.write("sys/quotas/rate-limit/paced", {"path": "secret/data/paced", "rate": 1, "interval": "1h"})
-        refused = eventually(lambda: _refused(running, node.api_address, "paced"), "the limit is used up")
+        refused = eventually(lambda: _rejected(running, node.api_address, "paced"), "the limit is used up")
         assert refused.retry_after_ms > 60_000
         with pytest.raises(errors.Overloaded):
             client.kv.get("paced")

@@ -36,7 +36,7 @@ class Filling:
         self._asked = 0
         self._stored = 0
         self._deleted = 0
-        self._refused = False
+        self._rejected = False
         self.active = True
         world.trace.count("fault: disks fill together")
         world.after(LOOK_S, self._look)
@@ -69,7 +69,7 @@ class Filling:
         """One more secret; where there is no room, all that there are go."""
         number = self._stored
         put = Put(b"bulk-%d" % number, bytes(VALUE_BYTES))
-        if self._refused or not self.active:
+        if self._rejected or not self.active:
             if self._deleted == number:
                 return
             keys = tuple(b"bulk-%d" % old for old in range(self._deleted, min(number, self._deleted + 50)))
@@ -90,13 +90,13 @@ class Filling:
 
         def done(result: Outcome | HoldfastError) -> None:
             if isinstance(result, HoldfastError):
-                if isinstance(result, NoSpace) and not self._refused:
+                if isinstance(result, NoSpace) and not self._rejected:
                     self._world.trace.count("refused for want of room", leader.node_id)
-                    self._refused = True
+                    self._rejected = True
             elif batch.deletes:
                 self._world.trace.count("deleted without room", leader.node_id)
                 self._deleted = min(self._stored, self._deleted + 50)
-                self._refused = self._deleted < self._stored
+                self._rejected = self._deleted < self._stored
 
         front = self._fronts[leader.node_id]
         self._world.guard(leader, lambda: unless_fatal(lambda: front.write(batch, 0, done), done), Queue.CLIENTS)

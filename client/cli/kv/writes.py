@@ -76,13 +76,13 @@ def patch_secret(
     if method != "rw":
         try:
             return client.kv.patch(location.name, changes, cas=cas, mount=location.mount)
-        except PermissionDenied as refused:
+        except PermissionDenied as rejected:
             if method == "patch":
                 raise
             try:
                 return _read_and_write(app, client, location, changes, cas)
             except PermissionDenied:
-                raise refused from None
+                raise rejected from None
     return _read_and_write(app, client, location, changes, cas)
 
 

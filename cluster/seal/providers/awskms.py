@@ -23,7 +23,7 @@ from holdfast.common.insecure import url_risks
 from holdfast.common.tls import describe_failure
 
 _WRONG_KEY = frozenset({"InvalidCiphertextException", "IncorrectKeyException"})
-_REFUSED = frozenset(
+_REJECTED = frozenset(
     {
         "AccessDeniedException",
         "UnrecognizedClientException",
@@ -125,7 +125,7 @@ def _error_of(code: str) -> ProviderError:
             Health.WRONG_KEY,
             f"KMS reports that the wrapped key does not match this key and encryption context ({safe_code})",
         )
-    if code in _REFUSED:
+    if code in _REJECTED:
         return ProviderError(
             Health.REFUSED, f"KMS rejected this node's credentials ({safe_code}); check its IAM policy"
         )

@@ -14,7 +14,7 @@ from holdfast.cluster.seal.providers.contract import Health, ProviderError
 from holdfast.cluster.seal.providers.credentials import Pkcs11Credentials, read_secret
 
 _PIN = frozenset({"PinIncorrect", "PinInvalid", "PinLenRange"})
-_REFUSED = frozenset(
+_REJECTED = frozenset(
     {
         "PinLocked",
         "PinExpired",
@@ -113,7 +113,7 @@ def load_library() -> Any:
 def error_of(error: Exception, doing: str) -> ProviderError:
     """Map a PKCS#11 return code to a ProviderError."""
     name = type(error).__name__
-    if name in _REFUSED or name in _PIN:
+    if name in _REJECTED or name in _PIN:
         return ProviderError(Health.REFUSED, f"the token refused to {doing} ({name})")
     if name in _CIPHERTEXT and doing == "unwrap":
         return ProviderError(Health.WRONG_KEY, f"the key in the token does not decrypt the wrapped key ({name})")

@@ -108,7 +108,7 @@ class ProviderWraps:
         try:
             wrapping_key, sealed_key = await self._sealed_key(parameters, binding)
         except ProviderError as error:
-            raise _refused(spec.name, error) from None
+            raise _rejected(spec.name, error) from None
         keyring = await self._keyring()
         wrap = self._seal.with_root_key(
             lambda root_key: _verified_wrap(
@@ -182,7 +182,7 @@ class ProviderWraps:
             try:
                 wrapping_key, sealed_key = await self._sealed_key(record.parameters, binding)
             except ProviderError as error:
-                raise _refused(record.name, error) from None
+                raise _rejected(record.name, error) from None
             wrap = envelope.seal(root_key, wrapping_key, sealed_key, binding, self._runtime.random_bytes)
             renewed.append(msgspec.structs.replace(record, wrap=wrap))
         return Renewal((Put(PROVIDERS_KEY, records.encode(ProviderList(tuple(renewed)))),), checks)
@@ -291,7 +291,7 @@ def _shamir_is_built_in() -> InvalidArgument:
     )
 
 
-def _refused(name: str, error: ProviderError) -> FailedPrecondition:
+def _rejected(name: str, error: ProviderError) -> FailedPrecondition:
     return FailedPrecondition(
         f"nothing was changed, because provider {name} failed its test ({error.health.value}): {error.message}",
         details={"health": error.health.value},

@@ -147,8 +147,8 @@ class ProviderPaths:
         assert self._batch is not None, "only a complete core serves this path"
         try:
             return await self._exchange_code(ctx, tree, self._batch)
-        except _OAuthError as refused:
-            return refused.answer()
+        except _OAuthError as rejected:
+            return rejected.answer()
 
     async def _exchange_code(self, ctx: HandlerContext, txn: Transaction, batch: BatchTokens) -> Response:
         store, data = Store(txn.view(ctx.scope.shared())), ctx.data
@@ -218,8 +218,8 @@ async def _authorize(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
     try:
         return await _issue_code(ctx, tree)
-    except _OAuthError as refused:
-        return refused.answer(ctx.data["state"])
+    except _OAuthError as rejected:
+        return rejected.answer(ctx.data["state"])
 
 
 async def _issue_code(ctx: HandlerContext, txn: Transaction) -> Response:
@@ -381,8 +381,8 @@ async def _userinfo(ctx: HandlerContext, view: StorageView) -> Response:
         return as_json(
             {**await _claims(store, payload["scopes"].split(), subject, ctx.now), "sub": payload["entity_id"]}
         )
-    except _OAuthError as refused:
-        return refused.answer()
+    except _OAuthError as rejected:
+        return rejected.answer()
     except HoldfastError as error:
         if not isinstance(error, PermissionDenied):
             raise

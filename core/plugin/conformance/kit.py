@@ -186,7 +186,7 @@ class Conformance:
         failures: list[str] = []
         for where, declared in _operations(self._factory()):
             if not declared.free_form:
-                _refused(failures, f"{where}: an undeclared parameter", declared, {CANARY: CANARY}, "data")
+                _rejected(failures, f"{where}: an undeclared parameter", declared, {CANARY: CANARY}, "data")
             for name, spec in declared.fields.items():
                 for value in (*_MALFORMED, _TOO_LONG):
                     try:
@@ -374,7 +374,7 @@ def _invalid_parameters(where: str, declared: OperationSpec) -> Iterator[str]:
             yield f"{where}: {name} is required and has a default"
 
 
-def _refused(failures: list[str], where: str, declared: OperationSpec, data: Mapping[str, Any], field: str) -> None:
+def _rejected(failures: list[str], where: str, declared: OperationSpec, data: Mapping[str, Any], field: str) -> None:
     try:
         parse(data, declared.fields)
     except InvalidArgument as error:

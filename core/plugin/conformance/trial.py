@@ -154,8 +154,8 @@ class Trial:
                 if response is not None and response.act is not None:
                     try:
                         response = await act(response, view)
-                    except (NothingDone, HoldfastError) as refused:
-                        error = refused.error if isinstance(refused, NothingDone) else refused
+                    except (NothingDone, HoldfastError) as rejected:
+                        error = rejected.error if isinstance(rejected, NothingDone) else rejected
                         response = None
             else:
                 view.discard()

@@ -139,7 +139,7 @@ class Server:
                 raise Unavailable(f"{self.name} did not respond ({error}): check that it is healthy") from None
         status, text = response.status, response.body
         if not 200 <= status < 300 and status not in taken:
-            raise self._refusal(status)
+            raise self._rejection(status)
         try:
             return JsonResponse(status, json.loads(text) if text.strip() else None)
         except (ValueError, RecursionError):
@@ -161,7 +161,7 @@ class Server:
             raise NothingDone(Unavailable(f"{self.name} {problem}")) from None
         return connection
 
-    def _refusal(self, status: int) -> Exception:
+    def _rejection(self, status: int) -> Exception:
         if status in (401, 403):
             return RequestRejected(
                 status,

@@ -311,7 +311,7 @@ def test_nodes_that_are_older_than_watch_are_distinguished_from_others(tmp_path:
             with pytest.raises(Unimplemented):
                 next(iter(client.kv.watch(["a"])))
             assert cache.get("a").data == {"n": 1}
-            while cache._watcher is not None and cache._watcher._coverage._refused_until < 0:
+            while cache._watcher is not None and cache._watcher._coverage._rejected_until < 0:
                 threading.Event().wait(0.001)
             assert cache.get("a").data == {"n": 1}
             assert node.cluster.methods() == ["Put", "Get"]

@@ -59,7 +59,7 @@ def risks(
 def check(template: str, more: Mapping[str, str] | None = None) -> None:
     """Raise InvalidArgument unless the template generates valid names with a random part."""
     if not template:
-        _refuse("is empty")
+        _reject("is empty")
     for risk in risks(template, more):
         raise InvalidArgument(str(risk), field=risk.field)
 
@@ -79,7 +79,7 @@ def generate(template: str, facts: TemplateData, *, length_max: int = _LENGTH_MA
 def _generate(template: str, facts: TemplateData, length_max: int) -> str:
     name = plain(filled(template, facts))
     if not 0 < len(name) <= length_max:
-        _refuse(f"generates a name of {len(name)} characters: the length must be 1 to {length_max}")
+        _reject(f"generates a name of {len(name)} characters: the length must be 1 to {length_max}")
     return name
 
 
@@ -97,7 +97,7 @@ def filled(template: str, facts: TemplateData) -> str:
         parsed = Template(template, functions, strict=True, propagate=(InvalidArgument,))
         return parsed.render(data, Budget.proportional(template, data))
     except TemplateError as error:
-        _refuse(f"is invalid: {error.message} (available fields: {', '.join(f'.{name}' for name in sorted(data))})")
+        _reject(f"is invalid: {error.message} (available fields: {', '.join(f'.{name}' for name in sorted(data))})")
 
 
 def _repeated(byte: int, size: int) -> bytes:
@@ -148,5 +148,5 @@ _FUNCTIONS: Mapping[str, Function] = {
 }
 
 
-def _refuse(what: str) -> NoReturn:
+def _reject(what: str) -> NoReturn:
     raise InvalidArgument(f"username_template {what}", field="username_template")

@@ -36,12 +36,12 @@ async def signed(build: Callable[[Any], bytes], public: bytes, sign: Callable[[b
 def _key(public: Any, sign: Callable[[bytes], bytes]) -> Any:
     """Return a stand-in private key. The library only checks its class and calls `sign` and `public_key`."""
     base = _BASES[isinstance(public, rsa.RSAPublicKey)]
-    members: dict[str, Any] = dict.fromkeys(base.__abstractmethods__, _refuse)
+    members: dict[str, Any] = dict.fromkeys(base.__abstractmethods__, _reject)
     members["public_key"] = lambda _: public
     members["sign"] = lambda _, data, *how: sign(data)  # noqa: ARG005
     members |= {name: getattr(public, name) for name in ("curve", "key_size") if hasattr(public, name)}
     return type("RemoteKey", (base,), members)()
 
 
-def _refuse(*_: Any, **__: Any) -> Any:
+def _reject(*_: Any, **__: Any) -> Any:
     raise TypeError("a remote key can only sign")
