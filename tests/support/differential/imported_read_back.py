@@ -70,6 +70,7 @@ def compare_imported(
         if problems:
             pytest.fail("\n".join([*problems, ended.out, ended.err]), pytrace=False)
         if roll_back:
+            Holdfast(running)("migrate deactivate -yes")
             _compare_rolled_back(vault, SavedCluster.of(running, vault.directory / "final.hfsnap"), subjects)
 
 
