@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any
 
+from holdfast.common import insecure
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -26,7 +27,9 @@ from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.client import GoogleClient
 from holdfast.engines.gcp.keys import (
     JSON_FILE,
+    KEY_BITS,
     PKCS12_FILE,
+    RSA_2048,
     Credentials,
     certificate,
     fingerprint,
@@ -48,9 +51,19 @@ from holdfast.engines.gcp.records import (
 )
 from holdfast.proto.errors import FailedPrecondition
 
+_DEFAULT_ALGORITHM, _DEFAULT_TYPE = "KEY_ALG_UNSPECIFIED", "TYPE_UNSPECIFIED"
+"""The values with which Google's API selects its defaults."""
+
+_WEAK_KEY = insecure.Risk("key_algorithm", "an RSA key of 1024 bits is too weak", f"use {RSA_2048}")
+
 KEY_PARAMETERS: Mapping[str, Field] = {
-    "key_algorithm": Text("The algorithm of the service account key.", choices=("KEY_ALG_RSA_2048",)),
-    "key_type": Text("The format of the key: a JSON credentials file or PKCS #12.", choices=(JSON_FILE, PKCS12_FILE)),
+    "key_algorithm": Text(
+        "The algorithm of the service account key. Defaults to RSA-2048.", choices=(*KEY_BITS, _DEFAULT_ALGORITHM)
+    ),
+    "key_type": Text(
+        "The format of the key: a JSON credentials file (the default) or PKCS #12.",
+        choices=(JSON_FILE, PKCS12_FILE, _DEFAULT_TYPE),
+    ),
     "ttl": Duration("The TTL of the service account key's lease.", default=0),
 }
 IMPORTED_LEASE: Mapping[str, Field] = {
@@ -61,9 +74,9 @@ IMPORTED_LEASE: Mapping[str, Field] = {
 
 
 class CredentialIssuer:
-    """Generates and revokes service account credentials. `new_key` generates a private key."""
+    """Generates and revokes service account credentials. `new_key` generates a private key of an algorithm."""
 
-    def __init__(self, google: GoogleClient, threads: Threads, new_key: Callable[[], str]) -> None:
+    def __init__(self, google: GoogleClient, threads: Threads, new_key: Callable[[str], str]) -> None:
         self._google = google
         self._threads = threads
         self._new_key = new_key
@@ -109,8 +122,11 @@ class CredentialIssuer:
         """Generate a leased service account key."""
         if account.secret_type != KEY:
             raise FailedPrecondition("this account generates access tokens, not keys: check its secret_type")
-        config, kind = await load_config(view, allows_node=ctx.vault_mode), ctx.data["key_type"] or JSON_FILE
-        auth, private_key = config.api_context(ctx.now), await ctx.compute(self._new_key)
+        algorithm = ctx.data["key_algorithm"] if ctx.data["key_algorithm"] in KEY_BITS else RSA_2048
+        kind = PKCS12_FILE if ctx.data["key_type"] == PKCS12_FILE else JSON_FILE
+        warnings = insecure.accept([] if algorithm == RSA_2048 else [_WEAK_KEY])
+        config = await load_config(view, allows_node=ctx.vault_mode)
+        auth, private_key = config.api_context(ctx.now), await ctx.compute(self._new_key, algorithm)
         max_ttl_s = config.max_ttl or ctx.mount_max_ttl_s or ctx.longest_ttl_s
         expires = ctx.now + timedelta(seconds=max_ttl_s, hours=1)
 
@@ -137,7 +153,8 @@ class CredentialIssuer:
             view.put(f"{KEY_IDS}/{public}", key_id.encode())
 
         return Response(
-            data={"key_algorithm": "KEY_ALG_RSA_2048", "key_type": kind},
+            data={"key_algorithm": algorithm, "key_type": kind},
+            warnings=warnings,
             lease=NewLease(
                 ttl_s=ctx.data["ttl"] or config.ttl,
                 max_ttl_s=config.max_ttl,

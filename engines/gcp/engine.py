@@ -120,7 +120,7 @@ class GcpEngine:
     work_folders = (DUE,)
     imported_lease_fields = IMPORTED_LEASE
 
-    def __init__(self, google: GoogleClient | None = None, make_key: Callable[[], str] = new_key) -> None:
+    def __init__(self, google: GoogleClient | None = None, make_key: Callable[..., str] = new_key) -> None:
         self._google = google or GoogleClient()
         self._new_key = make_key
         self._threads = Threads("gcp")

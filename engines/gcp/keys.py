@@ -37,6 +37,11 @@ from holdfast.proto.errors import InvalidArgument
 
 JSON_FILE, PKCS12_FILE = "TYPE_GOOGLE_CREDENTIALS_FILE", "TYPE_PKCS12_FILE"
 
+RSA_2048 = "KEY_ALG_RSA_2048"
+
+KEY_BITS = {RSA_2048: 2048, "KEY_ALG_RSA_1024": 1024}
+"""The key sizes, by Google's names for the algorithms."""
+
 TOKEN_URI = "https://oauth2.googleapis.com/token"  # noqa: S105  (an address)
 
 _DOMAIN = ".iam.gserviceaccount.com"
@@ -81,9 +86,9 @@ def is_rsa_key(pem: str) -> bool:
         return False
 
 
-def new_key() -> str:
+def new_key(algorithm: str = RSA_2048) -> str:
     """Generate an RSA private key in PEM. Takes about 100 ms."""
-    key = generate_private_key(65_537, 2048)
+    key = generate_private_key(65_537, KEY_BITS[algorithm])
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
 
 

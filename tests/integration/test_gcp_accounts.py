@@ -7,16 +7,18 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from cryptography.hazmat.primitives.serialization import load_pem_private_key, pkcs12
 from support.feature_levels import set_level
 from support.gcp_samples import BINDINGS, ENGINE
 from support.google_cloud import UNIQUE_ID, GoogleCloud, google_cloud
 from support.interrupted import nothing_is_left
 from support.mounted_rig import MountedRig
 
+from holdfast.common import insecure
 from holdfast.engines.gcp import GcpEngine, credential_issuer
 from holdfast.engines.gcp import client as google
 from holdfast.engines.gcp.records import PROPAGATION_S, SETTLED_S
-from holdfast.proto.errors import FailedPrecondition, Unavailable
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 from holdfast.storage.feature_level import FeatureLevel
 
 APP = "app@shop.iam.gserviceaccount.com"
@@ -136,6 +138,39 @@ async def test_a_key_file_has_the_fields_that_googles_libraries_require(cloud: G
     rig = await started(cloud, **{"static-account/app": STATIC})
     key_file = json.loads(base64.b64decode((await rig.ask("read", "gcp/static-account/app/key"))["private_key_data"]))
     assert key_file["client_id"] == UNIQUE_ID
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "key_type", "bits"),
+    [
+        ("KEY_ALG_RSA_1024", "TYPE_GOOGLE_CREDENTIALS_FILE", 1024),
+        ("KEY_ALG_RSA_1024", "TYPE_PKCS12_FILE", 1024),
+        ("KEY_ALG_UNSPECIFIED", "TYPE_UNSPECIFIED", 2048),
+    ],
+)
+async def test_a_key_has_the_requested_algorithm_and_type(
+    cloud: GoogleCloud, algorithm: str, key_type: str, bits: int
+) -> None:
+    rig = await started(cloud, **{"static-account/app": STATIC})
+    response = await rig.whole(
+        "update", "gcp/static-account/app/key", {"key_algorithm": algorithm, "key_type": key_type}
+    )
+    content = base64.b64decode(response.data["private_key_data"])
+    if key_type == "TYPE_PKCS12_FILE":
+        key = pkcs12.load_key_and_certificates(content, b"notasecret")[0]
+    else:
+        key = load_pem_private_key(json.loads(content)["private_key"].encode(), None)
+    assert (key.key_size, response.data["key_algorithm"]) == (bits, f"KEY_ALG_RSA_{bits}")
+    assert response.data["key_type"] == key_type.replace("UNSPECIFIED", "GOOGLE_CREDENTIALS_FILE")
+    assert bool(response.warnings) == (bits == 1024)
+
+
+async def test_a_weak_key_can_be_forbidden(cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch) -> None:
+    rig = await started(cloud, **{"static-account/app": STATIC})
+    monkeypatch.setattr(insecure, "is_forbidden", lambda: True)
+    with pytest.raises(InvalidArgument, match="too weak"):
+        await rig.ask("update", "gcp/static-account/app/key", {"key_algorithm": "KEY_ALG_RSA_1024"})
+    assert not cloud.accounts[APP]
 
 
 async def test_a_repeated_write_continues_with_an_account_that_propagates_slowly(cloud: GoogleCloud) -> None:

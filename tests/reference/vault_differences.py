@@ -39,7 +39,7 @@ credentials are not sent to another server. | Security: the right to write a con
 | Not implemented. |
 | [Parameters](vault-api.md#parameters-and-errors) | In an action other than token creation, `null` counts as omitted. \
 Vault uses a zero value, which it often rejects. | Not implemented. |
-| [Cloud](../secrets-engines/cloud.md) | AWS calls are not retried, and Google Cloud keys are always RSA-2048. \
+| [Cloud](../secrets-engines/cloud.md) | AWS calls are not retried. \
 | Not implemented. |
 | [Monitoring](../operations/monitoring.md#vaults-metric-names) | `vault monitor` omits the workers' lines. \
 Counters in `sys/metrics` are totals, not those of an interval. ACME clients are not counted. | Not implemented. |"""

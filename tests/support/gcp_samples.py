@@ -14,7 +14,7 @@ from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.gcp import GcpEngine
 from holdfast.engines.gcp.bindings import Bindings
 from holdfast.engines.gcp.client import ApiContext, GoogleClient
-from holdfast.engines.gcp.keys import Credentials, fingerprint, new_key
+from holdfast.engines.gcp.keys import RSA_2048, Credentials, fingerprint, new_key
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 ENGINE = "engine@shop.iam.gserviceaccount.com"
@@ -68,10 +68,12 @@ class FakeGoogle(GoogleClient):
 FAKE = FakeGoogle()
 
 
-@cache
-def one_key() -> str:
+_cached_key = cache(new_key)
+
+
+def one_key(algorithm: str = RSA_2048) -> str:
     """The same key always, so that two runs can be compared."""
-    return new_key()
+    return _cached_key(algorithm)
 
 
 def credentials(email: str = ENGINE, **more: Any) -> str:
