@@ -73,7 +73,8 @@ class LeaseHooks:
         if hasattr(self._engine(entry), "deferrable_folder"):  # the engine must see what the request stored
             await deferred_writes.apply(txn, entry.mount, entry.ref)
         if revoke is not None:
-            await self._call(revoke, self._context(txn, entry, now, 0), txn, entry)
+            context = replace(self._context(txn, entry, now, 0), vault_mode=await is_vault_mode(txn))
+            await self._call(revoke, context, txn, entry)
 
     async def renew(self, txn: Transaction, entry: LeaseEntry, now: datetime, increment_s: int) -> NewLease | None:
         """Renew a lease's secret and return the new terms, if any. Raises RenewalRejected, and as `revoke` does."""

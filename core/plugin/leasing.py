@@ -51,7 +51,7 @@ class LeaseContext:
     path: str = field(default="", repr=False)
     make_password: MakePassword = no_password
     vault_mode: bool = False
-    """For a renewal, whether the cluster is in Vault mode."""
+    """For `renew` and `revoke`, whether the cluster is in Vault mode."""
 
 
 class RenewalRejected(FailedPrecondition):

@@ -254,6 +254,11 @@ CHANGES: Sequence[Change] = (
         "It resets them.",
     ),
     Change(
+        "AWS calls",
+        "The `aws` engine does not retry them.",
+        "It retries them `max_retries` times after throttling, a server error or a network error.",
+    ),
+    Change(
         "Responses of cloud and directory plug-ins",
         "An unwritten `gcp` or `ldap` login configuration or `github` mapping returns 404, a write of a `gcp` login"
         " role 204, and a write to a missing roleset 400. The `gcp` engine's `service_account_email` is its key's.",

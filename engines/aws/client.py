@@ -10,9 +10,11 @@ import contextlib
 import functools
 import json
 import logging
+import secrets
 import threading
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from typing import Any, TypeVar
@@ -38,6 +40,15 @@ _NOT_FOUND = "NoSuchEntity"
 
 _ATTEMPTS, _PAUSE_S = 5, 0.5
 """How often a request about a new user is sent, and the delay in seconds between the attempts."""
+
+_DEFAULT_RETRIES = 3
+"""What Vault's SDK uses for `max_retries=-1`."""
+
+_BACKOFF_S, _THROTTLED_BACKOFF_S, _BACKOFF_S_MAX = 0.03, 0.5, 2.0
+"""The first delay after a failure, and after throttling. It doubles up to the maximum, and up to 100% is added."""
+
+_SPARE_S = 1.0
+"""How long before the deadline a retry must be expected to end."""
 
 _ATTACHMENTS = (
     ("list_access_keys", "AccessKeyMetadata", "AccessKeyId", "delete_access_key", "AccessKeyId"),
@@ -73,6 +84,25 @@ class StsRequest(msgspec.Struct, frozen=True):
     session: str
     role_arn: str = ""
     mfa_code: str = ""
+
+
+@dataclass(frozen=True)
+class _Service:
+    """A botocore client, and the limits of its retries."""
+
+    client: Any
+    until: Deadline
+    retries: int
+    retries_unknown_outcome: bool = True
+    """Whether to repeat a call that may have taken effect."""
+    retries_connection: bool = True
+    """Whether to repeat a call that could not connect."""
+
+    def may_retry(self, error: Exception) -> bool:
+        """Return whether a call that failed with this error may be sent again."""
+        if not isinstance(error, NothingDone):
+            return self.retries_unknown_outcome
+        return isinstance(error.error, Overloaded) or (isinstance(error.error, Unavailable) and self.retries_connection)
 
 
 class AwsClient:
@@ -167,7 +197,8 @@ class AwsClient:
         """Create a new access key for the user `name`, or for the calling identity if `name` is empty.
 
         IAM allows two keys per user, so if a named user has two, the oldest key other than `current` is deleted first.
-        The calling identity's keys are never deleted.
+        The calling identity's keys are never deleted. A creation with an unknown outcome is not repeated, because
+        only a rotation that fails looks for an orphaned key.
         """
         iam = _client("iam", root, until)
         if name:
@@ -177,7 +208,7 @@ class AwsClient:
                 _delete_if_exists(
                     iam, "delete_access_key", UserName=name, AccessKeyId=min(others, key=_created_at)["AccessKeyId"]
                 )
-        return _new_key(iam, name)
+        return _new_key(replace(iam, retries_unknown_outcome=False), name)
 
     def delete_unknown_keys(
         self, root: RootConfig, name: str, known: Collection[str], since: float, now: datetime, until: Deadline
@@ -205,7 +236,7 @@ def _created_at(key: Mapping[str, Any]) -> float:
     return created.astimezone(UTC).timestamp()
 
 
-def _new_key(iam: Any, name: str) -> AccessKey:
+def _new_key(iam: _Service, name: str) -> AccessKey:
     key = _call(iam, "create_access_key", **({"UserName": name} if name else {}))["AccessKey"]
     return AccessKey(key["AccessKeyId"], key["SecretAccessKey"])
 
@@ -229,10 +260,11 @@ def _call_sts(root: RootConfig, operation: str, until: Deadline, more: Mapping[s
     endpoints = [(root.sts_endpoint, root.sts_region or root.region)]
     endpoints += zip(root.sts_fallback_endpoints, root.sts_fallback_regions, strict=True)
     first_error: NothingDone | None = None
-    for endpoint, region in endpoints:
+    for number, (endpoint, region) in enumerate(endpoints, 1):
         config = msgspec.structs.replace(root, sts_endpoint=endpoint, sts_region=region)
         try:
-            response: Mapping[str, Any] = _call(_client("sts", config, until), operation, **more)
+            sts = replace(_client("sts", config, until), retries_connection=number == len(endpoints))
+            response: Mapping[str, Any] = _call(sts, operation, **more)
         except NothingDone as error:
             if not isinstance(error.error, Unavailable):
                 raise
@@ -257,7 +289,7 @@ def _session() -> Any:
     return botocore.session.Session()
 
 
-def _client(service: str, root: RootConfig, until: Deadline) -> Any:
+def _client(service: str, root: RootConfig, until: Deadline) -> _Service:
     """Create a client that sends no request after the deadline."""
     session = _session()
     from botocore import exceptions
@@ -271,7 +303,7 @@ def _client(service: str, root: RootConfig, until: Deadline) -> Any:
     config = Config(
         connect_timeout=min(_CONNECT_S, left_s),
         read_timeout=min(_READ_S, left_s),
-        retries={"total_max_attempts": 1},  # a retry would hide whether the first attempt took effect
+        retries={"total_max_attempts": 1},  # its retries would hide whether an earlier attempt took effect
         parameter_validation=False,  # validation errors quote the invalid value
     )
     try:
@@ -294,16 +326,56 @@ def _client(service: str, root: RootConfig, until: Deadline) -> Any:
         until.remaining_s()
 
     client.meta.events.register("before-send", in_time)
-    return client
+    return _Service(client, until, _DEFAULT_RETRIES if root.max_retries < 0 else root.max_retries)
 
 
-def _call(client: Any, operation: str, **arguments: Any) -> Any:
+def _call(service: _Service, operation: str, **arguments: Any) -> Any:
+    """Send a request, and retry after throttling, server errors and network errors while the deadline allows.
+
+    A retry has the same user name, and revocation deletes all keys of a user, so a repeated creation leaves nothing
+    behind. After an attempt that may have taken effect, a rejection such as EntityAlreadyExists does not prove that
+    nothing was changed, so that attempt's error is raised instead.
+    """
+    unknown_outcome: Unavailable | None = None
+    attempts = 0
+    while True:
+        began_s = time.monotonic()
+        try:
+            return _send(service.client, operation, **arguments)
+        except (NothingDone, Unavailable) as error:
+            if isinstance(error, _AwsRejected) and error.code == _NOT_FOUND:
+                raise
+            if isinstance(error, Unavailable):
+                unknown_outcome = error
+            pause_s = _backoff_s(error, attempts)
+            attempts += 1
+            needed_s = pause_s + time.monotonic() - began_s + _SPARE_S
+            if attempts > service.retries or not service.may_retry(error) or not _has_time(service.until, needed_s):
+                raise unknown_outcome or error from None
+        time.sleep(pause_s)
+
+
+def _backoff_s(error: Exception, earlier_retries: int) -> float:
+    is_throttled = isinstance(error, NothingDone) and isinstance(error.error, Overloaded)
+    first_s = _THROTTLED_BACKOFF_S if is_throttled else _BACKOFF_S
+    return min(first_s * (1 << earlier_retries), _BACKOFF_S_MAX) * secrets.SystemRandom().uniform(1, 2)
+
+
+def _has_time(until: Deadline, needed_s: float) -> bool:
+    try:
+        return until.remaining_s() > needed_s
+    except Unavailable:
+        return False
+
+
+def _send(client: Any, operation: str, **arguments: Any) -> Any:
     from botocore import exceptions
 
     try:
         return getattr(client, operation)(**arguments)
     except exceptions.ClientError as error:
-        raise _translate_error(str(error.response.get("Error", {}).get("Code", ""))) from None
+        status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 400)
+        raise _translate_error(str(error.response.get("Error", {}).get("Code", "")), status) from None
     except (exceptions.NoCredentialsError, exceptions.PartialCredentialsError, exceptions.CredentialRetrievalError):
         raise NothingDone(
             FailedPrecondition("no AWS credentials are configured: write access_key and secret_key to config/root")
@@ -316,11 +388,11 @@ def _call(client: Any, operation: str, **arguments: Any) -> Any:
         raise Unavailable(f"AWS did not respond ({describe_failure(error)}): retry") from None
 
 
-def _translate_error(code: str) -> Exception:
+def _translate_error(code: str, status: int = 400) -> Exception:
     safe_code = code if code.isascii() and code.replace(".", "").isalnum() and len(code) <= 64 else "an unknown error"
-    if code in _THROTTLED:
+    if code in _THROTTLED or status == 429:
         return NothingDone(Overloaded("AWS is throttling requests: retry in a moment"))
-    if code in _FAILED:
+    if code in _FAILED or status >= 500:
         return Unavailable(f"AWS is temporarily unavailable ({safe_code}): retry later")
     return _AwsRejected(safe_code)
 
@@ -334,7 +406,7 @@ class _AwsRejected(NothingDone):
         self.code = code
 
 
-def _delete_if_exists(iam: Any, removal: str, **arguments: Any) -> bool:
+def _delete_if_exists(iam: _Service, removal: str, **arguments: Any) -> bool:
     """Call a delete operation, and return whether the entity was found."""
     try:
         _call(iam, removal, **arguments)
@@ -357,7 +429,7 @@ def _retry_until_propagated(step: Callable[[], T]) -> T:
     return step()
 
 
-def _list_if_exists(iam: Any, operation: str, members: str, **arguments: Any) -> list[Any]:
+def _list_if_exists(iam: _Service, operation: str, members: str, **arguments: Any) -> list[Any]:
     """Return all items of a list operation, or an empty list if the entity does not exist."""
     items: list[Any] = []
     with _ignore_not_found():
@@ -365,7 +437,7 @@ def _list_if_exists(iam: Any, operation: str, members: str, **arguments: Any) ->
     return items
 
 
-def _list_all(iam: Any, operation: str, members: str, **arguments: Any) -> list[Any]:
+def _list_all(iam: _Service, operation: str, members: str, **arguments: Any) -> list[Any]:
     """Return the items of a paginated list operation, stopping once there are 1000 or more."""
     page = _call(iam, operation, **arguments)
     items = list(page[members])

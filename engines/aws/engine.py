@@ -53,6 +53,7 @@ from holdfast.engines.aws.records import (
     LeaseConfig,
     Role,
     RootConfig,
+    load_root,
 )
 from holdfast.engines.aws.roles import Roles, role_risks
 from holdfast.engines.aws.rotate_root import RootKey
@@ -230,7 +231,7 @@ class AwsEngine:
         name = ctx.fields["name"]
         role = await self._roles.load(ctx, view)
         insecure.enforce(role_risks(role))
-        root = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
+        root = await load_root(view, vault_mode=ctx.vault_mode)
         kinds = role.credential_types
         kind = kinds[-1] if ctx.path.startswith("sts/") else kinds[0]
         if role.has_one_path and not ctx.path.startswith(path := "creds/" if kind == USER else "sts/"):
@@ -324,7 +325,7 @@ class AwsEngine:
         name = context.private.get("username")
         if not name:
             return
-        root = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
+        root = await load_root(view, vault_mode=context.vault_mode)
         found = await self._threads.undo(self._cloud.remove_user, root, name)
         now, settled = context.now.timestamp(), context.issued.timestamp() + _SETTLED_S
         if not found and now < settled and compatibility.retries_aws_user_removal(await view.feature_level()):
@@ -337,7 +338,7 @@ class AwsEngine:
         return await do_first_due(context, view, steps)
 
     async def _remove_user(self, context: PeriodicContext, view: StorageView, name: str) -> None:
-        root = await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()
+        root = await load_root(view, vault_mode=context.vault_mode)
         removal = self._threads(self._cloud.remove_user, root, name, Deadline(SIDE_EFFECT_S / 2))
         await succeeds(removal, context, view, USERS, name, failure="removal_failed")
 

@@ -13,11 +13,12 @@ from typing import Annotated, Self
 
 import msgspec
 
-from holdfast.core.plugin import Duration, Integer, Text, Texts
-from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, no_effect
+from holdfast.core.plugin import Duration, Integer, StorageView, Text, Texts
+from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written
 from holdfast.core.plugin.forms import JsonText, Metadata
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation, FederatedIdentity, IdentityTokenTtl
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
+from holdfast.core.plugin.records import find
 
 CONFIG, ROOT, LEASE, ROLES, STATIC = "config", "root", "lease", "roles", "static-roles"
 
@@ -51,7 +52,9 @@ class RootConfig(msgspec.Struct, frozen=True, kw_only=True):
     sts_fallback_regions: Annotated[
         tuple[str, ...], Texts("The regions of sts_fallback_endpoints, in the same order.", distinct=False)
     ] = ()
-    max_retries: Annotated[int, Integer(no_effect("failed requests are not retried"), minimum=-1)] = -1
+    max_retries: Annotated[
+        int, Integer("In Vault mode, how often a throttled or failed call is retried. -1 means 3 times.", minimum=-1)
+    ] = -1
     username_template: Annotated[str, Text("The template for the names of users and sessions.", bytes_max=2048)] = ""
     disable_automated_rotation: DisableRotation = False
     identity_token_ttl: IdentityTokenTtl = 0
@@ -62,6 +65,15 @@ class RootConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     def __repr__(self) -> str:
         return "<RootConfig>"
+
+    def for_calls(self, *, vault_mode: bool) -> Self:
+        """Return the configuration to call AWS with, which must not be stored. Only Vault mode retries calls."""
+        return self if vault_mode else msgspec.structs.replace(self, max_retries=0)
+
+
+async def load_root(view: StorageView, *, vault_mode: bool) -> RootConfig:
+    """Return the configuration to call AWS with."""
+    return (await find(view, f"{CONFIG}/{ROOT}", RootConfig) or RootConfig()).for_calls(vault_mode=vault_mode)
 
 
 class LeaseConfig(msgspec.Struct, frozen=True, kw_only=True):

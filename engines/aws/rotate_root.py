@@ -47,10 +47,10 @@ class RootKey:
         due = due_at(now + LATE_S, CONFIG, ROOT)
         save(view, _PATH, msgspec.structs.replace(root, changing=now))
         view.put(due, b"")
-        new_keys: list[AccessKey] = []
+        caller, new_keys = root.for_calls(vault_mode=ctx.vault_mode), list[AccessKey]()
 
         async def do(context: SideEffectContext) -> Mapping[str, Any]:
-            new_keys.append(await self._threads(self._cloud.change_key, root, "", root.access_key, context.until))
+            new_keys.append(await self._threads(self._cloud.change_key, caller, "", root.access_key, context.until))
             return {"access_key": new_keys[-1].key_id}
 
         async def ended(view: StorageView, **changes: Any) -> None:
@@ -84,7 +84,8 @@ class RootKey:
             return
         root = msgspec.structs.replace(root, retired_secret="")
         save(view, _PATH, root)
-        step = self._threads(self._clean, root, context.now, Deadline(SIDE_EFFECT_S / 2))
+        caller = root.for_calls(vault_mode=context.vault_mode)
+        step = self._threads(self._clean, caller, context.now, Deadline(SIDE_EFFECT_S / 2))
         if await succeeds(step, context, view, CONFIG, ROOT, failure="root_rotation_failed"):
             save(view, _PATH, msgspec.structs.replace(root, changing=0, retired=""))
 

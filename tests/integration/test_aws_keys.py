@@ -91,13 +91,13 @@ async def test_the_boundary_of_a_user_is_sent_with_its_making(
 ) -> None:
     """Moto's server takes none to heart."""
     sent = []
-    ask = cloud._call
+    ask = cloud._send
 
     def heard(client: Any, operation: str, **arguments: Any) -> Any:
         sent.append((operation, arguments.get("PermissionsBoundary")))
         return ask(client, operation, **arguments)
 
-    monkeypatch.setattr(cloud, "_call", heard)
+    monkeypatch.setattr(cloud, "_send", heard)
     rig = await started(root, web=FULL)
     await rig.ask("read", "aws/creds/web")
     assert ("create_user", FULL["permissions_boundary_arn"]) in sent

@@ -1,4 +1,4 @@
-"""The AWS engine's TTL limits, renewals and handling of IAM's eventual consistency, with a scripted AWS."""
+"""The AWS engine's TTL limits, renewals, retries and handling of IAM's eventual consistency, with a scripted AWS."""
 
 import contextlib
 from collections import defaultdict
@@ -6,12 +6,13 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from botocore.exceptions import ClientError
 from support.feature_levels import set_level
 from support.mounted_rig import MountedRig
 
 from holdfast.core.plugin import FeatureLevel
 from holdfast.engines.aws import AwsEngine, client
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Overloaded, Unavailable
 
 ENDPOINT = "http://127.0.0.1:1"
 WRITTEN = {
@@ -48,8 +49,9 @@ class ScriptedAws:
 def aws(monkeypatch: pytest.MonkeyPatch) -> ScriptedAws:
     scripted = ScriptedAws()
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
-    monkeypatch.setattr(client, "_call", scripted.call)
+    monkeypatch.setattr(client, "_send", scripted.call)
     monkeypatch.setattr(client, "_PAUSE_S", 0)
+    monkeypatch.setattr(client, "_BACKOFF_S_MAX", 0)
     return scripted
 
 
@@ -133,3 +135,72 @@ async def test_a_role_written_with_arn_has_one_path_only_in_vault_mode(aws: Scri
     with pytest.raises(InvalidArgument, match="only at sts/") if enabled else contextlib.nullcontext():
         await rig.whole("read", "aws/creds/old")
     assert len(aws.calls["assume_role"]) == (1 if enabled else 2)
+
+
+async def retrying(max_retries: int = -1, *, vault_mode: bool = True) -> MountedRig:
+    rig = await started()
+    await rig.ask("update", "sys/config/vault-mode", {"enabled": vault_mode})
+    await rig.ask("update", "aws/config/root", {"max_retries": max_retries})
+    return rig
+
+
+@pytest.mark.parametrize(
+    ("max_retries", "vault_mode", "retries"), [(-1, True, 3), (0, True, 0), (5, True, 5), (5, False, 0)]
+)
+async def test_max_retries_limits_the_retries_in_vault_mode(
+    aws: ScriptedAws, max_retries: int, vault_mode: bool, retries: int
+) -> None:
+    rig = await retrying(max_retries, vault_mode=vault_mode)
+    for path, operation in (("aws/creds/user", "create_user"), ("aws/sts/guest", "get_federation_token")):
+        for code, error in (("Throttling", Overloaded), ("ServiceFailure", Unavailable)):
+            aws.errors[operation] = [code] * retries
+            await rig.ask("read", path)
+            aws.errors[operation] = [code] * (retries + 1)
+            with pytest.raises(error):
+                await rig.ask("read", path)
+            assert not aws.errors[operation]
+
+
+async def test_a_user_that_a_failed_attempt_created_is_revoked(aws: ScriptedAws) -> None:
+    rig, aws.errors["create_user"] = await retrying(), ["EntityAlreadyExists", "ServiceFailure"]
+    with pytest.raises(Unavailable):
+        await rig.ask("read", "aws/creds/user")
+    aws.errors["delete_user"] = ["Throttling"]
+    await rig.ask("update", "sys/leases/revoke-prefix/aws", {"sync": True})
+    assert aws.calls["delete_user"]
+    assert not aws.calls["create_access_key"]
+
+
+@pytest.mark.parametrize(
+    ("path", "data"),
+    [("aws/config/rotate-root", {}), ("aws/static-roles/app", {"username": "app", "rotation_period": "1h"})],
+)
+@pytest.mark.parametrize(
+    ("code", "vault_mode", "error"),
+    [("Throttling", True, None), ("Throttling", False, Overloaded), ("ServiceFailure", True, Unavailable)],
+)
+async def test_a_rotation_never_repeats_a_key_creation_with_an_unknown_outcome(
+    aws: ScriptedAws, path: str, data: dict[str, str], code: str, vault_mode: bool, error: type[Exception] | None
+) -> None:
+    rig = await retrying(vault_mode=vault_mode)
+    aws.errors.update(create_access_key=[code], get_user=["AccessDenied"])
+    with pytest.raises(error) if error else contextlib.nullcontext():
+        await rig.ask("update", path, data)
+    assert len(aws.calls["create_access_key"]) == (0 if error else 1)
+    assert (await rig.ask("read", "aws/config/root"))["max_retries"] == -1
+
+
+async def test_no_retry_outlasts_the_deadline(aws: ScriptedAws, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(client, "_THROTTLED_BACKOFF_S", 20)
+    monkeypatch.setattr(client, "_BACKOFF_S_MAX", 20)
+    rig, aws.errors["create_user"] = await retrying(), ["Throttling"]
+    with pytest.raises(Overloaded):
+        await rig.ask("read", "aws/creds/user")
+
+
+def test_a_server_error_without_a_known_code_has_an_unknown_outcome() -> None:
+    def create_user() -> None:
+        raise ClientError({"Error": {"Code": "502"}, "ResponseMetadata": {"HTTPStatusCode": 502}}, "CreateUser")
+
+    with pytest.raises(Unavailable):
+        client._send(SimpleNamespace(create_user=create_user), "create_user")

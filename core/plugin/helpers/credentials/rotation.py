@@ -93,6 +93,7 @@ class Rotation(Generic[R, S]):
     set: sets an account's password; must be idempotent. If the external system generates the password, it returns that
         one. Its `again` argument is the current time if an earlier attempt may have succeeded. Raises NothingDone or a
         HoldfastError.
+    adapt: returns the system as a request or a periodic task uses it, which may depend on Vault mode.
     """
 
     folder: str
@@ -100,6 +101,7 @@ class Rotation(Generic[R, S]):
     system: Callable[[StorageView, R], Awaitable[S]]
     new: Callable[[HandlerContext | PeriodicContext, S], Awaitable[str]]
     set: SetsPassword[R, S]
+    adapt: Callable[[HandlerContext | PeriodicContext, S], S] = lambda _context, system: system
 
     async def begin(self, ctx: HandlerContext, view: StorageView, name: str, before: R | None, role: R) -> Response:
         """Store the new password and return the side effect that sets it. before: the stored record, if any.
@@ -108,7 +110,7 @@ class Rotation(Generic[R, S]):
         """
         if before is not None and before.next_password and not before.tries:
             raise FailedPrecondition("this password is being changed: retry in a minute")
-        now, system = ctx.now.timestamp(), await self.system(view, role)
+        now, system = ctx.now.timestamp(), self.adapt(ctx, await self.system(view, role))
         password = role.next_password or await self.new(ctx, system)
         intended = msgspec.structs.replace(role, next_password=password, intended=now, due=now + CONFIRMED_S)
         self._store(view, name, before, intended)
@@ -170,7 +172,7 @@ class Rotation(Generic[R, S]):
             return
         settling = bool(role.settles) and role.settles <= now
         try:
-            system = await self.system(view, role)
+            system = self.adapt(context, await self.system(view, role))
             if not role.next_password and not settling:
                 if schedule.change_at(role, now) > now:  # the rotation window was missed
                     self.schedule(view, name, role, role, now)

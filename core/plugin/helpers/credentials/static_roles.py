@@ -44,7 +44,7 @@ class StaticRoles(Folder[R], Generic[R, S]):
 
     def __init__(self, path: str, kind: type[R], name: str = "Name of the role.", *, tree: bool = False) -> None:
         super().__init__(path, kind, "static role", name, tree=tree)
-        self._rotation = Rotation(path, kind, self._system, self._new, self._set)
+        self._rotation = Rotation(path, kind, self._system, self._new, self._set, self._adapt)
         self.run_step = self._rotation.run_step
 
     async def usage(self, context: UsageContext, view: StorageView) -> AsyncIterator[tuple[Measure, int]]:  # noqa: ARG002
@@ -66,6 +66,10 @@ class StaticRoles(Folder[R], Generic[R, S]):
     @abstractmethod
     def _credentials_response(self, role: R, now: float) -> dict[str, Any]:
         """Return the response data for a credentials request."""
+
+    def _adapt(self, context: HandlerContext | PeriodicContext, system: S) -> S:  # noqa: ARG002
+        """Return the system as this request or periodic task uses it."""
+        return system
 
     def _account(self, role: R) -> str:
         """Return the string that identifies the role's account within the mount."""
