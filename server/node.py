@@ -113,7 +113,7 @@ from holdfast.server.sys.drill import DrillPaths
 from holdfast.server.sys.join import Redemption
 from holdfast.server.sys.keys import KeyPaths
 from holdfast.server.sys.leadership import LeadershipPaths
-from holdfast.server.sys.metrics import ObservingPaths, PublicMetrics
+from holdfast.server.sys.metrics import MetricsRenderer, ObservingPaths, PublicMetrics
 from holdfast.server.sys.providers import SealProviderPaths
 from holdfast.server.sys.raft import RaftPaths
 from holdfast.server.sys.safety_copies import safety_copy_mounts
@@ -362,10 +362,12 @@ class Node:
         self._versions = VersionHistory(holdfast.__version__, self._consensus, self._barrier, runtime)
         self._suspension = SuspensionDetector(runtime.monotonic)
         self._clients = ClientCount(self._config.node_id, self._consensus, self._network, self._barrier, runtime)
+        self._metrics_renderer = MetricsRenderer(self._metrics, runtime)
         self._loops = [
             loop("standstill", self._suspension.step),
             loop("clock", self._clock_sync.step, rest=self._clock_sync.rest),
             loop("disk", self._disk.step),
+            loop("metrics interval", self._metrics_renderer.summaries.step),
             loop("certificates", self._certificates.step),
             loop("certificate files", self._certificates.reload_if_changed),
             loop("versions", self._replication.unless_secondary(self._versions.step)),
@@ -521,7 +523,9 @@ class Node:
             *SnapshotPaths(self._restorer, self._schedule).mounts(),
             *safety_copy_mounts(self._safety_copies),
             *kv_mounts(self._loaded_snapshots, PathFilters(self._replication, consensus, self._barrier).check_transfer),
-            *ObservingPaths(self._config, self._metrics, runtime, self._describe_calls, self._like_vault).mounts(),
+            *ObservingPaths(
+                self._config, self._metrics_renderer, runtime, self._describe_calls, self._like_vault
+            ).mounts(),
             *self._versions.mounts(),
             *self._feature_level.mounts(),
             *self._replication.mounts(self._seal, self._safety_copies, self._auditing),
@@ -627,7 +631,7 @@ class Node:
         gateways = Gateways(
             get_settings=self._core.inspector.get_http_settings,
             is_vault_mode=self._core.inspector.is_vault_mode,
-            public_metrics=PublicMetrics(self._metrics, self._runtime),
+            public_metrics=PublicMetrics(self._metrics_renderer, self._core.inspector.is_vault_mode),
             grpc=GrpcGateway(self._interceptor, methods),
             vault=VaultGateway(
                 self._interceptor, self._handle, self._core.authenticate, snapshots, self._remote_leader_address

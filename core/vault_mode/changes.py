@@ -177,6 +177,11 @@ CHANGES: Sequence[Change] = (
         "An unknown logger has status 404, and `sys/loggers` lists only Holdfast's names.",
         "Reading one returns no level, changing one has status 400, and the list has Vault's names too.",
     ),
+    Change(
+        "`sys/metrics` in JSON",
+        "Counters and samples are totals since the node started.",
+        "They cover the last completed interval of ten seconds.",
+    ),
     Change("`sys/step-down`", "It is rejected in a cluster of one node.", "It succeeds, and the node still leads."),
     Change(
         "`local_secret_ids`",

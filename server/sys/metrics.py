@@ -20,6 +20,7 @@ from holdfast.server.config import NodeConfig, default_ttl_s, longest_ttl_s
 from holdfast.server.sys import LikeVault, never_like_vault, sys_mount
 from holdfast.server.sys.monitor import LogMonitor
 from holdfast.server.telemetry.metrics import CONTENT_TYPE, Metrics
+from holdfast.server.telemetry.summary import Summaries
 
 _TRACE = logging.DEBUG - 5
 """Logs the same lines as DEBUG, but reads back as "trace"."""
@@ -60,26 +61,36 @@ class _Level(Text):
         return super().read(value.lower() if isinstance(value, str) else value, name)
 
 
-async def _render(metrics: Metrics, runtime: Runtime, *, prometheus: bool) -> RawBody:
-    await metrics.refresh()
-    if prometheus:
-        return RawBody(content_type=CONTENT_TYPE, body=metrics.exposition())
-    summary = {"Timestamp": runtime.now().strftime("%Y-%m-%d %H:%M:%S +0000 UTC"), **metrics.summary()}
-    return RawBody(content_type="application/json", body=msgspec.json.encode(summary))
+class MetricsRenderer:
+    """Renders a node's metrics in either format."""
+
+    def __init__(self, metrics: Metrics, runtime: Runtime) -> None:
+        self._metrics = metrics
+        self.summaries = Summaries(metrics, runtime)
+
+    async def render(self, *, prometheus: bool, like_vault: bool) -> RawBody:
+        """Return the current metrics. like_vault: JSON has the counts of the last interval instead of totals."""
+        await self._metrics.refresh()
+        if prometheus:
+            return RawBody(content_type=CONTENT_TYPE, body=self._metrics.exposition())
+        summary = self.summaries.last_interval() if like_vault else self.summaries.since_start()
+        return RawBody(content_type="application/json", body=msgspec.json.encode(summary))
 
 
 class PublicMetrics:
     """Serves `sys/metrics` without a token. As in Vault, it bypasses the core, so a sealed node responds too."""
 
-    def __init__(self, metrics: Metrics, runtime: Runtime) -> None:
-        self._metrics = metrics
-        self._runtime = runtime
+    def __init__(self, renderer: MetricsRenderer, is_vault_mode: Callable[[], Awaitable[bool]]) -> None:
+        self._renderer = renderer
+        self._is_vault_mode = is_vault_mode
 
     async def __call__(self, scope: Scope, _receive: Receive, send: Send) -> None:
         """Serve one scrape."""
         scrapes = dict(scope["headers"]).get(b"accept", b"").startswith(b"application/openmetrics-text")
         prometheus = scrapes or b"format=prometheus" in scope["query_string"].split(b"&")
-        raw = await _render(self._metrics, self._runtime, prometheus=prometheus)
+        raw = await self._renderer.render(
+            prometheus=prometheus, like_vault=not prometheus and await self._is_vault_mode()
+        )
         headers = [(b"content-type", raw.content_type.encode()), (b"content-length", b"%d" % len(raw.body))]
         await send({"type": "http.response.start", "status": 200, "headers": headers})
         await send({"type": "http.response.body", "body": raw.body})
@@ -94,7 +105,7 @@ class ObservingPaths:
     def __init__(
         self,
         config: NodeConfig,
-        metrics: Metrics,
+        renderer: MetricsRenderer,
         runtime: Runtime,
         in_flight: Callable[[], Awaitable[Sequence[tuple[str, str, str, float]]]],
         like_vault: LikeVault = never_like_vault,
@@ -102,7 +113,7 @@ class ObservingPaths:
         self._like_vault = like_vault
         self._in_flight = in_flight
         self._config = config
-        self._metrics = metrics
+        self._renderer = renderer
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
@@ -148,7 +159,8 @@ class ObservingPaths:
         ]
 
     async def _read_metrics(self, ctx: ActionContext) -> Response:
-        return Response(raw=await _render(self._metrics, self._runtime, prometheus=ctx.data["format"] == "prometheus"))
+        prometheus, like_vault = ctx.data["format"] == "prometheus", await self._like_vault(ctx)
+        return Response(raw=await self._renderer.render(prometheus=prometheus, like_vault=like_vault))
 
     async def _read_calls(self, ctx: ActionContext) -> Response:
         now = self._runtime.wall_clock()

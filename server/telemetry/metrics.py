@@ -8,7 +8,6 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import partial
-from typing import Any
 
 import msgspec
 from prometheus_client import (
@@ -279,25 +278,6 @@ class Metrics:
         """Return all metrics in the Prometheus text format."""
         families = list(self._registry.collect())
         return generate_latest(_Collected([*families, *self._aliases_of(families)]))
-
-    def summary(self) -> dict[str, Any]:
-        """Return all metrics in Vault's JSON format. Counts are totals since the node started."""
-        summary: dict[str, list[dict[str, Any]]] = {"Gauges": [], "Points": [], "Counters": [], "Samples": []}
-        for family in self._registry.collect():
-            sums: dict[tuple[tuple[str, str], ...], dict[str, float]] = {}
-            for sample in family.samples:
-                if family.type == "gauge":
-                    summary["Gauges"].append({"Name": sample.name, "Value": sample.value, "Labels": sample.labels})
-                elif family.type == "counter" and sample.name.endswith("_total"):
-                    total = {"Name": family.name, "Count": sample.value, "Sum": sample.value, "Labels": sample.labels}
-                    summary["Counters"].append(total)
-                elif family.type == "histogram" and sample.name.endswith(("_count", "_sum")):
-                    part = "Count" if sample.name.endswith("_count") else "Sum"
-                    sums.setdefault(tuple(sample.labels.items()), {})[part] = sample.value
-            for labels, parts in sums.items():
-                mean = parts["Sum"] / parts["Count"] if parts["Count"] else 0.0
-                summary["Samples"].append({"Name": family.name, **parts, "Mean": mean, "Labels": dict(labels)})
-        return dict(summary)
 
 
 class _Collected(Collector):

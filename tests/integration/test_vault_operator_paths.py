@@ -1,9 +1,9 @@
-"""`sys/monitor` and `sys/generate-root-token` on a running node."""
+"""`sys/monitor`, `sys/metrics` and `sys/generate-root-token` on a running node."""
 
 import json
 
 import requests
-from support.running import Running, own_cluster
+from support.running import Running, eventually, own_cluster
 
 running = own_cluster(1)
 
@@ -36,3 +36,15 @@ def test_generate_root_token_needs_a_token_and_key_shares(running: Running) -> N
         if status["complete"]:
             break
     assert status["encoded_token"]
+
+
+def test_metrics_have_intervals_only_in_vault_mode(running: Running) -> None:
+    def has_rates() -> bool:
+        return any("Rate" in entry for entry in call(running, "GET", "sys/metrics", running.token).json()["Counters"])
+
+    assert not has_rates()
+    assert call(running, "POST", "sys/config/vault-mode", running.token, json={"enabled": True}).ok
+    try:
+        eventually(has_rates, "an interval has counts")
+    finally:
+        assert call(running, "POST", "sys/config/vault-mode", running.token, json={"enabled": False}).ok

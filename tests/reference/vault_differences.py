@@ -42,7 +42,7 @@ Vault uses a zero value, which it often rejects. | Not implemented. |
 | [Cloud](../secrets-engines/cloud.md) | An AWS key rotation does not retry a key creation whose outcome is unknown. \
 | Security: the first attempt could leave a valid key that nothing deletes. |
 | [Monitoring](../operations/monitoring.md#vaults-metric-names) | `vault monitor` omits the workers' lines. \
-Counters in `sys/metrics` are totals, not those of an interval. ACME clients are not counted. | Not implemented. |"""
+ACME clients are not counted. | Not implemented. |"""
 
 
 def pages() -> dict[str, str]:

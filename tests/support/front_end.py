@@ -53,7 +53,7 @@ from holdfast.server.sealing import Sealing
 from holdfast.server.snapshots.loaded import LoadedSnapshots
 from holdfast.server.sys.keys import KeyPaths
 from holdfast.server.sys.leadership import LeadershipPaths
-from holdfast.server.sys.metrics import ObservingPaths
+from holdfast.server.sys.metrics import MetricsRenderer, ObservingPaths
 from holdfast.server.sys.providers import SealProviderPaths
 from holdfast.server.sys.raft import RaftPaths
 from holdfast.server.sys.seal import SealPaths
@@ -222,7 +222,7 @@ class FrontEndNode:
             *kv_mounts(LoadedSnapshots(self.seal, nobody, None, runtime), lambda *_: None),
             *ObservingPaths(
                 mock.Mock(node_id="node"),
-                self.metrics,
+                MetricsRenderer(self.metrics, runtime),
                 runtime,
                 lambda: asyncio.sleep(0, self.interceptor.describe_calls()),
             ).mounts(),

@@ -46,6 +46,7 @@ TIMEOUT_S = 2.0
 _UNIX_TIME_S = 1_800_000_000.0
 
 _UNUSED_JOBS = (
+    "metrics interval",
     "certificate files",
     "standstill",
     "disk",
