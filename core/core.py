@@ -38,7 +38,7 @@ from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.leader_link import LeaderLink, Submitter
 from holdfast.core.pipeline.logins import Logins
 from holdfast.core.pipeline.node_operations import ActionRunner
-from holdfast.core.pipeline.postprocess import Postprocessor, add_lenient_fields
+from holdfast.core.pipeline.postprocess import OnAcmeOrder, Postprocessor, add_lenient_fields
 from holdfast.core.pipeline.remote import RemoteCommitter, RemoteWritePath
 from holdfast.core.pipeline.role import NO_REPLICATION
 from holdfast.core.pipeline.secondary import SecondaryWrites
@@ -95,10 +95,11 @@ class Core:
         main: MainProcess | None = None,
         on_clear: Callable[[], None] = lambda: None,
         on_authorized: OnAuthorized = lambda _token, _now: None,
+        on_acme_order: OnAcmeOrder = lambda *_: None,
     ) -> None:
         self._node_id, self._consensus, self._barrier, self._runtime = node_id, consensus, barrier, runtime
         self._plugins, self._guards, self._settings = plugins, guards, settings
-        self._on_clear, self._on_authorized = on_clear, on_authorized
+        self._on_clear, self._on_authorized, self._on_acme_order = on_clear, on_authorized, on_acme_order
         self._in_flight = 0
         self._shield = Shield(runtime.on_fatal)
 
@@ -155,7 +156,7 @@ class Core:
         side_effects = SideEffectRunner(committer, runtime, guards.check_side_effects)
         self._stages = WriteStages(
             admission,
-            Postprocessor(admission.batch, guards.lease_quotas, side_effects),
+            Postprocessor(admission.batch, guards.lease_quotas, side_effects, self._on_acme_order),
             side_effects,
             SecondaryWrites(admission, committer, guards.role, committer.limits.new_write_locks()),
             Deferral(self._plugins.engines, self._gate),

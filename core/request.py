@@ -294,6 +294,7 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     follow_up: further writes before responding (`pipeline/follow_up.py`). For system engines only.
     audit_as_one_hash: the audit log records one hash of `data`. For large reports, whose values need no separate hash.
     auth_entry: the `TokenEntry` that `auth` describes, for the audit log. It is not sent. For system engines only.
+    acme_identifiers: the (type, value) pairs of a finalized ACME order, which count as one client. They are not sent.
     """
 
     data: dict[str, Any] | None = None
@@ -319,6 +320,7 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     audit_as_one_hash: bool = False
     auth_entry: Any = None
     follow_up: Any = None
+    acme_identifiers: tuple[tuple[str, str], ...] = ()
 
     def __repr__(self) -> str:
         return f"<Response data={'none' if self.data is None else 'hidden'} warnings={len(self.warnings)}>"

@@ -426,6 +426,7 @@ class Node:
             submitter=forwarder,
             on_clear=self._clear_dependent_caches,
             on_authorized=self._clients.collector.note,
+            on_acme_order=self._clients.collector.note_acme_order,
         )
         self._watches = Watches(
             self._consensus,

@@ -14,7 +14,7 @@ import msgspec
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.core.client_count.settings import SETTINGS_PATH, Month, load_settings, month_of
-from holdfast.core.client_count.store import PAGE_CLIENTS, Client
+from holdfast.core.client_count.store import ACME, PAGE_CLIENTS, Client
 from holdfast.core.mounts.built_in import TOKEN_PATH, built_in_mounts
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.policy.names import WRAPPING_POLICY
@@ -64,7 +64,7 @@ class ClientCollector:
         self._changes = 0
         self._month = 0
         self._seen: set[Hashable] = set()
-        self._pending: dict[Hashable, tuple[AuthenticatedToken, datetime]] = {}
+        self._pending: dict[Hashable, tuple[AuthenticatedToken | Client, datetime]] = {}
         consensus.subscribe(self._applied)
 
     def note(self, token: AuthenticatedToken, now: datetime) -> None:
@@ -82,6 +82,15 @@ class ClientCollector:
             self._seen.add(key)
             self._pending.setdefault((month_of(now), key), (token, now))
 
+    def note_acme_order(
+        self, identifiers: Sequence[tuple[str, str]], namespace_id: str, accessor: str, now: datetime
+    ) -> None:
+        """Note the client of a finalized ACME order. Orders are rare, so each is passed on."""
+        if self._is_enabled is not False and len(self._pending) < PENDING_MAX:
+            now_s = int(now.timestamp())
+            client = Client(_acme_id(identifiers), False, namespace_id, accessor, now_s, now_s)
+            self._pending.setdefault((month_of(now), client.id), (client, now))
+
     async def turn(self) -> float:
         """Send some of the noted clients, and return the pause before the next turn. After an error, none is lost."""
         if self._is_enabled is None:
@@ -91,7 +100,10 @@ class ClientCollector:
         txn, oldest = Transaction(self._consensus, self._barrier()), [*islice(self._pending.items(), PAGE_CLIENTS)]
         month = month_of(oldest[0][1][1])
         batch = {key: use for key, use in oldest if month_of(use[1]) == month}
-        clients = [await _describe(txn, *use) for use in batch.values()]
+        clients = [
+            source if isinstance(source, Client) else await _describe(txn, source, used)
+            for source, used in batch.values()
+        ]
         await self._send(msgspec.msgpack.encode(NewClients(month, clients)))
         for key, use in batch.items():
             if self._pending.get(key) is use:
@@ -144,3 +156,9 @@ def _non_entity_id(policies: Sequence[str], namespace_id: str) -> str:
     """Return the ID that Vault gives all tokens without an entity that have these policies in a namespace."""
     text = "\x7f".join(sorted(policies)) + "\0" + namespace_id
     return base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()
+
+
+def _acme_id(identifiers: Sequence[tuple[str, str]]) -> str:
+    """Return the ID that Vault gives all ACME orders for this set of identifiers."""
+    text = "\u2668".join(f"[{name}]" for name in sorted(f"{kind}/{value}" for kind, value in identifiers))
+    return f"{ACME}.{base64.urlsafe_b64encode(hashlib.sha256(text.encode()).digest()).decode().rstrip('=')}"

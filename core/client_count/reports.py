@@ -8,7 +8,7 @@ from typing import Any
 
 from holdfast.core.client_count.labels import Labels
 from holdfast.core.client_count.settings import Month, Settings, format_time, start_of
-from holdfast.core.client_count.store import Client, read_clients
+from holdfast.core.client_count.store import ACME, ENTITY, NON_ENTITY, Client, read_clients
 from holdfast.storage.transaction import Transaction
 
 
@@ -18,18 +18,18 @@ class Tally:
     def __init__(self) -> None:
         self._ids: defaultdict[str, set[str]] = defaultdict(set)
         self._mount_ids: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
-        self._namespaces: defaultdict[str, Counter[bool]] = defaultdict(Counter)
-        self._mounts: defaultdict[str, defaultdict[str, Counter[bool]]] = defaultdict(lambda: defaultdict(Counter))
+        self._namespaces: defaultdict[str, Counter[str]] = defaultdict(Counter)
+        self._mounts: defaultdict[str, defaultdict[str, Counter[str]]] = defaultdict(lambda: defaultdict(Counter))
 
     def add(self, client: Client) -> bool:
         """Count a client, and return whether it is new."""
         namespace, accessor = client.namespace_id, client.mount_accessor
         if client.id not in (ids := self._mount_ids[namespace, accessor]):
             ids.add(client.id)
-            self._mounts[namespace][accessor][client.is_entity] += 1
+            self._mounts[namespace][accessor][client.type] += 1
         if is_new := client.id not in self._ids[namespace]:
             self._ids[namespace].add(client.id)
-            self._namespaces[namespace][client.is_entity] += 1
+            self._namespaces[namespace][client.type] += 1
         return is_new
 
     def by_namespace(self, labels: Labels) -> list[dict[str, Any]]:
@@ -83,13 +83,13 @@ def total_of(namespaces: Iterable[Mapping[str, Any]]) -> dict[str, int]:
     return {name: sum(one[name] for one in counts) for name in _counts(Counter())}
 
 
-def _counts(by_is_entity: Counter[bool]) -> dict[str, int]:
+def _counts(by_type: Counter[str]) -> dict[str, int]:
     return {
-        "entity_clients": by_is_entity[True],
-        "non_entity_clients": by_is_entity[False],
-        "clients": by_is_entity.total(),
+        "entity_clients": by_type[ENTITY],
+        "non_entity_clients": by_type[NON_ENTITY],
+        "clients": by_type.total(),
         "secret_syncs": 0,
-        "acme_clients": 0,
+        "acme_clients": by_type[ACME],
     }
 
 

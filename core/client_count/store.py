@@ -24,6 +24,9 @@ PREFIX = ROOT.local("client-count")
 PAGE_CLIENTS = 200
 """The number of clients in a full page, and the most that one transaction adds or deletes."""
 
+ENTITY, NON_ENTITY, ACME = "entity", "non-entity-token", "pki-acme"
+"""Vault's names for the types of clients. The ID of an ACME client begins with its type."""
+
 
 class Client(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A client's first request in a month. Times are Unix seconds."""
@@ -34,6 +37,13 @@ class Client(msgspec.Struct, frozen=True, array_like=True, gc=False):
     mount_accessor: str
     token_created_s: int
     first_used_s: int
+
+    @property
+    def type(self) -> str:
+        """ENTITY, NON_ENTITY or ACME."""
+        if self.is_entity:
+            return ENTITY
+        return ACME if self.id.startswith(f"{ACME}.") else NON_ENTITY
 
 
 class _Page(msgspec.Struct, frozen=True):

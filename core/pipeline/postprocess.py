@@ -7,8 +7,9 @@ response.
 from __future__ import annotations
 
 import base64
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import partial
 
 import msgspec
@@ -45,6 +46,9 @@ from holdfast.storage.transaction import Transaction
 
 REF_BYTES = 18
 """The number of random bytes in a lease id."""
+
+OnAcmeOrder = Callable[[Sequence[tuple[str, str]], str, str, datetime], None]
+"""Receives the identifiers of a finalized ACME order, the namespace ID, the mount's accessor and the time."""
 
 
 async def register(
@@ -121,10 +125,15 @@ class Postprocessor:
     batch: BatchTokens
     quotas: LeaseQuotas
     side_effects: SideEffectRunner
+    on_acme_order: OnAcmeOrder
 
     async def finish(self, write: Write, admitted: Admitted, response: Response, *, without_primary: bool) -> Evaluated:
         """Return the response for the client. If this raises, the request has no effect."""
         call, txn, act, entry, intent = write.call, admitted.target.txn, response.act, None, None
+        if response.acme_identifiers and (mount := admitted.route.mount) is not None:
+            context = admitted.context
+            self.on_acme_order(response.acme_identifiers, context.scope.id, mount.accessor, context.now)
+            response = msgspec.structs.replace(response, acme_identifiers=())
         if response.login is not None:
             response = await self._complete_login(call, admitted, response, without_primary=without_primary)
             if response.refusal or not (response.auth or {}).get("client_token"):

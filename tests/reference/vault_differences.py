@@ -41,8 +41,7 @@ credentials are not sent to another server. | Security: the right to write a con
 Vault uses a zero value, which it often rejects. | Not implemented. |
 | [Cloud](../secrets-engines/cloud.md) | An AWS key rotation does not retry a key creation whose outcome is unknown. \
 | Security: the first attempt could leave a valid key that nothing deletes. |
-| [Monitoring](../operations/monitoring.md#vaults-metric-names) | `vault monitor` omits the workers' lines. \
-ACME clients are not counted. | Not implemented. |"""
+| [Monitoring](../operations/monitoring.md#vaults-metric-names) | `vault monitor` omits the workers' lines. | Not implemented. |"""
 
 
 def pages() -> dict[str, str]:

@@ -83,6 +83,7 @@ class CoreNode:
         on_clear: Callable[[], object] = lambda: None,
         check_side_effects: Callable[[], None] = lambda: None,
         on_authorized: Callable[..., None] = lambda *_: None,
+        on_acme_order: Callable[..., None] = lambda *_: None,
     ) -> None:
         self.consensus = consensus or LocalConsensus()
         self.barrier = Barrier(keyring or Keyring.generate(secrets.token_bytes), secrets.token_bytes)
@@ -136,6 +137,7 @@ class CoreNode:
             submitter=submitter,
             on_clear=on_clear,
             on_authorized=on_authorized,
+            on_acme_order=on_acme_order,
         )
 
     def set_role(self, role: ClusterRole) -> None:

@@ -11,8 +11,8 @@ from holdfast.engines.pki import PkiEngine
 WEB = {"allowed_domains": "example.com", "allow_subdomains": True, "key_type": "ec"}
 
 
-async def pki(role: dict[str, Any] | None = None, **root: Any) -> CoreNode:
-    node = await CoreNode(engines=[PkiEngine()]).bootstrap()
+async def pki(role: dict[str, Any] | None = None, node_type: type[CoreNode] = CoreNode, **root: Any) -> CoreNode:
+    node = await node_type(engines=[PkiEngine()]).bootstrap()
     await node.ask("update", "sys/mounts/pki", {"type": "pki", "config": {"max_lease_ttl": "87600h"}})
     await node.ask(
         "update", "pki/root/generate/internal", {"common_name": "Root", "key_type": "ec", "ttl": "87600h", **root}

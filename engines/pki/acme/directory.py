@@ -75,6 +75,8 @@ class AcmeResponse:
     headers: tuple[tuple[str, str], ...] = ()
     content_type: str = "application/json"
     act: SideEffect | None = None
+    certified: tuple[tuple[str, str], ...] = ()
+    """The identifiers for which the request issued a certificate."""
 
 
 AcmeHandler = Callable[[AcmeRequest], Awaitable[AcmeResponse]]
@@ -174,7 +176,7 @@ async def to_http_response(
         headers.append(("Link", f'<{directory.url}/directory>;rel="index"'))
     body = response.body if isinstance(response.body, bytes) else json.dumps(response.body).encode()
     raw = RawBody(content_type=response.content_type, body=body, status=response.status, headers=tuple(headers))
-    return Response(raw=raw, act=response.act)
+    return Response(raw=raw, act=response.act, acme_identifiers=response.certified)
 
 
 async def _verify_request(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Mapping
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -138,7 +139,7 @@ async def finalize(asked: AcmeRequest) -> AcmeResponse:
     chain = [issued["certificate"], *issued["ca_chain"]]
     order = msgspec.structs.replace(order, certificate="\n".join(chain) + "\n")
     records.save(asked.view, store.storage_path("orders", order_id), order)
-    return await _order_response(asked, order_id, order)
+    return replace(await _order_response(asked, order_id, order), certified=order.identifiers)
 
 
 async def certificate(request: AcmeRequest) -> AcmeResponse:

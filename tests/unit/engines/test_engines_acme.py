@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, load_der_private_key
 from support.acme_client import BASE, AcmeClient, Refused, b64, der
+from support.client_count import CountingNode
 from support.core_node import CoreNode
 from support.pki_node import pki, work
 
@@ -67,6 +68,23 @@ async def test_a_host_that_answers_gets_a_certificate_that_only_its_role_would_g
         await client.order("www.example.org")
     assert len(hosts.asked) == 2, "nobody else was asked"
     assert len((await client.ask(f"{client.directory}/orders"))["orders"]) == 1
+
+
+async def test_each_set_of_certified_identifiers_counts_as_one_client() -> None:
+    counting = await pki(WEB, CountingNode)
+    await counting.ask("update", "pki/config/cluster", {"path": BASE})
+    await counting.ask("update", "pki/config/acme", {"enabled": True})
+    await counting.ask("update", "sys/internal/counters/config", {"enabled": "enable"})
+    for names in ("a b", "b a", "a"):
+        client = await AcmeClient(counting, "roles/r/acme").register()
+        await client.certificate(*(f"{name}.example.com" for name in names.split()))
+        await counting.clients.flush()
+    await client.respond(await client.order("unfinished.example.com"))
+    await counting.clients.flush()
+    report = await counting.ask("read", "sys/internal/counters/activity/monthly")
+    assert (report["acme_clients"], report["non_entity_clients"], report["clients"]) == (2, 0, 2)
+    [mount] = report["by_namespace"][0]["mounts"]
+    assert (mount["mount_path"], mount["counts"]["acme_clients"]) == ("pki/", 2)
 
 
 async def test_a_host_that_answers_something_else_gets_none(hosts: Hosts) -> None:
