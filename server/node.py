@@ -525,7 +525,12 @@ class Node:
             *safety_copy_mounts(self._safety_copies),
             *kv_mounts(self._loaded_snapshots, PathFilters(self._replication, consensus, self._barrier).check_transfer),
             *ObservingPaths(
-                self._config, self._metrics_renderer, runtime, self._describe_calls, self._like_vault
+                self._config,
+                self._metrics_renderer,
+                runtime,
+                self._describe_calls,
+                self._like_vault,
+                self._workers.follow_log,
             ).mounts(),
             *self._versions.mounts(),
             *self._feature_level.mounts(),

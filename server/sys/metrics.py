@@ -18,7 +18,7 @@ from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.proto.errors import InvalidArgument, NotFound
 from holdfast.server.config import NodeConfig, default_ttl_s, longest_ttl_s
 from holdfast.server.sys import LikeVault, never_like_vault, sys_mount
-from holdfast.server.sys.monitor import LogMonitor
+from holdfast.server.sys.monitor import FollowWorkers, LogMonitor
 from holdfast.server.telemetry.metrics import CONTENT_TYPE, Metrics
 from holdfast.server.telemetry.summary import Summaries
 
@@ -109,7 +109,9 @@ class ObservingPaths:
         runtime: Runtime,
         in_flight: Callable[[], Awaitable[Sequence[tuple[str, str, str, float]]]],
         like_vault: LikeVault = never_like_vault,
+        follow_workers: FollowWorkers = lambda _: None,
     ) -> None:
+        self._follow_workers = follow_workers
         self._like_vault = like_vault
         self._in_flight = in_flight
         self._config = config
@@ -138,7 +140,7 @@ class ObservingPaths:
         calls = act(self._read_calls, "Read the in-flight requests.", on_leader=False, alone=True)
         state = act(self._read_config, "Read this node's configuration, without secrets.", on_leader=False)
         return [
-            LogMonitor(self._config.node_id, _LEVELS).mount(),
+            LogMonitor(self._config.node_id, _LEVELS, self._follow_workers).mount(),
             sys_mount("metrics", "Telemetry.", PathSpec("", {read: metrics}, "This node's metrics.")),
             sys_mount(
                 "in-flight-req",

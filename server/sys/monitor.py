@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import logging
+import threading
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Integer, Operation, PathSpec, Response, Text
 from holdfast.core.plugin.contract import ActionContext, act
 from holdfast.server.sys import sys_mount
-from holdfast.server.telemetry.logging import formatter
+from holdfast.server.telemetry.log_lines import FORMATS, LineHandler, LineSink
 
 LINES_MAX = 1000
 """The number of buffered lines. A reader that falls further behind is told how many lines it missed."""
@@ -26,18 +26,22 @@ _BATCH_S = 0.25
 _IDLE_S = 60.0
 """The time after the last read at which lines are no longer buffered."""
 
+FollowWorkers = Callable[[LineSink | None], None]
+"""Has the node's workers send their log lines to a sink, or with None stop sending them."""
 
-class LogMonitor(logging.Handler):
+
+class LogMonitor:
     """Buffers log lines while a client reads them. levels: the logging levels, by Vault's names."""
 
-    def __init__(self, node_id: str, levels: Mapping[str, int]) -> None:
-        super().__init__()
+    def __init__(self, node_id: str, levels: Mapping[str, int], follow_workers: FollowWorkers) -> None:
         self._levels = levels
-        self._formatters = {"standard": formatter(node_id, "console"), "json": formatter(node_id, "json")}
+        self._follow_workers = follow_workers
+        self._handler = LineHandler(node_id, self._add)
+        self._lock = threading.RLock()
         self._lines: deque[tuple[int, int, Mapping[str, str]]] = deque(maxlen=LINES_MAX)
         """The number, the level and the text in each format."""
         self._count = 0
-        self._detach: asyncio.TimerHandle | None = None
+        self._idle_timer: asyncio.TimerHandle | None = None
 
     def mount(self) -> SystemMount:
         """Return the system mount."""
@@ -46,17 +50,17 @@ class LogMonitor(logging.Handler):
                 "The lowest level to return. Lines below the node's own level (sys/loggers) are not available.",
                 choices=tuple(self._levels),
             ),
-            "log_format": Text("The format of the lines.", choices=tuple(self._formatters)),
+            "log_format": Text("The format of the lines.", choices=tuple(FORMATS)),
             "after": Integer("The cursor from the previous response. If omitted, only the cursor is returned."),
         }
         read = act(self._read, "Read new log lines. Over HTTP, they are streamed.", parameters, on_leader=False)
         return sys_mount("monitor", "This node's log.", PathSpec("", {Operation.READ: read}, "This node's log."))
 
-    def emit(self, record: logging.LogRecord) -> None:
-        """Buffer a redacted line. Any thread may call this, with the handler's lock held."""
-        texts = {name: renderer.format(record) for name, renderer in self._formatters.items()}
-        self._count += 1
-        self._lines.append((self._count, record.levelno, texts))
+    def _add(self, level: int, texts: Mapping[str, str]) -> None:
+        """Buffer a line. Any thread may call this."""
+        with self._lock:
+            self._count += 1
+            self._lines.append((self._count, level, texts))
 
     async def _read(self, ctx: ActionContext) -> Response:
         self._attach()
@@ -79,8 +83,12 @@ class LogMonitor(logging.Handler):
 
     def _attach(self) -> None:
         """Receive log records until no client has read for a while, because formatting them costs CPU time."""
-        root = logging.getLogger()
-        root.addHandler(self)
-        if self._detach is not None:
-            self._detach.cancel()
-        self._detach = asyncio.get_running_loop().call_later(_IDLE_S, root.removeHandler, self)
+        self._handler.attach(is_attached=True)
+        self._follow_workers(self._add)
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
+        self._idle_timer = asyncio.get_running_loop().call_later(_IDLE_S, self._detach)
+
+    def _detach(self) -> None:
+        self._handler.attach(is_attached=False)
+        self._follow_workers(None)

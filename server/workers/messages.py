@@ -30,9 +30,11 @@ class NodeHints(msgspec.Struct, frozen=True, kw_only=True):
     accepts_batches: the node leads or may send batches to its leader, and is not a DR secondary.
     leader_address: the leader's API URL, for redirects; empty if this node leads or no node does.
     log_levels: the levels that were set through `sys/loggers`.
+    is_monitored: a client reads `sys/monitor`, so the worker sends its log lines.
     """
 
     accepts_batches: bool
     is_secondary: bool
     leader_address: str
     log_levels: dict[str, int]
+    is_monitored: bool = False

@@ -24,6 +24,7 @@ from holdfast.gateways.common.usage import Usage
 from holdfast.proto.errors import Fatal, HoldfastError, from_wire
 from holdfast.server.client_ports import ClientPorts
 from holdfast.server.config import NodeConfig, SealSettings
+from holdfast.server.telemetry.log_lines import LineSink
 from holdfast.server.workers.messages import Assignment, NodeHints
 from holdfast.server.workers.metrics import WorkerMetrics
 from holdfast.server.workers.process import PING_S, WorkerProcess
@@ -78,6 +79,7 @@ class Supervisor:
         self._readiness_changed = asyncio.Event()
         self._stopped = self._ends_keep_alive = False
         self._hints: NodeHints | None = None
+        self._log_sink: LineSink | None = None
         self._tasks = BackgroundTasks()
 
     def attach(self, parts: NodeParts, *, app: App, ports: ClientPorts, leader_address: Callable[[], str]) -> None:
@@ -144,6 +146,11 @@ class Supervisor:
         """Have the workers reload the certificate files."""
         self._broadcast("reload_certificates")
 
+    def follow_log(self, sink: LineSink | None) -> None:
+        """Pass the workers' new log lines to `sink`, or with None stop that."""
+        self._log_sink = sink
+        self._send_hints()
+
     async def collect_metrics(self) -> None:
         """Update `metrics` from the workers that respond."""
         for worker, samples in await self._query("metrics"):
@@ -193,6 +200,7 @@ class Supervisor:
             "connect": partial(self._connect, worker),
             "ready": partial(self._ready, worker),
             "last_metrics": partial(self.metrics.update, worker.number),
+            "log_line": lambda level, texts: self._log_sink and self._log_sink(level, texts),
             "fatal": self._worker_found_fatal_error,
             "audit_outage": partial(self._check_audit, worker.number),
         }
@@ -303,6 +311,7 @@ class Supervisor:
             is_secondary=role.is_secondary,
             leader_address=self._leader_address(),
             log_levels={name: each.level for name, each in loggers if isinstance(each, logging.Logger) and each.level},
+            is_monitored=self._log_sink is not None,
         )
 
     def _send_hints(self) -> None:

@@ -43,6 +43,7 @@ from holdfast.server.exits import EXIT_ERROR
 from holdfast.server.garbage_collector import GarbageCollector
 from holdfast.server.memory import lock_memory
 from holdfast.server.process import harden, settle_garbage_collector
+from holdfast.server.telemetry.log_lines import LineHandler
 from holdfast.server.telemetry.logging import configure
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.server.workers.link import Link
@@ -115,6 +116,8 @@ class Worker:
         self._local = self._wire_gateways()
         self._ports = ClientPorts(config, self._serve_call)
         self._hints = NodeHints(accepts_batches=False, is_secondary=False, leader_address="", log_levels={})
+        send_line = partial(asyncio.get_running_loop().call_soon_threadsafe, link.notify, "log_line")
+        self._log_lines = LineHandler(config.node_id, send_line)
         self._outage_due_s = float("-inf")
         self._dismissed: asyncio.Future[float] = asyncio.get_running_loop().create_future()
         link.handlers |= {
@@ -220,6 +223,7 @@ class Worker:
         before, self._hints = self._hints, msgspec.convert(hints, NodeHints)
         self._core.main.accepts_batches = self._hints.accepts_batches
         self._core.main.is_secondary = self._hints.is_secondary
+        self._log_lines.attach(is_attached=self._hints.is_monitored)
         for name in before.log_levels.keys() | self._hints.log_levels.keys():
             logging.getLogger(name).setLevel(self._hints.log_levels.get(name, logging.NOTSET))
 

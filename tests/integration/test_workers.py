@@ -151,6 +151,22 @@ def test_each_worker_serves_secrets_itself_and_sees_the_writes_of_the_other(runn
     eventually(lambda: running.metric(node, counted) == before + 80, "exactly these reads are counted")
 
 
+def test_monitor_includes_the_lines_of_every_worker(running, node, connections) -> None:
+    """Only the worker that serves a read logs it."""
+    logger, monitor = "sys/loggers/holdfast.gateways.common.interceptor", Connection(running, node)
+    monitor.ok("POST", logger, {"level": "debug"})
+    with contextlib.closing(monitor.http):
+        path = "/v1/sys/monitor?log_format=json&log_level=debug"
+        monitor.http.request("GET", path, headers={"X-Vault-Token": running.token})
+        stream = monitor.http.getresponse()
+        for connection in connections:
+            connection.put("monitored", 1)  # the worker has now received all earlier messages of the main process
+            connection.get("monitored")
+            assert any(json.loads(line).get("method") == "Vault/read" for line in stream)
+    with running.client(node.api_address) as client:
+        client.logical.delete(logger)
+
+
 def test_limits_lockouts_and_single_use_values_count_for_the_whole_node(connections) -> None:
     first, second = connections
     first.put("limited", 1)

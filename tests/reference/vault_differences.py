@@ -40,8 +40,7 @@ credentials are not sent to another server. | Security: the right to write a con
 | [Parameters](vault-api.md#parameters-and-errors) | In an action other than token creation, `null` counts as omitted. \
 Vault uses a zero value, which it often rejects. | Not implemented. |
 | [Cloud](../secrets-engines/cloud.md) | An AWS key rotation does not retry a key creation whose outcome is unknown. \
-| Security: the first attempt could leave a valid key that nothing deletes. |
-| [Monitoring](../operations/monitoring.md#vaults-metric-names) | `vault monitor` omits the workers' lines. | Not implemented. |"""
+| Security: the first attempt could leave a valid key that nothing deletes. |"""
 
 
 def pages() -> dict[str, str]:
