@@ -512,6 +512,7 @@ class Node:
                 admitted=self._joining.admitted,
                 clock_skew_ms=self._clock_sync.skew_ms,
                 runtime=runtime,
+                like_vault=self._like_vault,
             ).mounts(),
             *LeadershipPaths(
                 consensus,

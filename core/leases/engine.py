@@ -65,6 +65,7 @@ _SYNC: Mapping[str, Field] = {
     "sync": Boolean(
         help="Wait until the revocation is complete instead of queuing it. The default is true over HTTP, as in Vault,"
         " and false over gRPC.",
+        null_value=False,
         default=None,
     )
 }

@@ -190,9 +190,11 @@ class Router:
                 " KV version 1 mount, run `holdfast kv enable-versioning`"
             )
         operation = _operation(found.spec, request)
-        if vault_mode:
-            request = with_nulls_cleared(request, operation, found.spec)
-        data, ignored = parse_parameters(request, operation.fields, found.endpoint, free_form=operation.free_form)
+        declared = operation.fields
+        if vault_mode and request.lenient:
+            declared = operation.vault_fields or declared
+            request = _with_nulls_replaced(request, declared, found)
+        data, ignored = parse_parameters(request, declared, found.endpoint, free_form=operation.free_form)
         return found.route(operation, data, ignored)
 
     def may_read(self, request: Request) -> bool:
@@ -295,11 +297,12 @@ def parse_parameters(
     return parse(data, declared, free_form=free_form, path=request.path), ignored
 
 
-def with_nulls_cleared(request: Request, operation: OperationSpec, path: PathSpec) -> Request:
-    """Return a request as Vault reads it, if its path declares that null clears a parameter."""
-    if not (path.null_clears and request.lenient and request.operation in _FALLBACK and None in request.data.values()):
+def _with_nulls_replaced(request: Request, declared: Mapping[str, Field], found: MatchedPath) -> Request:
+    """Return a write as Vault reads it. Raises InvalidArgument if a parameter must not be null."""
+    if not (request.operation in _FALLBACK and None in request.data.values()):
         return request
-    return msgspec.structs.replace(request, data=nulls_as_empty(request.data, operation.fields))
+    data = nulls_as_empty(request.data, declared, clears=found.spec.null_clears, captures=found.fields)
+    return msgspec.structs.replace(request, data=data)
 
 
 class MatchedPath(msgspec.Struct, frozen=True):

@@ -111,6 +111,8 @@ class OperationSpec:
     imports: bool = False
     delegates: bool = False
     optional_lockout: Callable[[HandlerContext], str] | None = None
+    vault_fields: Mapping[str, Field] | None = None
+    """Replaces `fields` on Vault's API in Vault mode, where Vault validates the same parameters differently."""
 
 
 @dataclass(frozen=True)

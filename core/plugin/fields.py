@@ -12,7 +12,7 @@ import base64
 import binascii
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, NamedTuple
 
@@ -50,6 +50,16 @@ EMPTY: Any = object()
 """As `Field.null_value`: the empty value of the parameter's type."""
 
 
+@dataclass(frozen=True)
+class NotNull:
+    """As `Field.null_value`: null is rejected, because the empty value that Vault reads it as is invalid.
+
+    unless_captured: a capture of the path that takes precedence over the parameter, which is then ignored.
+    """
+
+    unless_captured: str = ""
+
+
 class NullMap(dict[str, Any]):
     """A parameter's value after null has cleared it, where a read tells null from empty. Vault does so for maps."""
 
@@ -84,7 +94,7 @@ class Field(ABC):
     instead_of: str = ""
     hints: FormHints | None = None
     null_value: Any = EMPTY
-    """What null stands for where it clears (`PathSpec.null_clears`). None: the parameter counts as omitted."""
+    """What null stands for in Vault mode. None: an omitted parameter. `EMPTY` needs `PathSpec.null_clears`."""
 
     kind: ClassVar[str] = "any"
     """The type's name in help."""
@@ -407,10 +417,31 @@ def parse(
     return parsed
 
 
-def nulls_as_empty(data: Mapping[str, Any], declared: Mapping[str, Field]) -> dict[str, Any]:
-    """Replace each null of an optional parameter with its `null_value`."""
-    nulls = (name for name, value in data.items() if value is None and name in declared)
-    return {**data, **{name: _null_value(declared[name]) for name in nulls if not declared[name].required}}
+def nulls_as_empty(
+    data: Mapping[str, Any], declared: Mapping[str, Field], *, clears: bool = True, captures: Container[str] = ()
+) -> dict[str, Any]:
+    """Replace each null with its parameter's `null_value`. Raises InvalidArgument for `NotNull`.
+
+    Vault reads null as the zero value of the parameter's type. In an action, that mostly has the effect of omitting
+    the parameter, so only the exceptions declare a `null_value`.
+
+    clears: also replace the nulls of the parameters that declare none. captures: the names of the path's captures.
+    """
+    result = dict(data)
+    for name, value in data.items():
+        if value is not None or (spec := declared.get(name)) is None:
+            continue
+        if isinstance(spec.null_value, NotNull):
+            if spec.null_value.unless_captured not in captures:
+                raise not_null(name)
+        elif not spec.required and (clears or spec.null_value is not EMPTY):
+            result[name] = _null_value(spec)
+    return result
+
+
+def not_null(name: str) -> InvalidArgument:
+    """Return the error for a parameter that must not be null."""
+    return InvalidArgument(f"{name} must not be null: send a value, or omit the parameter", field=name)
 
 
 def _null_value(spec: Field) -> Any:

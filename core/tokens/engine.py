@@ -29,7 +29,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Effect, Via, vault_routes, with_effects
-from holdfast.core.plugin.fields import missing
+from holdfast.core.plugin.fields import NotNull, missing
 from holdfast.core.plugin.forms import After, common
 from holdfast.core.plugin.names import PAGING, read_page
 from holdfast.core.plugin.times import rfc3339
@@ -124,10 +124,17 @@ def _renewal_hook(ctx: HandlerContext, method: Engine | None) -> Any:
 
 
 _TOKEN: Mapping[str, Field] = {
-    "token": Text("The token to operate on.", bytes_max=BATCH_CHARS_MAX, required=True, secret=True)
+    "token": Text(
+        "The token to operate on.", bytes_max=BATCH_CHARS_MAX, required=True, secret=True, null_value=NotNull()
+    )
 }
 _TOKEN_OR_SELF: Mapping[str, Field] = {
-    "token": Text("The token to look up. It is required, except in Vault mode.", bytes_max=BATCH_CHARS_MAX, secret=True)
+    "token": Text(
+        "The token to look up. It is required, except in Vault mode.",
+        bytes_max=BATCH_CHARS_MAX,
+        secret=True,
+        null_value=NotNull(),
+    )
 }
 _ACCESSOR: Mapping[str, Field] = {"accessor": Text("Accessor of the token.", required=True)}
 _BATCH = "a batch token cannot be renewed or revoked: it expires at the end of its TTL or with its parent token"

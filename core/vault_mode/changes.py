@@ -91,14 +91,15 @@ CHANGES: Sequence[Change] = (
         "PKI responses",
         "A missing issuer or key has status 404, `issuer/NAME/crl/delta` is DER, and deleting an EAB key returns 204.",
         "The status is 500, which Terraform needs, the CRL is JSON, and the deletion returns 200. A new root and"
-        " `tidy-status` report Vault's defaults.",
+        " `tidy-status` report Vault's defaults. `generate/existing` rejects `key_bits`.",
     ),
     Change(
         "transit",
         "An `hmac` key has 32 bytes by default, an RSA key rejects a `context`, a prehashed input must match"
-        " `hash_algorithm`, and a missing certificate chain is exported as empty.",
-        "`key_size` is required, the `context` is ignored, an ECDSA key signs the digest of any hash function, and the"
-        " export fails.",
+        " `hash_algorithm`, and a missing certificate chain is exported as empty. Every parameter is validated, and a"
+        " batch may mix items with and without a `context`.",
+        "`key_size` is required, the `context` is ignored, an ECDSA key signs a digest of any length, and the export"
+        " fails. Some unused parameters are not validated, and such a batch is rejected.",
     ),
     Change(
         "SSH CA",
@@ -170,7 +171,8 @@ CHANGES: Sequence[Change] = (
     Change(
         "null",
         "A parameter that is `null` counts as omitted. A group without members or policies has empty lists.",
-        "It clears a parameter of a stored object or a new token, except most durations. Such lists begin as `null`.",
+        "It is the zero value, except for most durations: it clears a stored parameter, and an action may reject it."
+        " Such lists begin as `null`.",
     ),
     Change(
         "loggers",

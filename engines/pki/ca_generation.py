@@ -10,6 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, Integer, Response, StorageView, Text, Texts
+from holdfast.core.plugin.fields import NotNull
 from holdfast.engines.pki import ca_subject, issuers, keys, name_constraints, records
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import name_validation as names
@@ -42,16 +43,22 @@ from holdfast.proto.errors import InvalidArgument
 INTERNAL, EXPORTED, EXISTING = "internal", "exported", "existing"
 
 _KEY: Mapping[str, Field] = {
-    "key_type": Text("The type of the new key.", choices=keys.KEY_TYPES, default="rsa"),
-    "key_bits": Integer("The key size in bits. 0 selects the default for the key type.", default=0, maximum=8192),
-    "key_name": Text("The name of the new key."),
-    "key_ref": Text("The id or name of the key to use if the path ends in `existing`.", default="default"),
+    "key_type": Text("The type of the new key.", choices=keys.KEY_TYPES, default="rsa", null_value=NotNull()),
+    "key_bits": Integer("The key size in bits. 0 selects the default for the key type.", maximum=8192, null_value=0),
+    "key_name": Text("The name of the new key.", null_value=NotNull()),
+    "key_ref": Text(
+        "The id or name of the key to use if the path ends in `existing`.", default="default", null_value=""
+    ),
     "signature_bits": Integer("The size of the signature's hash in bits. 0 selects it automatically.", default=0),
     "use_pss": flag("Sign with PSS padding if the key is an RSA key."),
 }
 _LIMITS: Mapping[str, Field] = {
     "max_path_length": Integer(
-        "The maximum number of intermediate CAs below this CA. -1 means no limit.", minimum=-1, maximum=100, default=-1
+        "The maximum number of intermediate CAs below this CA. -1 means no limit.",
+        minimum=-1,
+        maximum=100,
+        default=-1,
+        null_value=0,
     ),
     **name_constraints.FIELDS,
     "key_usage": Texts("Key usages in addition to CertSign and CRLSign, such as DigitalSignature."),
@@ -82,7 +89,7 @@ ROOT: Mapping[str, Field] = {
     **FORMAT,
     **VALIDITY_FIELDS,
     **_LIMITS,
-    "issuer_name": Text("The name of the new issuer."),
+    "issuer_name": Text("The name of the new issuer.", null_value=NotNull()),
 }
 INTERMEDIATE: Mapping[str, Field] = {
     "csr": CSR,
@@ -330,6 +337,10 @@ async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, bytes]:
     """Return the id and private key for a CA: a new or an existing key, as the request path specifies."""
     kind, data = ctx.fields["kind"], ctx.data
     if kind == EXISTING:
+        if ctx.like_vault and data["key_bits"] is not None:
+            raise InvalidArgument("key_bits does not apply to an existing key: omit it", field="key_bits")
+        if ctx.like_vault and data.get("key_ref") == "":
+            raise InvalidArgument("key_ref is empty: name a key, or omit it for the default key", field="key_ref")
         index = await records.load_index(view)
         key_id = records.resolve(index.keys, data["key_ref"], index.key)
         key = await records.find(view, f"keys/{key_id}", Key) if key_id else None
@@ -341,7 +352,7 @@ async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, bytes]:
             "the path must end in internal, exported (which returns the private key once) or existing"
         )
     key_type = data["key_type"] or keys.DEFAULT_KEY_TYPE
-    private = await ctx.compute(keys.new_key, key_type, keys.resolve_key_bits(key_type, data["key_bits"]))
+    private = await ctx.compute(keys.new_key, key_type, keys.resolve_key_bits(key_type, data["key_bits"] or 0))
     return await issuers.add_key(ctx, view, private, data["key_name"]), private
 
 

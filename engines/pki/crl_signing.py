@@ -26,6 +26,7 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.effects import Effect
+from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.forms import Objects
 from holdfast.engines.pki import effects, encoding, records
 from holdfast.engines.pki.records import CrlSettings, Issuer
@@ -72,10 +73,13 @@ _CRL: Mapping[str, Field] = {
     "delta_crl_base_number": Integer(
         "The number of the base CRL, which makes the result a delta CRL. -1 selects a complete CRL.",
         minimum=-1,
+        null_value=0,
         default=-1,
     ),
-    "next_update": Duration("The validity period of the CRL.", default=CrlSettings().expiry_s),
-    "format": Text("The encoding of the CRL: pem, or der for base64.", choices=("pem", "der"), default="pem"),
+    "next_update": Duration("The validity period of the CRL.", default=CrlSettings().expiry_s, null_value=NotNull()),
+    "format": Text(
+        "The encoding of the CRL: pem, or der for base64.", choices=("pem", "der"), default="pem", null_value=NotNull()
+    ),
 }
 RESIGN: Mapping[str, Field] = {
     "crls": Texts("The CRLs to combine, in PEM. The issuer's key must have signed each CRL."),

@@ -22,6 +22,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.effects import with_effects
+from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm, destroy_leftover
 from holdfast.core.plugin.helpers.unmatchable import unmatchable
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
@@ -470,7 +471,7 @@ _SETTINGS = (
             issuers.write_defaults,
             "Set the default issuer.",
             {
-                "default": Text("The id or name of the new default issuer.", default="next"),
+                "default": Text("The id or name of the new default issuer.", default="next", null_value=NotNull()),
                 "default_follows_latest_issuer": Boolean("Make each new issuer the default."),
             },
         ),

@@ -11,6 +11,7 @@ from cryptography import x509
 
 from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, NewLease, Response, StorageView, Text
 from holdfast.core.plugin.context import run_without_thread
+from holdfast.core.plugin.fields import NotNull
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, name_constraints, records
 from holdfast.engines.pki.ca_certificates import parse_ca
@@ -25,7 +26,12 @@ _BACKDATE_S = 30
 """What Vault applies if a role's not_before_duration is 0."""
 
 FORMAT: Mapping[str, Field] = {
-    "format": Text("The encoding of the returned certificates.", choices=("pem", "der", "pem_bundle"), default="pem"),
+    "format": Text(
+        "The encoding of the returned certificates.",
+        choices=("pem", "der", "pem_bundle"),
+        default="pem",
+        null_value=NotNull(),
+    ),
     "private_key_format": Text(
         "The structure of the private key: pkcs8, or the key type's own format (der or pem; `format` selects the"
         " encoding).",

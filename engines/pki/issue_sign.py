@@ -9,6 +9,7 @@ import msgspec
 
 from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text, Texts
 from holdfast.core.plugin.context import run_without_thread
+from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.records import decoded
 from holdfast.engines.pki import encoding as forms
@@ -35,13 +36,16 @@ ISSUE: Mapping[str, Field] = {
 }
 CSR = Text("The certificate signing request, in PEM. It is required.", bytes_max=forms.PEM_BYTES_MAX)
 """`forms.read_csr` rejects an empty one, because Vault reports a missing issuer first."""
-ISSUER = Text("The id or name of the signing issuer, unless the path names one.", default="default")
+ISSUER = Text(
+    "The id or name of the signing issuer, unless the path names one.", default="default", null_value=NotNull("issuer")
+)
 SIGN: Mapping[str, Field] = {"csr": CSR, **ISSUE}
 SIGN_VERBATIM: Mapping[str, Field] = {
     "csr": CSR,
     "issuer_ref": ISSUER,
     **VALIDITY_FIELDS,
     **FORMAT,
+    # null keeps the default. In Vault it removes the extension, which allows every usage.
     "key_usage": Texts("The key usages, unless the CSR has its own.", default=VERBATIM.key_usage),
     "ext_key_usage": Texts("The extended key usages, unless the CSR has its own."),
     "ext_key_usage_oids": Texts("Additional extended key usages as OIDs, unless the CSR has its own."),

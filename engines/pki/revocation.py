@@ -18,6 +18,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text
+from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.times import rfc3339
@@ -35,9 +36,10 @@ CLOCK_SKEW_S = 30
 """The clock skew that is tolerated without a CRL being rejected or a delta CRL missing entries."""
 
 REVOKE: Mapping[str, Field] = {
-    "serial_number": Text("The certificate's serial number, with colons or dashes."),
+    "serial_number": Text("The certificate's serial number, with colons or dashes.", null_value=NotNull()),
     "certificate": Text(
         "The certificate itself, instead of serial_number. Needed if the certificate was not stored.",
+        null_value=NotNull(),
         bytes_max=forms.PEM_BYTES_MAX,
     ),
 }

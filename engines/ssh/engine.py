@@ -8,6 +8,7 @@ zeroaddress    the roles that accept any IP address (`zero_address.py`)
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, TypeVar
 
 import msgspec
@@ -32,6 +33,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.declared import response
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
+from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.import_paths import import_path
@@ -83,7 +85,7 @@ _IMPORTED_AUTHORITY: Mapping[str, Field] = {
 }
 _CERTIFICATE: Mapping[str, Field] = {
     "valid_principals": Texts("The user names or host names for which the certificate is valid."),
-    "cert_type": Text("The certificate type. Defaults to user.", choices=(USER, HOST)),
+    "cert_type": Text("The certificate type. Defaults to user.", choices=(USER, HOST), null_value=NotNull()),
     "ttl": Duration("The validity period of the certificate.", default=0),
     "key_id": Text("The key id of the certificate, which sshd logs.", bytes_max=1024),
     "critical_options": Metadata("Critical options, such as force-command and source-address."),
@@ -93,7 +95,7 @@ _SIGN = {
     "public_key": Text("The public key to sign, as in a .pub file.", bytes_max=_PEM_BYTES_MAX, required=True),
     **_CERTIFICATE,
 }
-_ISSUE = {**_CERTIFICATE, "key_type": _KEY_TYPE, "key_bits": _KEY_BITS}
+_ISSUE = {**_CERTIFICATE, "key_type": replace(_KEY_TYPE, null_value=NotNull()), "key_bits": _KEY_BITS}
 _ROLE: Mapping[str, Field] = {
     "key_type": _Caseless(
         "ca for a role that signs certificates, or otp for a role that generates one-time passwords.",

@@ -11,6 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
 from holdfast.core.plugin import HandlerContext, Integer, Response, StorageView, Text
+from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto import remote_keys
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.helpers.crypto.key_attributes import SIGN
@@ -24,7 +25,7 @@ from holdfast.proto.errors import InvalidArgument
 _PEM_BYTES_MAX = 64 * 1024
 _CERTIFICATES_MAX = 10
 
-_VERSION = Integer("The key version. Defaults to the latest.", default=0)
+_VERSION = Integer("The key version. Defaults to the latest.", default=0, null_value=NotNull())
 CSR = {
     "csr": Text("A CSR in PEM, used as a template for the subject and extensions.", bytes_max=_PEM_BYTES_MAX),
     "version": _VERSION,

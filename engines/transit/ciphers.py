@@ -61,9 +61,14 @@ def cipher(key: Key, version: int, secret: Material, random_bytes: Callable[[int
 
 def derive(secret: bytes, context: bytes, length: int) -> bytes:
     """Derive the key for a context. Raises InvalidArgument if the context is empty."""
+    check_context(context)
+    return HKDF(hashes.SHA256(), length, salt=None, info=context).derive(secret)
+
+
+def check_context(context: bytes) -> None:
+    """Raise InvalidArgument if the context of a derived key is empty."""
     if not context:
         raise InvalidArgument("missing 'context' for key derivation: a derived key requires a context", field="context")
-    return HKDF(hashes.SHA256(), length, salt=None, info=context).derive(secret)
 
 
 def cbc_key(version: Version, secret: bytes) -> bytes:

@@ -6,17 +6,20 @@ import base64
 import binascii
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from holdfast.core.plugin import Base64, Boolean, Field, HandlerContext, Integer, Operation, Response, StorageView, Text
+from holdfast.core.plugin.fields import NotNull, not_null
 from holdfast.core.plugin.helpers.batches import PARTIAL_FAILURE, answer, answer_with_status, with_batch
 from holdfast.core.plugin.helpers.crypto import key_attributes as attributes
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.engines.transit import store
-from holdfast.engines.transit.ciphers import PADDINGS, Cipher, cipher
+from holdfast.engines.transit.ciphers import PADDINGS, Cipher, check_context, cipher
+from holdfast.engines.transit.deferred import deferred, used
 from holdfast.engines.transit.hsm_cipher import HsmCipher
 from holdfast.engines.transit.key_creation import create_key
-from holdfast.engines.transit.key_types import DEFAULT, TYPES, Family
+from holdfast.engines.transit.key_types import DEFAULT, TYPES, Family, TypeName
 from holdfast.engines.transit.keyring import Key
 from holdfast.proto.errors import InvalidArgument
 
@@ -37,7 +40,7 @@ _PADDING = Text("The padding scheme for RSA keys. Defaults to oaep.", choices=PA
 _CIPHERTEXT = Text("The ciphertext, such as vault:v1:…", bytes_max=1024 * 1024)
 
 ENCRYPT: Mapping[str, Field] = {
-    "plaintext": Base64("The data to encrypt.", bytes_max=DATA_BYTES_MAX, secret=True),
+    "plaintext": Base64("The data to encrypt.", bytes_max=DATA_BYTES_MAX, secret=True, null_value=""),
     "context": CONTEXT,
     "associated_data": _ASSOCIATED,
     "key_version": KEY_VERSION,
@@ -60,15 +63,15 @@ REWRAP: Mapping[str, Field] = {
     "nonce": _NONCE,
 }
 DATA_KEY: Mapping[str, Field] = {
-    "bits": Integer("The length of the data key in bits: 128, 256 or 512.", default=256),
+    "bits": Integer("The length of the data key in bits: 128, 256 or 512.", default=256, null_value=0),
     "context": CONTEXT,
     "key_version": KEY_VERSION,
-    "padding_scheme": _PADDING,
+    "padding_scheme": replace(_PADDING, null_value=NotNull()),
     "nonce": _NONCE,
 }
 ENCRYPT_REQUEST = {
     **with_batch(ENCRYPT),
-    "type": Text(
+    "type": TypeName(
         "The key type, if this request creates the key.",
         choices=tuple(one.name for one in TYPES.values() if one.encrypts),
     ),
@@ -77,10 +80,17 @@ ENCRYPT_REQUEST = {
 }
 DECRYPT_REQUEST = {**with_batch(DECRYPT), "partial_failure_response_code": PARTIAL_FAILURE}
 REWRAP_REQUEST = with_batch(REWRAP)
+VAULT_ENCRYPT_REQUEST = deferred(
+    {**ENCRYPT_REQUEST, "type": replace(ENCRYPT_REQUEST["type"], null_value=not_null("type"))},
+    "associated_data",
+    "type",
+)
+VAULT_REWRAP_REQUEST = deferred(REWRAP_REQUEST, "key_version")
 
 
 async def encrypt(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """Encrypt data, creating the key if it does not exist (upsert)."""
+    _check_batch(ctx, "plaintext")
     key = await store.find(view, ctx.fields["name"])
     if key is None:
         key = await _upsert_key(ctx, view)
@@ -95,6 +105,7 @@ async def encrypt(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def decrypt(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
+    _check_batch(ctx, "ciphertext")
     ciphers = _CipherCache(hsm, ctx, view, await store.load(view, ctx.fields["name"]))
 
     async def one(item: Mapping[str, Any]) -> dict[str, Any]:
@@ -106,6 +117,7 @@ async def decrypt(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
 
 async def rewrap(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """Re-encrypt a ciphertext with a newer key version without returning the plaintext."""
+    _check_batch(ctx, "ciphertext")
     ciphers = _CipherCache(hsm, ctx, view, await store.load(view, ctx.fields["name"]))
 
     async def one(item: Mapping[str, Any]) -> dict[str, Any]:
@@ -155,11 +167,11 @@ class _CipherCache:
         self._made: dict[int, Cipher] = {}
 
     async def encrypt(self, plaintext: bytes, item: Mapping[str, Any], padded: str) -> dict[str, Any]:
-        version = self._key.version_to_use(item["key_version"])
+        version = self._key.version_to_use(used(item["key_version"]))
         self._key.check_use(version, attributes.ENCRYPT, self._ctx.now)
         _reject_nonce(item)
         ciphertext = await (await self._version(version)).encrypt(
-            plaintext, context=self._context(item), associated=item.get("associated_data", b""), padded=padded
+            plaintext, context=self._context(item), associated=self._associated(item), padded=padded
         )
         return {"ciphertext": f"vault:v{version}:{base64.b64encode(ciphertext).decode()}", "key_version": version}
 
@@ -182,6 +194,17 @@ class _CipherCache:
         """Return an item's context. Vault ignores it for an RSA key, as for any key that is not derived."""
         return b"" if self._ctx.like_vault and self._key.kind.family is Family.RSA else bytes(item["context"])
 
+    def _associated(self, item: Mapping[str, Any]) -> bytes:
+        """Return the associated data to encrypt with. Vault reports an unsuitable key or context before its syntax."""
+        value = item.get("associated_data", b"")
+        if isinstance(value, InvalidArgument):
+            if self._key.kind.family is Family.RSA:
+                raise InvalidArgument("RSA keys do not support associated_data", field="associated_data")
+            if self._key.derived:
+                check_context(item["context"])
+        associated: bytes = used(value)
+        return associated
+
     async def _version(self, version: int) -> Cipher:
         if version not in self._made and self._key.versions[version].hsm:
             context = self._ctx.random_bytes, self._ctx.compute
@@ -190,6 +213,17 @@ class _CipherCache:
             secret = await store.material(self._view, self._key, version)
             self._made[version] = cipher(self._key, version, secret, self._ctx.random_bytes, self._ctx.compute)
         return self._made[version]
+
+
+def _check_batch(ctx: HandlerContext, name: str) -> None:
+    """Raise InvalidArgument for a batch that Vault rejects as a whole. name: the parameter with an item's data."""
+    if not (ctx.like_vault and (items := ctx.data["batch_input"])):
+        return
+    allowed = str if name == "plaintext" else str | None
+    if not all(isinstance(item.get(name), allowed) for item in items):
+        raise InvalidArgument(f"batch_input must be a list of objects whose {name} is a string", field="batch_input")
+    if len({bool(item.get("context")) for item in items}) > 1:
+        raise InvalidArgument("context should be set either in all the request blocks or in none", field="batch_input")
 
 
 def _reject_nonce(item: Mapping[str, Any]) -> None:
@@ -206,7 +240,6 @@ async def _upsert_key(ctx: HandlerContext, view: StorageView) -> Key:
             "encryption key not found, and this request cannot create it: create the key first", field="name"
         )
     items = ctx.data["batch_input"] or (ctx.data,)
+    kind = TYPES[used(ctx.data["type"]) or DEFAULT]
     derived, convergent = any(item.get("context") for item in items), ctx.data["convergent_encryption"]
-    return await create_key(
-        ctx, view, ctx.fields["name"], TYPES[ctx.data["type"] or DEFAULT], derived=derived, convergent=convergent
-    )
+    return await create_key(ctx, view, ctx.fields["name"], kind, derived=derived, convergent=convergent)

@@ -12,7 +12,7 @@ from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm
 from holdfast.core.plugin.helpers.crypto.jose import USE
 from holdfast.core.plugin.helpers.crypto.key_attributes import OPERATIONS
 from holdfast.core.plugin.helpers.soft_delete import RULES_PATH
-from holdfast.core.plugin.helpers.tool_paths import TOOL_PATHS
+from holdfast.core.plugin.helpers.tool_paths import tool_paths
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.transit import (
@@ -66,15 +66,19 @@ _NAME = {"name": "The name of the key."}
 _ALGORITHM = {**_NAME, "algorithm": "The hash function."}
 
 
-def _write_operation(handler: Handler, text: str, members: Mapping[str, Field]) -> Mapping[Operation, OperationSpec]:
-    return {Operation.UPDATE: OperationSpec(handler, text, members)}
+def _write_operation(
+    handler: Handler, text: str, members: Mapping[str, Field], vault_fields: Mapping[str, Field] | None = None
+) -> Mapping[Operation, OperationSpec]:
+    return {Operation.UPDATE: OperationSpec(handler, text, members, vault_fields=vault_fields)}
 
 
 def _read_only_operation(
-    handler: Handler, text: str, members: Mapping[str, Field]
+    handler: Handler, text: str, members: Mapping[str, Field], vault_fields: Mapping[str, Field] | None = None
 ) -> Mapping[Operation, OperationSpec]:
     """Define an operation that does not modify an existing key."""
-    return {Operation.UPDATE: OperationSpec(handler, text, members, in_turn=False, reads=True)}
+    return {
+        Operation.UPDATE: OperationSpec(handler, text, members, in_turn=False, reads=True, vault_fields=vault_fields)
+    }
 
 
 _EXPORT = {Operation.READ: OperationSpec(exporting.export, "Export the key material.")}
@@ -249,15 +253,22 @@ _PATHS: tuple[PathSpec, ...] = (
         "For compatibility with Vault: the size of the key cache.",
         null_clears=True,
     ),
-    *TOOL_PATHS,
+    *tool_paths(requires_input=True),
     *snapshot_import.PATHS,
 )
 
 
 def _hsm_capable_paths(hsm: Hsm) -> Sequence[PathSpec]:
     """Return the paths whose handlers may use the HSM."""
-    sign = _read_only_operation(partial(signing.sign_input, hsm), "Sign data.", signing.SIGN_REQUEST)
-    verify = _read_only_operation(partial(signing.verify, hsm), "Verify signatures or HMACs.", signing.VERIFY_REQUEST)
+    sign = _read_only_operation(
+        partial(signing.sign_input, hsm), "Sign data.", signing.SIGN_REQUEST, signing.VAULT_SIGN_REQUEST
+    )
+    verify = _read_only_operation(
+        partial(signing.verify, hsm),
+        "Verify signatures or HMACs.",
+        signing.VERIFY_REQUEST,
+        signing.VAULT_VERIFY_REQUEST,
+    )
     hmac = _read_only_operation(partial(signing.hmac, hsm), "Compute HMACs.", signing.HMAC_REQUEST)
     return (
         PathSpec("sign/{name}", sign, "Signs data with a key.", captures=_NAME),
@@ -315,7 +326,10 @@ def _hsm_capable_paths(hsm: Hsm) -> Sequence[PathSpec]:
         PathSpec(
             "keys/{name}/import_version",
             _write_operation(
-                partial(transfer.import_version, hsm), "Import a new version of the key.", transfer.IMPORT_VERSION
+                partial(transfer.import_version, hsm),
+                "Import a new version of the key.",
+                transfer.IMPORT_VERSION,
+                transfer.VAULT_IMPORT_VERSION,
             ),
             "Imports a key version.",
             captures=_NAME,
@@ -332,7 +346,12 @@ def _hsm_capable_paths(hsm: Hsm) -> Sequence[PathSpec]:
         ),
         PathSpec(
             "encrypt/{name}",
-            _read_only_operation(partial(encryption.encrypt, hsm), "Encrypt data.", encryption.ENCRYPT_REQUEST),
+            _read_only_operation(
+                partial(encryption.encrypt, hsm),
+                "Encrypt data.",
+                encryption.ENCRYPT_REQUEST,
+                encryption.VAULT_ENCRYPT_REQUEST,
+            ),
             "Encrypts data with a key.",
             captures=_NAME,
             exists=encryption.key_exists,
@@ -349,6 +368,7 @@ def _hsm_capable_paths(hsm: Hsm) -> Sequence[PathSpec]:
                 partial(encryption.rewrap, hsm),
                 "Re-encrypt a ciphertext with a newer key version.",
                 encryption.REWRAP_REQUEST,
+                encryption.VAULT_REWRAP_REQUEST,
             ),
             "Re-encrypts ciphertexts without revealing their plaintext.",
             captures=_NAME,

@@ -135,7 +135,7 @@ async def sign(hsm: Hsm, key: Key, number: int, data: bytes, form: SignatureOpti
             )
         algorithm = f"{'RS' if form.algorithm == PKCS1 else 'PS'}{bits}"
     key_ref = label_of(key.id), key.versions[number].hsm, key.type
-    signature = await hsm.use(*key_ref, "sign", algorithm, digest_for(data, form))
+    signature = await hsm.use(*key_ref, "sign", algorithm, digest_for(key.kind, data, form))
     return from_jws(signature) if key.kind.family is Family.ECDSA and form.marshaling == ASN1 else signature
 
 

@@ -7,6 +7,7 @@ key, followed by the target key, wrapped with that AES key (AES-KWP, RFC 5649).
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 import msgspec
@@ -14,10 +15,12 @@ from cryptography.hazmat.primitives import hashes, keywrap
 from cryptography.hazmat.primitives.asymmetric import padding
 
 from holdfast.core.plugin import Base64, Boolean, HandlerContext, Integer, Response, StorageView, Text
+from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.helpers.soft_delete import check_unprotected
 from holdfast.engines.transit import backup_format as backup
 from holdfast.engines.transit import effects, store
+from holdfast.engines.transit.deferred import deferred, used
 from holdfast.engines.transit.encryption import CONTEXT
 from holdfast.engines.transit.hsm import create_version as make_in_hsm
 from holdfast.engines.transit.key_creation import check_restorable, imported_version, new_id
@@ -47,11 +50,13 @@ _MATERIAL = {
         "The key to import, wrapped with the public key from `wrapping_key`.", bytes_max=16 * 1024, secret=True
     ),
     "public_key": Text("A public key in PEM, instead of ciphertext.", bytes_max=16 * 1024),
-    "hash_function": Text("The hash function of RSA-OAEP. Defaults to SHA256.", bytes_max=16),
+    "hash_function": Text(
+        "The hash function of RSA-OAEP. Defaults to SHA256.", bytes_max=16, default=None, null_value=""
+    ),
 }
 IMPORT = {
     **_MATERIAL,
-    "type": TYPE,
+    "type": replace(TYPE, null_value=NotNull()),
     "parameter_set": PARAMETER_SET,
     "derived": DERIVED,
     "exportable": EXPORTABLE,
@@ -65,6 +70,7 @@ IMPORT_VERSION = {
     **_MATERIAL,
     "version": Integer("An existing version that has only a public key, to add the private key to.", default=0),
 }
+VAULT_IMPORT_VERSION = deferred(IMPORT_VERSION, "ciphertext")
 RESTORE = {
     "backup": Text(
         "The value that backup/<name> returned in Holdfast or Vault.", bytes_max=1024 * 1024, required=True, secret=True
@@ -169,14 +175,14 @@ async def _import_into_hsm(
 
 async def _version_from_request(ctx: HandlerContext, view: StorageView, kind: KeyType) -> tuple[Version, Material]:
     """Build a version from the wrapped key or the public key in the request."""
-    wrapped, pem = ctx.data["ciphertext"], ctx.data["public_key"]
+    wrapped, pem = used(ctx.data["ciphertext"]), ctx.data["public_key"]
     if wrapped is None:
         if not pem:
             raise InvalidArgument("send the wrapped key as ciphertext, or a public_key", field="ciphertext")
         public = Version(created=ctx.now, public=read_public(kind, pem), has_private=False)
         return public, Material(key=b"", hmac_key=ctx.random_bytes(AES_BYTES))
     hashed = _HASHES.get((ctx.data["hash_function"] or "sha256").lower().replace("-", ""))
-    if hashed is None:
+    if hashed is None or (ctx.like_vault and ctx.data["hash_function"] == ""):
         raise InvalidArgument(f"hash_function must be one of {', '.join(_HASHES).upper()}", field="hash_function")
     wrapping = await store.wrapping_key(view)
     unwrapped = None if wrapping is None else await ctx.compute(_unwrap_key, wrapping, wrapped, hashed)

@@ -41,13 +41,13 @@ async def export(ctx: HandlerContext, view: StorageView) -> Response:
         raise NotFound("no key with this name exists")
     if what not in _PUBLIC_EXPORT_TYPES:
         _check_exportable(key)
-    kind = key.kind
+    kind, versions = key.kind, _requested_versions(ctx, key)
     supported = {ENCRYPTION: kind.encrypts, SIGNING: kind.signs, PUBLIC: kind.has_public_key, CHAIN: kind.signs}
     supported[CBC] = key.type.startswith("aes") and not key.derived
     if not supported.get(what, True):
         raise InvalidArgument(f"a key of type {key.type} has no {what}", field="what")
     exported = {}
-    for number in _requested_versions(ctx, key):
+    for number in versions:
         secret = None if what in _PUBLIC_EXPORT_TYPES else await store.material(view, key, number)
         exported[str(number)] = _export_version(key, number, secret, what)
     if what == CHAIN and ctx.like_vault and not all(exported.values()):

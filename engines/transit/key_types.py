@@ -15,7 +15,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, mlkem, rsa
 
-from holdfast.core.plugin import Compute
+from holdfast.core.plugin import Compute, Text
 from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.proto.errors import InvalidArgument
 
@@ -128,6 +128,16 @@ TYPES = {
 DEFAULT = "aes256-gcm96"
 
 NAMES = tuple(dict.fromkeys(name for one in TYPES.values() for name in (one.api_name, one.name)))
+
+
+@dataclass(frozen=True, kw_only=True)
+class TypeName(Text):
+    """A parameter that names a key type."""
+
+    def read(self, value: Any, name: str) -> Any:
+        if value == "managed_key":
+            raise InvalidArgument(f"managed keys are not supported: use one of {', '.join(self.choices)}", field=name)
+        return super().read(value, name)
 
 
 def type_of(name: str, parameter_set: str = "") -> KeyType:

@@ -21,6 +21,7 @@ from holdfast.engines.transit.key_types import (
     HMAC_BYTES_MIN,
     NAMES,
     Family,
+    TypeName,
     public_key_bytes,
     public_pem,
     type_of,
@@ -34,7 +35,7 @@ VERSIONS_WARNING_THRESHOLD = 1000
 _CACHE_SIZE_MIN = 10
 _TERRAFORM_ALIAS = "min_encryption_versoin"
 
-TYPE = Text("The key type. Defaults to aes256-gcm96.", choices=NAMES)
+TYPE = TypeName("The key type. Defaults to aes256-gcm96.", choices=NAMES)
 PARAMETER_SET = Text("The parameter set: 44, 65 or 87 for ml-dsa; 768 or 1024 for ml-kem.", bytes_max=8)
 DERIVED = Boolean("Enable key derivation: each request must send a context.", default=False)
 EXPORTABLE = Boolean("Allow exporting the key material. Cannot be disabled once enabled.", default=False)

@@ -6,7 +6,7 @@ import base64
 import binascii
 import hashlib
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 from cryptography.exceptions import InvalidSignature
@@ -52,13 +52,17 @@ def hashlib_name(algorithm: str) -> str:
 
 @dataclass(frozen=True)
 class SignatureOptions:
-    """Signature options. `algorithm` and `salt` apply to RSA. `prehashed` means that the input is already a digest."""
+    """Signature options. `algorithm` and `salt` apply to RSA. `prehashed` means that the input is already a digest.
+
+    any_digest: as in Vault, a digest may have any length with ECDSA, and fails the verification with RSA.
+    """
 
     hash: str = "sha2-256"
     marshaling: str = ASN1
     algorithm: str = PSS
     salt: str = "auto"
     prehashed: bool = False
+    any_digest: bool = False
 
     def check(self, kind: KeyType) -> None:
         """Raise InvalidArgument if the key type does not support these options."""
@@ -72,11 +76,6 @@ class SignatureOptions:
                 "this key type does not support prehashed input: send the data itself", field="prehashed"
             )
 
-    def for_digest(self, digest: bytes) -> SignatureOptions:
-        """Return these options with a hash function that has the digest's length, if there is one."""
-        names = (name for name, hash_class in _HASHES.items() if hash_class().digest_size == len(digest))
-        return replace(self, hash=next(names, self.hash))
-
 
 def sign(kind: KeyType, secret: bytes, data: bytes, form: SignatureOptions) -> bytes:
     """Sign the data. Raises InvalidArgument for invalid options or input."""
@@ -84,12 +83,12 @@ def sign(kind: KeyType, secret: bytes, data: bytes, form: SignatureOptions) -> b
     signature: bytes
     match kind.family:
         case Family.RSA:
-            signature = key.sign(digest_for(data, form), _padding(kind, form, signs=True), _prehashed(form))
+            signature = key.sign(digest_for(kind, data, form), _padding(kind, form, signs=True), _prehashed(form))
         case Family.ECDSA:
-            digest = digest_for(data, form)
-            signature = key.sign(
-                digest, ec.ECDSA(utils.Prehashed(_hash_with_same_length(digest)), deterministic_signing=True)
-            )
+            digest = digest_for(kind, data, form)
+            hashed = _hash_with_same_length(digest)
+            deterministic = not isinstance(hashed, _UnknownHash)  # RFC 6979 needs the hash function
+            signature = key.sign(digest, ec.ECDSA(utils.Prehashed(hashed), deterministic_signing=deterministic))
             if form.marshaling == JWS:
                 signature = to_jws(signature, kind.size)
         case _:
@@ -100,12 +99,14 @@ def sign(kind: KeyType, secret: bytes, data: bytes, form: SignatureOptions) -> b
 def verify_signature(kind: KeyType, public: bytes, data: bytes, signature: bytes, form: SignatureOptions) -> bool:
     """Return whether the signature is valid for the data and key. Raises InvalidArgument if it is malformed."""
     key = public_key(kind, public)
+    if form.any_digest and kind.family is Family.RSA and not _has_digest_length(data, form):
+        return False
     try:
         match kind.family:
             case Family.RSA:
-                key.verify(signature, digest_for(data, form), _padding(kind, form, signs=False), _prehashed(form))
+                key.verify(signature, digest_for(kind, data, form), _padding(kind, form, signs=False), _prehashed(form))
             case Family.ECDSA:
-                digest = digest_for(data, form)
+                digest = digest_for(kind, data, form)
                 key.verify(_asn1(signature, form), digest, ec.ECDSA(utils.Prehashed(_hash_with_same_length(digest))))
             case _:
                 key.verify(signature, data)
@@ -145,28 +146,43 @@ def _asn1(signature: bytes, form: SignatureOptions) -> bytes:
     return signature
 
 
-def digest_for(data: bytes, form: SignatureOptions) -> bytes:
+def digest_for(kind: KeyType, data: bytes, form: SignatureOptions) -> bytes:
     """Return the digest to sign. Raises InvalidArgument if prehashed input has the wrong length."""
     if not form.prehashed:
         return digest_of(form.hash, data)
-    if form.hash != NO_HASH and len(data) != _HASHES[form.hash]().digest_size:
+    if not (_has_digest_length(data, form) or (form.any_digest and kind.family is Family.ECDSA and data)):
         raise InvalidArgument(f"with prehashed, input must be a {form.hash} digest", field="input")
     return data
+
+
+def _has_digest_length(data: bytes, form: SignatureOptions) -> bool:
+    return form.hash == NO_HASH or len(data) == _HASHES[form.hash]().digest_size
 
 
 def _prehashed(form: SignatureOptions) -> Any:
     return utils.NoDigestInfo() if form.hash == NO_HASH else utils.Prehashed(_HASHES[form.hash]())
 
 
+class _UnknownHash(hashes.HashAlgorithm):
+    """Stands for the function that computed a digest of an unusual length."""
+
+    name = "unknown"
+    block_size = None
+
+    def __init__(self, size: int) -> None:
+        self._size = size
+
+    @property
+    def digest_size(self) -> int:
+        return self._size
+
+
 def _hash_with_same_length(digest: bytes) -> hashes.HashAlgorithm:
     """Return any hash algorithm with this digest's length. ECDSA treats the digest as a number, so only its length
     matters.
     """
-    return next(
-        algorithm
-        for algorithm in (hash_class() for hash_class in _HASHES.values())
-        if algorithm.digest_size == len(digest)
-    )
+    algorithms = (hash_class() for hash_class in _HASHES.values())
+    return next((one for one in algorithms if one.digest_size == len(digest)), _UnknownHash(len(digest)))
 
 
 def _padding(kind: KeyType, form: SignatureOptions, *, signs: bool) -> padding.AsymmetricPadding:

@@ -37,6 +37,9 @@ _BLAMES_REQUEST: Mapping[str, str] = {
 _NEEDS_CONFIGURATION = ("github", "kerberos", "ldap")
 """The auth methods for which a login without a configuration is an internal error."""
 
+_TOKEN_ACTIONS = re.compile(r"(?:.+/)?auth/token/[^/]+")
+"""The paths at which Vault takes a `token` that is null for an invalid token."""
+
 _REJECTIONS: Mapping[str, str] = {
     # Something that the request depends on is missing.
     r".+/(?:creds|static-creds|static-roles)/[^/]+": "not an allowed role",
@@ -60,16 +63,18 @@ _REJECTIONS: Mapping[str, str] = {
     r".+/static-roles/[^/]+": "unsupported credential_type",
     r".+/role/[^/]+": "creation_ldif is missing",
     r"(?:.+/)?cubbyhole/.+": "the data is empty",
+    r".+/issue/[^/]+": "key_type must not be null",
     # The transit engine.
     r".+/keys/[^/]+": r"key_size is missing|a key of type \S+ does not support key derivation",
     r".+/keys/[^/]+/import": "send the wrapped key|ciphertext (?:must be base64|cannot be decrypted)|public_key must",
+    r".+/(?:keys|encrypt)/[^/]+": "managed keys are not supported",
     r".+/keys/[^/]+/import_version": "encryption key not found",
     r".+/(?:encrypt|decrypt|rewrap|sign)/.+": "batch_input must be a list",
-    r".+/encrypt/[^/]+": r"an rsa-\d+ key encrypts at most",
+    r".+/encrypt/[^/]+": r"an rsa-\d+ key encrypts at most|associated_data must be base64",
     r".+/(?:decrypt|rewrap)/[^/]+": "cipher: message authentication failed: the RSA ciphertext",
     r".+/datakey/.+": "nonce is not supported",
-    r".+/sign/.+": "key_version is (?:greater|less) than|with prehashed, input must|salt_length is too long",
-    r".+/(?:sign|verify)/.+": "missing 'context' for key derivation",
+    r".+/sign/.+": "key_version (?:is greater|is less|must be 0)|with prehashed, input must|salt_length is too long",
+    r".+/(?:sign|verify)/.+": "missing 'context' for key derivation|signature_algorithm must be one of",
     r".+/export/.+": r"a key of type \S+ has no public-key|a requested version has no certificate chain",
     r".+/byok-export/.+": "the destination must be an RSA key|no key with this name exists",
     r".+/backup/[^/]+": "this key cannot be backed up",
@@ -86,6 +91,8 @@ def failure_status(error: HoldfastError, path: str) -> int | None:
     paths = _BLAMES_REQUEST.get(error.details.get(FAILED_IN, ""))
     if paths and isinstance(error, Unavailable) and re.fullmatch(paths, path):
         return 400
+    if _TOKEN_ACTIONS.fullmatch(path) and error.message.startswith("token must not be null"):
+        return 403
     return 500 if _is_internal(error, path) else None
 
 

@@ -35,10 +35,8 @@ credentials are not sent to another server. | Security: the right to write a con
 | [LDAP](../secrets-engines/ldap.md) | A library account's password is set at check-out. | Security: it is not stored. |
 | [Audit log](../operations/audit.md) | More values are hashed, and `error` is a fixed phrase. \
 | Security: no secret becomes readable. |
-| [Transit](../secrets-engines/transit.md#differences-from-vault) | Some malformed requests get another status. \
-| Not implemented. |
-| [Parameters](vault-api.md#parameters-and-errors) | In an action other than token creation, `null` counts as omitted. \
-Vault uses a zero value, which it often rejects. | Not implemented. |
+| [Parameters](vault-api.md#parameters-and-errors) | `sign-verbatim` with `key_usage` set to `null` keeps the default \
+usages. | Security: Vault's certificate then allows every usage. |
 | [Cloud](../secrets-engines/cloud.md) | An AWS key rotation does not retry a key creation whose outcome is unknown. \
 | Security: the first attempt could leave a valid key that nothing deletes. |"""
 

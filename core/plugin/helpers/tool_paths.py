@@ -5,9 +5,10 @@ from __future__ import annotations
 import base64
 import hashlib
 from collections.abc import Mapping
+from functools import partial
 
 from holdfast.core.plugin.contract import HandlerContext, OperationSpec, PathSpec, StorageView
-from holdfast.core.plugin.fields import Base64, Field, Integer, Text
+from holdfast.core.plugin.fields import Base64, Field, Integer, NotNull, Text
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import InvalidArgument
 
@@ -26,17 +27,19 @@ _HASHES = {
 
 
 _SOURCES = ("platform", "seal", "all")
-_FORMAT = Text("Output encoding: hex or base64.", choices=("hex", "base64"))
+_FORMAT = Text("Output encoding: hex or base64.", choices=("hex", "base64"), null_value=NotNull())
 _RANDOM: Mapping[str, Field] = {
-    "bytes": Integer("Number of bytes to generate.", default=32, minimum=1, maximum=RANDOM_BYTES_MAX),
+    "bytes": Integer(
+        "Number of bytes to generate.", default=32, minimum=1, maximum=RANDOM_BYTES_MAX, null_value=NotNull("count")
+    ),
     "source": Text(
         "Entropy source, for Vault compatibility. Every value uses the node's own generator.", choices=_SOURCES
     ),
     "format": _FORMAT,
 }
 _HASH: Mapping[str, Field] = {
-    "input": Base64("Base64-encoded data to hash."),
-    "algorithm": Text("Hash algorithm. Defaults to sha2-256.", choices=tuple(_HASHES)),
+    "input": Base64("Base64-encoded data to hash.", null_value=""),
+    "algorithm": Text("Hash algorithm. Defaults to sha2-256.", choices=tuple(_HASHES), null_value=NotNull("name")),
     "format": _FORMAT,
 }
 
@@ -50,7 +53,9 @@ async def _random(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: 
     return Response(data={"random_bytes": _encode(ctx.random_bytes(count), ctx.data["format"] or "base64")})
 
 
-async def _hash(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
+async def _hash(ctx: HandlerContext, view: StorageView, *, requires_input: bool) -> Response:  # noqa: ARG001
+    if requires_input and ctx.like_vault and ctx.data["input"] is None:
+        raise InvalidArgument("input missing: send the data to hash, in base64", field="input")
     algorithm = ctx.fields.get("name") or ctx.data["algorithm"] or "sha2-256"
     if algorithm not in _HASHES:
         raise InvalidArgument(f"the algorithm must be one of {', '.join(_HASHES)}", field="algorithm")
@@ -63,29 +68,39 @@ def _encode(value: bytes, form: str) -> str:
 
 
 _DRAW = {Operation.UPDATE: OperationSpec(_random, "Generate random bytes.", _RANDOM, in_turn=False, reads=True)}
-_DIGEST = {Operation.UPDATE: OperationSpec(_hash, "Hash the input data.", _HASH, in_turn=False, reads=True)}
 _COUNT = {"count": "Number of bytes to generate."}
 _COUNT_OR_SOURCE = {"count": "Number of bytes to generate, or an entropy source."}
 
-TOOL_PATHS = (
-    PathSpec("random", _DRAW, "Generates random bytes."),
-    PathSpec(
-        "random/{count}",
-        _DRAW,
-        "Generates random bytes, with the byte count or the entropy source in the path.",
-        captures=_COUNT_OR_SOURCE,
-    ),
-    PathSpec(
-        "random/{origin}/{count}",
-        _DRAW,
-        "Generates random bytes, with the entropy source and the byte count in the path.",
-        captures={**_COUNT, "origin": "Entropy source, like the source parameter."},
-    ),
-    PathSpec("hash", _DIGEST, "Hashes the input data with the algorithm in the algorithm parameter."),
-    PathSpec(
-        "hash/{name}",
-        _DIGEST,
-        "Hashes the input data with the algorithm named in the path.",
-        captures={"name": "Hash algorithm. Defaults to sha2-256."},
-    ),
-)
+
+def tool_paths(*, requires_input: bool = False) -> tuple[PathSpec, ...]:
+    """Return the paths. requires_input: in Vault mode, `hash` rejects a request without `input`."""
+    digest = {
+        Operation.UPDATE: OperationSpec(
+            partial(_hash, requires_input=requires_input), "Hash the input data.", _HASH, in_turn=False, reads=True
+        )
+    }
+    return (
+        PathSpec("random", _DRAW, "Generates random bytes."),
+        PathSpec(
+            "random/{count}",
+            _DRAW,
+            "Generates random bytes, with the byte count or the entropy source in the path.",
+            captures=_COUNT_OR_SOURCE,
+        ),
+        PathSpec(
+            "random/{origin}/{count}",
+            _DRAW,
+            "Generates random bytes, with the entropy source and the byte count in the path.",
+            captures={**_COUNT, "origin": "Entropy source, like the source parameter."},
+        ),
+        PathSpec("hash", digest, "Hashes the input data with the algorithm in the algorithm parameter."),
+        PathSpec(
+            "hash/{name}",
+            digest,
+            "Hashes the input data with the algorithm named in the path.",
+            captures={"name": "Hash algorithm. Defaults to sha2-256."},
+        ),
+    )
+
+
+TOOL_PATHS = tool_paths()

@@ -30,11 +30,27 @@ def compare_operations(servers: Servers, keys: Sequence[Sequence[str]]) -> None:
         api.get("sys/health?standbyok=true&drsecondaryok=true&unknown=1")
         api.get("sys/storage/raft/autopilot/configuration")
         api.configure("sys/storage/raft/autopilot/configuration", min_quorum=3, last_contact_threshold="90s")
+        compare_null_autopilot_settings(api)
         compare_rotation_settings(api)
         compare_client_counting(api)
         compare_operator_calls(api)
         compare_root_generation(api, shares)
         compare_rekey_backup(api, shares)
+
+
+def compare_null_autopilot_settings(api: Session) -> None:
+    path = "sys/storage/raft/autopilot/configuration"
+    settings = {
+        "cleanup_dead_servers": True,
+        "min_quorum": 3,
+        "max_trailing_logs": 500,
+        "last_contact_threshold": "90s",
+        "dead_server_last_contact_threshold": "2h",
+        "server_stabilization_time": "20s",
+    }
+    api.post(path, **settings)
+    for name in settings:
+        api.configure(path, **{name: None})
 
 
 def compare_rotation_settings(api: Session) -> None:

@@ -104,10 +104,15 @@ def use_asymmetric_keys(api: Session) -> None:
     api.reject("transit/decrypt/rsa", ciphertext=f"vault:v1:{DATA}")
     api.reject("transit/sign/rsa", input=DATA, prehashed=True)
     api.reject("transit/sign/rsa", input=DATA, salt_length=999)
-    for size in (20, 48, 64):
+    for size in (5, 20, 48, 64, 70):
         digest = {"input": base64.b64encode(bytes(range(size))).decode(), "prehashed": True}
         signature = api.post("transit/sign/ecdsa-p256-copy", **digest)["data.signature"]
         assert all(api.post("transit/verify/ecdsa-p256-copy", **digest, signature=signature).values("data.valid"))
+        ours = api.post("transit/sign/ecdsa-p256-copy", **digest).values("data.signature")[0]
+        public = api.get("transit/export/public-key/ecdsa-p256-copy/latest").values("data.keys.2")[0]
+        api.post(f"transit/keys/public-{size}/import", type="ecdsa-p256", public_key=public)
+        signature = ours.replace(":v2:", ":v1:")
+        assert all(api.post(f"transit/verify/public-{size}", **digest, signature=signature).values("data.valid"))
 
 
 def test_totp(servers: Servers) -> None:

@@ -1,11 +1,13 @@
 """null in a write: omitted as in 0.3.0, unless Vault mode and the path's declaration make it clear a parameter."""
 
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
 from support.core_node import CoreNode
 
 from holdfast.common.json_codec import parse_object
+from holdfast.proto.errors import InvalidArgument
 
 
 async def write(node: CoreNode, path: str, data: dict[str, Any], *, vault_api: bool = True) -> None:
@@ -33,11 +35,18 @@ async def test_null_clears_only_on_vaults_api_in_vault_mode(
     assert not stored if vault_mode and vault_api else stored == value
 
 
-async def test_null_counts_as_omitted_in_an_action() -> None:
+@pytest.mark.parametrize(("vault_mode", "vault_api"), [(False, False), (False, True), (True, False), (True, True)])
+async def test_null_in_an_action_counts_as_omitted_except_on_vaults_api_in_vault_mode(
+    vault_mode: bool, vault_api: bool
+) -> None:
     node = await CoreNode().bootstrap()
-    await node.ask("update", "sys/config/vault-mode", {"enabled": True})
-    auth = await node.auth("auth/token/create", {"policies": ["app"], "ttl": "1h", "renewable": None}, lenient=True)
-    assert auth["renewable"] is True
+    await node.ask("update", "sys/config/vault-mode", {"enabled": vault_mode})
+    like_vault = vault_mode and vault_api
+    auth = await node.auth("auth/token/create", {"policies": ["app"], "renewable": None}, lenient=vault_api)
+    assert auth["renewable"] is not like_vault
+    with pytest.raises(InvalidArgument, match="bytes must not be null") if like_vault else nullcontext():
+        await write(node, "sys/tools/random", {"bytes": None}, vault_api=vault_api)
+    await write(node, "sys/tools/random/8", {"bytes": None, "source": None}, vault_api=vault_api)
 
 
 async def test_a_fraction_becomes_a_string_with_its_spelling() -> None:

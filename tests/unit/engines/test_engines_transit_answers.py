@@ -40,6 +40,15 @@ async def test_without_vault_mode_vaults_special_cases_do_not_apply() -> None:
     assert (await ask(node, "POST", "encrypt/rsa-2048", {"plaintext": "aGk=", "context": "aGk="}))[0] == 400
     assert (await ask(node, "POST", "sign/ecdsa-p256", {"input": "A" * 64, "prehashed": True}))[0] == 400
     assert (await ask(node, "GET", "export/certificate-chain/ecdsa-p256", None))[0] == 200
+    for path, body in (
+        ("encrypt/rsa-2048", {"plaintext": None}),
+        ("hmac/hmac", {"input": None}),
+        ("sign/ecdsa-p256", {"input": "aGk=", "signature_algorithm": "x"}),
+        ("verify/rsa-2048", {"input": "aGk=", "signature": "vault:v1:AAAA", "hmac": "vault:v1:AAAA"}),
+        ("verify/rsa-2048", {"input": "aGk=", "signature": "vault:v1:AAAA", "prehashed": True}),
+    ):
+        assert (await ask(node, "POST", path, body))[0] == 400, path
+    assert (await ask(node, "POST", "hash", {"format": None}))[0] == 200
 
 
 def as_ours(answer: list[Any]) -> list[Any]:
