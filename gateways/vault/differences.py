@@ -85,7 +85,6 @@ def versioned_path_hint(operation: str) -> str:
 _UNSUPPORTED: Mapping[str, str] = {
     "sys/config/control-group": "set how long a request waits for approval in its policy, as the ttl of control_group",
     "sys/config/ui/custom-messages": "the web UI has no custom messages",
-    "sys/events": "Holdfast has no event notifications: to follow changes of secrets, see `holdfast kv watch`",
     "sys/generate-recovery-token": "Holdfast has no recovery mode: see `holdfastd recover`",
     "sys/generate-root": "use sys/generate-root/attempt and sys/generate-root/update",
     "sys/internal/counters": "see sys/metrics, and activity and entities below sys/internal/counters",

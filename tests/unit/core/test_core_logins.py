@@ -415,7 +415,7 @@ async def test_what_is_open_to_unknown_clients_is_the_login_alone() -> None:
     ("data", "field"),
     [
         ({"password": "p" * 1025}, "password"),
-        ({"password": 1.10}, "password"),
+        ({"password": [PASSWORD]}, "password"),
         ({"password": PASSWORD, "token_ttl": "soon"}, "token_ttl"),
         ({"password": PASSWORD, "token_ttl": "2h", "token_max_ttl": "1h"}, "token_ttl"),
         ({"password": PASSWORD, "token_type": "x"}, "token_type"),
