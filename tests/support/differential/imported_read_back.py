@@ -6,6 +6,7 @@ import json
 import random
 import re
 from collections.abc import Iterator, Sequence
+from datetime import datetime
 
 import pytest
 from support.command import Holdfast
@@ -34,6 +35,8 @@ QUICK_COUNT = 2
 
 _NOT_ROLLED_BACK = ("cubbyhole/", "sys/config/", "sys/quotas/config", "sys/internal/", "sys/rotate/", "sys/storage/")
 _CREDENTIAL = re.compile(r"(secret|secret_key|pass|password|jwt|keytab|tls_?key)$", re.IGNORECASE)
+_KEY_CREATION = re.compile(r'("creation_time":")([^"]+)')
+"""Holdfast stores the creation time of a transit key version in microseconds, and Vault in nanoseconds."""
 _ASSIGNED = re.compile(
     r"id|uuid|accessor|(issuer|key|client|role)_id|client_secret|.*_time|modify_index|last_vault_rotation|versions"
 )
@@ -95,7 +98,8 @@ def _compare_rolled_back(vault: RaftVault, saved: SavedCluster, subjects: dict[s
 def _read(vault: Api, path: str) -> dict[str, object]:
     """Return the fields of an object, without those that Vault assigns and without deprecated names."""
     response = vault.request("GET", path)
-    data = json.loads(response.text.replace(vault.url, "")).get("data") or {}
+    text = _KEY_CREATION.sub(lambda match: match[1] + str(datetime.fromisoformat(match[2]).timestamp()), response.text)
+    data = json.loads(text.replace(vault.url, "")).get("data") or {}
     data |= _read_credentials(vault, path)
     return {name: value for name, value in data.items() if not (_ASSIGNED.fullmatch(name) or f"token_{name}" in data)}
 
