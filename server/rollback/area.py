@@ -159,7 +159,8 @@ class Area:
 
     def deny(self, kind: str, name: str, reason: str, patterns: Iterable[str]) -> None:
         """Have all policies deny paths, because Vault cannot enforce a restriction on them."""
-        self.run.denied.update(self.path + pattern for pattern in patterns)
+        for pattern in patterns:  # Vault serves some paths with a final slash too
+            self.run.denied.update(self.path + pattern + end for end in (("",) if pattern.endswith("*") else ("", "/")))
         self.add(Severity.WITHHELD, kind, name, f"{reason}, so Vault's policies deny it")
 
     @contextmanager

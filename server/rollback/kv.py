@@ -54,7 +54,8 @@ async def carry_kv(area: Area) -> None:
     if differs:
         await area.write("config", wanted)
     if stored.purge_protection:
-        area.deny("purge protection", "", "Vault cannot delay the destruction of versions", ["destroy/*"])
+        reason = "Vault cannot delay the destruction of versions at destroy/ and metadata/"
+        area.deny("purge protection", "", reason, ["destroy/*", "metadata/*"])
     if stored.recovery_window_s:
         area.add(Severity.NOT_CARRIED, "recovery window", "", "in Vault, deleting a secret's metadata is permanent")
 

@@ -223,6 +223,9 @@ async def _tune(namespace: Area, path: str, at: str, entry: Mapping[str, Any], m
     if changes:
         namespace.changed("update", "mount", path)
         await namespace.write(f"{_table_path(path)}/tune", changes)
+    if (key := wanted.get("identity_token_key") or "default") != (current.get("identity_token_key") or "default"):
+        reason = f"tune the mount to use the key {key} once Vault has it"  # keys are carried after the mounts
+        namespace.add(Severity.NOT_CARRIED, "identity_token_key", path, reason)
 
 
 def _lockout_changes(lockout: LockoutConfig, tuning: Mapping[str, Any]) -> Data:

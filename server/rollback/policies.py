@@ -5,13 +5,16 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
 from holdfast.core.policy.rules import Capability, Rule, read
 from holdfast.core.policy.store import BLOCKING_TEXT
+from holdfast.proto.errors import InvalidArgument
 from holdfast.server.rollback.area import Area
 from holdfast.server.rollback.report import Severity
+from holdfast.server.rollback.routes import WILDCARD, Alternative, find_bypasses, list_alternatives, overlap
 from holdfast.server.rollback.vault import Rejected
 
 FOLDER = "sys/policies/acl/"
@@ -21,7 +24,6 @@ MARKER = "holdfast-rollback"
 BUILT_IN = frozenset({"root", "response-wrapping", "control-group", "default-ceiling", MARKER})
 
 _TEMPLATE = re.compile(r"\{\{.*?\}\}")
-_WILDCARD = re.compile(r"\{\{|(?:^|(?<=/))\+(?=/|$)|\*$")
 _DENY = frozenset({Capability.DENY})
 _HEADER = "# Rewritten by the rollback from Holdfast: a path is denied where Vault cannot enforce its restriction."
 
@@ -29,26 +31,53 @@ _HEADER = "# Rewritten by the rollback from Holdfast: a path is denied where Vau
 async def carry_policies(namespace: Area) -> None:
     """Bring the policies of a namespace up to date."""
     denied = _relative(namespace.run.denied, namespace.path)
-    for name in sorted({*await namespace.list_holdfast(FOLDER[:-1]), *namespace.imported(FOLDER)} - BUILT_IN):
+    texts = {}
+    for name in set(await namespace.list_holdfast(FOLDER[:-1])) - BUILT_IN:
+        if ours := await namespace.read_holdfast(FOLDER + name):
+            texts[name] = _TEMPLATE.sub(lambda match: namespace.run.translate(match[0]), ours["policy"])
+    everyone = {(rule.pattern, rule.capabilities): rule for text in texts.values() for rule in read(text)}
+    alternatives = await list_alternatives(namespace)
+    names = {*texts, *namespace.imported(FOLDER)} - BUILT_IN
+    for name in sorted(names):
         with namespace.carrying("policy", name):
-            await _carry_policy(namespace, name, denied)
+            await _carry_policy(namespace, name, texts.get(name), denied, list(everyone.values()), alternatives)
+    for name in sorted(set(await namespace.list_vault(FOLDER[:-1])) - names - BUILT_IN) if denied else ():
+        with namespace.carrying("policy", name):
+            await _report_foreign(namespace, name, denied)
 
 
-async def _carry_policy(namespace: Area, name: str, denied: Sequence[str]) -> None:
+async def _report_foreign(namespace: Area, name: str, denied: Sequence[str]) -> None:
+    """Report a policy that only Vault has, and that the rollback must not change, if it may grant a denied path."""
+    reason = "the rollback does not change it, and it may grant paths that other policies now deny: restrict it"
+    with suppress(InvalidArgument):
+        rules = read((await namespace.read_vault(FOLDER + name) or {}).get("policy", ""))
+        if not any(overlap(rule.pattern, path) for rule in rules if rule.capabilities != _DENY for path in denied):
+            return
+    namespace.add(Severity.NOT_CARRIED, "policy that was not imported", name, reason)
+
+
+async def _carry_policy(
+    namespace: Area,
+    name: str,
+    text: str | None,
+    denied: Sequence[str],
+    everyone: Sequence[Rule],
+    alternatives: Sequence[Alternative],
+) -> None:
     path = FOLDER + name
-    ours, current = await namespace.read_holdfast(path), await namespace.read_vault(path)
+    current = await namespace.read_vault(path)
     if current is not None and namespace.was_left_out(name) and not namespace.was_imported(path):
         namespace.report_left_out("policy", name)
         return
-    if ours is None:
+    if text is None:
         if current is not None:
             namespace.changed("delete", "policy", name)
             await namespace.delete(path)
         return
-    text = _TEMPLATE.sub(lambda match: namespace.run.translate(match[0]), ours["policy"])
     rules = read(text)
     _report_limits(namespace, name, text, rules)
-    if (restricted := restrict(rules, denied)) != list(rules):
+    restricted = restrict(rules, denied) + _deny_bypasses(namespace, name, find_bypasses(rules, everyone, alternatives))
+    if restricted != list(rules):
         text = render(restricted)
         changed = [old for old, new in zip(rules, restricted, strict=False) if old != new and old.template]
         if patterns := [rule.pattern for rule in changed if rule.conditions is None]:
@@ -64,6 +93,17 @@ async def _carry_policy(namespace: Area, name: str, denied: Sequence[str]) -> No
             raise
         await namespace.write(path, {"policy": render(map(_denying, restricted))})
         namespace.add(Severity.WITHHELD, "policy", name, f"{error}, so all its rules deny their paths")
+
+
+def _deny_bypasses(namespace: Area, name: str, bypasses: tuple[set[str], set[str]]) -> list[Rule]:
+    closed, remaining = map(sorted, bypasses)
+    if closed:
+        reason = f"Vault does not apply a rule to other routes to the same object, so {', '.join(closed)} is denied"
+        namespace.add(Severity.WITHHELD, "other routes of policy", name, reason)
+    if remaining:
+        reason = f"a token that also has a broader rule can bypass its limits at {', '.join(remaining)}: deny that"
+        namespace.add(Severity.NOT_CARRIED, "other routes of policy", name, reason)
+    return [Rule(pattern, _DENY) for pattern in closed]
 
 
 def _report_limits(namespace: Area, name: str, text: str, rules: Sequence[Rule]) -> None:
@@ -92,7 +132,7 @@ def restrict(rules: Sequence[Rule], denied: Sequence[str]) -> list[Rule]:
     """
     result, added = [], set()
     for rule in rules:
-        wildcard = _WILDCARD.search(rule.pattern)
+        wildcard = WILDCARD.search(rule.pattern)
         literal = rule.pattern[: wildcard.start()] if wildcard else rule.pattern
         is_denied = rule.conditions is not None
         for pattern in denied if rule.capabilities != _DENY else ():

@@ -44,7 +44,6 @@ _AFTER_OBJECTS: Mapping[str, Sequence[Carry]] = {
 
 _NEVER_CARRIED = {
     "audit devices and sys/config": "enable or change them in Vault, like the quota settings and lease count quotas",
-    "equivalent paths": "in Vault, a rule restricts only its own path, and not other routes to the same object",
     "cubbyholes": "an imported token has the contents that it had at the cutover",
     "identity tokens": "the keys that Holdfast generated, so clients need new tokens, and the issuer of a provider",
     "one-time values": "lockouts, used SSH passwords and TOTP codes, and AWS nonces are as they were at the cutover",
@@ -94,6 +93,7 @@ class Rollback:
         for namespace in namespaces:  # a policy can govern paths of a child namespace
             self._show(report, f"{namespace.path}sys/")
             await carry_policies(namespace)
+            await network.report_open_paths(namespace, areas[namespace.path])
             await carry_tokens(namespace)
             await carry_leases(namespace)  # reports those that ended with their tokens
             for area in areas[namespace.path]:  # a lease needs its role and connection until it is revoked

@@ -17,12 +17,12 @@ from holdfast.cluster.seal.providers.credentials import Credentials
 from holdfast.cluster.seal.providers.processes import ProviderProcesses
 from holdfast.cluster.seal.providers.requests import ProviderRequest
 from holdfast.cluster.seal.records import decode_config
-from holdfast.core.mounts.router import Route, Router
+from holdfast.core.mounts.router import Route, Router, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.system import system_mounts
-from holdfast.core.mounts.table import Mount, MountTable, find_mount_table
+from holdfast.core.mounts.table import Kind, Mount, MountTable, find_mount_table
 from holdfast.core.pipeline.contexts import view_of
-from holdfast.core.plugin import Caller, Field, HandlerContext, Operation, StorageView
+from holdfast.core.plugin import Caller, Field, HandlerContext, Operation, PathSpec, StorageView
 from holdfast.core.plugin.names import scan
 from holdfast.core.policy.engine import policy_mounts
 from holdfast.core.policy.passwords import password_mounts
@@ -87,16 +87,18 @@ class Snapshot:
         self._tables: dict[Scope, MountTable] = {}
         loaded, batch = plugins.load(()), BatchTokens(lambda: self._barrier)
         engines, methods = plugins.served(loaded, "secret"), plugins.served(loaded, "auth")
-        self._router = Router(
-            engines,
-            lambda router: [
-                *system_mounts(engines, methods, batch),
-                *password_mounts(),
-                *policy_mounts(StoredPolicies(), batch, router.find),
-                *quota_mounts(_NO_LEASE_COUNTS),
-            ],
-            methods,
-        )
+        self._engines = {Kind.SECRET: engines, Kind.AUTH: methods}
+        self._system = [
+            *system_mounts(engines, methods, batch),
+            *password_mounts(),
+            *quota_mounts(_NO_LEASE_COUNTS),
+        ]
+
+        def complete(router: Router) -> Sequence[SystemMount]:
+            self._system += policy_mounts(StoredPolicies(), batch, router.find)
+            return self._system
+
+        self._router = Router(engines, complete, methods)
 
     def transaction(self) -> Transaction:
         """Begin a transaction. It retains what it has read, so use a new one for each object."""
@@ -150,6 +152,15 @@ class Snapshot:
         """Return the parameters of a write to an API path."""
         operations = self._router.find(await self.mounts(scope), path, Operation.UPDATE, scope).spec.operations
         return (operations.get(Operation.UPDATE) or operations[Operation.CREATE]).fields
+
+    async def paths(self, scope: Scope) -> dict[str, Sequence[PathSpec]]:
+        """Return the path declarations of each mount of a namespace, including the built-in mounts."""
+        paths = {mount.path: mount.engine.paths() for mount in self._system}
+        for path, mount in (await self.mounts(scope)).mounts.items():
+            if engine := self._engines[mount.kind].get(mount.type):
+                variant = getattr(engine, "variant", None)
+                paths[path] = (engine if variant is None else variant(mount.options)).paths()
+        return paths
 
     def first_segments(self, mount: Mount) -> set[str]:
         """Return the literal segments with which a mount's paths begin."""

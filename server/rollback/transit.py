@@ -7,6 +7,7 @@ import hmac
 from collections.abc import Mapping
 from datetime import UTC, datetime
 
+from holdfast.core.plugin.helpers import soft_delete
 from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes
 from holdfast.engines.transit import store
 from holdfast.engines.transit.backup_format import encode_backup, is_vault_type
@@ -31,6 +32,9 @@ async def carry_transit(area: Area) -> None:
     for name in sorted({*await area.records(store.KEYS), *area.imported("keys/")}):
         with area.carrying(_KIND, name):
             await _carry_key(area, name)
+    if (await soft_delete.rules(area.view())).purge_protection:
+        reason = "Vault cannot delay the destruction of keys at keys/ and restore/"
+        area.deny("purge protection", "", reason, ["keys/*", "restore", "restore/*"])
 
 
 async def _carry_key(area: Area, name: str) -> None:

@@ -31,6 +31,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("va
 JWT_KEY = Ed25519PrivateKey.generate()
 MOVED_ALIASES = 8
 NETWORK_RULES = ("secret/lab", "transit/lab", "pki/issue/lab", "auth/machines/role/lab", "auth/people/ann")
+NETWORK_RULES += ("auth/okta", "pki/crl", "sys/policies/acl/app", "identity/entity/name/service")
 PASSWORD = "plaintext-password"
 
 
@@ -169,6 +170,30 @@ def add_network_rules(cluster: Api, holdfast: Holdfast) -> None:
         holdfast(f"network-rule write rule-{number} -path={path} -cidr=127.0.0.0/8 -enforce")
 
 
+def add_restrictions(cluster: Api) -> None:
+    for mount in ("protected", "plain"):
+        cluster.write(f"sys/mounts/{mount}", type="kv", options={"version": "2"})
+        cluster.write(f"{mount}/data/a", data={"v": "1"})
+    cluster.write("protected/config", recovery_window="168h", purge_protection=True)
+    cluster.write("sys/mounts/protected-keys", type="transit")
+    cluster.write("protected-keys/keys/a")
+    cluster.write("protected-keys/keys/a/config", deletion_allowed=True)
+    cluster.write("protected-keys/config/recovery", purge_protection=True)
+    cluster.write("sys/mounts/plain/tune", identity_token_key="other")
+    cluster.write("secret/data/guarded", data={"v": "1"})
+    denial = {"Effect": "Deny", "Principal": "*", "Action": "secretsmanager:GetSecretValue", "Resource": "*"}
+    cluster.write("secret/resource-policy/guarded", policy=json.dumps({"Version": "2012-10-17", "Statement": [denial]}))
+    policies = {
+        "remover": {"protected*": "delete"},
+        "exceptions": {"transit/hmac/recreated": "deny", "plain/metadata/a": "deny"},
+        "narrowed": {"transit/*": "update", "transit/hmac/recreated": "read"},
+        "reader": {"transit/hmac/recreated": "read"},
+    }
+    for name, rules in policies.items():
+        text = "\n".join(f'path "{path}" {{ capabilities = ["{verb}"] }}' for path, verb in rules.items())
+        cluster.write(f"sys/policies/acl/{name}", policy=text)
+
+
 async def read_with_one_error(vault: Vault, path: str, **query: object) -> Any:
     if path == "auth/approle/role/unreadable":
         raise Rejected(500, "internal error")
@@ -185,6 +210,13 @@ class Returned:
 
     def severities(self, kind: str, name: str) -> set[str]:
         return {item.severity for item in self.report.findings if (item.kind, item.name) == (kind, name)}
+
+    def denies(self, method: str, path: str, *policies: str) -> bool:
+        """Return whether a token with these policies is denied a request that succeeds with the root token."""
+        token = self.vault.write("auth/token/create", policies=policies)["auth"]["client_token"]
+        status = self.vault.request(method, path, {"input": "eA=="}, token=token).status_code
+        assert self.vault.request(method, path, {"input": "eA=="}).ok, path
+        return status == 403
 
     def decrypts(self, key: str) -> bool:
         return self.vault.request("POST", f"transit/decrypt/{key}", {"ciphertext": self.held[key]}).ok
@@ -204,6 +236,7 @@ def returned(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Returned]:
             holdfast("migrate activate -yes")
             change_identity(cluster)
             change_engines(cluster, held)
+            add_restrictions(cluster)
             add_network_rules(cluster, holdfast)
             holdfast("operator rotate")  # the snapshot has records of several data keys, and a new root key
             rotate_root_key(running)
@@ -214,6 +247,8 @@ def returned(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Returned]:
         held |= {key: encrypt(vault, key) for key in ("rotated", "deleted", "new")}
         vault.write("secret/data/deleted", data={"v": "only in Vault"})
         vault.call("DELETE", "auth/approle/role/emptied")
+        for name, path in {"foreign": "secret/*", "unrelated": "elsewhere/*"}.items():
+            vault.write(f"sys/policies/acl/{name}", policy=f'path "{path}" {{ capabilities = ["read"] }}')
         with mock.patch.object(InterruptedVault, "read", read_with_one_error):
             report = saved.run(vault)
         yield Returned(vault, held, report)
@@ -310,6 +345,53 @@ def test_a_network_rule_denies_every_path_to_its_object(returned: Returned) -> N
 def test_a_network_rule_disables_the_logins_and_acme_that_it_governs(returned: Returned) -> None:
     assert {"machines/", "people/"} & set(returned.vault.read("sys/auth")) == {"machines/"}
     assert not returned.vault.read("pki/config/acme")["enabled"]
+
+
+def test_a_final_slash_does_not_bypass_a_denial(returned: Returned) -> None:
+    assert returned.denies("GET", "secret/metadata/guarded/", "everything")
+    assert returned.denies("GET", "plain/metadata/a/", "everything", "exceptions")
+    assert not returned.denies("GET", "plain/metadata/a/", "everything")
+
+
+def test_a_network_rule_denies_the_other_routes_of_a_built_in_path(returned: Returned) -> None:
+    entity_id = returned.vault.read("identity/entity/name/service")["id"]
+    for path in ("sys/policy/app", "sys/policies/acl/APP", f"identity/entity/id/{entity_id}"):
+        assert returned.denies("GET", path, "everything"), path
+    assert not returned.denies("GET", "identity/group/name/admins", "everything")
+
+
+def test_what_a_network_rule_cannot_close_is_reported(returned: Returned) -> None:
+    assert returned.severities("mount that was not imported", "auth/okta/") == {"not_carried"}
+    assert [item.name for item in returned.report.findings if item.kind == "paths without a token"] == ["pki/"]
+
+
+def test_purge_protection_denies_permanent_deletions(returned: Returned) -> None:
+    assert not returned.denies("DELETE", "protected/data/a", "remover")
+    assert returned.denies("DELETE", "protected/metadata/a", "remover")
+    assert returned.denies("DELETE", "protected-keys/keys/a", "remover")
+
+
+def test_a_policy_of_vault_that_grants_a_denied_path_is_reported_and_unchanged(returned: Returned) -> None:
+    assert returned.severities("policy that was not imported", "foreign") == {"not_carried"}
+    assert not returned.severities("policy that was not imported", "unrelated")
+    assert "deny" not in returned.vault.read("sys/policies/acl/foreign")["policy"]
+
+
+@pytest.mark.parametrize("policies", [("everything", "exceptions"), ("narrowed",)])
+def test_an_exception_covers_the_other_routes(returned: Returned, policies: tuple[str, ...]) -> None:
+    assert returned.denies("POST", "transit/hmac/recreated/sha2-512", *policies)
+    assert not returned.denies("POST", "transit/hmac/new/sha2-512", *policies)
+    assert returned.severities("other routes of policy", policies[-1]) == {"withheld"}
+
+
+def test_an_exception_that_depends_on_another_policy_is_reported(returned: Returned) -> None:
+    assert returned.severities("other routes of policy", "reader") == {"not_carried"}
+    for name in ("default", "everything", "app"):
+        assert not returned.severities("other routes of policy", name), name
+
+
+def test_an_identity_token_key_is_reported(returned: Returned) -> None:
+    assert [item.name for item in returned.report.findings if item.kind == "identity_token_key"] == ["plain/"]
 
 
 def test_an_unexpected_error_does_not_claim_that_nothing_was_changed(capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,0 +1,153 @@
+"""Finds the other routes to what a rule restricts. Holdfast connects them (`core/plugin/effects.py`); Vault does not.
+
+Patterns are those of policies, relative to a namespace. Where a comparison is inexact, it finds too many routes.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from holdfast.core.leases import effects as leases
+from holdfast.core.plugin.effects import Check, Effect, RouteEffect, Via
+from holdfast.core.policy.rules import Capability, Rule
+from holdfast.server.rollback.area import Area
+from holdfast.server.rollback.mounts import is_versioned
+
+WILDCARD = re.compile(r"\{\{|(?:^|(?<=/))\+(?=/|$)|\*$")
+_CAPTURE = re.compile(r"\{(\w+)(\.\.\.)?\}")
+_LEASE_EFFECTS = {
+    "sys/leases/": leases.EFFECTS,
+    **{f"sys/{verb}/": leases.legacy_effects(verb) for verb in ("renew", "revoke")},
+    **{f"sys/{verb}/": leases.legacy_prefix_effects(verb) for verb in ("revoke-prefix", "revoke-force")},
+}
+_TRAILING_SLASH = [
+    Effect("metadata", f"{verb} metadata/{{path...}}", (Via(f"{verb} metadata/{{path...}}/", Check.NOT_EXCLUDED),))
+    for verb in ("read", "update", "patch", "delete")
+]
+"""Vault ignores a final slash here, but its policies do not."""
+
+
+@dataclass(frozen=True)
+class Alternative:
+    """Another route to the effect of a canonical route. Both paths have captures, such as `{role}`."""
+
+    canonical: str
+    path: str
+    capability: Capability
+    via: Via
+    is_built_in: bool
+
+    def paths_for(self, pattern: str) -> tuple[str, str]:
+        """Return the patterns of both routes, for the objects that a pattern of the canonical route names."""
+        names, segments = dict[str, str](), pattern.split("/")
+        for index, segment in enumerate(self.canonical.split("/")[: len(segments)]):
+            if capture := _CAPTURE.fullmatch(segment):
+                value = "/".join(segments[index:]) if capture[2] else segments[index]
+                names |= {} if value.endswith("*") else {capture[1]: value}
+        return to_pattern(self.canonical, names), to_pattern(self.path, {} if self.via.in_handler else names)
+
+
+def to_pattern(path: str, names: Mapping[str, str]) -> str:
+    """Replace each capture of a path by its value, or else by a wildcard."""
+    pattern = _CAPTURE.sub(lambda capture: names.get(capture[1], "*" if capture[2] else "+"), path)
+    return "".join(pattern.partition("*")[:2])
+
+
+def overlap(first: str, second: str) -> bool:
+    """Return whether a path can match both patterns. A template counts as any segment."""
+    left, right = first.split("/"), second.split("/")
+    for one, other in zip(left, right, strict=False):
+        is_any = any(segment == "+" or "{{" in segment for segment in (one, other))
+        if one.endswith("*") or other.endswith("*"):
+            pairs = ((one, other), (other, one))
+            return is_any or any(glob.endswith("*") and text.startswith(glob[:-1]) for glob, text in pairs)
+        if not is_any and one != other:
+            return False
+    return len(left) == len(right)
+
+
+def _includes(pattern: str, other: str) -> bool:
+    segments = ("[^/*]*" if segment == "+" else re.escape(segment) for segment in pattern.removesuffix("*").split("/"))
+    return re.fullmatch("/".join(segments) + (".*" if pattern.endswith("*") else ""), other) is not None
+
+
+async def list_alternatives(namespace: Area) -> list[Alternative]:
+    """Return the alternative routes of a namespace that Vault may have too."""
+    snapshot, found = namespace.run.snapshot, list[tuple[str, RouteEffect, bool]]()
+    mounts = (await snapshot.mounts(namespace.scope)).mounts
+    for path, specs in (await snapshot.paths(namespace.scope)).items():
+        links = (link for spec in specs for operation in spec.operations.values() for link in operation.effects)
+        found += [(path, link, path not in mounts) for link in links]
+    versioned = {path: _TRAILING_SLASH for path, mount in mounts.items() if is_versioned(mount)}
+    for path, effects in {**_LEASE_EFFECTS, **versioned}.items():
+        found += [(path, RouteEffect(effect, via), path not in mounts) for effect in effects for via in effect.also]
+    return [
+        Alternative(
+            _full_path(path, link.effect.route),
+            _full_path(path, link.via.route),
+            Capability(link.effect.operation.value),
+            link.via,
+            is_built_in,
+        )
+        for path, link, is_built_in in found
+        if (link.via.in_handler or link.via.route != link.effect.route)
+        and (link.via.check is Check.NOT_EXCLUDED or (is_built_in and link.via.check is not Check.WILDCARD))
+    ]
+
+
+def _full_path(mount_path: str, route: str) -> str:
+    path = route.partition(" ")[2]
+    return path[1:] if path.startswith("/") else mount_path + path if path else mount_path[:-1]
+
+
+def find_bypasses(
+    rules: Sequence[Rule], everyone: Sequence[Rule], alternatives: Sequence[Alternative]
+) -> tuple[set[str], set[str]]:
+    """Return the paths that bypass a policy's rules in Vault: those that it must deny, and those that it cannot.
+
+    everyone: the rules of all policies. A rule that only grants less than another policy does is a restriction only for
+    a token that has both, which Vault cannot express.
+    """
+    closed, remaining = set[str](), set[str]()
+    for rule in rules:
+        for alternative, canonical, path in _restricted_routes(rule, alternatives):
+            is_denial = Capability.DENY in rule.capabilities or rule.conditions is not None
+            if not any(_grants(other, rule, alternative, canonical, path) for other in everyone):
+                continue
+            is_own = any(_grants(other, rule, alternative, canonical, path) for other in rules)
+            is_listed = path.endswith("/") and Capability.LIST in rule.capabilities  # a denial would end that too
+            is_named = any(other.pattern == path for other in rules)
+            if is_named and alternative.via.check is Check.NOT_EXCLUDED:
+                continue
+            (closed if is_denial or (is_own and not is_listed) else remaining).add(path)
+    return closed, remaining - closed
+
+
+def _restricted_routes(rule: Rule, alternatives: Sequence[Alternative]) -> Iterator[tuple[Alternative, str, str]]:
+    limits = (
+        rule.denied,
+        rule.required,
+        rule.min_wrapping_s,
+        rule.max_wrapping_s,
+        Capability.DENY in rule.capabilities,
+    )
+    is_limited = any(limits) or rule.allowed is not None or rule.conditions is not None
+    first = "" if WILDCARD.match(rule.pattern) or "/" not in rule.pattern else rule.pattern.partition("/")[0]
+    for alternative in alternatives:
+        is_omitted = alternative.via.check is Check.NOT_EXCLUDED and alternative.capability not in rule.capabilities
+        if (is_limited or is_omitted) and ("{{" in first or alternative.canonical.startswith(first)):
+            canonical, path = alternative.paths_for(rule.pattern)
+            if overlap(rule.pattern, canonical) and not _includes(rule.pattern, path):
+                yield alternative, canonical, path
+
+
+def _grants(rule: Rule, restriction: Rule, alternative: Alternative, canonical: str, path: str) -> bool:
+    """Return whether a rule grants a route in Vault that a restriction on the canonical route covers in Holdfast."""
+    if Capability(alternative.via.route.partition(" ")[0]) not in rule.capabilities or not overlap(rule.pattern, path):
+        return False
+    if alternative.via.check is not Check.NOT_EXCLUDED:
+        return True
+    is_broader = rule.pattern != restriction.pattern and not _includes(restriction.pattern, rule.pattern)
+    return is_broader and overlap(rule.pattern, canonical)
