@@ -132,8 +132,8 @@ bench-consensus: dev ## measure consensus alone: writes, reads, failover, writes
 bench-stalls: dev ## measure how long the most expensive requests block the event loop
 	@$(BIN)/python -m holdfast.benchmarks stalls
 
-bench-fleet: dev ## compare a fleet with Vault, and write benchmarks/RESULTS.md: about 12 minutes (FLEET=more options)
-	@PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks fleet --workers 2 --seconds 1 $(FLEET) --write benchmarks/RESULTS.md
+bench-fleet: dev ## compare a fleet with Vault, and write benchmarks/RESULTS.md: about 20 minutes (FLEET=more options)
+	@PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks fleet --workers 2 $(FLEET) --write benchmarks/RESULTS.md
 
 bench-results: bench-fleet ## the same as bench-fleet
 
