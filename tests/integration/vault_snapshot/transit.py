@@ -105,10 +105,10 @@ class TestTransit:
         ciphertexts = {use(api, "encrypt", "convergent", plaintext=TEXT)["ciphertext"] for api in (vault, cluster)}
         assert len(ciphertexts) == 1
 
-    def test_a_non_exportable_key_stays_so(self, cluster: Api) -> None:
+    def test_a_non_exportable_key_stays_so(self, vault: Api, cluster: Api) -> None:
         assert cluster.request("GET", f"{MOUNT}/export/encryption-key/aes256").ok
         assert cluster.request("GET", f"{MOUNT}/export/encryption-key/chacha").status_code == 400
-        assert cluster.request("GET", f"{MOUNT}/backup/chacha").status_code == 400
+        assert [api.request("GET", f"{MOUNT}/backup/chacha").status_code for api in (vault, cluster)] == [500, 500]
 
     def test_archived_versions_decrypt_only_once_they_are_enabled(self, cluster: Api, held: Any) -> None:
         def decrypts() -> list[bool]:
