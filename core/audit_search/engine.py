@@ -20,8 +20,10 @@ from holdfast.core.audit_search.parameters import (
     requested_period,
     requested_timeout_s,
 )
+from holdfast.core.mounts.kv_paths import api_paths
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import mount_table
 from holdfast.core.plugin import (
     Boolean,
     Field,
@@ -107,7 +109,7 @@ class AuditSearchEngine:
         limit = min(data["limit"], FULL_LIMIT_MAX if data["full"] else LIMIT_MAX)
         start, end = requested_period(ctx, _DEFAULT_HOURS)
         query = Query(
-            filter=await _requested_filter(view, data),
+            filter=await _requested_filter(view, ctx.scope, data),
             start=start,
             end=end,
             before=_parse_cursor(data["cursor"]),
@@ -132,17 +134,19 @@ class AuditSearchEngine:
         return Response(data=response | describe_coverage(query, result), audit_as_one_hash=True)
 
 
-async def _requested_filter(txn: Transaction, data: Mapping[str, Any]) -> Filter:
+async def _requested_filter(txn: Transaction, scope: Scope, data: Mapping[str, Any]) -> Filter:
     try:
         network = data["remote_address"] and str(ipaddress.ip_network(data["remote_address"], strict=False))
     except ValueError:
         raise InvalidArgument("remote_address must be an IP address or a CIDR block", field="remote_address") from None
     if "*" in data["path"][:-1]:
         raise InvalidArgument('path may contain "*" only at the end', field="path")
+    path = data["path"].removeprefix("/")
     return Filter(
         recursive=data["recursive"],
         type=data["type"] or "response",
-        path=data["path"].removeprefix("/"),
+        path=path,
+        other_paths=api_paths(await mount_table(txn, scope), path),
         accessor=await hash_credential(txn, data["accessor"]),
         token=await hash_credential(txn, data["token"]),
         network=network,

@@ -6,6 +6,7 @@ import ipaddress
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 from operator import attrgetter
+from os.path import commonprefix
 from typing import Annotated, Any
 
 import msgspec
@@ -240,7 +241,7 @@ class Matcher:
         if filter_.namespace or not filter_.recursive:
             self._require_namespace(filter_)
         if filter_.path:
-            self._require_path(filter_.path)
+            self._require_path(filter_.path, *filter_.other_paths)
         if filter_.network:
             self._require_network(filter_.network)
 
@@ -268,14 +269,15 @@ class Matcher:
         if filter_.namespace:
             self.needles.append(_path_needle(filter_.namespace))
 
-    def _require_path(self, pattern: str) -> None:
-        is_prefix = pattern.endswith("*")
-        wanted = pattern[:-1] if is_prefix else pattern.removesuffix("/")
+    def _require_path(self, *patterns: str) -> None:
+        """Require one of the spellings of a path. Either all or none of them end in "*"."""
+        is_prefix = patterns[0].endswith("*")
+        wanted = tuple(pattern.removesuffix("*" if is_prefix else "/") for pattern in patterns)
 
         def is_wanted(path: str) -> bool:
-            return path.startswith(wanted) if is_prefix else path.removesuffix("/") == wanted
+            return path.startswith(wanted) if is_prefix else path.removesuffix("/") in wanted
 
-        self.needles.append(_path_needle(wanted))
+        self.needles.append(_path_needle(wanted[0]) if len(wanted) == 1 else _common_suffix_needle(wanted))
         self._conditions.append(
             lambda line: is_wanted(line.request.path) or any(is_wanted(effect.path) for effect in line.effects)
         )
@@ -302,6 +304,11 @@ def parse_address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | 
             continue
         return getattr(address, "ipv4_mapped", None) or address
     return None
+
+
+def _common_suffix_needle(paths: tuple[str, ...]) -> bytes:
+    suffix = commonprefix([path[::-1] for path in paths])[::-1]  # noqa: RUF071 (characters, not components)
+    return msgspec.json.encode(suffix)[1:-1]
 
 
 def _path_needle(prefix: str) -> bytes:

@@ -36,6 +36,7 @@ class Filter(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=T
     recursive: match the entries of its descendants too.
     type: "request", "response", "event" or "any". "response" includes each request that has no response.
     path: an exact path, or a prefix followed by "*".
+    other_paths: other spellings of `path`, which match too.
     accessor, token: hashes.
     network: a CIDR block.
     policy: the name of a policy that the caller had.
@@ -46,6 +47,7 @@ class Filter(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=T
     recursive: bool = True
     type: str = "response"
     path: str = ""
+    other_paths: tuple[str, ...] = ()
     operation: str = ""
     outcome: str = ""
     request_id: str = ""

@@ -88,6 +88,34 @@ async def test_each_filter_selects_its_entries(tmp_path: Path) -> None:
         assert [event["operation"] for event in (await node.search(type="event"))["entries"]] == ["audit_device_test"]
 
 
+@pytest.mark.parametrize("mount", ["secret", "team/kv"])
+async def test_a_kv_path_without_its_route_matches_every_route(tmp_path: Path, mount: str) -> None:
+    async with audited_node(tmp_path) as node:
+        await node.ask("update", "sys/mounts/team/kv", {"type": "kv", "options": {"version": "2"}})
+        for name in ("app/db", "app/db2", "other/app/db", "config"):
+            await node.ask("update", f"{mount}/data/{name}", SECRET)
+        await node.ask("read", f"{mount}/metadata/app/db")
+        await node.ask("update", f"{mount}/destroy/app/db", {"versions": [1]})
+        await node.attempt("read", f"{mount}/app/db", token="invalid")
+
+        async def found(path: str) -> set[str]:
+            return {found.removeprefix(f"{mount}/") for found in paths(await node.search(path=f"{mount}/{path}"))}
+
+        every_route = {"app/db", "data/app/db", "metadata/app/db", "destroy/app/db"}
+        assert await found("app/db") == every_route
+        assert await found("app/*") == every_route | {"data/app/db2"}
+        assert await found("config") == {"data/config"}
+        assert await found("metadata/app/db") == {"metadata/app/db"}
+
+
+async def test_a_kv_version_1_path_is_not_translated(tmp_path: Path) -> None:
+    async with audited_node(tmp_path) as node:
+        await node.ask("update", "sys/mounts/old", {"type": "kv", "options": {"version": "1"}})
+        for name in ("db", "data/db"):
+            await node.ask("update", f"old/{name}", {"key": "value"})
+        assert paths(await node.search(path="old/db")) == ["old/db"]
+
+
 async def test_a_path_matches_effects_but_not_text_that_a_client_put_in_parameters(tmp_path: Path) -> None:
     async with audited_node(tmp_path) as node:
         await node.ask("update", "sys/policy/app", {"policy": rule("a", "read")})
