@@ -186,6 +186,27 @@ def test_stored_objects_show_no_secret_and_a_missing_ssh_ca_can_be_created(ui: U
     ui.expect_text("ssh-ed25519 AAAA")
 
 
+def test_commas_separate_policy_names(ui: Ui, api: Api) -> None:
+    ui.open("/auth-methods/token?view=roles&action=create")
+    ui.fill("Name", "commas")
+    ui.fill("Disallowed policies", "admin, ops\naudit")
+    ui.click("Create")
+    ui.expect_text("Saved auth/token/roles/commas")
+    assert sorted(api.read("auth/token/roles/commas")["disallowed_policies"]) == ["admin", "audit", "ops"]
+
+
+def test_a_sql_statement_may_span_lines(ui: Ui, api: Api) -> None:
+    sql = 'CREATE ROLE "{{name}}"\n  WITH LOGIN PASSWORD \'{{password}}\';\nGRANT a, b TO "{{name}}";'
+    api.write("sys/mounts/sql-lines", {"type": "database"})
+    ui.open("/engines/sql-lines?view=roles&action=create")
+    ui.fill("Name", "reader")
+    ui.fill("Db name", "shop")
+    ui.fill("Creation statements", sql)
+    ui.click("Create")
+    ui.expect_text("Saved sql-lines/roles/reader")
+    assert api.read("sql-lines/roles/reader")["creation_statements"] == [sql]
+
+
 def test_a_narrow_policy_reaches_one_user_without_listing(ui: Ui, api: Api) -> None:
     api.write("sys/auth/staff", {"type": "userpass"})
     api.write("auth/staff/users/ann", {"password": "first", "token_policies": "a"})

@@ -132,7 +132,7 @@ def test_a_new_secret_keeps_markup_as_text_and_overwrites_nothing(ui: Ui, api: A
     ui.fill("KEY=VALUE lines", '# comment\nexport A="x\\ny" # note\nB=\'$A\'\n\nC=a#b # note\nD="open')
     ui.click("Add to the draft")
     ui.expect_text("Line 6 is not KEY=VALUE")
-    ui.fill("KEY=VALUE lines", "# comment\nexport A=\"x\\ny\" # note\nB='$A'\n\nC=a#b # note\nD=")
+    ui.fill("KEY=VALUE lines", "# comment\nexport A=\"x\\ny\" # note\nB='$A'\n\nC=a#b # note\nD= # set in production")
     ui.click("Add to the draft")
     ui.click("Add key")
     page.keyboard.type("A")

@@ -4,7 +4,7 @@ import { Checkbox, Select, TextArea, TextField } from "../../components";
 import type { Json, JsonObject } from "../../lib/json";
 import { humanize } from "../../lib/text";
 import type { Field } from "./model";
-import { type Edits, isEmptyValue, kindOf, toText } from "./values";
+import { type Edits, isEmptyValue, type Kind, kindOf, toText } from "./values";
 
 /** How many fields a form shows before "More options", besides common ones and those that are required or set. */
 const PROMINENT_COUNT = 6;
@@ -12,6 +12,12 @@ const PROMINENT_NAMES = /^(token_)?(policies|(default_|max_)?ttl)$|^allow(ed_dom
 
 const MULTILINE =
   /pem|certificate|_cert$|^csr$|^crl$|ldif|private_key|public_key|credentials|_document|^tls_ca$|_rules$/;
+
+const LIST_HINTS: Partial<Record<Kind, string>> = {
+  list: "One per line.",
+  names: "Separate names with commas or line breaks.",
+  statements: "End each statement with a semicolon.",
+};
 
 interface ControlProps {
   field: Field;
@@ -22,11 +28,12 @@ interface ControlProps {
   keepsOmitted?: boolean;
 }
 
-function Control({ field: { name, schema, required }, stored, text, onChange, keepsOmitted }: ControlProps) {
-  const kind = kindOf(schema, stored);
+function Control({ field, stored, text, onChange, keepsOmitted }: ControlProps) {
+  const { name, schema, required } = field;
+  const kind = kindOf(field, stored);
   const value = text ?? toText(kind, stored);
   const fallback = toText(kind, schema.default);
-  const notes = [schema.description?.replaceAll("`", ""), kind === "list" && "One per line."];
+  const notes = [schema.description?.replaceAll("`", ""), LIST_HINTS[kind]];
   if (schema.writeOnly && keepsOmitted !== undefined) {
     notes.push(keepsOmitted ? "Leave empty to keep the stored value." : "Enter the value again to keep it.");
   }
@@ -46,7 +53,7 @@ function Control({ field: { name, schema, required }, stored, text, onChange, ke
     return <Select {...common} options={[unset, ...choices, ...unlisted]} />;
   }
   const multiline = kind === "text" && (MULTILINE.test(name) || /[\r\n]/.test(String(stored ?? "")));
-  if (multiline || kind === "list" || kind === "json") {
+  if (multiline || kind in LIST_HINTS || kind === "json") {
     const rows = Math.min(10, Math.max(multiline ? 3 : 2, value.split("\n").length));
     // A password input would drop the line breaks of a key, so CSS masks this text.
     return (

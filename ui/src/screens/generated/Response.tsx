@@ -19,7 +19,7 @@ const SENSITIVE_NAMES = /(secret|password|passphrase|token|credentials|(private|
 function renderValue(name: string, value: Json, field?: Field): ComponentChildren {
   if (isEmptyValue(value)) return null;
   if (typeof value === "boolean") return value ? "Yes" : "No";
-  if (typeof value === "number" && field && kindOf(field.schema) === "duration") return formatExactDuration(value);
+  if (typeof value === "number" && field && kindOf(field) === "duration") return formatExactDuration(value);
   const strings = Array.isArray(value) && value.every((item) => typeof item === "string") ? value : undefined;
   if (strings && /^(token_|identity_)?policies$/.test(name)) return <PolicyLinks names={strings} />;
   const text = strings ? strings.join("\n") : displayJson(value);

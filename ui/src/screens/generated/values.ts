@@ -1,9 +1,9 @@
 /** Converts between API values and the text of form controls, and builds request bodies from edits. */
 import { displayJson, isJsonObject, type Json, type JsonObject, parseJson, stringifyJson } from "../../lib/json";
-import { humanize } from "../../lib/text";
-import type { Field, Schema } from "./model";
+import { humanize, splitList } from "../../lib/text";
+import type { Field } from "./model";
 
-export type Kind = "text" | "choice" | "boolean" | "integer" | "duration" | "list" | "json";
+export type Kind = "text" | "choice" | "boolean" | "integer" | "duration" | "list" | "names" | "statements" | "json";
 
 /** The text of each control that the user has touched, by field name. */
 export type Edits = Record<string, string>;
@@ -16,13 +16,24 @@ const DURATION_UNITS: [string, number][] = [
 
 const isLine = (item: Json) => typeof item === "number" || (typeof item === "string" && !/[\r\n]|^\s|\s$/.test(item));
 
+const POLICY_LIST = /(^|_)policies(_glob)?$/;
+const STATEMENT_LIST = /_statements$/;
+
+/** Return the kind of control for a list. Policy names are also separated by commas, and SQL may span lines. */
+function listKind(name: string, items: Json[]): Kind {
+  if (STATEMENT_LIST.test(name)) return items.length > 1 ? "json" : "statements";
+  if (!items.every(isLine)) return "json";
+  if (!POLICY_LIST.test(name)) return "list";
+  return items.some((item) => String(item).includes(",")) ? "json" : "names";
+}
+
 /** Return the kind of control for a field. A stored value that the usual control would change is edited as JSON. */
-export function kindOf(schema: Schema, stored?: Json): Kind {
+export function kindOf({ name, schema }: Field, stored?: Json): Kind {
   const types = [schema.type ?? []].flat();
   if (types.includes("object") || types.length === 0) return "json";
   if (types.includes("array")) {
-    const plain = schema.items?.type !== "object" && (!Array.isArray(stored) || stored.every(isLine));
-    return plain && !isJsonObject(stored) ? "list" : "json";
+    if (schema.items?.type === "object" || isJsonObject(stored)) return "json";
+    return listKind(name, Array.isArray(stored) ? stored : []);
   }
   if (Array.isArray(stored) || isJsonObject(stored)) return "json";
   if (types.includes("boolean")) return "boolean";
@@ -46,6 +57,8 @@ export function toText(kind: Kind, value: Json | undefined): string {
 
 function fromText({ name, schema }: Field, kind: Kind, text: string): Json {
   if (kind === "boolean") return text === "true";
+  if (kind === "names") return splitList(text);
+  if (kind === "statements") return text.trim() ? [text] : [];
   if (kind === "list") {
     return text
       .split("\n")
@@ -66,7 +79,7 @@ function fromText({ name, schema }: Field, kind: Kind, text: string): Json {
 export function changedValues(fields: Field[], edits: Edits, stored: JsonObject = {}): JsonObject {
   const changed: JsonObject = {};
   for (const field of fields) {
-    const kind = kindOf(field.schema, stored[field.name]);
+    const kind = kindOf(field, stored[field.name]);
     const text = edits[field.name];
     if (text !== undefined && text !== toText(kind, stored[field.name])) {
       changed[field.name] = fromText(field, kind, text);

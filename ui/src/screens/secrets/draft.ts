@@ -58,7 +58,7 @@ export function parseObject(text: string): JsonObject {
 /** Parse the KEY=VALUE lines of a .env file. Variables are not expanded. */
 export function parseDotenv(text: string): [key: string, value: string][] {
   const entry =
-    /(?:export[ \t]+)?([\w.-]+)[ \t]*=[ \t]*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|(?!["'])([^\n]*?))(?:[ \t]+#[^\n]*|[ \t]*)(?:\n|$)/sy;
+    /(?:export[ \t]+)?([\w.-]+)[ \t]*=[ \t]*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|(?!["'])([^\n]*?))(?:[ \t]*(?<=[ \t])#[^\n]*|[ \t]*)(?:\n|$)/sy;
   const ignored = /(?:\s|#[^\n]*)*/y;
   const escapes: Record<string, string> = { n: "\n", r: "\r", '"': '"', "\\": "\\" };
   const entries: [string, string][] = [];
