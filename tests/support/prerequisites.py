@@ -25,6 +25,8 @@ _FILES = {
         Path(folder, "libsofthsm2.so") for folder in ("/usr/lib/softhsm", "/usr/lib64/pkcs11", "/usr/local/lib/softhsm")
     ],
     "mysql-server": [_VENV / "mysql/bin/mysqld"],  # on Debian, mysqld in PATH is MariaDB
+    "mongodb": [_VENV / "mongodb/bin/mongod"],
+    "valkey": [_VENV / "valkey/bin/valkey-server"],
     "vault-1.1": [_VENV / "vault-1.1/bin/vault"],
     "node-modules": [ROOT / "tests/clients/node/node_modules"],
     "axe-core": [ROOT / "ui/node_modules/axe-core/axe.min.js"],
