@@ -34,4 +34,4 @@ async def _diagnose_connection(connections: Connections, path: str, config: Conf
     except InvalidArgument as error:
         return [Finding(path, error.message, f"write it again with a valid {error.field}", invalid=True)]
     except FailedPrecondition as error:
-        return [Finding(path, error.message, "install the databases extra")]
+        return [Finding(path, error.message, "install the driver's extra")]

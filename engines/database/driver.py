@@ -1,4 +1,4 @@
-"""The database driver interface. To add a driver, write a module with a `DRIVER` and register it in `drivers.py`."""
+"""Connection settings, and the interface of SQL drivers, on which `sql_users.py` implements `users.UserDriver`."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ class Revocation(NamedTuple):
 
 
 class Driver(Protocol):
-    """A database driver. Its statements are the defaults for roles that do not define their own.
+    """An SQL driver. Its statements are the defaults for roles that do not define their own.
 
     username_template: see `core/plugin/helpers/credentials/usernames.py`.
     renewal, rotation: SQL statements with placeholders.

@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence
+from datetime import datetime
 from importlib import import_module
+from typing import Any
 from weakref import WeakValueDictionary
 
 from holdfast.common import insecure
@@ -15,8 +17,9 @@ from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database import unused_details
 from holdfast.engines.database.driver import Driver, Revocation, Target
-from holdfast.engines.database.records import SCRAM, Config
-from holdfast.engines.database.statements import render_statements
+from holdfast.engines.database.records import Config
+from holdfast.engines.database.sql_users import SqlUsers
+from holdfast.engines.database.users import NewUser, UserDriver
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Overloaded
 
 DRIVERS: Mapping[str, tuple[str, str]] = {
@@ -30,6 +33,8 @@ DRIVERS: Mapping[str, tuple[str, str]] = {
 libraries are slow to load and use a lot of memory.
 """
 
+USER_DRIVERS: Mapping[str, tuple[str, str, str]] = {}
+"""For each `plugin_name` of a database without SQL: the module, the name of its `UserDriver`, and the extra."""
 
 CONNECTIONS_MAX = 4
 """The default limit on concurrent connections to a database, as in Vault."""
@@ -39,41 +44,39 @@ _CONNECTIONS_CEILING = 64
 
 
 class Connections:
-    """Executes statements through the drivers. `drivers` are preloaded drivers, by `plugin_name`."""
+    """Manages database users through the drivers. `drivers` are preloaded SQL drivers, by `plugin_name`."""
 
     def __init__(self, drivers: Mapping[str, Driver] | None = None) -> None:
         self._drivers = dict(drivers or {})
+        self._user_drivers: dict[str, UserDriver] = {}
         self._slots: WeakValueDictionary[tuple[str, int, bool], asyncio.Semaphore] = WeakValueDictionary()
 
     async def driver(self, plugin_name: str) -> Driver:
-        """Return the driver for a plugin name.
+        """Return the SQL driver for a plugin name.
 
         Raises InvalidArgument for an unknown name, and FailedPrecondition if the client library is not installed.
         """
         if plugin_name in self._drivers:
             return self._drivers[plugin_name]
         if plugin_name not in DRIVERS:
-            known = ", ".join(sorted(DRIVERS))
+            known = ", ".join(sorted([*DRIVERS, *USER_DRIVERS]))
             raise InvalidArgument(f"plugin_name must be one of {known}", field="plugin_name")
-        module_name, driver_name = DRIVERS[plugin_name]
-        try:
-            module = await asyncio.to_thread(import_module, f"{__package__}.{module_name}")
-        except ImportError as error:
-            raise FailedPrecondition(
-                f"{error.name} is not installed on this node: run pip install 'holdfast-secrets[databases]' on"
-                " every node"
-            ) from None
-        driver: Driver = getattr(module, driver_name)
+        driver: Driver = await _load(*DRIVERS[plugin_name], "databases")
         self._drivers[plugin_name] = driver
         return driver
 
+    async def user_driver(self, config: Config) -> UserDriver:
+        """Return the driver that manages a connection's users. Raises as `driver` does."""
+        name = config.plugin_name
+        if name not in USER_DRIVERS:
+            return SqlUsers(await self.driver(name))
+        if name not in self._user_drivers:
+            self._user_drivers[name] = await _load(*USER_DRIVERS[name])
+        return self._user_drivers[name]
+
     async def risks(self, config: Config) -> list[insecure.Risk]:
         """Return a connection's insecure settings. Raises as `driver` and `Driver.check` do."""
-        if (await self.driver(config.plugin_name)).verifies_server(config.target):
-            return []
-        problem = "the database server's certificate is not verified, so a man-in-the-middle could read passwords"
-        remedy = "set tls_ca, even if you did so before: Holdfast 0.2 and earlier did not store that parameter"
-        return [insecure.Risk("tls_ca", problem, remedy)]
+        return (await self.user_driver(config)).risks(config)
 
     async def all_risks(self, config: Config) -> list[insecure.Risk]:
         """Like `risks`, with those that do not prevent connecting under `insecure_settings: forbid`."""
@@ -82,23 +85,50 @@ class Connections:
 
     async def encode_password(self, config: Config, password: str) -> str:
         """Return the value of {{password}} in statements. Raises InvalidArgument."""
-        if config.password_authentication != SCRAM:
-            return password
-        return await asyncio.to_thread((await self.driver(config.plugin_name)).hash_password, password)
+        return await SqlUsers(await self.driver(config.plugin_name)).encode_password(config, password)
 
-    async def run(self, config: Config, texts: Sequence[str], until: Deadline) -> None:
-        """Wait for a connection slot, then call `Driver.run`."""
-        driver = await self.driver(config.plugin_name)
-        async with self._slot(config, until, reserve=True), self._slot(config, until):
-            await driver.run(config.target, texts, until)
+    async def verify(self, config: Config, until: Deadline) -> None:
+        """Wait for a connection slot, then call `UserDriver.verify`."""
+        driver = await self.user_driver(config)
+        async with self._unreserved_slot(config, until):
+            await driver.verify(config, until)
+
+    async def create(self, config: Config, user: NewUser, until: Deadline) -> None:
+        """Wait for a connection slot, then call `UserDriver.create`."""
+        driver = await self.user_driver(config)
+        async with self._unreserved_slot(config, until):
+            await driver.create(config, user, until)
 
     async def set_password(
         self, config: Config, username: str, password: str, texts: Sequence[str], until: Deadline
     ) -> None:
-        """Set a user's password with these statements or, if there are none, with the driver's default."""
-        default = (await self.driver(config.plugin_name)).rotation
-        values = {"name": username, "username": username, "password": await self.encode_password(config, password)}
-        await self.run(config, render_statements(texts, values, default=default), until)
+        """Wait for a connection slot, then call `UserDriver.set_password`."""
+        driver = await self.user_driver(config)
+        async with self._unreserved_slot(config, until):
+            await driver.set_password(config, username, password, texts, until)
+
+    async def set_expiration(
+        self, config: Config, username: str, expires: datetime, statements: Sequence[str], until: Deadline
+    ) -> None:
+        """Call `UserDriver.set_expiration` in a connection slot, unless there is nothing to change."""
+        driver = await self.user_driver(config)
+        if driver.sets_expiration(statements):
+            async with self._unreserved_slot(config, until):
+                await driver.set_expiration(config, username, expires, statements, until)
+
+    async def delete(
+        self, config: Config, users: Mapping[str, Revocation], until: Deadline
+    ) -> Mapping[str, HoldfastError | None]:
+        """Wait for any connection slot, including the reserved one, then call `UserDriver.delete`."""
+        driver = await self.user_driver(config)
+        async with self._slot(config, until):
+            return await driver.delete(config, users, until)
+
+    async def run(self, config: Config, texts: Sequence[str], until: Deadline) -> None:
+        """Wait for a connection slot, then call `Driver.run`."""
+        driver = await self.driver(config.plugin_name)
+        async with self._unreserved_slot(config, until):
+            await driver.run(config.target, texts, until)
 
     async def drop(
         self, config: Config, users: Mapping[str, Revocation], until: Deadline
@@ -107,6 +137,12 @@ class Connections:
         driver = await self.driver(config.plugin_name)
         async with self._slot(config, until):
             return await driver.drop(config.target, users, until)
+
+    @contextlib.asynccontextmanager
+    async def _unreserved_slot(self, config: Config, until: Deadline) -> AsyncIterator[None]:
+        """Hold a connection slot other than the one that is reserved for revocations."""
+        async with self._slot(config, until, reserve=True), self._slot(config, until):
+            yield
 
     @contextlib.asynccontextmanager
     async def _slot(self, config: Config, until: Deadline, *, reserve: bool = False) -> AsyncIterator[None]:
@@ -119,7 +155,8 @@ class Connections:
         limit = config.max_open_connections or CONNECTIONS_MAX
         limit = limit if 0 < limit < _CONNECTIONS_CEILING else _CONNECTIONS_CEILING
         semaphore = self._slots.setdefault(
-            (config.connection_url, limit, reserve), asyncio.Semaphore(max(1, limit - 1) if reserve else limit)
+            (config.connection_url or str(config.settings.get("host")), limit, reserve),
+            asyncio.Semaphore(max(1, limit - 1) if reserve else limit),
         )
         try:
             async with asyncio.timeout(until.remaining_s() / 2):
@@ -142,6 +179,16 @@ class Connections:
         username, passwords = user
         driver = await self.driver(plugin_name)
         await driver.run(Target(url, username, tuple(passwords)), texts, until)
+
+
+async def _load(module_name: str, driver_name: str, extra: str) -> Any:
+    try:
+        module = await asyncio.to_thread(import_module, f"{__package__}.{module_name}")
+    except ImportError as error:
+        raise FailedPrecondition(
+            f"{error.name} is not installed on this node: run pip install 'holdfast-secrets[{extra}]' on every node"
+        ) from None
+    return getattr(module, driver_name)
 
 
 def is_allowed(config: Config, role: str) -> bool:

@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping, Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from typing import Any
 
 import msgspec
@@ -48,7 +48,7 @@ from holdfast.engines.database import unused_details
 from holdfast.engines.database.credential_types import CREDENTIAL_CONFIG, CREDENTIAL_TYPE, check_issuable, key_config
 from holdfast.engines.database.diagnostics import diagnose_mount
 from holdfast.engines.database.driver import Revocation, Tls, redact_url
-from holdfast.engines.database.drivers import Connections, check_allowed, is_allowed
+from holdfast.engines.database.drivers import USER_DRIVERS, Connections, check_allowed, is_allowed
 from holdfast.engines.database.passwords import new_password
 from holdfast.engines.database.records import (
     CONFIG,
@@ -68,9 +68,10 @@ from holdfast.engines.database.records import (
     with_credential_config,
 )
 from holdfast.engines.database.rotate_root import RootPassword
-from holdfast.engines.database.statements import decode_statements, find_account_hosts, is_sql_safe, render_statements
+from holdfast.engines.database.statements import decode_statements, find_account_hosts, is_sql_safe
 from holdfast.engines.database.static_creds import StaticRoles
 from holdfast.engines.database.tls import check_tls
+from holdfast.engines.database.users import NewUser
 from holdfast.proto.errors import (
     Conflict,
     FailedPrecondition,
@@ -208,13 +209,19 @@ class _Connections(Folder[Config]):
     async def read(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Read a connection, with a warning for each insecure setting."""
         config, warnings = await self.existing(ctx, view), tuple[str, ...]()
+        data = self.to_response(ctx.fields["name"], config)
         with contextlib.suppress(FailedPrecondition, InvalidArgument):  # an unusable connection remains readable
+            declared = (await self._connections.user_driver(config)).parameters
+            public = {name for name, field in declared.items() if not field.secret}
+            data["connection_details"] |= {name: value for name, value in config.settings.items() if name in public}
             warnings = tuple(map(str, await self._connections.all_risks(config)))
-        return Response(data=self.to_response(ctx.fields["name"], config), warnings=warnings)
+        return Response(data=data, warnings=warnings)
 
     def to_response(self, name: str, record: Config) -> dict[str, Any]:  # noqa: ARG002
         """Describe a connection in Vault's format, without the password."""
-        details = {**record.details, "connection_url": redact_url(record.connection_url), "username": record.username}
+        details = {**record.details, "username": record.username}
+        if record.connection_url:
+            details["connection_url"] = redact_url(record.connection_url)
         details |= {name: value for name in _DETAILS if (value := getattr(record, name))}
         return {
             "plugin_name": record.plugin_name,
@@ -355,8 +362,22 @@ class DatabaseEngine:
         other = sent.pop("other_details", {})
         if other.keys() & _CONFIG.keys():
             raise InvalidArgument("other_details has a known parameter: send it by itself", field="other_details")
-        insecure.accept(unused_details.risks(other))  # including those that are not stored
-        details = (before.details if before else {}) | unused_details.storable(sent.get("details", {}) | other)
+        plugin_name = sent.get("plugin_name", before.plugin_name if before else "")
+        if not plugin_name:
+            raise InvalidArgument("plugin_name is missing", field="plugin_name")
+        if plugin_name in USER_DRIVERS:
+            (await view.feature_level()).require(FeatureLevel.V0_4, plugin_name)
+        driver = await self._connections.user_driver(Config(plugin_name=plugin_name))
+        given = sent.get("details", {}) | other
+        settings = before.settings if before and before.plugin_name == plugin_name else {}
+        sent["settings"] = settings | {
+            name: field.read(value, name)
+            for name, field in driver.parameters.items()
+            if (value := given.pop(name, None)) is not None
+        }
+        # This includes the parameters that are not stored.
+        insecure.accept(unused_details.risks({name: other[name] for name in other.keys() & given.keys()}))
+        details = (before.details if before else {}) | unused_details.storable(given)
         unused_details.check_size(details)
         details |= {name: sent.pop(name) for name in _UNUSED_DETAILS if name in sent}
         sent["details"] = details | {name: type(sent[name])() for name in _DETAILS if name in sent}
@@ -365,19 +386,17 @@ class DatabaseEngine:
                 "self_managed is not supported: send the username and password of an administrator",
                 field="self_managed",
             )
-        for required in ("plugin_name", "connection_url"):
-            if not sent.get(required, before is not None and required not in sent):
-                raise InvalidArgument(f"{required} is missing", field=required)
         after = Config(**sent) if before is None else msgspec.structs.replace(before, **sent)
         if before and (before.connection_url, before.username) != (after.connection_url, after.username):
             after = msgspec.structs.replace(
                 after, next_password=""
             )  # a pending password applies only to the same login
-        (await self._connections.driver(after.plugin_name)).check(after.target)
+        driver.check(after)
         if after.target.tls != Tls() or after.password_authentication == SCRAM:
             level = await view.feature_level()  # earlier versions would ignore these parameters
             level.require(FeatureLevel.V0_3, "a database connection with TLS parameters or scram-sha-256")
             await asyncio.to_thread(check_tls, after.target.tls)
+        if after.password_authentication == SCRAM:
             await self._connections.encode_password(after, "example")  # raises if the driver cannot hash passwords
         if after.skip_static_role_import_rotation:
             (await view.feature_level()).require(FeatureLevel.V0_3, "skip_static_role_import_rotation")
@@ -405,13 +424,13 @@ class DatabaseEngine:
         async def verify(context: SideEffectContext) -> None:
             for config in configs.values():
                 if config.verify_connection:
-                    await self._connections.run(config, (), context.until)
+                    await self._connections.verify(config, context.until)
 
         return Response(data={"connections": sorted(configs), "count": len(configs)}, act=SideEffect(do=verify))
 
     def _tried(self, config: Config) -> Any:
         async def do(context: SideEffectContext) -> None:
-            await self._connections.run(config, (), context.until)
+            await self._connections.verify(config, context.until)
 
         return do
 
@@ -445,25 +464,19 @@ class DatabaseEngine:
         check_issuable(role.credential_type)
         if not decode_statements(role.creation_statements):
             raise FailedPrecondition("the role has no creation_statements: write them to roles/<name>")
-        template = config.username_template or (await self._connections.driver(config.plugin_name)).username_template
+        template = config.username_template or (await self._connections.user_driver(config)).username_template
         template_data = usernames.TemplateData(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
         name, password = usernames.generate(template, template_data), await new_password(ctx, for_role(config, role))
 
         async def make(context: SideEffectContext) -> None:
-            expires = context.lease_ends or ctx.now
-            encoded = await self._connections.encode_password(config, password)
-            values = {"name": name, "username": name, "password": encoded, "expiration": _expiration(expires)}
-            try:
-                await self._connections.run(config, render_statements(role.creation_statements, values), context.until)
-            except NothingDone:
-                raise
-            except HoldfastError:
-                if role.rollback_statements:
-                    with contextlib.suppress(HoldfastError, NothingDone):
-                        await self._connections.run(
-                            config, render_statements(role.rollback_statements, values), context.until
-                        )
-                raise
+            user = NewUser(
+                name=name,
+                password=password,
+                expires=_expiration(context.lease_ends or ctx.now),
+                statements=role.creation_statements,
+                rollback_statements=role.rollback_statements,
+            )
+            await self._connections.create(config, user, context.until)
 
         private = {"username": name, "role": role_name, "db_name": role.db_name}
         hosts = find_account_hosts(role.creation_statements)
@@ -515,15 +528,14 @@ class DatabaseEngine:
                     "this user's connection no longer exists: create it again"
                 )
             else:
-                statements = render_statements(revocation, {"name": name, "username": name})
                 # Leases of earlier versions have no hosts.
                 hosts = private.get("hosts") or find_account_hosts(role.creation_statements if role else ())
-                databases.setdefault(private["db_name"], (config, {}))[1][name] = Revocation(statements, hosts)
+                databases.setdefault(private["db_name"], (config, {}))[1][name] = Revocation(revocation, hosts)
 
         async def drop(config: Config, users: Mapping[str, Revocation]) -> None:
             results: Mapping[str, HoldfastError | None]
             try:
-                results = await self._connections.drop(config, users, Deadline(SIDE_EFFECT_S))
+                results = await self._connections.delete(config, users, Deadline(SIDE_EFFECT_S))
             except NothingDone as nothing:
                 results = dict.fromkeys(users, nothing.error)
             except HoldfastError as error:
@@ -551,11 +563,12 @@ class DatabaseEngine:
             expires = min(expires, context.now + timedelta(seconds=terms.ttl_s))
         if terms.max_ttl_s:
             expires = min(expires, context.issued + timedelta(seconds=terms.max_ttl_s))
-        name = private["username"]
-        values = {"name": name, "username": name, "expiration": _expiration(expires)}
-        default = (await self._connections.driver(config.plugin_name)).renewal
-        if statements := render_statements(role.renew_statements, values, default=default):
-            await self._changed(config, statements)
+        try:
+            await self._connections.set_expiration(
+                config, private["username"], _expiration(expires), role.renew_statements, Deadline(SIDE_EFFECT_S)
+            )
+        except NothingDone as nothing:
+            raise nothing.error from None
         # The lease must not outlast the user's validity, even if the role's default TTL was raised.
         return msgspec.structs.replace(terms, ttl_s=max(1, int((expires - context.now).total_seconds())))
 
@@ -567,12 +580,6 @@ class DatabaseEngine:
         """Perform the next due rotation of a static role's password or a root password."""
         return await do_first_due(context, view, {STATIC: self._static.rotate_if_due, CONFIG: self._root.run_step})
 
-    async def _changed(self, config: Config, texts: Sequence[str]) -> None:
-        try:
-            await self._connections.run(config, texts, Deadline(SIDE_EFFECT_S))
-        except NothingDone as nothing:
-            raise nothing.error from None
-
 
 def _lease_statements(statements: Sequence[str]) -> dict[str, Any]:
     """Return the private data from which a lease finds its revocation statements once its role is deleted."""
@@ -581,5 +588,5 @@ def _lease_statements(statements: Sequence[str]) -> dict[str, Any]:
     return {"revocation_statements": (), "has_long_statements": True}
 
 
-def _expiration(ends: datetime) -> str:
-    return (ends + timedelta(seconds=_EXPIRATION_MARGIN_S)).astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S+0000")
+def _expiration(ends: datetime) -> datetime:
+    return ends + timedelta(seconds=_EXPIRATION_MARGIN_S)

@@ -36,7 +36,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
 
     format: int = 1
     plugin_name: str
-    connection_url: str
+    connection_url: str = ""
     username: str = ""
     password: str = ""
     allowed_roles: tuple[str, ...] = ()
@@ -59,6 +59,8 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     disable_automated_rotation: DisableRotation = False
     details: dict[str, Any] = {}
     """The connection details that a read returns although they are empty or have no effect."""
+    settings: dict[str, Any] = {}
+    """The driver's own parameters (`UserDriver.parameters`), including secret ones."""
 
     @property
     def target(self) -> Target:

@@ -1,0 +1,95 @@
+"""The operations on database users that the engine needs, whatever language the database speaks."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Protocol
+
+from holdfast.common.insecure import Risk
+from holdfast.core.plugin import Field
+from holdfast.core.plugin.side_effects import Deadline
+from holdfast.engines.database.driver import Revocation
+from holdfast.engines.database.records import Config
+from holdfast.proto.errors import HoldfastError
+
+
+@dataclass(frozen=True, kw_only=True)
+class NewUser:
+    """A dynamic user to create. Its lease, which records the name, is stored first.
+
+    statements, rollback_statements: the role's creation and rollback statements.
+    """
+
+    name: str
+    password: str = field(repr=False)
+    expires: datetime
+    statements: Sequence[str]
+    rollback_statements: Sequence[str] = ()
+
+
+class UserDriver(Protocol):
+    """Manages the users of one kind of database. To add one, register it in `drivers.py`.
+
+    Statements arrive as the operator wrote them; an empty sequence selects the driver's default. No operation takes
+    effect later than SIDE_EFFECT_S after `until`. An operation raises NothingDone if it is certain that nothing took
+    effect, and HoldfastError otherwise. Errors never contain a password. During a root rotation, either of
+    `config.target.passwords` may be the valid one.
+    """
+
+    @property
+    def username_template(self) -> str:
+        """The default template: see `core/plugin/helpers/credentials/usernames.py`."""
+        ...
+
+    @property
+    def parameters(self) -> Mapping[str, Field]:
+        """The driver's own connection parameters, which are stored in `Config.settings`. Reads omit secret ones."""
+        ...
+
+    def check(self, config: Config) -> None:
+        """Raise InvalidArgument if the connection details are invalid. Does not connect."""
+        ...
+
+    def check_root_rotation(self, config: Config) -> None:
+        """Raise FailedPrecondition if the connection would not use a rotated `Config.password`."""
+        ...
+
+    def risks(self, config: Config) -> list[Risk]:
+        """Return the insecure settings, such as an unverified server certificate. Raises as `check` does."""
+        ...
+
+    def sets_expiration(self, statements: Sequence[str]) -> bool:
+        """Return whether a renewal with these statements has anything to change in the database."""
+        ...
+
+    async def verify(self, config: Config, until: Deadline) -> None:
+        """Connect and log in."""
+        ...
+
+    async def create(self, config: Config, user: NewUser, until: Deadline) -> None:
+        """Create a user. If that fails partway, run its rollback statements."""
+        ...
+
+    async def set_password(
+        self, config: Config, username: str, password: str, statements: Sequence[str], until: Deadline
+    ) -> None:
+        """Change a user's password. An interrupted rotation repeats the call with the same password."""
+        ...
+
+    async def set_expiration(
+        self, config: Config, username: str, expires: datetime, statements: Sequence[str], until: Deadline
+    ) -> None:
+        """Change the time at which the database stops accepting a user."""
+        ...
+
+    async def delete(
+        self, config: Config, users: Mapping[str, Revocation], until: Deadline
+    ) -> Mapping[str, HoldfastError | None]:
+        """Delete users and end their sessions. A user that does not exist counts as deleted.
+
+        Returns None (deleted) or the error for each user, omitting users that were not reached before the deadline.
+        An error that affects all users is raised.
+        """
+        ...
