@@ -31,6 +31,7 @@ _FILES = {
     "node-modules": [ROOT / "tests/clients/node/node_modules"],
     "axe-core": [ROOT / "ui/node_modules/axe-core/axe.min.js"],
     "vault-client-go": [_VENV / "vault-client-go"],
+    "vault-test-plugin": [_VENV / "vault-test-plugin"],
     "vault-client-rust": [_VENV / "rust/debug/vault-client-rust"],  # built by `make test-exhaustive`
     "java-libraries": [_VENV / "java-libraries"],
     "terraform-provider-vault": [_VENV / "terraform/plugins"],
