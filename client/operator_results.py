@@ -24,7 +24,8 @@ class SealStatus:
     nonce: identifies the unseal attempt in progress.
     seal_providers: the result of the node's last check of each provider, in the order in which they are tried.
     next_step: what the operator should do next; empty if no action is needed.
-    import_state: "importing", "inactive" or "active" if the cluster imported a Vault snapshot; otherwise empty.
+    import_state: "importing", "inactive" or "active" if the cluster imported a Vault snapshot; "deactivated" after
+        `holdfast migrate deactivate`; otherwise empty.
     drill: whether the cluster is in a drill, in which it does not act as production.
     """
 

@@ -1,4 +1,4 @@
-"""Reports the cluster's import phase in health checks, `holdfast status`, `diagnose` and metrics.
+"""Reports the cluster's import state in health checks, `holdfast status`, `diagnose` and metrics.
 
 These reports come from this node's applied state. Requests are admitted by the state that their transaction reads.
 """
@@ -15,7 +15,15 @@ from holdfast.proto.errors import HoldfastError
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Record
 
+DEACTIVATED = "deactivated"
+"""The state after `holdfast migrate deactivate`. It is reported instead of the phase, unless an import is running."""
+
 _ADVICE = {
+    DEACTIVATED: (
+        "This cluster was stopped with `holdfast migrate deactivate`: it rejects requests that contact an external"
+        " system, and rotates and revokes nothing there. To undo this, stop Vault, then run"
+        " `holdfast migrate activate`."
+    ),
     Phase.IMPORTING: (
         "The import of a Vault snapshot is incomplete, so this cluster serves no requests. If the import was"
         " interrupted, run `holdfast migrate vault-snapshot` again with the same file."
@@ -28,7 +36,7 @@ _ADVICE = {
 
 
 class ImportStatus(Collector):
-    """Reads the import phase without waiting.
+    """Reads the import state without waiting.
 
     read: returns a record of this node's applied state.
     barrier: returns the unsealed barrier; raises Uninitialized or Sealed.
@@ -38,29 +46,30 @@ class ImportStatus(Collector):
         self._read = read
         self._barrier = barrier
 
-    def get_phase(self) -> Phase | None:
-        """Return the phase, or None if this node cannot read it, for example because it is sealed."""
+    def get_state(self) -> str:
+        """Return the phase or DEACTIVATED, or "" if this node cannot read it, for example because it is sealed."""
         try:
             barrier = self._barrier()
             key = barrier.physical(STATE_PATH)
             record = self._read(key)
-            return decode_state(None if record is None else barrier.decrypt(key, record.value)).phase
+            state = decode_state(None if record is None else barrier.decrypt(key, record.value))
         except HoldfastError:
-            return None
+            return ""
+        return DEACTIVATED if state.deactivated and state.phase is not Phase.IMPORTING else state.phase.value
 
     def collect(self) -> Iterator[Metric]:
-        """Yield the gauge of the import phase. It has no samples while the node is sealed."""
+        """Yield the gauge of the import state. It has no samples while the node is sealed."""
         gauge = GaugeMetricFamily(
             "holdfast_import_state",
-            "1 for the cluster's state in importing a Vault snapshot: none, importing, inactive or active.",
+            "1 for the cluster's state in a migration: none, importing, inactive, active or deactivated.",
             labels=["state"],
         )
-        if (current := self.get_phase()) is not None:
-            for phase in Phase:
-                gauge.add_metric([phase.value], float(phase is current))
+        if current := self.get_state():
+            for state in (*map(str, Phase), DEACTIVATED):
+                gauge.add_metric([state], float(state == current))
         yield gauge
 
 
-def advise(phase: Phase) -> str:
-    """Return what the operator must do next in a phase; "" if nothing."""
-    return _ADVICE.get(phase, "")
+def advise(state: str) -> str:
+    """Return what the operator must do next in a state; "" if nothing."""
+    return _ADVICE.get(state, "")

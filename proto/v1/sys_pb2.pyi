@@ -134,7 +134,9 @@ class SealStatusResponse(_message.Message):
     next_step: _builtins.str
     """A sentence that tells the operator what to do next; empty if no action is needed."""
     import_state: _builtins.str
-    """"importing", "inactive" or "active" if the cluster imported a Vault snapshot; otherwise, or while sealed, empty."""
+    """"importing", "inactive" or "active" if the cluster imported a Vault snapshot, or "deactivated" after
+    `holdfast migrate deactivate`; otherwise, or while sealed, empty.
+    """
     drill: _builtins.bool
     """Whether the cluster is in a drill, in which it does not act as production."""
     @_builtins.property

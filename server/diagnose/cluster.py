@@ -66,7 +66,7 @@ def judge_clock(node_id: str, response: NodeStatus) -> Finding:
 
 
 def check_import(context: Context) -> Iterator[Finding]:
-    """Check the import of a Vault snapshot. Yields nothing if the cluster never imported one."""
+    """Check the import of a Vault snapshot, and a deactivation. Yields nothing if the cluster has had neither."""
     state = context.own_status.import_state if context.running else ""
     if state == "importing":
         remedy = "wait for `holdfast migrate vault-snapshot`, or run it again with the same file"
@@ -74,6 +74,9 @@ def check_import(context: Context) -> Iterator[Finding]:
     elif state == "inactive":
         detail = "the imported cluster is not activated, so it issues, rotates and revokes no external credentials"
         yield warned("import", detail, "stop Vault, then run `holdfast migrate activate`")
+    elif state == "deactivated":
+        detail = "the cluster was deactivated, so it issues, rotates and revokes no external credentials"
+        yield warned("import", detail, "to keep using the cluster, stop Vault, then run `holdfast migrate activate`")
     elif state:
         yield passed("import", "the cluster was imported from a Vault snapshot, and is activated")
 

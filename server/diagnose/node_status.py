@@ -26,7 +26,7 @@ class NodeStatus:
     uncertainty_s: the error bound of `clock_ahead_s`, half the round-trip time.
     providers: the unhealthy auto-unseal providers, with the reasons.
     replication: the response of `sys/replication/status`; empty without a leader.
-    import_state: the phase of a snapshot import; empty if the cluster never imported one.
+    import_state: the phase of a snapshot import, or "deactivated"; otherwise empty.
     """
 
     problem: str = ""

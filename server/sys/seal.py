@@ -130,7 +130,7 @@ class SealPaths:
     seal_providers: returns the status of the auto-unseal providers on this node.
     on_quorum_return: the value of `seal.on_quorum_return`.
     reminder: returns the advice to show when nothing is more urgent; may be empty.
-    import_phase: returns the cluster's import phase; None while it cannot be read.
+    import_state: returns the cluster's import state; "" while it cannot be read.
     in_drill: returns whether the cluster is in a drill.
     found_cluster: called before initializing a node that has no cluster.
     join_problem: returns why the node has not joined a cluster automatically; may be empty.
@@ -149,7 +149,7 @@ class SealPaths:
         bootstrap: Callable[[Transaction], Awaitable[str]],
         health: Callable[[], HealthReport],
         reminder: Callable[[], str],
-        import_phase: Callable[[], Phase | None] = lambda: None,
+        import_state: Callable[[], str] = lambda: "",
         in_drill: Callable[[], bool] = lambda: False,
         found_cluster: Callable[[], Awaitable[None]] | None = None,
         join_problem: Callable[[], str] = str,
@@ -165,7 +165,7 @@ class SealPaths:
         self._bootstrap = bootstrap
         self._health = health
         self._reminder = reminder
-        self._import_phase = import_phase
+        self._import_state = import_state
         self._in_drill = in_drill
         self._found_cluster = found_cluster
         self._join_problem = join_problem
@@ -276,7 +276,7 @@ class SealPaths:
         )
 
     def _status_fields(self) -> dict[str, Any]:
-        status, part, phase = self._seal.status(), self._part(), self._import_phase() or Phase.NONE
+        status, part, state = self._seal.status(), self._part(), self._import_state() or Phase.NONE
         providers = self._seal_providers()
         unhealthy = [
             (provider_status.name, provider_status.health.value)
@@ -318,9 +318,9 @@ class SealPaths:
                 for peer in self._consensus.status().peers
             ],
             "seal_providers": [provider_health(provider, message=False) for provider in providers],
-            "next_step": step or f"{DRILL_ADVICE if drill else advise(phase)} {self._reminder()}".strip(),
+            "next_step": step or f"{DRILL_ADVICE if drill else advise(state)} {self._reminder()}".strip(),
             **({"drill": True} if drill else {}),
-            **({} if phase is Phase.NONE else {"import_state": phase.value}),
+            **({} if state == Phase.NONE else {"import_state": state}),
         }
 
     def _part(self) -> str:

@@ -85,5 +85,16 @@ def test_an_incomplete_import_is_never_served() -> None:
         holdfast("migrate activate -accept-withheld")
         eventually(lambda: holdfast.run("status -format=json").json["import_state"] == "active", "status shows it")
 
+        holdfast("migrate deactivate -yes")
+        for node in running.cluster.nodes:
+            metric = 'holdfast_import_state{state="deactivated"}'
+            eventually(lambda node=node, metric=metric: running.metric(node, metric) == 1, "the metric shows it")
+            assert running.metric(node, 'holdfast_import_state{state="active"}') == 0
+        for output in (holdfast("status"), holdfastd("diagnose", "--config", str(first.config_file)).out):
+            assert "deactivated" in output
+            assert "holdfast migrate activate" in " ".join(output.split())
+        holdfast("migrate activate")
+        eventually(lambda: "deactivate" not in holdfast("status"), "status shows the activation")
+
         importer.snapshots.restore(incomplete)
         assert_not_served(running, token, account)
