@@ -154,8 +154,9 @@ class Connections:
             enforce_before_connecting(await self.risks(config))
         limit = config.max_open_connections or CONNECTIONS_MAX
         limit = limit if 0 < limit < _CONNECTIONS_CEILING else _CONNECTIONS_CEILING
+        address = config.connection_url or f"{config.settings.get('host')}:{config.settings.get('port')}"
         semaphore = self._slots.setdefault(
-            (config.connection_url or str(config.settings.get("host")), limit, reserve),
+            (address, limit, reserve),
             asyncio.Semaphore(max(1, limit - 1) if reserve else limit),
         )
         try:

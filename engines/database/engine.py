@@ -68,7 +68,7 @@ from holdfast.engines.database.records import (
     with_credential_config,
 )
 from holdfast.engines.database.rotate_root import RootPassword
-from holdfast.engines.database.statements import decode_statements, find_account_hosts, is_sql_safe
+from holdfast.engines.database.statements import find_account_hosts, is_sql_safe
 from holdfast.engines.database.static_creds import StaticRoles
 from holdfast.engines.database.tls import check_tls
 from holdfast.engines.database.users import NewUser
@@ -462,9 +462,9 @@ class DatabaseEngine:
         config = await connection(view, role.db_name)
         check_allowed(config, role_name)
         check_issuable(role.credential_type)
-        if not decode_statements(role.creation_statements):
-            raise FailedPrecondition("the role has no creation_statements: write them to roles/<name>")
-        template = config.username_template or (await self._connections.user_driver(config)).username_template
+        driver = await self._connections.user_driver(config)
+        driver.check_creation(role.creation_statements)
+        template = config.username_template or driver.username_template
         template_data = usernames.TemplateData(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
         name, password = usernames.generate(template, template_data), await new_password(ctx, for_role(config, role))
 

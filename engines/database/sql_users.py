@@ -47,6 +47,10 @@ class SqlUsers:
                 f"the username contains one of {' '.join(SQL_QUOTE_CHARACTERS)}, which would need quoting in SQL"
             )
 
+    def check_creation(self, statements: Sequence[str]) -> None:
+        if not decode_statements(statements):
+            raise FailedPrecondition("the role has no creation_statements: write them to roles/<name>")
+
     def risks(self, config: Config) -> list[Risk]:
         if self._driver.verifies_server(config.target):
             return []

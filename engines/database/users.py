@@ -56,6 +56,10 @@ class UserDriver(Protocol):
         """Raise FailedPrecondition if the connection would not use a rotated `Config.password`."""
         ...
 
+    def check_creation(self, statements: Sequence[str]) -> None:
+        """Raise a HoldfastError if these creation statements cannot create a user."""
+        ...
+
     def risks(self, config: Config) -> list[Risk]:
         """Return the insecure settings, such as an unverified server certificate. Raises as `check` does."""
         ...
