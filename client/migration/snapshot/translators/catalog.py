@@ -1,0 +1,112 @@
+"""Carries Vault's catalog of binary plug-ins, and tells later translators which plug-ins the cluster has.
+
+An entry is imported even if the cluster cannot run it, so that its mounts keep their data until the file is installed.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Callable, Iterator, Mapping
+from typing import NamedTuple
+
+from holdfast.client.migration.snapshot.scope import Scope, Step
+
+KIND = "plug-in"
+FILE_KIND = "plug-in file"
+"""The kind of the steps that check whether the node can run an imported entry."""
+
+SHARED_KEY = "plugins"
+"""The key of the `Catalog` in `Scope.shared`."""
+
+_CATALOG = "core/plugin-catalog/"
+_KINDS = ("auth", "database", "secret")
+_PUBLISHED = {
+    "auth": ("vault-plugin-auth-", ("alicloud", "cf", "oci")),
+    "database": ("", ()),
+    "secret": ("vault-plugin-secrets-", ("ad", "alicloud", "azure", "gcpkms", "mongodbatlas", "terraform")),
+}
+"""The types that are built into Vault and are also released as programs, with the prefix of those programs' names."""
+
+_ENTERPRISE_ONLY = ("keymgmt", "kmip", "saml", "transform")
+
+
+class Plugin(NamedTuple):
+    """One version of a plug-in. The version may be empty."""
+
+    kind: str
+    name: str
+    version: str = ""
+
+
+Catalog = Mapping[Plugin, str]
+"""The registered plug-ins, each with its SHA-256 in hexadecimal."""
+
+
+def has_plugin(scope: Scope, kind: str, name: str, version: str = "") -> bool:
+    """Return whether the cluster has a plug-in in a version, or in any version if none is given."""
+    if (kind, name) in scope.shared.get("pinned plugins", ()):
+        return True
+    catalog: Catalog = scope.shared.get(SHARED_KEY, {})
+    return any(plugin[:2] == (kind, name) and version in ("", plugin.version) for plugin in catalog)
+
+
+def describe_missing(kind: str, name: str, version: str = "") -> str:
+    """Return the reason for leaving out an object whose plug-in is not registered."""
+    if name in _ENTERPRISE_ONLY:
+        return f"Holdfast cannot import the type {name}"
+    prefix, names = _PUBLISHED[kind]
+    program = prefix + name if name in names else name
+    arguments = f"{f'-version={version} ' if version else ''}{kind} {name}"
+    return (
+        f"the type {name} is not built in: install the plug-in {program}, and run"
+        f" `holdfast plugin register -sha256=SUM -command=FILE {arguments}` before the import"
+    )
+
+
+def translate(scope: Scope, is_built_in: Callable[[str, str], bool]) -> Iterator[Step]:
+    """Yield the entries and pinned versions. is_built_in: whether a kind and a name have a translator."""
+    if scope.namespace.id != "root":
+        return
+    catalog = scope.shared[SHARED_KEY] = dict(scope.shared.get(SHARED_KEY, {}))
+    for kind in _KINDS:
+        for record in scope.records.names(f"{_CATALOG}{kind}/"):
+            plugin = Plugin(kind, *record.split("/", 1))
+            if is_built_in(kind, plugin.name):
+                scope.records.ignore(f"{_CATALOG}{kind}/{record}", f"{_CATALOG}pinned/{kind}/{plugin.name}")
+                scope.note(KIND, f"{kind}/{record}", "it is not imported, because its mounts use the built-in type")
+                continue
+            with scope.translating(KIND, f"{kind}/{record}"):
+                yield from _translate_entry(scope, catalog, plugin, f"{kind}/{record}")
+        for name in scope.records.names(f"{_CATALOG}pinned/{kind}/"):
+            if not is_built_in(kind, name):
+                yield from _translate_pin(scope, catalog, kind, name)
+
+
+def _translate_entry(scope: Scope, catalog: dict[Plugin, str], plugin: Plugin, record: str) -> Iterator[Step]:
+    stored = scope.records.json(_CATALOG + record)
+    sha256 = base64.b64decode(stored.get("sha256") or "", validate=True).hex()
+    if catalog.get(plugin, sha256) != sha256:
+        scope.note(KIND, record, "the cluster keeps its own entry, whose SHA-256 differs from Vault's")
+        return
+    if stored.get("oci_image"):
+        scope.leave_out(KIND, record, "it runs in a container: register its program in the cluster before the import")
+        return
+    data = {"command": stored["command"], "sha256": sha256, "version": plugin.version}
+    data |= {name: stored[name] for name in ("args", "env") if stored.get(name)}
+    yield scope.step(KIND, record, f"sys/import/plugin/{plugin.kind}/{plugin.name}", data)
+    if not scope.has_failed(KIND, record):
+        catalog[plugin] = sha256
+        yield scope.step(FILE_KIND, record, f"sys/plugins/catalog/{plugin.kind}/{plugin.name}", data, counted=False)
+
+
+def _translate_pin(scope: Scope, catalog: dict[Plugin, str], kind: str, name: str) -> Iterator[Step]:
+    """Yield the step for a pin. Without the pin, mounts would run other versions, so they are then left out."""
+    record = f"pinned/{kind}/{name}"
+    with scope.translating(KIND, record):
+        pin = {"version": scope.records.json(_CATALOG + record)["version"]}
+        yield scope.step(KIND, record, f"sys/plugins/pins/{kind}/{name}", pin, counted=False)
+    if not scope.has_failed(KIND, record):
+        scope.shared.setdefault("pinned plugins", set()).add((kind, name))
+        return
+    for plugin in [plugin for plugin in catalog if plugin[:2] == (kind, name)]:
+        del catalog[plugin]
