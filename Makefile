@@ -80,6 +80,8 @@ test-long: dev ## run the slow tests: repeated kills, memory scans, chaos, full 
 
 test-exhaustive: dev ## run what CI omits: full comparisons with Vault, more property examples, 300 simulations, self-checks of the tools
 	@! command -v cargo > /dev/null || cargo build -q --locked --manifest-path tests/clients/rust/Cargo.toml --target-dir $(VENV)/rust
+	@! command -v go > /dev/null || go build -C tests/plugins -buildvcs=false -o "$(abspath $(VENV))/vault-plugin-secrets-kv" \
+		github.com/hashicorp/vault-plugin-secrets-kv/cmd/vault-plugin-secrets-kv
 	@$(call beside_simulations,300,-m "exhaustive or hypothesis" --hypothesis-profile=many)
 
 test-all: test test-long test-exhaustive ## run test, test-long and test-exhaustive; do this before a release

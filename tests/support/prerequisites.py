@@ -32,6 +32,7 @@ _FILES = {
     "axe-core": [ROOT / "ui/node_modules/axe-core/axe.min.js"],
     "vault-client-go": [_VENV / "vault-client-go"],
     "vault-test-plugin": [_VENV / "vault-test-plugin"],
+    "vault-plugin-secrets-kv": [_VENV / "vault-plugin-secrets-kv"],  # built by `make test-exhaustive`
     "vault-client-rust": [_VENV / "rust/debug/vault-client-rust"],  # built by `make test-exhaustive`
     "java-libraries": [_VENV / "java-libraries"],
     "terraform-provider-vault": [_VENV / "terraform/plugins"],
