@@ -37,6 +37,10 @@ class Run:
     """Vault's ID or accessor for each of Holdfast's that differs."""
     denied: set[str] = field(default_factory=set)
     """The paths, exact or with a final "*", that no policy may grant in Vault."""
+    vacated: set[str] = field(default_factory=set)
+    """The paths in Vault of the mounts that this pass moves or disables."""
+    disabled: set[str] = field(default_factory=set)
+    """The paths in Holdfast of the auth methods that this pass withholds."""
     left_groups: set[str] = field(default_factory=set)
     """The entities that Vault still lists in an external group that they have left."""
     parameters: dict[str, frozenset[str]] = field(default_factory=dict)
@@ -152,6 +156,12 @@ class Area:
         """Record a finding."""
         self.run.report.findings.add(Finding(severity, kind, self.path + name, reason))
 
+    def confirm(self, severity: Severity, kind: str, name: str, reason: str) -> bool:
+        """Record a case that the operator must accept by name. Return whether to proceed, as a preview always does."""
+        report, case = self.run.report, f"{kind.replace(' ', '-')}:{self.path}{name}"
+        report.findings.add(Finding(severity, kind, self.path + name, reason, case))
+        return report.dry_run or case in report.accepted
+
     def report_left_out(self, kind: str, name: str) -> None:
         """Report an object that differs, but must not be touched."""
         reason = "the import left out Vault's object of this name, so it stays as it is: compare the two yourself"
@@ -159,8 +169,12 @@ class Area:
 
     def deny(self, kind: str, name: str, reason: str, patterns: Iterable[str]) -> None:
         """Have all policies deny paths, because Vault cannot enforce a restriction on them."""
-        for pattern in patterns:  # Vault serves some paths with a final slash too
-            self.run.denied.update(self.path + pattern + end for end in (("",) if pattern.endswith("*") else ("", "/")))
+        for pattern in (self.path + pattern for pattern in patterns):
+            self.run.denied.add(pattern)
+            # Vault serves some paths with a final slash too, and allows a list if a rule matches it without one.
+            exact = pattern.removesuffix("/*")
+            if not exact.endswith("*") and f"{exact}/" != self.scope.path:
+                self.run.denied.update((exact, f"{exact}/"))
         self.add(Severity.WITHHELD, kind, name, f"{reason}, so Vault's policies deny it")
 
     @contextmanager

@@ -33,6 +33,7 @@ _EXIT_INCOMPLETE = 2
 @click.option("--seal-config", type=_PATH, help="A node's configuration, for its seal providers.")
 @click.option("--dry-run", is_flag=True, help="Show what would change.")
 @click.option("--accept-findings", is_flag=True, help="Proceed although the preview has withheld or failed objects.")
+@click.option("--accept", multiple=True, help="A case that the preview names.")
 @click.option("--ignore-network-rules", is_flag=True, help="Do not disable what network rules govern.")
 @click.option("--format", "style", type=click.Choice(["table", "json"]), default="table", help="The output format.")
 def rollback(file: Path, target: str, style: str, **flags: Any) -> int:
@@ -49,7 +50,8 @@ def rollback(file: Path, target: str, style: str, **flags: Any) -> int:
         vault.close()
     click.echo(json.dumps(report.as_json(), indent=2) if style == "json" else report.as_text())
     if report.dry_run and not flags["dry_run"] and not report.already_complete:
-        raise FailedPrecondition("nothing was changed: review the findings above, then pass -accept-findings")
+        flag = "-accept for each case that you do not correct, and " if report.unaccepted else ""
+        raise FailedPrecondition(f"nothing was changed: review the findings above, then pass {flag}-accept-findings")
     return report.exit_code
 
 
@@ -69,7 +71,9 @@ async def _run(path: Path, vault: Vault, flags: dict[str, Any]) -> Report:
     snapshot = Snapshot(file, await _root_key(file, flags["unseal_key_file"], flags["seal_config"]), Runtime())
     try:
         target = await verify_target(snapshot, vault, is_empty=flags["empty"])
-        plan = Rollback(snapshot, vault, target, flags["ignore_network_rules"], _show_progress)
+        plan = Rollback(
+            snapshot, vault, target, flags["ignore_network_rules"], _show_progress, frozenset(flags["accept"])
+        )
         return await _carry_out(plan, dry_run=flags["dry_run"], accept_findings=flags["accept_findings"])
     except Rejected as error:
         raise FailedPrecondition(f"cannot compare the target with the snapshot: {error}") from None
@@ -85,10 +89,10 @@ async def _carry_out(plan: Rollback, *, dry_run: bool, accept_findings: bool) ->
 
     if plan.target.is_complete and not dry_run:
         return Report(dry_run=True, snapshot_time=plan.snapshot.metadata.created, already_complete=True)
-    if dry_run or not accept_findings:
-        preview = await plan.preview()
-        if dry_run or preview.select(Severity.WITHHELD) or preview.select(Severity.FAILED):
-            return preview
+    preview = await plan.preview()
+    needs_review = preview.select(Severity.WITHHELD) or preview.select(Severity.FAILED)
+    if dry_run or preview.unaccepted or (needs_review and not accept_findings):
+        return preview
     try:
         return await plan.apply()
     except (Exception, asyncio.CancelledError) as error:  # noqa: BLE001 - exit code 1 means that nothing changed

@@ -7,6 +7,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from holdfast.core.mounts import table
 from holdfast.server.rollback.area import Area
 from holdfast.server.rollback.objects import Credentials, Data, Kind
 from holdfast.server.rollback.report import Severity
@@ -54,6 +55,20 @@ def _flatten_connection(read: Data) -> Data:
     return {**details, **settings, "root_rotation_statements": read.get("root_credentials_rotate_statements")}
 
 
+async def has_known_connection(area: Area, path: str) -> bool:
+    """Return whether a database connection, or that of a role, can be carried. Deny Vault's older copy otherwise."""
+    folder, _, name = path.partition("/")
+    connection = name if folder == "config" else (await area.record(path)).get("db_name")
+    plugin = connection and (await area.record(f"config/{connection}")).get("plugin_name")
+    if not plugin or plugin in _DATABASE_PLUGINS:
+        return True
+    kind, credentials = _DATABASE_OBJECTS[folder]
+    area.add(Severity.NOT_CARRIED, kind, path, f"connections of the type {plugin} cannot be carried: write it again")
+    if credentials and area.was_imported(path):
+        area.deny(kind, path, "Vault's older copy may allow more", [f"{credentials}/{name}"])
+    return False
+
+
 def _convert_gcp_role(read: Data) -> Data:
     unused = ("allow_gce_inference", "max_jwt_exp") if read["type"] == "gce" else ()
     labels = [f"{name}:{value}" for name, value in (read.get("bound_labels") or {}).items()]
@@ -98,6 +113,14 @@ _LDAP = ("bindpass", "client_tls_key")
 _USERS, _GROUPS = Kind("users/", "user"), Kind("groups/", "group mapping")
 _JWT = (_config(credentials=_stored("provider_config", oidc_client_secret="client_secret")), _role("role/"))  # noqa: S106
 _UNVERIFIED = {"verify_connection": False}
+_DATABASE_PLUGINS = frozenset(
+    f"{name}-database-plugin" for name in ("postgresql", "mysql", "mysql-aurora", "mysql-rds", "mysql-legacy")
+)
+_DATABASE_OBJECTS = {
+    "config": ("database connection", ""),
+    "roles": ("role", "creds"),
+    "static-roles": ("static role", "static-creds"),
+}
 
 AUTH_METHODS: Mapping[str, Sequence[Kind]] = {
     "approle": (_role("role/", ignored=frozenset({"role_id"}), immutable=frozenset({"local_secret_ids"})),),
@@ -142,8 +165,9 @@ ENGINES: Mapping[str, Sequence[Kind]] = {
             _flatten_connection,
             fixed=_UNVERIFIED,
             free_form=True,
+            is_carried=has_known_connection,
         ),
-        _role(),
+        _role(is_carried=has_known_connection),
     ),
     "gcp": (
         Kind("config", "configuration", _stored("credentials")),
@@ -168,6 +192,12 @@ ENGINES: Mapping[str, Sequence[Kind]] = {
     "totp": (),
     "transit": (Kind("config/keys", "configuration"), Kind("cache-config", "configuration")),
 }
+
+
+def is_known(mount: table.Mount) -> bool:
+    """Return whether a mount is of a type that can be carried."""
+    return mount.type in (AUTH_METHODS if mount.kind is table.Kind.AUTH else ENGINES)
+
 
 PASSWORD_POLICIES = Kind("sys/policies/password/", "password policy")
 

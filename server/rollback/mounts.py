@@ -11,7 +11,7 @@ from holdfast.core.mounts.table import AUTH_PREFIX, Kind, LockoutConfig, Mount
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.server.rollback import kinds
 from holdfast.server.rollback.area import Area, Run
-from holdfast.server.rollback.objects import Data, is_same
+from holdfast.server.rollback.objects import Data, is_same, read_optional
 from holdfast.server.rollback.report import Severity
 from holdfast.server.rollback.vault import Rejected
 
@@ -102,10 +102,23 @@ async def withhold_mount(area: Area, reason: str) -> None:
         area.deny("mount", "", reason, ["*"])
         return
     area.add(Severity.WITHHELD, "mount", "", f"{reason}, so the auth method is disabled, and its tokens are revoked")
-    if area.vault_path is not None:
+    area.run.disabled.add(area.path)
+    if area.vault_path is not None and _may_disable(area, "", area.imported_path):
         area.changed("delete", "mount", "")
-        if not area.run.report.dry_run:
-            await area.run.vault.send("DELETE", area.scope.path + _table_path(area.mount_path))
+        area.run.vacated.add(area.vault_path)
+        if not area.run.report.dry_run:  # not at its path in Holdfast, which may have moved it
+            path = _table_path(area.vault_path.removeprefix(area.scope.path))
+            await area.run.vault.send("DELETE", area.scope.path + path)
+
+
+def _has_left_out(run: Run, imported_path: str | None) -> bool:
+    return imported_path is not None and any(name.startswith(imported_path) for name in run.baseline.left_out)
+
+
+def _may_disable(area: Area, path: str, imported_path: str | None) -> bool:
+    """Return whether an auth method may be disabled, which is the only way to stop its logins."""
+    reason = "it must be disabled, which also deletes the objects in it that the import left out"
+    return not _has_left_out(area.run, imported_path) or area.confirm(Severity.OVERWRITTEN, "auth method", path, reason)
 
 
 def _table_path(path: str) -> str:
@@ -114,13 +127,15 @@ def _table_path(path: str) -> str:
 
 async def _disable_removed(namespace: Area, path: str, imported_path: str) -> bool:
     """Disable a mount that Holdfast no longer has, and return whether it is gone."""
-    if not path.startswith(AUTH_PREFIX) and any(
-        name.startswith(imported_path) for name in namespace.run.baseline.left_out
-    ):
+    if path.startswith(AUTH_PREFIX):
+        if not _may_disable(namespace, path, imported_path):
+            return False
+    elif _has_left_out(namespace.run, imported_path):
         reason = "it was disabled in Holdfast, but has objects that the import left out"
         namespace.deny("mount", path, reason, [f"{path}*"])
         return False
     namespace.changed("delete", "mount", path)
+    namespace.run.vacated.add(namespace.path + path)
     await _discard_leases(namespace, path)
     await namespace.delete(_table_path(path))
     return True
@@ -137,10 +152,10 @@ async def _discard_leases(namespace: Area, path: str) -> None:
 
 async def _carry_mount(namespace: Area, path: str, mount: Mount, present: dict[str, Data]) -> Area | None:
     run, scope = namespace.run, namespace.scope
-    if mount.type not in (kinds.AUTH_METHODS if mount.kind is Kind.AUTH else kinds.ENGINES):
-        namespace.add(Severity.NOT_CARRIED, "mount", path, f"the type {mount.type} cannot be carried: create it again")
-        return None
     at = next((at for at, entry in present.items() if entry["uuid"] == mount.uuid), None)
+    if not kinds.is_known(mount):
+        _report_unknown(namespace, path, mount, at)
+        return None
     imported_path = run.baseline.mounts.get(mount.uuid) if at else None
     if at != path and path in present:
         other = present[path]
@@ -171,6 +186,18 @@ async def _carry_mount(namespace: Area, path: str, mount: Mount, present: dict[s
     return await _upgrade_kv(namespace, area, entry) if is_versioned(mount) else area
 
 
+def _report_unknown(namespace: Area, path: str, mount: Mount, at: str | None) -> None:
+    """Report a mount whose type cannot be carried. at: the path of Vault's older copy."""
+    namespace.add(Severity.NOT_CARRIED, "mount", path, f"the type {mount.type} cannot be carried: set it up again")
+    reason = "Vault's older copy lacks the deletions and restrictions since the cutover"
+    if at is not None and mount.kind is Kind.AUTH:  # disabling it would destroy the only copy that Vault can use
+        namespace.confirm(
+            Severity.OPEN, "older auth method", at, f"{reason}, and accepts logins: repeat them, or disable it"
+        )
+    elif at is not None:
+        namespace.deny("mount", at, reason, [f"{at}*"])
+
+
 def _governs_logins(pattern: str, mount_path: str) -> bool:
     login = f"{mount_path}login"
     is_above = pattern.endswith("*") and login.startswith(pattern[:-1])
@@ -191,6 +218,7 @@ async def _enable(namespace: Area, path: str, mount: Mount) -> None:
 
 async def _move(namespace: Area, old: str, new: str) -> None:
     namespace.changed("move", "mount", new)
+    namespace.run.vacated.add(namespace.path + old)
     await _discard_leases(namespace, old)
     migration = (await namespace.write("sys/remount", {"from": old, "to": new})).get("migration_id")
     for _ in range(_POLLS_MAX if migration else 0):
@@ -223,9 +251,23 @@ async def _tune(namespace: Area, path: str, at: str, entry: Mapping[str, Any], m
     if changes:
         namespace.changed("update", "mount", path)
         await namespace.write(f"{_table_path(path)}/tune", changes)
-    if (key := wanted.get("identity_token_key") or "default") != (current.get("identity_token_key") or "default"):
-        reason = f"tune the mount to use the key {key} once Vault has it"  # keys are carried after the mounts
-        namespace.add(Severity.NOT_CARRIED, "identity_token_key", path, reason)
+
+
+async def carry_token_key(namespace: Area, area: Area, entries: Mapping[str, Data]) -> None:
+    """Set a mount's `identity_token_key`, once Vault has the OIDC keys. entries: Vault's mounts."""
+    assert area.mount is not None
+    entry = entries.get((area.vault_path or "").removeprefix(namespace.path))
+    key = area.mount.config.identity_token_key or "default"
+    current = (entry["config"].get("identity_token_key") if entry else None) or "default"
+    if key == current or area.path in area.run.disabled:
+        return
+    path = f"identity/oidc/key/{key}"
+    with area.carrying("identity_token_key", ""):
+        if key == "default" or await namespace.read_holdfast(path) or await read_optional(namespace, path):
+            area.changed("update", "mount", "")
+            await namespace.write(f"{_table_path(area.mount_path)}/tune", {"identity_token_key": key})
+        else:
+            area.add(Severity.NOT_CARRIED, "identity_token_key", "", f"the key {key} does not exist, as Vault requires")
 
 
 def _lockout_changes(lockout: LockoutConfig, tuning: Mapping[str, Any]) -> Data:

@@ -45,6 +45,8 @@ class Kind:
     """Vault accepts parameters that it does not declare."""
     assigned: tuple[str, ...] = ()
     """Fields that Vault assigns, and that applications depend on."""
+    is_carried: Callable[[Area, str], Awaitable[bool]] | None = None
+    """Returns whether the object at a path can be carried, and reports it otherwise."""
 
     @property
     def is_folder(self) -> bool:
@@ -94,6 +96,8 @@ async def _exists(area: Area, kind: Kind, name: str) -> bool:
 async def carry_object(area: Area, kind: Kind, name: str = "") -> None:
     """Bring one object up to date. Raises Unenforceable."""
     path = kind.path + name
+    if kind.is_carried and not await kind.is_carried(area, path):
+        return
     if (stored := await area.read_holdfast(path)) is None:
         return
     fields = await area.run.snapshot.fields(area.scope, area.mount_path + path)

@@ -5,16 +5,16 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any
 
 from holdfast.core.policy.rules import Capability, Rule, read
 from holdfast.core.policy.store import BLOCKING_TEXT
 from holdfast.proto.errors import InvalidArgument
 from holdfast.server.rollback.area import Area
+from holdfast.server.rollback.patterns import WILDCARD, PatternIndex
 from holdfast.server.rollback.report import Severity
-from holdfast.server.rollback.routes import WILDCARD, Alternative, find_bypasses, list_alternatives, overlap
+from holdfast.server.rollback.routes import Alternative, find_bypasses, list_alternatives
 from holdfast.server.rollback.vault import Rejected
 
 FOLDER = "sys/policies/acl/"
@@ -28,55 +28,91 @@ _DENY = frozenset({Capability.DENY})
 _HEADER = "# Rewritten by the rollback from Holdfast: a path is denied where Vault cannot enforce its restriction."
 
 
-async def carry_policies(namespace: Area) -> None:
-    """Bring the policies of a namespace up to date."""
-    denied = _relative(namespace.run.denied, namespace.path)
-    texts = {}
+@dataclass(frozen=True)
+class _Restrictions:
+    """What the policies of a namespace must deny."""
+
+    denied: PatternIndex[str]
+    everyone: PatternIndex[Rule]
+    """The rules of all policies, including those that only Vault has."""
+    alternatives: PatternIndex[Alternative]
+
+
+async def read_policies(namespace: Area) -> dict[str, tuple[str, Sequence[Rule]]]:
+    """Return the text and the rules of each policy in the snapshot, with Vault's identifiers."""
+    policies: dict[str, tuple[str, Sequence[Rule]]] = {}
     for name in set(await namespace.list_holdfast(FOLDER[:-1])) - BUILT_IN:
         if ours := await namespace.read_holdfast(FOLDER + name):
-            texts[name] = _TEMPLATE.sub(lambda match: namespace.run.translate(match[0]), ours["policy"])
-    everyone = {(rule.pattern, rule.capabilities): rule for text in texts.values() for rule in read(text)}
-    alternatives = await list_alternatives(namespace)
-    names = {*texts, *namespace.imported(FOLDER)} - BUILT_IN
-    for name in sorted(names):
-        with namespace.carrying("policy", name):
-            await _carry_policy(namespace, name, texts.get(name), denied, list(everyone.values()), alternatives)
-    for name in sorted(set(await namespace.list_vault(FOLDER[:-1])) - names - BUILT_IN) if denied else ():
-        with namespace.carrying("policy", name):
-            await _report_foreign(namespace, name, denied)
+            text = _TEMPLATE.sub(lambda match: namespace.run.translate(match[0]), ours["policy"])
+            policies[name] = text, read(text)
+    return policies
 
 
-async def _report_foreign(namespace: Area, name: str, denied: Sequence[str]) -> None:
-    """Report a policy that only Vault has, and that the rollback must not change, if it may grant a denied path."""
-    reason = "the rollback does not change it, and it may grant paths that other policies now deny: restrict it"
-    with suppress(InvalidArgument):
-        rules = read((await namespace.read_vault(FOLDER + name) or {}).get("policy", ""))
-        if not any(overlap(rule.pattern, path) for rule in rules if rule.capabilities != _DENY for path in denied):
+async def carry_policies(namespace: Area) -> None:
+    """Bring the policies of a namespace up to date."""
+    policies, denied = await read_policies(namespace), _relative(namespace.run.denied, namespace.path)
+    imported, foreign = set(namespace.imported(FOLDER)), dict[str, str]()
+    for name in set(await namespace.list_vault(FOLDER[:-1])) - imported - BUILT_IN:
+        if name not in policies or namespace.was_left_out(name):
+            with namespace.carrying("policy", name):
+                foreign[name] = (await namespace.read_vault(FOLDER + name) or {}).get("policy", "")
+    groups = [*(rules for _, rules in policies.values()), *(_read_foreign(text) or () for text in foreign.values())]
+    distinct = {(rule.pattern, rule.capabilities): rule for rules in groups for rule in rules}
+    restrictions = _Restrictions(
+        PatternIndex((pattern, pattern) for pattern in denied),
+        PatternIndex((rule.pattern, rule) for rule in distinct.values()),
+        await list_alternatives(namespace),
+    )
+    for name in sorted({*policies, *imported, *foreign} - BUILT_IN):
+        with namespace.carrying("policy", name):
+            if name not in foreign:
+                await _carry_policy(namespace, name, policies.get(name), restrictions)
+                continue
+            if name in policies:
+                namespace.report_left_out("policy", name)
+            if denied:
+                await _restrict_foreign(namespace, name, foreign[name], restrictions.denied)
+
+
+def _read_foreign(text: str) -> Sequence[Rule] | None:
+    try:
+        return read(text)
+    except InvalidArgument:
+        return None
+
+
+async def _restrict_foreign(namespace: Area, name: str, text: str, denied: PatternIndex[str]) -> None:
+    """Append denials to a policy that only Vault has. Its text remains, because Vault merges rules for one path."""
+    kind, rules = "policy that was not imported", _read_foreign(text)
+    if rules is not None:
+        added = [rule for rule in restrict(rules, denied) if rule.capabilities == _DENY]
+        present = {rule.pattern for rule in rules if rule.capabilities == _DENY}
+        if not (added := [rule for rule in added if rule.pattern not in present]):
             return
-    namespace.add(Severity.NOT_CARRIED, "policy that was not imported", name, reason)
+        if not namespace.was_left_out(name) and not text.lstrip().startswith("{"):
+            reason = f"it could grant denied paths, so it now denies {', '.join(rule.pattern for rule in added)}"
+            namespace.add(Severity.WITHHELD, kind, name, reason)
+            namespace.changed("update", "policy", name)
+            await namespace.write(FOLDER + name, {"policy": f"{text}\n\n{render(added)}"})
+            return
+    reason = "the rollback does not change it, and it may grant paths that other policies now deny: restrict it"
+    namespace.confirm(Severity.OPEN, kind, name, reason)
 
 
 async def _carry_policy(
-    namespace: Area,
-    name: str,
-    text: str | None,
-    denied: Sequence[str],
-    everyone: Sequence[Rule],
-    alternatives: Sequence[Alternative],
+    namespace: Area, name: str, policy: tuple[str, Sequence[Rule]] | None, restrictions: _Restrictions
 ) -> None:
     path = FOLDER + name
     current = await namespace.read_vault(path)
-    if current is not None and namespace.was_left_out(name) and not namespace.was_imported(path):
-        namespace.report_left_out("policy", name)
-        return
-    if text is None:
+    if policy is None:
         if current is not None:
             namespace.changed("delete", "policy", name)
             await namespace.delete(path)
         return
-    rules = read(text)
+    text, rules = policy
     _report_limits(namespace, name, text, rules)
-    restricted = restrict(rules, denied) + _deny_bypasses(namespace, name, find_bypasses(rules, everyone, alternatives))
+    bypasses = find_bypasses(rules, restrictions.everyone, restrictions.alternatives)
+    restricted = restrict(rules, restrictions.denied) + _deny_bypasses(namespace, name, bypasses)
     if restricted != list(rules):
         text = render(restricted)
         changed = [old for old, new in zip(rules, restricted, strict=False) if old != new and old.template]
@@ -101,8 +137,8 @@ def _deny_bypasses(namespace: Area, name: str, bypasses: tuple[set[str], set[str
         reason = f"Vault does not apply a rule to other routes to the same object, so {', '.join(closed)} is denied"
         namespace.add(Severity.WITHHELD, "other routes of policy", name, reason)
     if remaining:
-        reason = f"a token that also has a broader rule can bypass its limits at {', '.join(remaining)}: deny that"
-        namespace.add(Severity.NOT_CARRIED, "other routes of policy", name, reason)
+        reason = f"a token that also has a broader rule can bypass its limits at {', '.join(remaining)}"
+        namespace.confirm(Severity.OPEN, "other routes of policy", name, reason)
     return [Rule(pattern, _DENY) for pattern in closed]
 
 
@@ -124,7 +160,7 @@ def _relative(denied: Iterable[str], namespace: str) -> list[str]:
     return sorted({*above, *(pattern.removeprefix(namespace) for pattern in denied if pattern.startswith(namespace))})
 
 
-def restrict(rules: Sequence[Rule], denied: Sequence[str]) -> list[Rule]:
+def restrict(rules: Sequence[Rule], denied: PatternIndex[str]) -> list[Rule]:
     """Return rules without conditions that grant nothing on the denied paths, alone or with other such rules.
 
     The rule whose first wildcard is latest decides. A deny rule therefore overrides those that are less specific, and
@@ -135,7 +171,7 @@ def restrict(rules: Sequence[Rule], denied: Sequence[str]) -> list[Rule]:
         wildcard = WILDCARD.search(rule.pattern)
         literal = rule.pattern[: wildcard.start()] if wildcard else rule.pattern
         is_denied = rule.conditions is not None
-        for pattern in denied if rule.capabilities != _DENY else ():
+        for pattern in denied.find(f"{literal}*" if wildcard else literal) if rule.capabilities != _DENY else ():
             prefix, is_glob = pattern.removesuffix("*"), pattern.endswith("*")
             if rule.pattern == pattern or (is_glob and literal.startswith(prefix)):
                 is_denied = True

@@ -5,6 +5,7 @@ from __future__ import annotations
 import enum
 from collections import Counter
 from dataclasses import asdict, dataclass, field
+from shlex import quote
 from typing import Any
 
 _LINES_MAX = 100
@@ -16,6 +17,8 @@ class Severity(enum.StrEnum):
     NOTE = "note"
     NOT_CARRIED = "not_carried"
     WITHHELD = "withheld"
+    OPEN = "open"
+    OVERWRITTEN = "overwritten"
     FAILED = "failed"
 
 
@@ -23,9 +26,12 @@ _TITLES = {
     Severity.NOTE: "Notes",
     Severity.NOT_CARRIED: "Not carried",
     Severity.WITHHELD: "Disabled in Vault, because it cannot enforce a restriction",
+    Severity.OPEN: "Vault allows more than Holdfast did",
+    Severity.OVERWRITTEN: "Data that only Vault has is lost",
     Severity.FAILED: "Failed",
 }
-_EXIT_CODES = {Severity.FAILED: 2, Severity.WITHHELD: 4, Severity.NOT_CARRIED: 3}
+_EXIT_CODES = {Severity.WITHHELD: 4, Severity.OPEN: 4, Severity.OVERWRITTEN: 3, Severity.NOT_CARRIED: 3}
+_EXIT_INCOMPLETE = 2
 
 
 @dataclass(frozen=True, order=True)
@@ -45,6 +51,8 @@ class Finding:
     kind: str
     name: str
     reason: str
+    case: str = ""
+    """The value of `-accept` that this finding needs, if any."""
 
 
 @dataclass
@@ -54,6 +62,8 @@ class Report:
     dry_run: bool
     snapshot_time: str
     already_complete: bool = False
+    accepted: frozenset[str] = frozenset()
+    """The cases that the operator has accepted."""
     changes: set[Change] = field(default_factory=set)
     findings: set[Finding] = field(default_factory=set)
 
@@ -62,8 +72,20 @@ class Report:
         return sorted(finding for finding in self.findings if finding.severity is severity)
 
     @property
+    def unaccepted(self) -> list[str]:
+        """The cases that the operator has yet to accept."""
+        return sorted({finding.case for finding in self.findings if finding.case} - self.accepted)
+
+    @property
+    def is_incomplete(self) -> bool:
+        """Whether clients must not use Vault yet."""
+        return bool(self.select(Severity.FAILED) or self.unaccepted)
+
+    @property
     def exit_code(self) -> int:
         """The exit code for the most severe finding."""
+        if self.is_incomplete:
+            return _EXIT_INCOMPLETE
         return next((code for severity, code in _EXIT_CODES.items() if self.select(severity)), 0)
 
     def as_json(self) -> dict[str, Any]:
@@ -73,21 +95,25 @@ class Report:
             "already_complete": self.already_complete,
             "snapshot_time": self.snapshot_time,
             "changes": [asdict(change) for change in sorted(self.changes)],
+            "unaccepted": self.unaccepted,
             "findings": [asdict(finding) for finding in sorted(self.findings)],
         }
 
     def as_text(self) -> str:
-        """Format the report. It counts the changes, and lists the removals and the findings."""
+        """Format the report. It counts the changes, and lists the updates, the removals and the findings."""
         counts = Counter((change.action, change.kind) for change in self.changes)
         removals = sorted(change for change in self.changes if change.action == "delete")
+        updates = sorted(change for change in self.changes if change.action == "update")
         parts = [
             f"Holdfast snapshot of {self.snapshot_time}.",
             _section("Changes", [f"{action} {kind}: {count:,}" for (action, kind), count in sorted(counts.items())]),
+            _section("Updates", [f"{change.kind} {change.name}" for change in updates]),
             _section("Deletions", [f"{change.kind} {change.name}" for change in removals]),
             *(
                 _section(title, [f"{f'{item.kind} {item.name}'.strip()}: {item.reason}" for item in self.select(level)])
                 for level, title in _TITLES.items()
             ),
+            _section("Correct each case in Vault, or accept it", [f"-accept={quote(c)}" for c in self.unaccepted]),
             self._conclude(),
         ]
         return "\n\n".join(filter(None, parts))
@@ -97,7 +123,7 @@ class Report:
             return "Nothing was changed: this rollback is already complete, and Vault may have newer data."
         if self.dry_run:
             return "Preview: nothing was changed. The rollback also reports the objects that Vault rejects."
-        if self.select(Severity.FAILED):
+        if self.is_incomplete:
             return "The rollback is incomplete. Correct what failed, and run the command again before you switch."
         return "The rollback is complete."
 

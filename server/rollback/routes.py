@@ -14,8 +14,8 @@ from holdfast.core.plugin.effects import Check, Effect, RouteEffect, Via
 from holdfast.core.policy.rules import Capability, Rule
 from holdfast.server.rollback.area import Area
 from holdfast.server.rollback.mounts import is_versioned
+from holdfast.server.rollback.patterns import PatternIndex, includes, overlap
 
-WILDCARD = re.compile(r"\{\{|(?:^|(?<=/))\+(?=/|$)|\*$")
 _CAPTURE = re.compile(r"\{(\w+)(\.\.\.)?\}")
 _LEASE_EFFECTS = {
     "sys/leases/": leases.EFFECTS,
@@ -55,26 +55,8 @@ def to_pattern(path: str, names: Mapping[str, str]) -> str:
     return "".join(pattern.partition("*")[:2])
 
 
-def overlap(first: str, second: str) -> bool:
-    """Return whether a path can match both patterns. A template counts as any segment."""
-    left, right = first.split("/"), second.split("/")
-    for one, other in zip(left, right, strict=False):
-        is_any = any(segment == "+" or "{{" in segment for segment in (one, other))
-        if one.endswith("*") or other.endswith("*"):
-            pairs = ((one, other), (other, one))
-            return is_any or any(glob.endswith("*") and text.startswith(glob[:-1]) for glob, text in pairs)
-        if not is_any and one != other:
-            return False
-    return len(left) == len(right)
-
-
-def _includes(pattern: str, other: str) -> bool:
-    segments = ("[^/*]*" if segment == "+" else re.escape(segment) for segment in pattern.removesuffix("*").split("/"))
-    return re.fullmatch("/".join(segments) + (".*" if pattern.endswith("*") else ""), other) is not None
-
-
-async def list_alternatives(namespace: Area) -> list[Alternative]:
-    """Return the alternative routes of a namespace that Vault may have too."""
+async def list_alternatives(namespace: Area) -> PatternIndex[Alternative]:
+    """Return the alternative routes of a namespace that Vault may have too, by their canonical route."""
     snapshot, found = namespace.run.snapshot, list[tuple[str, RouteEffect, bool]]()
     mounts = (await snapshot.mounts(namespace.scope)).mounts
     for path, specs in (await snapshot.paths(namespace.scope)).items():
@@ -83,7 +65,7 @@ async def list_alternatives(namespace: Area) -> list[Alternative]:
     versioned = {path: _TRAILING_SLASH for path, mount in mounts.items() if is_versioned(mount)}
     for path, effects in {**_LEASE_EFFECTS, **versioned}.items():
         found += [(path, RouteEffect(effect, via), path not in mounts) for effect in effects for via in effect.also]
-    return [
+    alternatives = [
         Alternative(
             _full_path(path, link.effect.route),
             _full_path(path, link.via.route),
@@ -95,6 +77,7 @@ async def list_alternatives(namespace: Area) -> list[Alternative]:
         if (link.via.in_handler or link.via.route != link.effect.route)
         and (link.via.check is Check.NOT_EXCLUDED or (is_built_in and link.via.check is not Check.WILDCARD))
     ]
+    return PatternIndex((to_pattern(item.canonical, {}), item) for item in alternatives)
 
 
 def _full_path(mount_path: str, route: str) -> str:
@@ -103,29 +86,25 @@ def _full_path(mount_path: str, route: str) -> str:
 
 
 def find_bypasses(
-    rules: Sequence[Rule], everyone: Sequence[Rule], alternatives: Sequence[Alternative]
+    rules: Sequence[Rule], everyone: PatternIndex[Rule], alternatives: PatternIndex[Alternative]
 ) -> tuple[set[str], set[str]]:
     """Return the paths that bypass a policy's rules in Vault: those that it must deny, and those that it cannot.
 
-    everyone: the rules of all policies. A rule that only grants less than another policy does is a restriction only for
-    a token that has both, which Vault cannot express.
+    everyone: the rules of all policies, because a token can have any of them too.
     """
-    closed, remaining = set[str](), set[str]()
+    closed, remaining, named = set[str](), set[str](), {rule.pattern for rule in rules}
     for rule in rules:
+        is_denial = Capability.DENY in rule.capabilities or rule.conditions is not None
         for alternative, canonical, path in _restricted_routes(rule, alternatives):
-            is_denial = Capability.DENY in rule.capabilities or rule.conditions is not None
-            if not any(_grants(other, rule, alternative, canonical, path) for other in everyone):
+            if path in named and alternative.via.check is Check.NOT_EXCLUDED:
                 continue
-            is_own = any(_grants(other, rule, alternative, canonical, path) for other in rules)
-            is_listed = path.endswith("/") and Capability.LIST in rule.capabilities  # a denial would end that too
-            is_named = any(other.pattern == path for other in rules)
-            if is_named and alternative.via.check is Check.NOT_EXCLUDED:
-                continue
-            (closed if is_denial or (is_own and not is_listed) else remaining).add(path)
+            if any(_grants(other, rule, alternative, canonical, path) for other in everyone.find(path)):
+                is_listed = path.endswith("/") and Capability.LIST in rule.capabilities  # a denial would end that too
+                (remaining if is_listed and not is_denial else closed).add(path)
     return closed, remaining - closed
 
 
-def _restricted_routes(rule: Rule, alternatives: Sequence[Alternative]) -> Iterator[tuple[Alternative, str, str]]:
+def _restricted_routes(rule: Rule, alternatives: PatternIndex[Alternative]) -> Iterator[tuple[Alternative, str, str]]:
     limits = (
         rule.denied,
         rule.required,
@@ -134,12 +113,11 @@ def _restricted_routes(rule: Rule, alternatives: Sequence[Alternative]) -> Itera
         Capability.DENY in rule.capabilities,
     )
     is_limited = any(limits) or rule.allowed is not None or rule.conditions is not None
-    first = "" if WILDCARD.match(rule.pattern) or "/" not in rule.pattern else rule.pattern.partition("/")[0]
-    for alternative in alternatives:
+    for alternative in alternatives.find(rule.pattern):
         is_omitted = alternative.via.check is Check.NOT_EXCLUDED and alternative.capability not in rule.capabilities
-        if (is_limited or is_omitted) and ("{{" in first or alternative.canonical.startswith(first)):
+        if is_limited or is_omitted:
             canonical, path = alternative.paths_for(rule.pattern)
-            if overlap(rule.pattern, canonical) and not _includes(rule.pattern, path):
+            if overlap(rule.pattern, canonical) and not includes(rule.pattern, path):
                 yield alternative, canonical, path
 
 
@@ -149,5 +127,5 @@ def _grants(rule: Rule, restriction: Rule, alternative: Alternative, canonical: 
         return False
     if alternative.via.check is not Check.NOT_EXCLUDED:
         return True
-    is_broader = rule.pattern != restriction.pattern and not _includes(restriction.pattern, rule.pattern)
+    is_broader = rule.pattern != restriction.pattern and not includes(restriction.pattern, rule.pattern)
     return is_broader and overlap(rule.pattern, canonical)

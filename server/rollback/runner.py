@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from holdfast.core.imports.state import import_state
 from holdfast.core.mounts.table import Kind
 from holdfast.core.vault_mode.state import is_vault_mode
-from holdfast.server.rollback import credentials, kinds, mounts, network, objects
+from holdfast.server.rollback import credentials, exposure, kinds, mounts, network, objects
 from holdfast.server.rollback.area import Area, Run
 from holdfast.server.rollback.identity import carry_enforcements, carry_identity
 from holdfast.server.rollback.kv import carry_kv
@@ -38,7 +38,6 @@ _AFTER_OBJECTS: Mapping[str, Sequence[Carry]] = {
     "aws": (credentials.carry_aws,),
     "database": (carry_static_roles,),
     "ldap": (carry_static_roles, credentials.carry_ldap_libraries),
-    "pki": (network.withhold_acme,),
     "auth/approle": (credentials.carry_approle,),
 }
 
@@ -59,20 +58,23 @@ class Rollback:
     target: Target
     ignore_network_rules: bool = False
     progress: Callable[[str], None] = lambda _: None
+    accepted: frozenset[str] = frozenset()
+    """The cases that the operator has accepted by name."""
 
     async def preview(self) -> Report:
         """Compare the target with the snapshot, and change nothing."""
-        return await self._run(Report(dry_run=True, snapshot_time=self.snapshot.metadata.created))
+        return await self._run(dry_run=True)
 
     async def apply(self) -> Report:
         """Bring the target up to date. Every step can be repeated. Raises Unavailable."""
         await mark(self.snapshot, self.vault, is_complete=False)
-        report = await self._run(Report(dry_run=False, snapshot_time=self.snapshot.metadata.created))
-        if not report.select(Severity.FAILED):
+        report = await self._run(dry_run=False)
+        if not report.is_incomplete:
             await mark(self.snapshot, self.vault, is_complete=True)
         return report
 
-    async def _run(self, report: Report) -> Report:
+    async def _run(self, *, dry_run: bool) -> Report:
+        report = Report(dry_run=dry_run, snapshot_time=self.snapshot.metadata.created, accepted=self.accepted)
         state = await import_state(self.snapshot.transaction())
         imported_at = datetime.fromisoformat(state.begun) if state.begun else datetime.min.replace(tzinfo=UTC)
         run = Run(self.snapshot, self.vault, self.target.baseline, report, imported_at)
@@ -90,10 +92,12 @@ class Rollback:
             for area in areas[namespace.path]:
                 self._show(report, area.path)
                 await _carry_contents(area)
+        for namespace in namespaces:
+            await exposure.deny_vault_routes(namespace, areas[namespace.path])
         for namespace in namespaces:  # a policy can govern paths of a child namespace
             self._show(report, f"{namespace.path}sys/")
             await carry_policies(namespace)
-            await network.report_open_paths(namespace, areas[namespace.path])
+            await exposure.close_open_paths(namespace, areas[namespace.path], namespaces)
             await carry_tokens(namespace)
             await carry_leases(namespace)  # reports those that ended with their tokens
             for area in areas[namespace.path]:  # a lease needs its role and connection until it is revoked
@@ -101,6 +105,9 @@ class Rollback:
             await carry_enforcements(namespace)
             for kind in kinds.NAMESPACE:
                 await objects.carry_kind(namespace, kind)
+            entries = await mounts.list_mounts(namespace)
+            for area in areas[namespace.path]:  # Vault does not delete a key that a mount uses
+                await mounts.carry_token_key(namespace, area, entries)
             await _delete_removed(
                 namespace, (kinds.PASSWORD_POLICIES, kinds.MFA_METHODS, kinds.MFA_ENFORCEMENTS, *kinds.NAMESPACE)
             )

@@ -16,10 +16,10 @@ import msgspec
 from holdfast.core.plugin.helpers.credentials import schedule
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 from holdfast.server.rollback.area import Area
+from holdfast.server.rollback.kinds import has_known_connection
 from holdfast.server.rollback.objects import Data, Kind, carry_object, delete_removed, read_optional
 from holdfast.server.rollback.report import Severity
 from holdfast.server.rollback.snapshot import parse_time
-from holdfast.server.rollback.vault import Rejected
 
 _NAME = "static role"
 _IGNORED = frozenset({"skip_import_rotation"})
@@ -39,7 +39,9 @@ async def carry_static_roles(area: Area) -> None:
     await delete_removed(area, kind)
     roles = {name: await area.record(kind.path + name) for name in await area.records(kind.path[:-1])}
     roles = {name: role for name, role in roles.items() if role["password"] or not area.was_imported(kind.path + name)}
-    can_store, rotations = await _has_raw_storage(area), []
+    if area.mount.type == "database":
+        roles = {name: role for name, role in roles.items() if await has_known_connection(area, kind.path + name)}
+    can_store, rotations = area.scope.is_root and await area.run.vault.has_raw_storage(), []
     for name, role in roles.items():
         with area.carrying(_NAME, kind.path + name):
             current = await read_optional(area, f"{credentials}/{name}")
@@ -57,13 +59,6 @@ async def carry_static_roles(area: Area) -> None:
     for name in rotations:
         with area.carrying(_NAME, kind.path + name):
             await area.write(f"rotate-role/{name}")
-
-
-async def _has_raw_storage(area: Area) -> bool:
-    try:
-        return area.scope.is_root and bool(await area.run.vault.names("sys/raw/core"))
-    except Rejected:
-        return False
 
 
 async def _set_password(area: Area, path: str, role: Data, current: Data | None, *, can_store: bool) -> bool:

@@ -55,6 +55,13 @@ class Vault:
         """List the keys below a path."""
         return list((await self.read(path, list="true") or {}).get("keys") or ())
 
+    async def has_raw_storage(self) -> bool:
+        """Return whether `sys/raw` is enabled."""
+        try:
+            return bool(await self.names("sys/raw/core"))
+        except Rejected:
+            return False
+
     async def parameters(self, path: str) -> frozenset[str]:
         """Return the parameters that Vault declares for a write to a path."""
         schemas = (await self.send("GET", path, query={"help": 1}))["openapi"]["components"]["schemas"]

@@ -281,7 +281,7 @@ def test_a_snapshot_of_a_secondary_is_rejected(returned: Returned) -> None:
 
 def test_a_complete_rollback_is_not_repeated(returned: Returned) -> None:
     with raft_vault() as empty:
-        assert returned.saved.command(empty, "-empty", "-accept-findings").code == 4
+        assert returned.saved.command(empty, "-empty", *returned.saved.accept_flags(empty, is_empty=True)).code == 4
         empty.write("new-name/a", v="newer")
         again = returned.saved.command(empty, "-empty", "-accept-findings")
         assert (again.code, "already complete" in again.out, empty.read("new-name/a")) == (0, True, {"v": "newer"})

@@ -248,7 +248,7 @@ def returned(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Returned]:
         vault.write("secret/data/deleted", data={"v": "only in Vault"})
         vault.call("DELETE", "auth/approle/role/emptied")
         for name, path in {"foreign": "secret/*", "unrelated": "elsewhere/*"}.items():
-            vault.write(f"sys/policies/acl/{name}", policy=f'path "{path}" {{ capabilities = ["read"] }}')
+            vault.write(f"sys/policies/acl/{name}", policy=f'# Original\npath "{path}" {{ capabilities = ["read"] }}')
         with mock.patch.object(InterruptedVault, "read", read_with_one_error):
             report = saved.run(vault)
         yield Returned(vault, held, report)
@@ -361,7 +361,7 @@ def test_a_network_rule_denies_the_other_routes_of_a_built_in_path(returned: Ret
 
 
 def test_what_a_network_rule_cannot_close_is_reported(returned: Returned) -> None:
-    assert returned.severities("mount that was not imported", "auth/okta/") == {"not_carried"}
+    assert returned.severities("mount that is not carried", "auth/okta/") == {"open"}
     assert [item.name for item in returned.report.findings if item.kind == "paths without a token"] == ["pki/"]
 
 
@@ -371,10 +371,12 @@ def test_purge_protection_denies_permanent_deletions(returned: Returned) -> None
     assert returned.denies("DELETE", "protected-keys/keys/a", "remover")
 
 
-def test_a_policy_of_vault_that_grants_a_denied_path_is_reported_and_unchanged(returned: Returned) -> None:
-    assert returned.severities("policy that was not imported", "foreign") == {"not_carried"}
+def test_a_policy_that_only_vault_has_gains_the_denials(returned: Returned) -> None:
+    assert returned.severities("policy that was not imported", "foreign") == {"withheld"}
     assert not returned.severities("policy that was not imported", "unrelated")
-    assert "deny" not in returned.vault.read("sys/policies/acl/foreign")["policy"]
+    assert returned.denies("GET", "secret/data/lab/a", "foreign")
+    assert not returned.denies("GET", "secret/data/open", "foreign")
+    assert returned.vault.read("sys/policies/acl/foreign")["policy"].startswith("# Original")
 
 
 @pytest.mark.parametrize("policies", [("everything", "exceptions"), ("narrowed",)])
@@ -384,18 +386,20 @@ def test_an_exception_covers_the_other_routes(returned: Returned, policies: tupl
     assert returned.severities("other routes of policy", policies[-1]) == {"withheld"}
 
 
-def test_an_exception_that_depends_on_another_policy_is_reported(returned: Returned) -> None:
-    assert returned.severities("other routes of policy", "reader") == {"not_carried"}
+def test_an_exception_that_depends_on_another_policy_covers_the_other_routes(returned: Returned) -> None:
+    assert returned.denies("POST", "transit/hmac/recreated/sha2-512", "reader", "everything")
+    assert returned.severities("other routes of policy", "reader") == {"withheld"}
     for name in ("default", "everything", "app"):
         assert not returned.severities("other routes of policy", name), name
 
 
-def test_an_identity_token_key_is_reported(returned: Returned) -> None:
+def test_an_identity_token_key_that_does_not_exist_is_reported(returned: Returned) -> None:
     assert [item.name for item in returned.report.findings if item.kind == "identity_token_key"] == ["plain/"]
 
 
 def test_an_unexpected_error_does_not_claim_that_nothing_was_changed(capsys: pytest.CaptureFixture[str]) -> None:
     plan = mock.Mock(target=mock.Mock(is_complete=False), apply=mock.AsyncMock(side_effect=KeyError("plaintext-1")))
+    plan.preview = mock.AsyncMock(return_value=Report(dry_run=True, snapshot_time=""))
     with pytest.raises(click.exceptions.Exit) as raised:
         asyncio.run(_carry_out(plan, dry_run=False, accept_findings=True))
     assert (raised.value.exit_code, "plaintext-" in capsys.readouterr().err) == (2, False)

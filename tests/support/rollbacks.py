@@ -4,7 +4,7 @@ import asyncio
 import os
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -62,8 +62,19 @@ class SavedCluster:
         assert not list(home.iterdir())
         return Ended(done.returncode, done.stdout, done.stderr)
 
+    def accept_flags(self, vault: RaftVault, *, is_empty: bool = False) -> list[str]:
+        """Return the flags that accept every finding of the preview."""
+        cases = self.run(vault, is_empty=is_empty, dry_run=True).unaccepted
+        return ["-accept-findings", *(f"-accept={case}" for case in cases)]
+
     def run(
-        self, vault: RaftVault, *, is_empty: bool = False, dry_run: bool = False, writes: float = float("inf")
+        self,
+        vault: RaftVault,
+        *,
+        is_empty: bool = False,
+        dry_run: bool = False,
+        writes: float = float("inf"),
+        accepted: Iterable[str] = (),
     ) -> Report:
         """Run one pass in this process. Raises Unavailable after `writes` writes."""
 
@@ -71,7 +82,8 @@ class SavedCluster:
             file, client = LoadedFile.load(self.file), InterruptedVault(vault, writes)
             snapshot = Snapshot(file, root_key_from_shares(file, self.shares), Runtime())
             try:
-                rollback = Rollback(snapshot, client, await verify_target(snapshot, client, is_empty=is_empty))
+                target = await verify_target(snapshot, client, is_empty=is_empty)
+                rollback = Rollback(snapshot, client, target, accepted=frozenset(accepted))
                 return await (rollback.preview() if dry_run else rollback.apply())
             finally:
                 await asyncio.get_running_loop().shutdown_default_executor()

@@ -50,6 +50,12 @@ def deactivate(app: App, *, yes: bool) -> None:
 @click.option("--dry-run", is_flag=True, help="Compare Vault with the snapshot and show the report. Change nothing.")
 @click.option("--accept-findings", is_flag=True, help="Proceed although the preview has disabled or failed objects.")
 @click.option(
+    "--accept",
+    multiple=True,
+    metavar="CASE",
+    help="Accept a case that the preview names, in which Vault allows more or loses data. Can be repeated.",
+)
+@click.option(
     "--ignore-network-rules", is_flag=True, help="Do not disable what network rules govern: a firewall enforces them."
 )
 @pass_app
@@ -66,10 +72,10 @@ def rollback(app: App, /, file: str, **flags: Any) -> None:
     \b
     Exit codes:
       0  everything was carried
-      1  the file, the keys, the target or a flag is invalid; nothing was changed
+      1  an input is invalid, or a finding was not accepted; nothing was changed
       2  the rollback is incomplete: correct what failed, and run it again
       3  it is complete without some objects, such as tokens (see the report)
-      4  like 3, and objects were disabled to preserve a restriction
+      4  like 3, and Vault cannot enforce a restriction (see the report)
 
     \b
     Examples:

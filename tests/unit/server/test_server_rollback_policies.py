@@ -2,10 +2,15 @@
 
 import itertools
 import random
+from unittest import mock
 
+from holdfast.core.plugin.effects import Check, Via
 from holdfast.core.policy.acl import Acl
-from holdfast.core.policy.rules import Capability, read
+from holdfast.core.policy.rules import Capability, Rule, read
+from holdfast.server.rollback import routes
+from holdfast.server.rollback.patterns import PatternIndex, overlap
 from holdfast.server.rollback.policies import render, restrict
+from holdfast.server.rollback.routes import Alternative, find_bypasses
 
 PATHS = ["/".join(names) for length in (1, 2, 3) for names in itertools.product(("a", "ab", "c"), repeat=length)]
 
@@ -15,6 +20,10 @@ def draw_policy(rng: random.Random) -> str:
         "/".join(rng.choices(("a", "ab", "c", "+"), k=rng.randint(1, 3))) + rng.choice(("", "/*")) for _ in range(3)
     }
     return "\n".join(f'path "{pattern}" {{ capabilities = ["read"] }}' for pattern in sorted(patterns | {"a*"}))
+
+
+def index(*patterns: str) -> PatternIndex[str]:
+    return PatternIndex((pattern, pattern) for pattern in patterns)
 
 
 def readable(texts: list[str]) -> set[str]:
@@ -27,14 +36,14 @@ def test_rewritten_policies_lose_exactly_the_denied_paths() -> None:
     for _ in range(300):
         texts, denied = [draw_policy(rng) for _ in range(2)], rng.choice(PATHS) + rng.choice(("", "*", "/*"))
         governed = {path for path in PATHS if path == denied or (denied[-1] == "*" and path.startswith(denied[:-1]))}
-        rewritten = [render(restrict(read(text), [denied])) for text in texts]
+        rewritten = [render(restrict(read(text), index(denied))) for text in texts]
         assert readable(rewritten) == readable(texts) - governed, (texts, denied)
 
 
 def test_a_template_that_can_resolve_to_a_denied_path_is_denied() -> None:
     rules = read('path "kv/{{identity.entity.name}}/a/b" { capabilities = ["read"] }')
-    assert {rule.capabilities for rule in restrict(rules, ["kv/lab/*"])} == {frozenset({Capability.DENY})}
-    assert restrict(rules, ["other/*"]) == list(rules)
+    assert {rule.capabilities for rule in restrict(rules, index("kv/lab/*"))} == {frozenset({Capability.DENY})}
+    assert restrict(rules, index("other/*")) == list(rules)
 
 
 def test_a_rule_with_conditions_denies_and_other_rules_keep_their_constraints() -> None:
@@ -48,7 +57,31 @@ def test_a_rule_with_conditions_denies_and_other_rules_keep_their_constraints() 
         path "kept" {{ capabilities = ["update"] {constraints} }}
         path "office" {{ capabilities = ["read"] bound_cidrs = ["10.0.0.0/8"] }}
     """)
-    kept, office = read(render(restrict(rules, [])))
+    kept, office = read(render(restrict(rules, index())))
     fields = ("capabilities", "allowed", "denied", "required", "min_wrapping_s")
     assert [getattr(kept, name) for name in fields] == [getattr(rules[0], name) for name in fields]
     assert (office.capabilities, office.conditions) == ({Capability.DENY}, None)
+
+
+def test_index_finds_exactly_the_overlapping_patterns() -> None:
+    rng, segments = random.Random(1), ("a", "ab", "c", "", "+", "a{{identity.entity.name}}")
+
+    def draw() -> str:
+        return "/".join(rng.choices(segments, k=rng.randint(1, 4))) + rng.choice(("", "*"))
+
+    patterns = sorted({draw() for _ in range(300)})
+    tree = index(*patterns)
+    for pattern in (draw() for _ in range(300)):
+        assert sorted(tree.find(pattern)) == [other for other in patterns if overlap(pattern, other)], pattern
+
+
+def test_rule_comparisons_grow_linearly() -> None:
+    count, via = 500, Via("update hmac/{name}/{algorithm}", Check.NOT_EXCLUDED)
+    rules = [Rule(f"transit/hmac/{number}", frozenset({Capability.DENY})) for number in range(count)]
+    grants = [Rule(f"transit/hmac/{number}*", frozenset({Capability.UPDATE})) for number in range(count)]
+    route = Alternative("transit/hmac/{name}", "transit/hmac/{name}/{algorithm}", Capability.UPDATE, via, False)
+    everyone = PatternIndex((rule.pattern, rule) for rule in rules + grants)
+    with mock.patch.object(routes, "_grants", wraps=routes._grants) as compare:
+        closed, _ = find_bypasses(rules, everyone, PatternIndex([("transit/hmac/+", route)]))
+    assert closed == {f"transit/hmac/{number}/+" for number in range(count)}
+    assert compare.call_count <= 4 * count
