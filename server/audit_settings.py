@@ -90,6 +90,8 @@ def own_paths(config: NodeConfig, config_file: Path | None) -> tuple[str, ...]:
     """Return the files and directories of a node: its data, its configuration, all that it names, and the program."""
     paths = [config.data_dir, *_named_files(msgspec.structs.replace(config, audit=AuditSettings()))]
     paths += [listener.socket_path for listener in client_listeners(config).values() if listener.socket_path]
+    if config.plugin_directory:
+        paths.append(config.plugin_directory)
     if config_file is not None:
         paths.append(str(config_file))
     if config.snapshots is not None and config.snapshots.bucket is None:

@@ -331,6 +331,13 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     vault_mode: bool = False  # for a new cluster; see core/vault_mode/
     outbound_proxy: ProxySettings | None = None
     plugins: tuple[str, ...] = ()  # see server/plugins.py
+    plugin_directory: str = ""  # this and the next six: see server/binary_plugins.py
+    plugin_user: str = ""
+    plugin_allow_node_user: bool = False
+    plugin_allowed_env: tuple[str, ...] = ()
+    plugin_allow_args: bool = False
+    plugin_log_output: bool = False
+    plugin_tmpdir: str = ""
     hsm: HsmSettings | None = None  # the HSM for non-exportable keys; see cluster/hsm/
     azure: AzureConfig = AzureConfig()
     aws: AwsConfig = AwsConfig()

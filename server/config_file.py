@@ -316,6 +316,8 @@ def _complete(config: NodeConfig, folder: Path) -> NodeConfig:
         snapshots=snapshot_config.resolve_paths(config.snapshots, folder),
         hsm=config.hsm and provider_credentials.with_paths_from(config.hsm, folder),
         data_dir=str(folder / config.data_dir),
+        plugin_directory=config.plugin_directory and str(folder / config.plugin_directory),
+        plugin_tmpdir=config.plugin_tmpdir and str(folder / config.plugin_tmpdir),
     )
 
 
@@ -365,6 +367,21 @@ def _listener_problems(config: NodeConfig) -> list[tuple[str, str]]:
     return problems
 
 
+def _plugin_problems(config: NodeConfig) -> list[tuple[str, str]]:
+    problems = []
+    if config.plugin_directory and sys.platform != "linux":
+        problems.append(("plugin_directory", "binary plug-ins require Linux"))
+    if config.plugin_directory and bool(config.plugin_user) == config.plugin_allow_node_user:
+        advice = "name a separate user for plug-ins, or else set plugin_allow_node_user to let them read its secrets"
+        problems.append(("plugin_user", f"{advice}; set exactly one of the two"))
+    for index, name in enumerate(config.plugin_allowed_env):
+        if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", name):
+            problems.append((f"plugin_allowed_env[{index}]", "must be the name of a variable"))
+        elif name.startswith(("LD_", "PLUGIN_")) or name in ("GCONV_PATH", "GLIBC_TUNABLES"):
+            problems.append((f"plugin_allowed_env[{index}]", f"{name} controls how a plug-in is loaded; remove it"))
+    return problems
+
+
 def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
     """Return (field, problem) for every validation failure."""
     problems: list[tuple[str, str]] = []
@@ -381,6 +398,7 @@ def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
     if given.cluster.secret_file and given.cluster.tls is not NO_TLS_FILES:
         problems.append(("cluster.secret_file", "cannot be combined with cluster.tls; remove one of the two"))
     problems += _seal_problems(config.seal)
+    problems += _plugin_problems(config)
     problems += snapshot_config.problems(config.snapshots)
     if config.hsm is not None:
         problems += [(f"hsm.{field}", text) for field, text in provider_credentials.problems(config.hsm)]

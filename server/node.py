@@ -17,6 +17,7 @@ import structlog
 
 import holdfast
 from holdfast.cluster.clock import ClusterClock
+from holdfast.cluster.drill import rejected_in_drill
 from holdfast.cluster.hsm.processes import Hsm
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.peer.network import PeerNetwork
@@ -38,10 +39,11 @@ from holdfast.core.assembly import Guards, Plugins
 from holdfast.core.audit.engine import audit_mounts
 from holdfast.core.background.suspension import SuspensionDetector
 from holdfast.core.core import Core
-from holdfast.core.imports.state import Phase
+from holdfast.core.imports.state import STATE_PATH, Phase, decode_state
 from holdfast.core.mounts.catalog import catalog_mounts
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.pipeline.node_operations import not_joined
+from holdfast.core.plugin.binary.host import PluginHost
 from holdfast.core.plugin.contract import ActionContext
 from holdfast.core.request import Request, Response
 from holdfast.core.vault_mode.state import store_vault_mode
@@ -73,8 +75,8 @@ from holdfast.gateways.grpc.sys_service import SysService
 from holdfast.gateways.listener import Gateways
 from holdfast.gateways.ui.gateway import UiGateway
 from holdfast.gateways.vault.gateway import VaultGateway
-from holdfast.proto.errors import Fatal, HoldfastError, Uninitialized
-from holdfast.server import identity, plugins
+from holdfast.proto.errors import Fatal, HoldfastError, NotLeader, Unavailable, Uninitialized
+from holdfast.server import binary_plugins, identity, plugins
 from holdfast.server.api_address import ApiAddressUpdater
 from holdfast.server.audit import Auditing
 from holdfast.server.audit_settings import device_settings, own_paths
@@ -155,6 +157,9 @@ class Node:
         self._data_dir = Path(config.data_dir)
         memory = self._data_dir / "refused-hsm-pin.json"
         self._hsm = None if config.hsm is None else Hsm(config.hsm, memory=memory)
+        self._plugin_host = PluginHost(
+            binary_plugins.settings(config), read=self._read_plaintext, check=self._check_plugins_may_run
+        )
         self._plugins = plugins.load(config.plugins, self._hsm)
         self.fatal: asyncio.Future[Fatal] = asyncio.get_running_loop().create_future()
         """Resolved when the node must stop immediately (fail-stop)."""
@@ -377,6 +382,8 @@ class Node:
             loop("API address", ApiAddressUpdater(self._config, self._raft, self._network).step),
             loop("new clients", self._replication.unless_secondary(self._clients.collector.turn, shared=False)),
             loop("client retention", self._replication.unless_secondary(self._clients.recorder.turn, shared=False)),
+            loop("plugin processes", self._plugin_host.step),
+            loop("plugin files", binary_plugins.Manifest(self._data_dir, self._raft, self._barrier).step),
             *self._upkeep.loops(loop),
         ]
         if self._schedule is not None:
@@ -406,7 +413,7 @@ class Node:
                 audit_search=self._auditing.search,
                 system=[
                     *audit_mounts(self._auditing.devices),
-                    *catalog_mounts(self._plugins, sorted(self._auditing.devices.types)),
+                    *catalog_mounts(self._plugins, sorted(self._auditing.devices.types), self._plugin_host.settings),
                     *self._joining.mounts,
                     *self._operator_mounts(),
                 ],
@@ -605,6 +612,7 @@ class Node:
     def _state_replaced(self, keys_replaced: bool) -> None:  # noqa: FBT001 - a listener's form
         """Invalidate cached state after a restore or snapshot install, and seal if the keys were replaced."""
         self._core.clear_caches()
+        self._plugin_host.end_all()
         self._watches.disturbed()
         if keys_replaced:
             self._seal.seal(reason_for_sealing(self._raft.state))
@@ -696,6 +704,25 @@ class Node:
             check_read(key)
         return self._raft.state.get(key)
 
+    def _read_plaintext(self, path: str) -> bytes | None:
+        barrier = self._barrier()
+        key = barrier.physical(path)
+        record = self._raft.state.get(key)
+        return None if record is None else barrier.decrypt(key, record.value)
+
+    def _check_plugins_may_run(self) -> int:
+        """Return the leader's term. Raise unless this node is the unsealed leader of an active cluster."""
+        state = decode_state(self._read_plaintext(STATE_PATH))
+        if not (term := self._consensus.leader_term()):
+            raise NotLeader("plug-ins run only on the leader: retry the request")
+        if self._replication.in_drill():
+            raise rejected_in_drill("runs no binary plug-ins")
+        state.check_activated()
+        if self._replication.state_tracker.closed:
+            raise Unavailable("this cluster is a DR secondary, and runs no plug-ins: use the primary")
+        self._replication.fence.check_writes()
+        return term
+
     async def _like_vault(self, ctx: ActionContext) -> bool:
         return ctx.request.lenient and await self._core.inspector.is_vault_mode()
 
@@ -747,6 +774,7 @@ class Node:
             loop.start()
         self._loop_lag.start()
         self._consensus.on_role_change(lambda _: self._grpc_health.refresh())
+        self._consensus.on_role_change(lambda _: self._plugin_host.end_stale())
         if prepare is not None:
             await prepare(self._handle)
         await self._grpc_health.start()
@@ -803,6 +831,7 @@ class Node:
         for loop in self._loops:
             await loop.stop()
         await self._upkeep.leases.stop()
+        await self._plugin_host.stop()
         self._loaded_snapshots.stop()
         if self._schedule is not None:
             self._schedule.stop()
@@ -842,6 +871,7 @@ class Node:
             self._workers.sealed(status.last_seal_reason)
             self._core.clear_caches()
             self._upkeep.clear_caches()
+            self._plugin_host.end_all()
             self._watches.disturbed()
             if self._hsm is not None:
                 self._hsm.close()

@@ -15,7 +15,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
 from cryptography.x509.oid import NameOID
 
-from holdfast.server import audit_settings, peer_certificates, plugins
+from holdfast.server import audit_settings, binary_plugins, peer_certificates, plugins
 from holdfast.server.config import ConfigError, NodeConfig, TlsFiles, issues_own_certificate
 from holdfast.server.pki import issued_by
 from holdfast.server.private_files import readable_by_all
@@ -31,6 +31,7 @@ def check(config: NodeConfig, *, file: Path, now: datetime) -> None:
         (f"{file}: ", lambda: _check_data_dir(Path(config.data_dir), "data_dir")),
         (f"{file}: ", lambda: peer_certificates.check_secret(config) if config.cluster.secret_file else None),
         (f"{file}: ", lambda: plugins.load(config.plugins)),
+        (f"{file}: ", lambda: binary_plugins.check(config)),
         ("", lambda: audit_settings.check(config, file)),
     ]
     problems = []

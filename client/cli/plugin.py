@@ -1,4 +1,4 @@
-"""`holdfast plugin`: lists a node's secrets engines, auth methods and audit devices."""
+"""`holdfast plugin`: lists plug-ins, and manages the catalog of binary ones."""
 
 from __future__ import annotations
 
@@ -10,14 +10,16 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, field_option, pass_app
 from holdfast.client.cli.output import pairs, table
 
-_KINDS = ("secret", "auth", "audit")
+_BINARY_KINDS = ("secret", "auth", "database")
+_KINDS = (*_BINARY_KINDS, "audit")
+_version_option = click.option("--version", default="", help="The plug-in's semantic version, such as v1.2.3.")
 
 
 @click.group("plugin", cls=Group, context_settings=SETTINGS)
 def plugin() -> None:
-    """List and inspect a node's plug-ins.
+    """List, register and reload plug-ins.
 
-    Plug-ins are configured under `plugins:` in node.yaml.
+    Binary plug-ins are files in the nodes' `plugin_directory`. Python plug-ins are listed in node.yaml.
 
     \b
     Examples:
@@ -46,7 +48,7 @@ def list_(app: App, kind: str | None, detailed: bool) -> None:  # noqa: FBT001
             entry["name"],
             entry["type"],
             entry["version"],
-            *([entry["builtin"], entry["origin"]] if detailed else []),
+            *([entry["builtin"], entry.get("origin") or entry.get("sha256")] if detailed else []),
         ]
         for entry in selected
     ]
@@ -56,17 +58,87 @@ def list_(app: App, kind: str | None, detailed: bool) -> None:  # noqa: FBT001
 @plugin.command(cls=Command, context_settings=SETTINGS)
 @click.argument("kind", type=click.Choice(_KINDS))
 @click.argument("name")
+@_version_option
 @field_option
 @pass_app
-def info(app: App, kind: str, name: str, field: str) -> None:
+def info(app: App, kind: str, name: str, version: str, field: str) -> None:
     """Show a plug-in's details.
 
     \b
     Example:
       holdfast plugin info secret kv
     """
-    details = app.read(f"sys/plugins/catalog/{kind}/{name}")
+    with app.client() as client:
+        details = client.logical.read(f"sys/plugins/catalog/{kind}/{name}", _selecting(version)).data or {}
     if field:
         app.show_field(details, field)
     else:
         app.show(details, lambda: pairs(details))
+
+
+@plugin.command(cls=Command, context_settings=SETTINGS)
+@click.argument("kind", type=click.Choice(_BINARY_KINDS))
+@click.argument("name")
+@click.option("--sha256", required=True, help="The SHA-256 of the file, in hexadecimal.")
+@click.option("--command", default="", help="The name of the file in the plugin directory. The default is NAME.")
+@click.option("--args", multiple=True, help="Comma-separated arguments of the command. Can be repeated.")
+@click.option("--env", multiple=True, metavar="NAME=VALUE", help="A variable of the process. Can be repeated.")
+@_version_option
+@pass_app
+def register(
+    app: App, kind: str, name: str, sha256: str, command: str, args: tuple[str, ...], env: tuple[str, ...], version: str
+) -> None:
+    """Register a binary plug-in. Install its file in `plugin_directory` on every node first.
+
+    \b
+    Example:
+      holdfast plugin register -sha256="$SHA256" -command=vault-plugin-secrets-azure secret azure
+    """
+    arguments = [argument for group in args for argument in group.split(",")]
+    entry = {"sha256": sha256, "command": command or name, "args": arguments, "env": list(env), "version": version}
+    app.write(f"sys/plugins/catalog/{kind}/{name}", entry)
+    app.print_message(f"Registered the plug-in {name}.")
+
+
+@plugin.command(cls=Command, context_settings=SETTINGS)
+@click.argument("kind", type=click.Choice(_BINARY_KINDS))
+@click.argument("name")
+@_version_option
+@pass_app
+def deregister(app: App, kind: str, name: str, version: str) -> None:
+    """Remove a binary plug-in from the catalog. Its mounts keep their data, and fail once their processes end.
+
+    \b
+    Example:
+      holdfast plugin deregister -version=v1.2.3 secret azure
+    """
+    app.delete(f"sys/plugins/catalog/{kind}/{name}", _selecting(version))
+    app.print_message(f"Deregistered the plug-in {name}, if it was registered.")
+
+
+@plugin.command(cls=Command, context_settings=SETTINGS)
+@click.option("--plugin", "name", default="", metavar="NAME", help="Reload all mounts of this plug-in.")
+@click.option("--type", "kind", type=click.Choice(_BINARY_KINDS), help="The type of the plug-in that -plugin names.")
+@click.option("--mounts", multiple=True, metavar="PATHS", help="Reload these comma-separated mounts.")
+@click.option("--scope", type=click.Choice(["global"]), help="Also reload on performance secondaries.")
+@pass_app
+def reload(app: App, name: str, kind: str | None, mounts: tuple[str, ...], scope: str | None) -> None:
+    """Restart binary plug-ins from their current catalog entries.
+
+    \b
+    Examples:
+      holdfast plugin reload -plugin=azure
+      holdfast plugin reload -mounts=azure,auth/okta
+    """
+    if bool(name) == bool(mounts) or (kind and mounts):
+        raise click.UsageError("pass either -plugin, optionally with -type, or -mounts.")
+    data = {"scope": scope} if scope else {}
+    if name:
+        result = app.write(f"sys/plugins/reload/{kind or 'unknown'}/{name}", data)
+    else:
+        result = app.write("sys/plugins/reload/backend", {**data, "mounts": ",".join(mounts)})
+    app.show(result, lambda: pairs(result))
+
+
+def _selecting(version: str) -> dict[str, str] | None:
+    return {"version": version} if version else None

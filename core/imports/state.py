@@ -62,6 +62,19 @@ class ImportState(msgspec.Struct, frozen=True, kw_only=True):
         """Whether the import paths are open, and changes to external systems are held."""
         return self.phase in (Phase.IMPORTING, Phase.INACTIVE)
 
+    def check_activated(self) -> None:
+        """Raise FailedPrecondition if the cluster is inactive or deactivated."""
+        if self.deactivated:
+            raise FailedPrecondition(
+                "this request would contact an external system, and this cluster was deactivated for a rollback to"
+                " Vault: to keep using the cluster, stop Vault and run `holdfast migrate activate`"
+            )
+        if self.awaits_activation:
+            raise FailedPrecondition(
+                "this request would contact an external system, and this cluster was imported from a Vault snapshot"
+                " and is not activated: stop Vault, then run `holdfast migrate activate`"
+            )
+
 
 _NEVER_IMPORTED = ImportState()
 
@@ -90,14 +103,4 @@ async def is_activated(txn: Transaction) -> bool:
 async def check_activated(txn: Transaction) -> None:
     """Raise FailedPrecondition unless `is_activated`."""
     await check_not_drill(txn, "changes no external system")
-    state = await import_state(txn)
-    if state.deactivated:
-        raise FailedPrecondition(
-            "this request would contact an external system, and this cluster was deactivated for a rollback to Vault:"
-            " to keep using the cluster, stop Vault and run `holdfast migrate activate`"
-        )
-    if state.awaits_activation:
-        raise FailedPrecondition(
-            "this request would contact an external system, and this cluster was imported from a Vault snapshot and"
-            " is not activated: stop Vault, then run `holdfast migrate activate`"
-        )
+    (await import_state(txn)).check_activated()

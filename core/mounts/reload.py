@@ -1,24 +1,26 @@
-"""`sys/plugins/reload`: applies the stored settings of mounts, as Vault does by restarting their plug-ins.
+"""`sys/plugins/reload`: restarts the processes of binary plug-ins.
 
-Plug-ins run in the node and read their settings for every request, so the settings already apply. These paths check
-their arguments, and warn that new code needs a restart.
+A reload is a stored record, which the leader checks before it uses a process. Other plug-ins run in the node and read
+their settings for every request, so a reload of those only warns that new code needs a restart.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from http import HTTPStatus
 from uuid import UUID
 
 from holdfast.core.mounts.built_in import BUILT_IN
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import Kind, Mount, mount_table_in
+from holdfast.core.mounts.table import Kind, Mount, mount_table
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text, Texts
+from holdfast.core.plugin.binary import catalog
 from holdfast.proto.errors import InvalidArgument
+from holdfast.storage.transaction import Transaction
 
-_HELP = "Confirms that the stored settings of mounts apply. To load new plug-in code, restart the nodes."
-_SCOPE = {"scope": Text('"global" for all nodes. The result is the same.', choices=("global",))}
+_HELP = "Restarts binary plug-ins from the catalog. To load new Python plug-in code, restart the nodes."
+_SCOPE = {"scope": Text('"global" also reloads on performance secondaries.', choices=("global",))}
 _BACKEND = {
     "plugin": Text("Type of the mounts to reload."),
     "mounts": Texts("Paths of the mounts to reload."),
@@ -33,8 +35,8 @@ def reload_mount() -> SystemMount:
     by_mounts = OperationSpec(_reload_mounts, "Reload mounts by path or type.", _BACKEND)
     by_name = OperationSpec(_reload_plugin, "Reload the mounts of a plug-in.", _SCOPE)
     specs = (
-        PathSpec("backend", {Operation.UPDATE: by_mounts}, _HELP),
-        PathSpec("{kind}/{name}", {Operation.UPDATE: by_name}, _HELP, captures=_CAPTURES),
+        PathSpec("backend", {Operation.UPDATE: by_mounts}, _HELP, tree=True),
+        PathSpec("{kind}/{name}", {Operation.UPDATE: by_name}, _HELP, captures=_CAPTURES, tree=True),
     )
     paths = Paths("plugin-reload", _HELP, specs, sole_routes=[spec.pattern for spec in specs])
     return SystemMount("sys/plugins/reload/", paths, Scope.shared)
@@ -46,29 +48,64 @@ async def _reload_mounts(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument("plugin and mounts cannot be set at the same time", field="mounts")
     if not (plugin or paths):
         raise InvalidArgument("plugin or mounts must be provided", field="plugin")
-    mounts = (await mount_table_in(view)).mounts
-    if any(f"{path.strip('/')}/" not in mounts.keys() | BUILT_IN for path in paths):
+    mounts = await _mounts(ctx, view)
+    paths = [f"{path.strip('/')}/" for path in paths or ()]
+    if any(path not in mounts.keys() | BUILT_IN for path in paths):
         raise InvalidArgument("cannot fetch mount entry: see sys/mounts and sys/auth for the paths", field="mounts")
-    return _respond(ctx, is_mounted=bool(paths) or _has_type(mounts.values(), plugin))
+    if plugin:
+        return await _reload_by_name(ctx, view, "unknown", plugin)
+    return await _respond(ctx, view, await _binary_uuids(view, (mounts[path] for path in paths if path in mounts)))
 
 
 async def _reload_plugin(ctx: HandlerContext, view: StorageView) -> Response:
-    kind, name = ctx.fields["kind"], ctx.fields["name"]
-    if kind not in (*Kind, "database", "unknown"):
+    if ctx.fields["kind"] not in (*Kind, "database", "unknown"):
         raise InvalidArgument("the plug-in type must be secret, auth, database or unknown", field="type")
-    mounts = (await mount_table_in(view)).mounts.values()
+    return await _reload_by_name(ctx, view, ctx.fields["kind"], ctx.fields["name"])
+
+
+async def _reload_by_name(ctx: HandlerContext, view: StorageView, kind: str, name: str) -> Response:
+    """Reload a plug-in: from the root namespace in all namespaces, and otherwise in the request's own."""
+    mounts = (await _mounts(ctx, view)).values()
+    selected = [mount for mount in mounts if _is_of(mount, kind, name)]
+    kinds = [one for one in catalog.KINDS if kind in (one, "unknown")]
+    registered = [one for one in kinds if (await catalog.registration(view, one, name)).versions]
+    if ctx.scope.is_root:
+        targets = [f"{one}/{name}" for one in registered]
+    else:
+        targets = await _binary_uuids(view, selected) if registered else []
+    return await _respond(ctx, view, targets, is_mounted=bool(selected))
+
+
+async def _mounts(ctx: HandlerContext, view: StorageView) -> Mapping[str, Mount]:
+    assert isinstance(view, Transaction)
+    return (await mount_table(view, ctx.scope)).mounts
+
+
+def _is_of(mount: Mount, kind: str, name: str) -> bool:
     if kind == "database":  # its plug-ins belong to the database engine
-        return _respond(ctx, is_mounted=_has_type(mounts, kind))
-    return _respond(ctx, is_mounted=_has_type((mount for mount in mounts if kind in (mount.kind, "unknown")), name))
+        return mount.type == kind
+    return kind in (mount.kind, "unknown") and name in (mount.type, mount.alias, _binary_name(mount))
 
 
-def _has_type(mounts: Iterable[Mount], name: str) -> bool:
-    return any(name in (mount.type, mount.alias) for mount in mounts)
+def _binary_name(mount: Mount) -> str:
+    plugin = getattr(mount, "plugin", None)
+    return "" if plugin is None else str(plugin.name)
 
 
-def _respond(ctx: HandlerContext, *, is_mounted: bool) -> Response:
+async def _binary_uuids(view: StorageView, mounts: Iterable[Mount]) -> list[str]:
+    """Return the UUIDs of the mounts that can have plug-in processes."""
+    has_drivers = bool(await view.list(f"{catalog.PREFIX}/database", limit=1))
+    return [mount.uuid for mount in mounts if _binary_name(mount) or (has_drivers and mount.type == "database")]
+
+
+async def _respond(
+    ctx: HandlerContext, view: StorageView, targets: Sequence[str], *, is_mounted: bool = True
+) -> Response:
+    reload_id = str(UUID(bytes=ctx.random_bytes(16), version=4))
+    if targets:
+        await catalog.request_reload(view, targets, reload_id, everywhere=bool(ctx.data["scope"]))
     return Response(
-        data={"reload_id": str(UUID(bytes=ctx.random_bytes(16), version=4))},
-        warnings=(_RESTART if is_mounted else "no plugins were reloaded",),
+        data={"reload_id": reload_id},
+        warnings=() if targets else (_RESTART if is_mounted else "no plugins were reloaded",),
         status=HTTPStatus.ACCEPTED.value if ctx.data["scope"] else 0,
     )

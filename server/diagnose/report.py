@@ -18,6 +18,7 @@ from holdfast.server.diagnose.data_folder import check_data_folder
 from holdfast.server.diagnose.finding import Check, Context, Finding, Result, failed, passed, warned
 from holdfast.server.diagnose.host import check_host
 from holdfast.server.diagnose.network import check_names, check_peers, check_ports
+from holdfast.server.diagnose.plugins import check_plugins
 
 CHECKS: tuple[Check, ...] = (
     check_certificates,
@@ -30,6 +31,7 @@ CHECKS: tuple[Check, ...] = (
     check_replication,
     check_import,
     check_drill,
+    check_plugins,
     check_host,
 )
 """The check groups, in report order. Register a new group here."""

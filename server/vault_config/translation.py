@@ -99,12 +99,28 @@ def _read_document(top: Block, data_dir: str) -> dict[str, Any]:
         "audit": read_audit(top),
         "telemetry": _read_telemetry(top),
         "outbound_proxy": _read_proxy(top),
+        **_read_plugins(top),
         "insecure_settings": top.text("insecure_settings"),
         "vault_mode": top.reader.converting if (vault_mode := top.flag("vault_mode")) is None else vault_mode,
     }
     ui = _read_ui(top)
     top.finish()
     return {name: value for name, value in document.items() if value} | ({} if ui else {"ui": False})
+
+
+def _read_plugins(top: Block) -> dict[str, Any]:
+    """Read the settings of binary plug-ins. Vault has only the two directories, and runs plug-ins as its own user."""
+    settings = {
+        "plugin_directory": top.file("plugin_directory"),
+        "plugin_tmpdir": top.file("plugin_tmpdir", override="VAULT_PLUGIN_TMPDIR"),
+        "plugin_user": top.text("plugin_user"),
+        "plugin_allowed_env": top.strings("plugin_allowed_env"),
+        **{key: top.flag(key) for key in ("plugin_allow_node_user", "plugin_allow_args", "plugin_log_output")},
+    }
+    if settings["plugin_directory"] and not (settings["plugin_user"] or settings["plugin_allow_node_user"]):
+        top.warn("plugin_directory", "no plug-in runs until you also set plugin_user, or else plugin_allow_node_user")
+        return {}
+    return settings
 
 
 def _read_ui(top: Block) -> bool:

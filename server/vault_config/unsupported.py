@@ -10,7 +10,8 @@ from fnmatch import fnmatchcase
 
 IGNORED: Mapping[str, str] = {
     "service_registration": "nodes do not register or label themselves; any unsealed node serves all requests",
-    "plugin plugin_*": "Vault's plug-ins cannot be loaded; node.yaml names Python plug-ins",
+    "plugin plugin_auto_* plugin_download_*": "install plug-ins in plugin_directory, and register them in the catalog",
+    "plugin_file_*": "a plug-in's checksum is verified on the copy that is executed",
     "pid_file": "no PID file is written; let the service manager track the process",
     "log_file log_rotate_*": "the log goes to standard error",
     "log_requests_level": "requests are recorded only by audit devices",

@@ -128,6 +128,13 @@ default_lease_ttl: The TTL of tokens and leases whose request, role and mount se
 insecure_settings: Whether [insecure settings](../operations/insecure-settings.md) are accepted with a warning (`warn`) or are rejected and not used (`forbid`).
 vault_mode: Whether a cluster that this node initializes starts in [Vault mode](vault-mode.md). It has no effect on an existing cluster.
 plugins: Up to 64 [plugins](../operations/plugins.md) to load, each as `module:attribute`.
+plugin_directory: The folder of [binary plugins](../operations/plugins.md). Without it, none runs.
+plugin_user: The user that runs binary plugins, as a name or `UID:GID`. It must differ from the node's user and group.
+plugin_allow_node_user: Run binary plugins as the node's own user, who can read the cluster secret and the seal's credentials. Replaces `plugin_user`.
+plugin_allowed_env: The names of the variables that a catalog entry may set.
+plugin_allow_args: Whether a catalog entry may have arguments.
+plugin_log_output: Copy the output of binary plugins to the node's log. It can contain secrets.
+plugin_tmpdir: The folder for the sockets of binary plugins, at most 50 bytes long. The default is the system's temporary folder.
 hsm.module: The path of the PKCS#11 library for [HSM keys](../operations/hsm.md).
 hsm.pin: The PIN itself (insecure).
 hsm.pin_file: A file whose first line is the PIN. Set either this or `hsm.pin_env`.

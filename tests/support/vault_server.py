@@ -7,6 +7,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import hvac
 import requests
@@ -35,7 +36,7 @@ def vault_command() -> str:
 
 
 @contextlib.contextmanager
-def vault_server() -> Iterator[VaultServer]:
+def vault_server(plugin_directory: Path | None = None) -> Iterator[VaultServer]:
     """A running one, ended at the end."""
     (port,) = free_ports(1)
     # Vault also listens on port + 1, which belongs to another test process. So each server has its own IP address.
@@ -47,6 +48,7 @@ def vault_server() -> Iterator[VaultServer]:
         # Any other request to a remote host fails at this proxy address. Go sends loopback requests directly.
         environment |= dict.fromkeys(("HTTP_PROXY", "HTTPS_PROXY"), f"http://{LOOPBACK}:1")
         flags = ["-dev", f"-dev-root-token-id={TOKEN}", f"-dev-listen-address={address}", "-dev-no-store-token"]
+        flags += [f"-dev-plugin-dir={plugin_directory}"] if plugin_directory else []
         process = subprocess.Popen(
             [vault_command(), "server", *flags],
             env=environment,

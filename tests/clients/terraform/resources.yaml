@@ -5,7 +5,8 @@ excluded:
   Holdfast lacks the engine or the auth method:
     [ad_*, alicloud_*, azure_secret_*, cf_*, consul_*, mongodbatlas_*, nomad_*, oci_*, okta_*, terraform_cloud_*,
      identity_mfa_duo, identity_mfa_okta, identity_mfa_pingid]
-  Holdfast runs no external Vault plug-ins: [plugin, plugin_pinned_version, plugin_runtime]
+  plug-ins do not run in containers: [plugin_runtime]
+  test_plugin_catalog.py tests it: [plugin, plugin_pinned_version]
   only Vault Enterprise has it:
     [config_ui_custom_message, egp_policy, rgp_policy, keymgmt_*, kmip_*, managed_keys, mfa_*, os_secret_*,
      pki_external_ca_*, pki_secret_backend_config_cmpv2, pki_secret_backend_config_est, pki_secret_backend_config_scep,
