@@ -10,6 +10,7 @@ from holdfast.core.access.evaluator import Services
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.engine import AuditSearchEngine
 from holdfast.core.audit_search.node import NodeSearch
+from holdfast.core.binary.backends import Backends
 from holdfast.core.dry_run.engine import DryRunEngine
 from holdfast.core.identity.mfa.logins import mfa_mounts
 from holdfast.core.imports.engine import ImportEngine
@@ -56,6 +57,8 @@ class Plugins:
     """The system mounts of the node, beside those of the core."""
     audit_search: ClusterSearch | None = None
     """Without it, a search of the audit logs finds no device that it can read."""
+    binary: Backends | None = None
+    """The processes of binary plugins. `engines` and `methods` then have their `BinaryEngine`."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -26,6 +26,7 @@ from holdfast.core.mounts.table import new_mount
 from holdfast.core.namespaces.defaults import initialize_namespace
 from holdfast.core.pipeline import request_data
 from holdfast.core.pipeline.admission import Admission
+from holdfast.core.pipeline.binary_requests import BinaryRequests
 from holdfast.core.pipeline.call import Call, Forwarder, MainProcess
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contention import RecordQueues
@@ -154,15 +155,18 @@ class Core:
     def _build_write_stages(self) -> None:
         guards, runtime, committer, admission = self._guards, self._runtime, self._committer, self._admission
         side_effects = SideEffectRunner(committer, runtime, guards.check_side_effects)
+        postprocessor = Postprocessor(admission.batch, guards.lease_quotas, side_effects, self._on_acme_order)
+        backends = self._plugins.binary
         self._stages = WriteStages(
             admission,
-            Postprocessor(admission.batch, guards.lease_quotas, side_effects, self._on_acme_order),
+            postprocessor,
             side_effects,
             SecondaryWrites(admission, committer, guards.role, committer.limits.new_write_locks()),
             Deferral(self._plugins.engines, self._gate),
             UniqueNames(self._plugins.engines),
             Logins(committer, runtime),
             guards.check_disk_space,
+            None if backends is None else BinaryRequests(backends, committer, postprocessor),
         )
 
     def _build_dispatcher(self, forwarder: Forwarder, submitter: Submitter | None, main: MainProcess | None) -> None:

@@ -70,6 +70,8 @@ class HttpSettings(msgspec.Struct, frozen=True, kw_only=True):
     audited_headers: dict[str, bool] = {}
     ui_headers: dict[str, tuple[str, ...]] = {}
     """The values of the headers that are added to the web UI's responses, by lower-case name."""
+    plugin_headers: tuple[str, ...] = ()
+    """The lower-case names of the request headers that a mount has ever passed through to a binary plugin."""
 
 
 DEFAULT_SETTINGS = HttpSettings()

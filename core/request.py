@@ -119,6 +119,8 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     prepared: PreparedData | None = None
     node_retries: bool = False
     forwarded_by: str = ""
+    plugin_headers: tuple[tuple[str, str], ...] = ()
+    """The HTTP headers that some mount passes through to its binary plugin, with lower-case names."""
 
     def __repr__(self) -> str:
         return f"<Request {self.operation} id={self.id!r}>"  # never log the path, data or token
@@ -321,6 +323,8 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     auth_entry: Any = None
     follow_up: Any = None
     acme_identifiers: tuple[tuple[str, str], ...] = ()
+    for_plugin: bool = False
+    """The mount's binary plugin has yet to run the request (`pipeline/binary_requests.py`)."""
 
     def __repr__(self) -> str:
         return f"<Response data={'none' if self.data is None else 'hidden'} warnings={len(self.warnings)}>"

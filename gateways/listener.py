@@ -11,7 +11,7 @@ from holdfast.core.http_settings import DEFAULT_SETTINGS, HttpSettings
 from holdfast.gateways.asgi import App, Event, Receive, Scope, Send
 from holdfast.gateways.aws.gateway import TARGET
 from holdfast.gateways.azure.requests import is_azure_path
-from holdfast.gateways.common.call import AUDITED_HEADERS, LISTENER_TIMEOUT_S, VAULT_MODE
+from holdfast.gateways.common.call import AUDITED_HEADERS, LISTENER_TIMEOUT_S, PLUGIN_HEADERS, VAULT_MODE
 from holdfast.gateways.common.limits import STALL_S
 from holdfast.gateways.grpc.web import is_grpc_web, serve_grpc_web
 from holdfast.gateways.http import tls
@@ -80,6 +80,14 @@ class Gateways:
                     (name, value.decode("latin-1"), audited[name])
                     for raw_name, value in scope["headers"]
                     if (name := raw_name.decode("latin-1")) in audited
+                )
+            )
+        if passed := settings.plugin_headers:
+            PLUGIN_HEADERS.set(
+                tuple(
+                    (name, value.decode("latin-1"))
+                    for raw_name, value in scope["headers"]
+                    if (name := raw_name.decode("latin-1")) in passed
                 )
             )
         if scope["path"].startswith("/v1/"):

@@ -60,6 +60,7 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     headers: tuple[AuditedHeader, ...] = ()
     authorize_only: bool = msgspec.field(default=False, name="leave")
     unique_name: bool = False
+    plugin_headers: tuple[tuple[str, str], ...] = ()
     unverified: bool = False
     """Set so that 0.2.0 rejects the request, because its plug-ins would trust `certificates`."""
 

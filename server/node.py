@@ -259,6 +259,9 @@ class Node:
             usage_interval_s=self._config.telemetry.usage_interval_s,
             metrics=self._metrics,
             event=self._auditing.event,
+            plugin_host=self._plugin_host,
+            settings=core_settings(self._config),
+            cluster_id=lambda: self._seal.status().cluster_id,
             runtime=self._runtime,
         )
 
@@ -408,8 +411,9 @@ class Node:
             runtime=runtime,
             audit=self._auditing.devices,
             plugins=Plugins(
-                engines=plugins.served(self._plugins, "secret"),
-                methods=plugins.served(self._plugins, "auth"),
+                engines=self._upkeep.engines,
+                methods=self._upkeep.methods,
+                binary=self._upkeep.binary.backends,
                 audit_search=self._auditing.search,
                 system=[
                     *audit_mounts(self._auditing.devices),

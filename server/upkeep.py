@@ -9,12 +9,16 @@ from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.removed_mounts import RemovedMounts
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.assembly import Settings
 from holdfast.core.background.deferred_writes import DeferredWrites
 from holdfast.core.background.housekeeping import Housekeeper
 from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.background.periodic import PeriodicWork
 from holdfast.core.background.usage import UsageSurvey
+from holdfast.core.binary.backends import Backends
+from holdfast.core.binary.engine import BinaryEngine
 from holdfast.core.leases.expiration_manager import ExpirationManager
+from holdfast.core.plugin.binary.host import PluginHost
 from holdfast.core.plugin.catalog import Plugin
 from holdfast.server import plugins
 from holdfast.server.replication.node_replication import NodeReplication
@@ -38,11 +42,29 @@ class Upkeep:
         usage_interval_s: float,
         metrics: Metrics,
         event: Callable[..., None],
+        plugin_host: PluginHost,
+        settings: Settings,
+        cluster_id: Callable[[], str],
         runtime: Runtime,
     ) -> None:
         self._replication = replication
-        engines, methods = plugins.served(loaded, "secret"), plugins.served(loaded, "auth")
         index = self._index = MountIndex(consensus, barrier)
+        backends = Backends(
+            host=plugin_host,
+            consensus=consensus,
+            barrier=barrier,
+            index=index,
+            runtime=runtime,
+            is_secondary=replication.is_secondary,
+            check_side_effects=replication.fence.check_side_effects,
+            cluster_id=cluster_id,
+            longest_ttl_s=settings.longest_ttl_s,
+            default_ttl_s=settings.default_ttl_s,
+        )
+        self.binary = BinaryEngine(backends)
+        """Serves the mounts of binary plug-ins."""
+        engines = self.engines = {**plugins.served(loaded, "secret"), self.binary.type: self.binary}
+        methods = self.methods = {**plugins.served(loaded, "auth"), self.binary.type: self.binary}
         self._periodic = PeriodicWork(
             consensus,
             engines=engines,
@@ -96,6 +118,7 @@ class Upkeep:
         return (
             loop("housekeeping", own(self._housekeeper.turn)),
             loop("periodic work", own(self._periodic.turn)),
+            loop("plugin mounts", own(self.binary.turn)),
             loop("deferred writes", own(self._deferred.turn)),
             loop("usage", own(self._usage.turn)),
             loop("namespaces", self._namespaces),

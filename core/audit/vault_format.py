@@ -103,7 +103,7 @@ def vault_fields(
         path, entry = mount
         described = _members(
             mount_point=path,
-            mount_type=entry.type,
+            mount_type=entry.type_name,
             mount_accessor=entry.accessor,
             mount_class="auth" if entry.kind is Kind.AUTH else "secret",
         )

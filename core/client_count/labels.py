@@ -31,7 +31,7 @@ class Labels:
             mounts = await built_in_mounts(txn.view(scope.shared()), scope)
             with suppress(NotFound):  # a replication filter excludes the namespace
                 mounts |= (await mount_table(txn, scope)).mounts
-            labels.mounts |= {(scope.id, mount.accessor): (path, mount.type) for path, mount in mounts.items()}
+            labels.mounts |= {(scope.id, mount.accessor): (path, mount.type_name) for path, mount in mounts.items()}
         return labels
 
     def is_visible(self, namespace_id: str) -> bool:

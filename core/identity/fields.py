@@ -161,7 +161,7 @@ def alias_to_response(ctx: HandlerContext, alias: Alias, canonical_id: str, tabl
         "canonical_id": canonical_id,
         "mount_accessor": alias.mount_accessor,
         "mount_path": path,
-        "mount_type": "" if mount is None else mount.type,
+        "mount_type": "" if mount is None else mount.type_name,
         "metadata": alias.metadata or None,
         "custom_metadata": null_until_written(ctx, alias.custom_metadata, written=alias.custom_metadata_written),
         "creation_time": rfc3339(alias.created),

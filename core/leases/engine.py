@@ -179,7 +179,7 @@ class LeasesEngine:
         increment_s = ctx.data["increment"] or 0
         try:
             terms = await LeaseHooks(self._engines, ctx.random_bytes, self._check_side_effects).renew(
-                txn, entry, ctx.now, increment_s
+                txn, entry, ctx.now, increment_s, ctx.compute
             )
         except EngineFailed as failure:
             raise FailedPrecondition(

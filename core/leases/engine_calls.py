@@ -14,6 +14,7 @@ from holdfast.core.imports.state import check_activated
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Engine, NewLease
+from holdfast.core.plugin.context import Compute, inline
 from holdfast.core.plugin.leasing import LEASE_CALL_S, PRIVATE_BYTES_MAX, LeaseContext, RenewalRejected
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.vault_mode.state import is_vault_mode
@@ -76,12 +77,16 @@ class LeaseHooks:
             context = replace(self._context(txn, entry, now, 0), vault_mode=await is_vault_mode(txn))
             await self._call(revoke, context, txn, entry)
 
-    async def renew(self, txn: Transaction, entry: LeaseEntry, now: datetime, increment_s: int) -> NewLease | None:
+    async def renew(
+        self, txn: Transaction, entry: LeaseEntry, now: datetime, increment_s: int, compute: Compute = inline
+    ) -> NewLease | None:
         """Renew a lease's secret and return the new terms, if any. Raises RenewalRejected, and as `revoke` does."""
         renew = getattr(self._engine(entry), "renew", None)
         if renew is None:
             return None
-        context = replace(self._context(txn, entry, now, increment_s), vault_mode=await is_vault_mode(txn))
+        context = replace(
+            self._context(txn, entry, now, increment_s), vault_mode=await is_vault_mode(txn), compute=compute
+        )
         terms = await self._call(renew, context, txn, entry, (RenewalRejected,))
         if terms is not None and not isinstance(terms, NewLease):
             raise EngineFailed("TypeError")
@@ -110,6 +115,9 @@ class LeaseHooks:
             ends=now + timedelta(seconds=ttl_s),
             path=entry.id.removeprefix(entry.mount_path).rpartition("/")[0],
             make_password=make_password,
+            ttl_s=entry.ttl_s,
+            mount_uuid=entry.mount,
+            mount_view=entry.mount_view,
         )
 
     async def _call(

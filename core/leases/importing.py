@@ -83,6 +83,7 @@ async def _build_entry(
         issued=lease["issue_time"],
         accessor="" if owner is None else owner.entry.accessor,
         random_bytes=ctx.random_bytes,
+        plugin=mount.plugin,
     )
     private = await engine.import_lease(imported, txn.view(mount.records(ctx.scope)))
     ttl_s = _seconds_between(lease["last_renewal"] or lease["issue_time"], lease["expire_time"])

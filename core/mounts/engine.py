@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -20,7 +21,9 @@ from holdfast.core.mounts.built_in import BUILT_IN, TOKEN_PATH, TOKEN_TUNING_NAM
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.table import (
     AUTH_PREFIX,
+    BINARY_TYPE,
     MOUNTS_NAME,
+    BinaryPlugin,
     Kind,
     LockoutConfig,
     Mount,
@@ -50,7 +53,15 @@ from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Options
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.times import rfc3339
-from holdfast.proto.errors import AlreadyExists, Conflict, FailedPrecondition, InvalidArgument, NotFound
+from holdfast.proto.errors import (
+    AlreadyExists,
+    Conflict,
+    FailedPrecondition,
+    Fatal,
+    HoldfastError,
+    InvalidArgument,
+    NotFound,
+)
 from holdfast.storage import compatibility
 
 MOUNTS_MAX = 10_000
@@ -80,6 +91,7 @@ class _MountOptions(Options):
         return NullMap() if value == "" else super().read(value, name)
 
 
+_PLUGIN_VERSION = {"plugin_version": Text("Version of the binary plug-in in the catalog. Built-in types ignore it.")}
 _WRITE: Mapping[str, Field] = {
     "type": Text("Type of the secrets engine or auth method to enable. Defaults to the mount path."),
     "description": Text("Human-readable description of the mount.", default=None),
@@ -88,7 +100,10 @@ _WRITE: Mapping[str, Field] = {
         "Make the mount local: its data is not replicated, and each cluster has its own.", null_value=None
     ),
     **{name: Boolean(mount_tuning.NO_EFFECT, null_value=None) for name in _FLAGS},
-    "config": Object("Initial tuning settings of the mount.", members=mount_tuning.CONFIG, null_value=None),
+    "config": Object(
+        "Initial tuning settings of the mount.", members={**mount_tuning.CONFIG, **_PLUGIN_VERSION}, null_value=None
+    ),
+    **_PLUGIN_VERSION,
     **mount_tuning.CONFIG,
 }
 _IMPORT: Mapping[str, Field] = {
@@ -96,6 +111,7 @@ _IMPORT: Mapping[str, Field] = {
     "uuid": Text(
         "UUID of the mount.", required=True, pattern="[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", rule="a UUID"
     ),
+    "backend_uuid": Text("UUID that Vault gave to the mount's binary plug-in."),
     "accessor": Text(
         "Accessor of the mount.", required=True, pattern="[A-Za-z0-9_-]{1,128}", rule="letters, digits, '_' and '-'"
     ),
@@ -213,7 +229,10 @@ class MountsEngine:
         await check_no_namespace(view, path)
         table, uuid, accessor = await mount_table_in(view), ctx.data["uuid"], ctx.data["accessor"]
         others = MountTable({other: mount for other, mount in table.mounts.items() if mount.uuid != uuid})
-        mount = msgspec.structs.replace(self._enable(ctx, others, path), uuid=uuid, imported_accessor=accessor)
+        plugin = await self._find_binary(ctx, view, _kind(path), ctx.data["type"])
+        if plugin is not None:
+            plugin = msgspec.structs.replace(plugin, backend_uuid=ctx.data["backend_uuid"])
+        mount = msgspec.structs.replace(self._enable(ctx, others, path, plugin), uuid=uuid, imported_accessor=accessor)
         if any(other.accessor == accessor for other in others.mounts.values()):
             raise AlreadyExists("another mount has this accessor")
         if mount.records(ctx.scope) in table.dropping:  # garbage collection would delete the imported data
@@ -236,14 +255,50 @@ class MountsEngine:
             raise InvalidArgument(f"the built-in mount {path} has no settings to tune", field="path")
         if not settings and await _is_replaceable(view, table.mounts.get(path)):
             table = MountTable({other: mount for other, mount in table.mounts.items() if other != path}, table.dropping)
-        mount = self._tune(ctx, _get_mount(table, path)) if settings else self._enable(ctx, table, path)
+        if settings:
+            mount = await self._with_plugin_version(ctx, view, self._tune(ctx, _get_mount(table, path)))
+        else:
+            mount = self._enable(ctx, table, path, await self._find_binary(ctx, view, _kind(path), ctx.data["type"]))
         await self._check_lockout(view, mount)
         if not settings and len(table.mounts) >= MOUNTS_MAX_AT_LEVEL_1:
             (await view.feature_level()).require(FeatureLevel.V0_3, f"having over {MOUNTS_MAX_AT_LEVEL_1} mounts")
         record = MountTable({**table.mounts, path: mount}, table.dropping).encode()
         check_table_size(record, "the mount table", "disable a mount, shorten descriptions, or use another namespace")
         view.put(MOUNTS_NAME, record)
-        return Response()
+        return Response(follow_up=None if mount.plugin is None else partial(self._start_binary, mount))
+
+    async def _find_binary(self, ctx: HandlerContext, view: StorageView, kind: Kind, name: str) -> BinaryPlugin | None:
+        """Return the catalog's plugin for a mount, or None. A built-in type has priority unless a version is given."""
+        binary: Any = self._plugins[kind].get(BINARY_TYPE)
+        version = ctx.data["plugin_version"] or (ctx.data["config"] or {}).get("plugin_version") or ""
+        is_built_in = name in self._plugins[kind] or (kind, name) in ALIASES
+        if binary is None or not _TYPE.fullmatch(name) or (is_built_in and not version):
+            return None
+        plugin: BinaryPlugin | None = await binary.find(kind, name, version)
+        if plugin is not None:
+            (await view.feature_level()).require(FeatureLevel.V0_4, "mounting a binary plugin")
+        return plugin
+
+    async def _with_plugin_version(self, ctx: HandlerContext, view: StorageView, mount: Mount) -> Mount:
+        """Return a mount with the plugin version that a request tunes it to."""
+        if mount.plugin is None or not ctx.data["plugin_version"]:
+            return mount
+        if (plugin := await self._find_binary(ctx, view, mount.kind, mount.plugin.name)) is None:
+            raise InvalidArgument(
+                "plugin not found in the catalog: register this version first", field="plugin_version"
+            )
+        return msgspec.structs.replace(mount, plugin=msgspec.structs.replace(mount.plugin, version=plugin.version))
+
+    async def _start_binary(self, mount: Mount, _commit: object) -> Sequence[str]:
+        """Start the plugin of a new or tuned mount, and return a warning if that fails."""
+        binary: Any = self._plugins[mount.kind][BINARY_TYPE]
+        try:
+            await binary.start(mount.uuid)
+        except Fatal:
+            raise
+        except HoldfastError as error:
+            return (f"the mount is enabled, but its plugin is not running: {error.message}",)
+        return ()
 
     async def _tune_token_method(self, ctx: HandlerContext, view: StorageView) -> Response:
         mount = self._tune(ctx, (await built_in_mounts(view, ctx.scope))[TOKEN_PATH])
@@ -285,7 +340,7 @@ class MountsEngine:
                 field="user_lockout_config",
             )
 
-    def _enable(self, ctx: HandlerContext, table: MountTable, path: str) -> Mount:
+    def _enable(self, ctx: HandlerContext, table: MountTable, path: str, plugin: BinaryPlugin | None) -> Mount:
         kind = _checked_kind(ctx, path)
         _check_path_available(table, path)
         for name in mount_tuning.CONFIG:
@@ -300,10 +355,13 @@ class MountsEngine:
         written_type = data["type"] or path.removesuffix("/").removeprefix(_BASE[kind])
         available = self._plugins[kind]
         type_ = written_type if written_type in available else ALIASES.get((kind, data["type"]), written_type)
-        if not _TYPE.fullmatch(type_) or type_ not in available:
+        if plugin is not None:
+            written_type = type_ = BINARY_TYPE
+        elif not _TYPE.fullmatch(type_) or type_ not in available:
             kind_name = "engine" if kind is Kind.SECRET else "auth method"
             raise InvalidArgument(
-                f"no such {kind_name}; the available types are: {', '.join(sorted(available))}", field="type"
+                f"no such {kind_name}; the available types are: {', '.join(sorted(available.keys() - {BINARY_TYPE}))}",
+                field="type",
             )
         mount = new_mount(
             engine=type_,
@@ -319,6 +377,7 @@ class MountsEngine:
             config=mount_tuning.apply_tuning(MountConfig(), ctx.data["config"] or {}, kind, ctx.longest_ttl_s),
             implied_version=ctx.data["type"] == "kv" and data["options"] != ctx.data["options"],
             null_options=ctx.like_vault and isinstance(ctx.data["options"], NullMap),
+            plugin=plugin,
             alias="" if written_type == type_ else written_type,
             **{name: bool(ctx.data[name]) for name in _FLAGS},
         )
@@ -330,7 +389,8 @@ class MountsEngine:
     def _tune(self, ctx: HandlerContext, mount: Mount) -> Mount:
         if ctx.data["local"] is not None:
             raise InvalidArgument("local cannot be changed after a mount is enabled: enable a new mount", field="local")
-        if (type_ := ctx.data["type"]) and mount.type not in (type_, ALIASES.get((mount.kind, type_))):
+        type_ = "" if mount.plugin is not None and ctx.data["type"] == mount.plugin.name else ctx.data["type"]
+        if type_ and mount.type not in (type_, ALIASES.get((mount.kind, type_))):
             raise InvalidArgument("the type of a mount cannot be changed: enable a new mount", field="type")
         if ctx.data["config"] is not None:
             raise InvalidArgument(
@@ -394,6 +454,8 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
         options = vault_options(mount, vault_mode=ctx.vault_mode) if ctx.vault_api else mount.options
         if options or not ctx.like_vault:
             config["options"] = options or None
+        if mount.plugin is not None and mount.plugin.version:
+            config["plugin_version"] = mount.plugin.version
         return Response(data={"description": mount.description, **config})
     return Response(data=describe_mount(mount, vault_api=ctx.vault_api, vault_mode=ctx.vault_mode))
 
@@ -442,7 +504,7 @@ async def _move(ctx: HandlerContext, view: StorageView) -> Response:
         )
     old_name, new_name = (path.removeprefix(_BASE[mount.kind]).removesuffix("/") for path in (source, target))
     await ctx.authorize(_DISABLE[mount.kind], {"path": old_name})
-    await ctx.authorize(_ENABLE[mount.kind], {"path": new_name}, parameters={"type": mount.type})
+    await ctx.authorize(_ENABLE[mount.kind], {"path": new_name}, parameters={"type": mount.type_name})
     _check_path_available(MountTable(mounts), target)
     _store_table(view, table, {**mounts, target: msgspec.structs.replace(mount, unused=False)})
     return Response(data={"migration_id": mount.uuid})
@@ -533,7 +595,7 @@ def _store_table(
 def describe_mount(mount: Mount, *, vault_api: bool, vault_mode: bool = False) -> dict[str, Any]:
     """Return a mount's entry in `sys/mounts` or `sys/auth`. vault_api: add the fields for Vault's clients."""
     entry: dict[str, Any] = {
-        "type": mount.type,
+        "type": mount.type_name,
         "uuid": mount.uuid,
         "accessor": mount.accessor,
         "description": mount.description,
@@ -550,7 +612,10 @@ def describe_mount(mount: Mount, *, vault_api: bool, vault_mode: bool = False) -
     flags["seal_wrap"] |= mount.type == "system"
     config = _vault_config(entry["config"], mount)
     options = vault_options(mount, vault_mode=vault_mode) or (None if vault_mode and mount.null_options else {})
-    return {**entry, **flags, **_PLUGIN_FIELDS, "options": options, "config": config}
+    plugin = _PLUGIN_FIELDS
+    if mount.plugin is not None:
+        plugin = dict.fromkeys(("plugin_version", "running_plugin_version"), mount.plugin.version)
+    return {**entry, **flags, **plugin, "options": options, "config": config}
 
 
 def _vault_config(config: dict[str, Any], mount: Mount) -> dict[str, Any]:

@@ -13,6 +13,7 @@ from typing import Any
 
 import holdfast
 from holdfast.core.identity import identity_prefix, policies_of
+from holdfast.core.mounts import plugin_help
 from holdfast.core.mounts.built_in import built_in_mounts
 from holdfast.core.mounts.engine import describe_mount
 from holdfast.core.mounts.openapi import Mounted, document
@@ -20,7 +21,7 @@ from holdfast.core.mounts.path_help import describe_path, engine_help, mount_tex
 from holdfast.core.mounts.paths import Pattern
 from holdfast.core.mounts.router import MountedEngine, SystemMount
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import Mount, MountTable, mount_table
+from holdfast.core.mounts.table import BINARY_TYPE, Mount, MountTable, mount_table
 from holdfast.core.mounts.tuning import effective_settings
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
@@ -114,6 +115,11 @@ class Introspection:
 
     async def _help(self, ctx: HandlerContext, view: StorageView) -> Response:
         _, mount, below = await self._resolve(ctx, view)
+        if mount.engine.type == BINARY_TYPE:
+            text = plugin_help.help_text(await plugin_help.load(view, mount.view_prefix), below)
+            return Response(
+                data={"help": text, "mount": mount.path, "type": BINARY_TYPE, "engine_help": "", "paths": []}
+            )
         specs = [spec for spec in mount.specs if _matches(spec, below)]
         if not below and not specs:
             text = mount_text(mount.path, mount.engine, mount.specs)
@@ -149,7 +155,11 @@ class Introspection:
             warnings = (
                 f'only {DESCRIBED_MAX} of {len(enabled)} mounts are described: select one with the "mount" parameter',
             )
-        return Response(data=document(described_items, version=holdfast.__version__), warnings=warnings)
+        described = document(described_items, version=holdfast.__version__)
+        for mount in seen:
+            if mount.engine.type == BINARY_TYPE and mount.path not in omitted:
+                plugin_help.add_paths(described, mount.path, await plugin_help.load(view, mount.view_prefix))
+        return Response(data=described, warnings=warnings)
 
     async def _list_mounts(self, ctx: HandlerContext, view: StorageView) -> Response:
         by_kind: dict[str, dict[str, Any]] = {"secret": {}, "auth": {}}

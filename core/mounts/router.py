@@ -108,9 +108,14 @@ class Route(msgspec.Struct, frozen=True):
     def mount_type(self) -> str:
         """The mount's type, as Vault names it."""
         if self.mount is not None:
-            return self.mount.type
+            return self.mount.type_name
         name = self.mount_path.removeprefix(AUTH_PREFIX).partition("/")[0]
         return "system" if name == "sys" else name
+
+    @property
+    def is_binary(self) -> bool:
+        """Whether a binary plugin serves the request."""
+        return self.mount is not None and self.mount.plugin is not None
 
     @property
     def endpoint(self) -> Endpoint:
@@ -236,6 +241,12 @@ class Router:
         if engine is None:
             raise Unimplemented(
                 "this node does not have the plug-in for this mount's type: use a build that includes it"
+            )
+        if stored.plugin is not None:
+            binary: Any = engine
+            relative = "/".join(below) + ("/" if below and operation is Operation.LIST else "")
+            return MatchedPath(
+                binary.path_spec(stored.plugin, relative), {}, below, stored.records(scope), mount_path, stored
             )
         patterns = self._patterns(engine, stored.options)
         spec, fields = _match(patterns, below, operation)

@@ -40,6 +40,9 @@ LOCAL_MOUNTS = "mount"
 AUTH_PREFIX = "auth/"
 """The path prefix of auth methods. Secrets engines cannot use it."""
 
+BINARY_TYPE = "binary:plugin"
+"""The type of every mount that a binary plugin serves. No engine and no client can use this name."""
+
 T = TypeVar("T")
 
 
@@ -85,6 +88,24 @@ class MountConfig(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     trim_request_trailing_slashes: bool = False
 
 
+class SpecialPaths(msgspec.Struct, frozen=True, kw_only=True):
+    """The patterns of a binary plugin's paths that require sudo, and of those that require no token."""
+
+    root: tuple[str, ...] = ()
+    unauthenticated: tuple[str, ...] = ()
+
+
+class BinaryPlugin(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The binary plugin that serves a mount."""
+
+    name: str
+    version: str = ""
+    backend_uuid: str = ""
+    """What an imported mount's plugin was told in Vault instead of the mount's UUID. It may be in its storage keys."""
+    paths: SpecialPaths | None = None
+    """None until the plugin has run."""
+
+
 class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A mount table entry.
 
@@ -113,15 +134,23 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     seal_wrap: bool = False
     """Has no effect. Like the next field, it is stored because Terraform replaces a mount that reads back otherwise."""
     external_entropy_access: bool = False
+    plugin: BinaryPlugin | None = None
+    """Set if `type` is BINARY_TYPE. Requires feature level 3."""
 
     def records(self, scope: Scope) -> str:
         """Return the mount's storage prefix in its namespace."""
         return scope.local(f"{LOCAL_MOUNTS}/{self.uuid}") if self.local else scope.mount(self.uuid)
 
     @property
+    def type_name(self) -> str:
+        """The type that users see and name: that of the engine, or the name of the binary plugin."""
+        return self.type if self.plugin is None else self.plugin.name
+
+    @property
     def accessor(self) -> str:
         """The identifier that survives moves, in Vault's format: "kv_1a2b3c4d" or "auth_userpass_1a2b3c4d"."""
-        return self.imported_accessor or f"{'auth_' if self.kind is Kind.AUTH else ''}{self.type}_{self.uuid[:8]}"
+        name = self.type_name
+        return self.imported_accessor or f"{'auth_' if self.kind is Kind.AUTH else ''}{name}_{self.uuid[:8]}"
 
 
 class _Table(msgspec.Struct, frozen=True, kw_only=True):

@@ -62,7 +62,7 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
     "sys": (
         Harmless("stored_shares", "auto-unseal providers do not store key shares"),
         Rejected("migrate", "add or remove an auto-unseal provider instead of migrating the seal"),
-        Harmless("plugin_name plugin_version", "type selects the plug-in, and a node has one version of each"),
+        Harmless("plugin_name", "type selects the plug-in"),
         Rejected("namespace", "send the namespace in the X-Vault-Namespace header", paths="capabilities-self"),
         Rejected("secondary_rate", "requests cannot be grouped by entity"),
         Harmless(

@@ -18,6 +18,7 @@ import msgspec
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core import tokens
+from holdfast.core.binary.translation import PLUGIN_AUTH
 from holdfast.core.drill import check_not_drill
 from holdfast.core.identity import with_identity
 from holdfast.core.imports.access import check_import_operation, check_importer
@@ -100,6 +101,8 @@ class Admission:
         request = call.request
         if (session := self.decision_cache.find_session(request, txn.cache_get, now)) is None:
             return None
+        if call.is_remote and _renews_by_plugin(request, session.token):
+            raise HandOver
         for operation in _PUTS if request.operation in _PUTS else (request.operation,):
             if (decision := find_decision(request, txn.cache_get, session, operation)) is None:
                 continue
@@ -176,7 +179,7 @@ class Admission:
         if not (call.unauthenticated or _needs_no_token(target)):
             session = await self._session(call, txn)
             token = tokens.check(session.token, now=self.runtime.now(), remote_address=call.request.remote_address)
-            if call.is_remote and token.entry.num_uses:
+            if call.is_remote and (token.entry.num_uses or _renews_by_plugin(call.request, token)):
                 raise HandOver
             call.trail.token, call.trail.identity_policies = token.entry, session.identity_policies
             call.trail.record_caller(session.describe)
@@ -263,7 +266,8 @@ class Admission:
             check_import_operation(state, token)
             await check_not_drill(txn, "keeps the import paths closed")
             return admitted
-        is_shared = state.phase is not Phase.IMPORTING  # all root tokens would share a decision
+        # During an import, all root tokens would share a decision. Only the leader may ask a plugin what exists.
+        is_shared = state.phase is not Phase.IMPORTING and not route.is_binary
         if admitted.is_public:
             if is_shared and operation is Operation.UPDATE and not (request.token or route.fields or route.spec.reads):
                 self.decision_cache.put(admitted, operation, same_for_siblings=False)  # there are few such paths
@@ -321,6 +325,8 @@ class Admission:
             delegate = CallerDelegate(target, partial(self._admit_delegated, call, token), self.rate_limiter)
             context = msgspec.structs.replace(context, delegate=delegate)
         operation = await self._effective_operation(txn, route, context)
+        if route.is_binary:
+            context = msgspec.structs.replace(context, operation=operation)
         if target.vault_mode:
             call.trail.note_grant(operation)
         return Admitted(target, token, route, context), operation
@@ -483,7 +489,7 @@ class Admission:
             await self._check_network(target, place.path, found)
         route = self.router.resolve(found, request, vault_mode=target.vault_mode)
         special = route.mount is None or route.path_spec.sudo or route.path_spec.caseless or route.spec.imports
-        if special or (operation.writes and not route.spec.reads):
+        if special or route.is_binary or (operation.writes and not route.spec.reads):
             raise FailedPrecondition(
                 "an engine can call another mount only for read-only operations that need no more than a policy grant"
             )
@@ -504,6 +510,10 @@ class Admission:
 
 def _with_sudo(context: HandlerContext) -> HandlerContext:
     return msgspec.structs.replace(context, caller=dataclasses.replace(context.caller, sudo=True))
+
+
+def _renews_by_plugin(request: Request, token: AuthenticatedToken) -> bool:
+    return PLUGIN_AUTH in token.entry.known and request.path.endswith("token/renew-self")
 
 
 def _needs_no_token(target: Target) -> bool:

@@ -146,6 +146,8 @@ class Evaluated(NamedTuple):
     """False for a login that issues a batch token and changes nothing, which needs no log entry."""
     decided_s: float = 0.0
     """For a remote evaluation, the Unix time at which it checked tokens and credentials for expiry."""
+    for_plugin: Admitted | None = None
+    """The request that a binary plugin runs after the commit."""
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -173,6 +175,8 @@ class Call:
     proposed: bool = False
     """A batch of this request was proposed, so it may take effect."""
     committed: bool = False
+    reached_plugin: bool = False
+    """A binary plugin has received the request, so it must not be retried."""
     _memo: Memo | None = None
 
     def compute(self, workers: WorkerPool) -> Memo:

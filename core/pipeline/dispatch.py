@@ -171,6 +171,8 @@ class Dispatcher:
         try:
             return await self._attempt(call, begun)
         except OutcomeUnknown as unknown:
+            if call.reached_plugin:
+                raise
             return await self._resolve(call, request_id, began_s, unknown)
 
     async def _resolve(self, first: Call, request_id: RequestId, began_s: float, unknown: OutcomeUnknown) -> Response:

@@ -18,6 +18,7 @@ import structlog
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mark_used
 from holdfast.core.pipeline.admission import Admission
+from holdfast.core.pipeline.binary_requests import BinaryRequests
 from holdfast.core.pipeline.call import Admitted, Call, Evaluated, Write
 from holdfast.core.pipeline.committer import Committer, Reevaluate
 from holdfast.core.pipeline.contexts import run_handler, view_of
@@ -69,6 +70,7 @@ class WriteStages(NamedTuple):
     logins: Logins
     check_disk_space: Callable[[], None]
     """Raises NoSpace when secrets engines must not store more data."""
+    binary: BinaryRequests | None = None
 
 
 class WritePath:
@@ -86,7 +88,7 @@ class WritePath:
             await self._stages.side_effects.earlier(call)
         write = Write(call)
         try:
-            response, intent, *_ = await self._authorize_and_commit(write, begun)
+            evaluated = await self._authorize_and_commit(write, begun)
         except (Unavailable, OutcomeUnknown, Fatal):
             raise
         except HoldfastError as error:
@@ -96,6 +98,10 @@ class WritePath:
                 origin = {"id": call.request.id, "remote_address": call.request.remote_address}
                 log.info("login_refused", method=error.details[LOGIN_METHOD], reason=error.why, **origin)
             raise
+        response, intent = evaluated.response, evaluated.intent
+        if evaluated.for_plugin is not None:
+            assert self._stages.binary is not None, "the router found the engine"
+            response = await self._stages.binary.run(call, evaluated.for_plugin)
         if response.refusal:
             raise rejection_error(response)
         if response.follow_up is not None:
@@ -227,7 +233,9 @@ class WritePath:
         if primary is not None:
             await secondary.confirm_result(write, txn, effective, result)
         evaluated = Evaluated(result)
-        if not result.refusal:
+        if result.for_plugin:
+            evaluated = Evaluated(result, needs_entry=False, for_plugin=effective)
+        elif not result.refusal:
             evaluated = await stages.postprocessor.finish(write, effective, result, without_primary=without_primary)
         if without_primary:
             await stages.deferral.defer(txn, effective, evaluated)

@@ -13,7 +13,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Protocol
 
-from holdfast.core.plugin.contract import MakePassword, StorageView, no_password
+from holdfast.core.mounts.table import BinaryPlugin
+from holdfast.core.plugin.contract import Compute, MakePassword, StorageView, inline, no_password
 from holdfast.core.plugin.fields import Field
 from holdfast.core.request import NewLease
 from holdfast.proto.errors import FailedPrecondition, HoldfastError
@@ -52,6 +53,14 @@ class LeaseContext:
     make_password: MakePassword = no_password
     vault_mode: bool = False
     """For `renew` and `revoke`, whether the cluster is in Vault mode."""
+    ttl_s: int = 0
+    """The lease's current TTL in seconds."""
+    mount_uuid: str = ""
+    """The UUID of the issuing mount, which may have been disabled."""
+    mount_view: str = field(default="", repr=False)
+    """That mount's storage prefix. For the core's own engines only."""
+    compute: Compute = field(default=inline, repr=False)
+    """For `renew`, that of the request."""
 
 
 class RenewalRejected(FailedPrecondition):
@@ -131,6 +140,8 @@ class ImportedLease:
     issued: datetime
     accessor: str = field(repr=False)
     random_bytes: Callable[[int], bytes] = field(repr=False)
+    plugin: BinaryPlugin | None = None
+    """The binary plugin that serves the mount."""
 
 
 class ImportsLeases(Protocol):

@@ -151,7 +151,9 @@ class ReadPath:
         return await run_read(admitted)
 
     async def _admit(self, target: Target) -> Admitted:
-        request = target.call.request
+        request, match = target.call.request, target.match
+        if not isinstance(match, HoldfastError) and match.mount is not None and match.mount.plugin is not None:
+            raise MustWrite  # even its authorization may need the plugin, which runs on the leader
         try:
             token = await self.admission.identify(target)
         except (PermissionDenied, NamespaceLocked):

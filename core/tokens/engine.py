@@ -109,9 +109,14 @@ async def _current_login(
     table = await find_mount_table(tree, scope) if entry.mount else None
     mount = None if table is None else table.by_uuid.get(entry.mount)
     hook = _renewal_hook(ctx, methods.get(mount.type)) if mount is not None else None
-    if mount is None or hook is None:
+    login: Login | None
+    if mount is not None and mount.plugin is not None:
+        binary: Any = methods.get(mount.type)
+        login = None if binary is None else await binary.renew_login(ctx, entry)
+    elif mount is None or hook is None:
         return None
-    login: Login | None = await hook({**entry.metadata, **entry.known}, tree.view(mount.records(scope)))
+    else:
+        login = await hook({**entry.metadata, **entry.known}, tree.view(mount.records(scope)))
     if login is None:
         raise FailedPrecondition("the auth method no longer accepts the holder of this token: log in again")
     return login, mount

@@ -31,6 +31,9 @@ VAULT_MODE = ContextVar[bool]("vault_mode", default=False)
 AUDITED_HEADERS = ContextVar[tuple[AuditedHeader, ...]]("audited_headers", default=())
 """The headers of the current request that the audit log records."""
 
+PLUGIN_HEADERS = ContextVar[tuple[tuple[str, str], ...]]("plugin_headers", default=())
+"""The headers of the current request that a binary plugin may receive."""
+
 
 class Call(msgspec.Struct, frozen=True, kw_only=True):
     """The metadata of one call.
@@ -87,6 +90,7 @@ def request_of(
         wrap_ttl_s=call.wrap_ttl_s,
         mfa=call.mfa,
         headers=AUDITED_HEADERS.get(),
+        plugin_headers=PLUGIN_HEADERS.get(),
         needs=needs,
         lenient=lenient,
         as_stored=as_stored,

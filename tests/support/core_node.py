@@ -19,6 +19,7 @@ from holdfast.core.audit import AuditBroker, AuditEntry, AuditSource
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.background.housekeeping import Housekeeper
 from holdfast.core.background.periodic import PeriodicWork
+from holdfast.core.binary.backends import Backends
 from holdfast.core.client_count.recorder import ClientRecorder
 from holdfast.core.core import Core
 from holdfast.core.mounts.router import SystemMount
@@ -84,6 +85,7 @@ class CoreNode:
         check_side_effects: Callable[[], None] = lambda: None,
         on_authorized: Callable[..., None] = lambda *_: None,
         on_acme_order: Callable[..., None] = lambda *_: None,
+        binary: Backends | None = None,
     ) -> None:
         self.consensus = consensus or LocalConsensus()
         self.barrier = Barrier(keyring or Keyring.generate(secrets.token_bytes), secrets.token_bytes)
@@ -113,6 +115,7 @@ class CoreNode:
                 engines=served,
                 methods={method.type: method for method in (UserpassMethod(), ApproleMethod(), *methods)},
                 system=system,
+                binary=binary,
                 audit_search=audit_search,
             ),
             guards=Guards(

@@ -13,8 +13,9 @@ from holdfast.core.identity.directory import Directory, new_id
 from holdfast.core.identity.mfa.methods import store
 from holdfast.core.identity.mfa.settings import EffectiveMfaSettings, Enforcement, settings_of
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import mount_table
+from holdfast.core.mounts.table import BINARY_TYPE, mount_table
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Texts
+from holdfast.core.plugin.binary import catalog
 from holdfast.proto.errors import InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
 
@@ -81,9 +82,12 @@ class EnforcementPaths:
                 " identity_group_ids or identity_entity_ids",
                 field="auth_method_accessors",
             )
-        if unknown := set(enforcement.types) - set(self._types):
+        types = set(self._types) - {BINARY_TYPE}
+        if unknown := {
+            one for one in set(enforcement.types) - types if not await catalog.select(tree, "auth", one, "")
+        }:
             raise InvalidArgument(
-                f"no auth method has the type {min(unknown)}; the available types are {', '.join(sorted(self._types))}",
+                f"no auth method has the type {min(unknown)}; the available types are {', '.join(sorted(types))}",
                 field="auth_method_types",
             )
         store(

@@ -135,7 +135,11 @@ async def enforce_login_mfa(
     applicable = [
         (item, concerned)
         for item in settings.enforcements()
-        if (concerned := [id_ for id_, of in subjects.items() if item.concerns(at.mount.accessor, at.mount.type, *of)])
+        if (
+            concerned := [
+                id_ for id_, of in subjects.items() if item.concerns(at.mount.accessor, at.mount.type_name, *of)
+            ]
+        )
     ]
     if not applicable:
         _delete_pending(txn, at)

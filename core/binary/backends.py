@@ -1,0 +1,259 @@
+"""The plugins of the leader's mounts: sets each new process up for its mount, and calls it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+import grpc
+import msgspec
+import structlog
+
+from holdfast.cluster.raft.consensus import Consensus
+from holdfast.cluster.runtime import Runtime
+from holdfast.common import json_codec
+from holdfast.core.background.mount_index import MountIndex, Tables
+from holdfast.core.binary.callbacks import Callbacks
+from holdfast.core.binary.location import Location
+from holdfast.core.binary.storage import PluginStorage
+from holdfast.core.binary.system_view import SystemView
+from holdfast.core.http_settings import SETTINGS_PATH, decode_settings
+from holdfast.core.imports.state import check_activated, is_activated
+from holdfast.core.mounts.table import MOUNTS_NAME, Kind, MountTable, SpecialPaths, check_table_size, mount_table
+from holdfast.core.plugin import records
+from holdfast.core.plugin.binary.connection import Connection
+from holdfast.core.plugin.binary.host import PluginHost
+from holdfast.core.plugin.times import LONGEST_TTL_S
+from holdfast.proto.errors import FailedPrecondition, NotLeader, OutcomeUnknown, Overloaded, Unavailable
+from holdfast.proto.v1 import plugin_backend_pb2 as pb
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.transaction import Transaction
+
+CALL_S = 60.0
+"""The time after which a plugin that has not responded is restarted, in seconds."""
+
+CALLS_MAX = 256
+"""The limit on concurrent calls to the plugin of one mount."""
+
+HEADERS_MAX = 256
+"""The limit on the distinct names of passthrough headers in a cluster."""
+
+_CLEANUP_S = 2.0
+_DESCRIPTION_BYTES_MAX = 1024 * 1024
+_TYPES = {Kind.SECRET: 1, Kind.AUTH: 2}
+_WITHHELD_HEADERS = frozenset(("x-vault-token", "x-holdfast-token", "x-vault-mfa", "x-holdfast-mfa"))
+
+log = structlog.stdlib.get_logger(__name__)
+
+
+@dataclass(eq=False, repr=False)
+class Backend:
+    """The running plugin of one mount."""
+
+    connection: Connection
+    storage: PluginStorage
+    location: Location
+    """The mount as it was when the process started."""
+    is_secondary: bool
+    paths: SpecialPaths = field(default_factory=SpecialPaths)
+    headers: tuple[str, ...] = ()
+    """The mount's passthrough headers that the gateways are known to collect."""
+    calls: int = 0
+    is_used: bool = True
+    """Whether the plugin was requested since the last search for unused ones."""
+
+    async def call(self, method: str, argument: Any, reply: Any, timeout_s: float = CALL_S) -> Any:
+        """Call the plugin once. Raises Overloaded before the call, and OutcomeUnknown if it does not respond."""
+        if self.calls >= CALLS_MAX:
+            raise Overloaded("too many requests are waiting for this mount's plugin: retry shortly")
+        self.calls += 1
+        try:
+            send: Any = self.connection.channel.unary_unary(f"/pb.Backend/{method}", None, reply.FromString)
+            return await send(argument.SerializeToString(), timeout=timeout_s, metadata=self.connection.metadata)
+        except grpc.aio.AioRpcError as error:
+            if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
+                self.connection.fail("a call timed out")
+            problem = error.code().name
+        except grpc.aio.UsageError:
+            problem = "UNAVAILABLE"
+        except asyncio.CancelledError:
+            task = asyncio.current_task()
+            if task is None or task.cancelling():
+                raise
+            problem = "CANCELLED"  # closing a channel cancels its calls
+        finally:
+            self.calls -= 1
+        raise OutcomeUnknown(f"the plugin did not respond ({problem}): check the result before repeating the request")
+
+    async def handle(self, request: pb.BackendRequest) -> pb.BackendReply:
+        """Run a request."""
+        reply: pb.BackendReply = await self.call("HandleRequest", pb.BackendCall(request=request), pb.BackendReply)
+        return reply
+
+    async def clean_up(self) -> None:
+        """Let the plugin close its connections, before its process is ended."""
+        with contextlib.suppress(OutcomeUnknown, Overloaded):
+            await self.call("Cleanup", pb.BackendEmpty(), pb.BackendEmpty, _CLEANUP_S)
+
+
+@dataclass(eq=False, repr=False, kw_only=True)
+class Backends:
+    """Provides each mount's plugin. The host ends the processes when the node is sealed or loses leadership."""
+
+    host: PluginHost
+    consensus: Consensus
+    barrier: Callable[[], Barrier]
+    index: MountIndex
+    runtime: Runtime
+    is_secondary: Callable[[], bool]
+    check_side_effects: Callable[[], None]
+    cluster_id: Callable[[], str]
+    longest_ttl_s: int = LONGEST_TTL_S
+    default_ttl_s: int = 0
+    _running: dict[str, Backend] = field(default_factory=dict)
+    _locations: tuple[Tables, Mapping[str, Location]] | None = None
+
+    def __post_init__(self) -> None:
+        self.index.on_clear(self._clear)
+
+    def _clear(self) -> None:
+        self._locations = None
+        self._running = {uuid: backend for uuid, backend in self._running.items() if not backend.connection.closed}
+
+    def transaction(self) -> Transaction:
+        """Begin a transaction on the local state."""
+        return Transaction(self.consensus, self.barrier())
+
+    async def locations(self) -> Mapping[str, Location]:
+        """Return the enabled plugin mounts of all namespaces, by UUID. Raises NotLeader."""
+        if not self.consensus.leader_term():
+            raise NotLeader("this node is not the leader", details={"leader_id": self.consensus.leader_id()})
+        tables = await self.index.tables()
+        if self._locations is None or self._locations[0] is not tables:
+            found = {
+                mount.uuid: Location.of(scope, path, mount)
+                for scope, table in tables.mounts.items()
+                for path, mount in table.mounts.items()
+                if mount.plugin is not None
+            }
+            self._locations = tables, found
+        return self._locations[1]
+
+    async def may_run(self, location: Location) -> bool:
+        """Return whether this cluster runs a mount's plugin."""
+        return (location.mount.local or not self.is_secondary()) and await is_activated(self.transaction())
+
+    async def get(self, location: Location) -> Backend:
+        """Return a mount's running plugin. Raises a HoldfastError if this node must not or cannot run it."""
+        mount, plugin = location.mount, location.plugin
+        if self.is_secondary() and not mount.local:
+            raise FailedPrecondition(
+                "a secondary runs binary plugins only for local mounts: send the request to the primary"
+            )
+        self.check_side_effects()
+        old = self._running.get(mount.uuid)
+        if old is not None and not await self._is_current(old, location):
+            await self._stop(old)
+        set_up = partial(self._set_up, location)
+        backend: Backend = await self.host.connect(mount.uuid, mount.kind.value, plugin.name, plugin.version, set_up)
+        self._running[mount.uuid], backend.is_used = backend, True
+        if location.scope is not None and (
+            plugin.paths != backend.paths or mount.config.passthrough_request_headers != backend.headers
+        ):
+            await _publish(backend, location)
+        return backend
+
+    async def stop_unused(self) -> None:
+        """Stop the plugins that this cluster must not run, and those of disabled mounts once they are idle."""
+        locations = await self.locations()
+        for uuid, backend in list(self._running.items()):
+            is_idle, backend.is_used = not (backend.is_used or backend.calls), False
+            if (uuid not in locations and is_idle) or backend.is_secondary != self.is_secondary():
+                await self._stop(backend)
+
+    async def _is_current(self, backend: Backend, location: Location) -> bool:
+        before = backend.location
+        is_same = (before.mount.options, before.plugin.version) == (location.mount.options, location.plugin.version)
+        is_same = (is_same or location.scope is None) and backend.is_secondary == self.is_secondary()
+        return is_same and await backend.storage.is_owner()
+
+    async def _stop(self, backend: Backend) -> None:
+        uuid = backend.location.mount.uuid
+        if not backend.connection.closed:
+            await backend.clean_up()
+        if not backend.connection.closed:  # otherwise the mount may already have a new process
+            self.host.release(uuid)
+        if self._running.get(uuid) is backend:
+            del self._running[uuid]
+
+    async def _set_up(self, location: Location, connection: Connection) -> Backend:
+        await check_activated(self.transaction())
+        owner = self.runtime.random_bytes(16)
+        storage = PluginStorage(self.consensus, self.barrier, location.prefix, owner, lambda: connection.closed)
+        system = SystemView(
+            location=location,
+            locations=self.locations,
+            storage=storage,
+            runtime=self.runtime,
+            longest_ttl_s=self.longest_ttl_s,
+            default_ttl_s=self.default_ttl_s,
+            cluster_id=self.cluster_id(),
+            is_secondary=self.is_secondary(),
+        )
+        backend = Backend(connection, storage, location, system.is_secondary)
+        try:
+            await storage.claim()
+            await _initialize(backend, await connection.serve([Callbacks(storage, system, self.runtime.on_fatal)]))
+        except OutcomeUnknown:
+            raise Unavailable("the mount's plugin did not start: check the node's log") from None
+        return backend
+
+
+async def _initialize(backend: Backend, broker_id: int) -> None:
+    location, nothing = backend.location, pb.BackendEmpty()
+    mount, plugin = location.mount, location.plugin
+    options = {**mount.options, "plugin_name": plugin.name, "plugin_type": mount.kind, "plugin_version": plugin.version}
+    setup = pb.BackendSetup(broker_id=broker_id, options=options, mount_uuid=plugin.backend_uuid or mount.uuid)
+    if problem := (await backend.call("Setup", setup, pb.BackendText)).text:
+        raise FailedPrecondition(f"the plugin rejected its setup: {problem}")
+    if (await backend.call("Type", nothing, pb.BackendNumber)).number != _TYPES[mount.kind]:
+        raise FailedPrecondition(f"the plugin is not of the type {mount.kind}: register it with its own type")
+    paths = (await backend.call("SpecialPaths", nothing, pb.BackendSpecialPaths)).paths
+    backend.paths = SpecialPaths(root=tuple(paths.root), unauthenticated=tuple(paths.unauthenticated))
+    backend.storage.local_prefixes = tuple(prefix.removesuffix("*") for prefix in paths.local_storage)
+    if (await backend.call("Initialize", nothing, pb.BackendInitialized)).HasField("error"):
+        log.warning("plugin_initialization_failed", plugin=plugin.name)  # the mount must stay usable, to be repaired
+    if location.scope is not None:
+        prefix = json_codec.dumps({"requestResponsePrefix": plugin.name})
+        description = (await backend.handle(location.request("help", "", data_json=prefix))).response.data_json.encode()
+        await backend.storage.store_description(description if len(description) <= _DESCRIPTION_BYTES_MAX else b"{}")
+
+
+async def _publish(backend: Backend, location: Location) -> None:
+    """Store what every node needs to receive the mount's requests: its special paths and its passthrough headers."""
+    assert location.scope is not None, "a disabled mount receives no requests"
+    txn = await backend.storage.transaction()
+    table, headers = await mount_table(txn, location.scope), location.mount.config.passthrough_request_headers
+    for path, mount in table.mounts.items():
+        if mount.uuid == location.mount.uuid and mount.plugin is not None and mount.plugin.paths != backend.paths:
+            changed = msgspec.structs.replace(mount, plugin=msgspec.structs.replace(mount.plugin, paths=backend.paths))
+            record = MountTable({**table.mounts, path: changed}, table.dropping).encode()
+            check_table_size(record, "the mount table", "disable a mount, or use another namespace")
+            txn.put(location.scope.shared(MOUNTS_NAME), record)
+    settings = decode_settings(await txn.get(SETTINGS_PATH))
+    if added := {name.lower() for name in headers} - _WITHHELD_HEADERS - {*settings.plugin_headers}:
+        names = (*settings.plugin_headers, *sorted(added))
+        if len(names) > HEADERS_MAX:
+            raise FailedPrecondition(
+                f"plugins can receive {HEADERS_MAX} header names: change passthrough_request_headers"
+            )
+        records.save(txn, SETTINGS_PATH, msgspec.structs.replace(settings, plugin_headers=names))
+    try:
+        if not txn.writes or await backend.storage.commit(txn):
+            backend.headers = headers
+    except OutcomeUnknown:
+        raise Unavailable("the plugin's paths could not be stored: retry the request") from None
