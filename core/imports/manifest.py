@@ -32,10 +32,17 @@ class Manifest(msgspec.Struct, frozen=True):
 
     source_cluster_id: str = ""
     objects: dict[str, str] = {}
-    """Each object's path in Vault's API, with its namespace. The value is a mount's UUID, a secret's digest, or ""."""
+    """Each object's path in Vault's API, with its namespace.
+
+    The value is a mount's UUID, the digest of a policy or a secret, a versioned secret's newest version, or "".
+    """
     more: bool = False
     """Whether another page follows. A repeated import can leave further, outdated pages."""
     format: int = FORMAT
+    source_index: int = 0
+    """The Raft index of Vault's snapshot."""
+    source_time: int = 0
+    """When Vault took the snapshot, in Unix seconds, or 0."""
 
 
 async def stored_manifest(tree: StorageView) -> Manifest:
@@ -44,7 +51,7 @@ async def stored_manifest(tree: StorageView) -> Manifest:
     while pages[-1].more:
         pages.append(await _load(tree, len(pages)))
     objects = {path: detail for page in pages for path, detail in page.objects.items()}
-    return Manifest(pages[0].source_cluster_id, objects)
+    return msgspec.structs.replace(pages[0], objects=objects, more=False)
 
 
 async def _load(tree: StorageView, number: int) -> Manifest:
@@ -55,7 +62,8 @@ async def _write(ctx: HandlerContext, tree: StorageView) -> Response:
     if not all(isinstance(detail, str) for detail in ctx.data["objects"].values()):
         raise InvalidArgument("the values of objects must be strings", field="objects")
     if await tree.feature_level() >= FeatureLevel.V0_4:  # below it, the import proceeds without a manifest
-        page = Manifest(ctx.data["source_cluster_id"], dict(ctx.data["objects"]), ctx.data["more"])
+        source = {name: ctx.data[name] for name in ("source_cluster_id", "source_index", "source_time")}
+        page = Manifest(objects=dict(ctx.data["objects"]), more=ctx.data["more"], **source)
         tree.put(f"{_PAGES}/{ctx.data['page']}", msgspec.msgpack.encode(page))
     return Response()
 
@@ -63,7 +71,9 @@ async def _write(ctx: HandlerContext, tree: StorageView) -> Response:
 _FIELDS = {
     "page": Integer("Number of the page.", default=0),
     "source_cluster_id": Text("Cluster ID of the Vault that took the snapshot."),
-    "objects": Object("Paths of the imported objects, each with a UUID, a digest or an empty string.", default={}),
+    "source_index": Integer("Raft index of the snapshot.", default=0, maximum=2**63 - 1),
+    "source_time": Integer("When the snapshot was taken, in Unix seconds.", default=0, maximum=2**63 - 1),
+    "objects": Object("Paths of the imported objects, each with a UUID, a digest, a version or nothing.", default={}),
     "more": Boolean("Whether another page follows.", default=False),
 }
 

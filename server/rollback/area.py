@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, TypeVar
 
+from holdfast.common.content_digest import content_digest
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount
 from holdfast.core.plugin import StorageView
@@ -143,6 +144,22 @@ class Area:
     def was_imported(self, path: str) -> bool:
         """Return whether the import carried an object."""
         return self.imported_path is not None and self.imported_path + path in self.run.baseline.objects
+
+    def imported_detail(self, path: str) -> str | None:
+        """Return what the manifest records about an object, such as its digest, or None if it was not imported."""
+        return None if self.imported_path is None else self.run.baseline.objects.get(self.imported_path + path)
+
+    def may_overwrite(self, kind: str, name: str, path: str, current: Any) -> bool:
+        """Return whether Vault's value may be replaced or deleted. current: that value, or None if there is none."""
+        if self.imported_detail(path) == (None if current is None else content_digest(current)):
+            return True
+        if current is None:
+            reason = "Vault has deleted it since the import's snapshot, and the rollback creates it again"
+        else:
+            reason = (
+                "Vault's value is neither the imported one nor Holdfast's: save it, because the rollback discards it"
+            )
+        return self.confirm(Severity.OVERWRITTEN, kind, name, reason)
 
     def was_left_out(self, name: str) -> bool:
         """Return whether a finding of the import has this name."""

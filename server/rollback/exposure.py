@@ -71,7 +71,7 @@ async def close_open_paths(namespace: Area, areas: Sequence[Area], namespaces: S
         if acme and await _close_acme(area, is_carried=path in carried):
             found -= acme
         if found:
-            reason = f"no policy applies to {', '.join(sorted(found))}: restrict access in a proxy or firewall"
+            reason = f"no policy applies to {_summarize(found)}: restrict access in a proxy or firewall"
             kind = "mount that is not carried" if path in others else "paths without a token"
             namespace.confirm(Severity.OPEN, kind, path, reason)
     known = {area.path for area in namespaces}
@@ -80,6 +80,14 @@ async def close_open_paths(namespace: Area, areas: Sequence[Area], namespaces: S
         if namespace.path + name not in known and not is_removed and is_denied(f"{name}*"):
             reason = "the rollback does not change its policies or logins: restrict or lock it"
             namespace.confirm(Severity.OPEN, "namespace that is not carried", name, reason)
+
+
+def _summarize(patterns: Iterable[str]) -> str:
+    """List patterns, with one entry for all of those that have the same first segment."""
+    groups: dict[str, list[str]] = {}
+    for pattern in sorted(patterns):
+        groups.setdefault(pattern.partition("/")[0], []).append(pattern)
+    return ", ".join(group[0] if len(group) == 1 else f"{len(group)} paths of {name}" for name, group in groups.items())
 
 
 def _index(patterns: Iterable[str]) -> PatternIndex[str]:

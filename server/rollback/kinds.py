@@ -59,9 +59,10 @@ async def has_known_connection(area: Area, path: str) -> bool:
     """Return whether a database connection, or that of a role, can be carried. Deny Vault's older copy otherwise."""
     folder, _, name = path.partition("/")
     connection = name if folder == "config" else (await area.record(path)).get("db_name")
-    plugin = connection and (await area.record(f"config/{connection}")).get("plugin_name")
-    if not plugin or plugin in _DATABASE_PLUGINS:
+    record = await area.record(f"config/{connection}") if connection else {}
+    if not record or (record["plugin_name"] in _DATABASE_PLUGINS and not record.get("binary")):
         return True
+    plugin = record["plugin_name"]  # a binary plug-in can have the name of a built-in one
     kind, credentials = _DATABASE_OBJECTS[folder]
     area.add(Severity.NOT_CARRIED, kind, path, f"connections of the type {plugin} cannot be carried: write it again")
     if credentials and area.was_imported(path):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
@@ -12,18 +11,20 @@ from typing import Any
 from msgspec.structs import replace
 
 from holdfast.common import json_codec
+from holdfast.common.content_digest import content_digest
 from holdfast.core.plugin.times import go_duration
 from holdfast.engines.kv import records
 from holdfast.engines.kv.secret import DEFAULT_ATTRIBUTES, MAX_VERSIONS_DEFAULT, Secret
 from holdfast.engines.kv.unversioned import decode_unversioned
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 from holdfast.server.rollback.area import Area, for_each
+from holdfast.server.rollback.late_writes import SECRET, has_late_version
 from holdfast.server.rollback.mounts import is_versioned
 from holdfast.server.rollback.objects import Data, is_same
 from holdfast.server.rollback.report import Severity
 from holdfast.server.rollback.snapshot import parse_time
 
-_KIND = "kv secret"
+_KIND = SECRET
 _WRITTEN_LATE = "Vault has versions that were written after the cutover: save them, then delete the secret"
 ROUTES = ("data", "metadata", "subkeys", "delete", "undelete", "destroy")
 
@@ -66,8 +67,7 @@ def _settings(max_versions: int, lifetime_s: int, *, cas_required: bool) -> Data
 
 def _is_same_data(ours: Data, theirs: Any) -> bool:
     """Compare the data of two secrets. Vault rounds numbers to doubles."""
-    one, other = (json.loads(json_codec.dumps(data), parse_int=float) for data in (ours, theirs))
-    return json.dumps(one, sort_keys=True) == json.dumps(other, sort_keys=True)
+    return content_digest(ours) == content_digest(theirs)
 
 
 def _is_rounded(data: Data) -> bool:
@@ -81,12 +81,14 @@ async def _carry_unversioned(area: Area, path: str) -> None:
         record, current = await area.view().get(f"meta/{path}"), await area.read_vault(path)
         data = None if record is None else json_codec.loads(decode_unversioned(record).data)
         if data is None:
-            if current is not None:
+            if current is not None and area.may_overwrite(_KIND, path, path, current):
                 area.changed("delete", _KIND, path)
                 await area.delete(path)
         elif current is None or not _is_same_data(data, current):
             if current is not None and area.was_left_out(path):
                 area.report_left_out(_KIND, path)
+                return
+            if not area.may_overwrite(_KIND, path, path, current):
                 return
             area.changed("create" if current is None else "update", _KIND, path)
             await area.write(path, data, secret=True)
@@ -104,15 +106,11 @@ async def _carry_versioned(area: Area, path: str) -> None:
             area.report_left_out(_KIND, path)
         elif secret is not None:
             await _History(area, path, secret, current).carry()
-        elif current is not None and _has_late_version(area, (current.get("versions") or {}).values()):
+        elif current is not None and has_late_version(area, path, current.get("versions") or {}):
             area.add(Severity.FAILED, _KIND, path, _WRITTEN_LATE)
         elif current is not None:
             area.changed("delete", _KIND, path)
             await area.delete(f"metadata/{path}")
-
-
-def _has_late_version(area: Area, versions: Iterable[Data]) -> bool:
-    return any(parse_time(version["created_time"]) > area.run.imported_at for version in versions)
 
 
 def _report_features(area: Area, path: str, secret: Secret) -> None:
@@ -144,7 +142,7 @@ class _History:
         versions = await self._load()
         if current is not None and (diverged := await self._find_diverged(versions)):
             is_same_secret = _is_same_time(self._secret.created, current["created_time"])
-            if is_same_secret or _has_late_version(area, diverged):
+            if is_same_secret or has_late_version(area, path, diverged):
                 area.add(Severity.FAILED, _KIND, path, _WRITTEN_LATE)
                 return
             area.changed("delete", _KIND, path)  # Holdfast has deleted the secret, and created another one
@@ -183,10 +181,10 @@ class _History:
             versions[self._newest] = versions[secret.current]
         return versions
 
-    async def _find_diverged(self, versions: dict[int, _Version]) -> list[Data]:
+    async def _find_diverged(self, versions: dict[int, _Version]) -> dict[str, Data]:
         """Return the metadata of Vault's versions that are not Holdfast's versions of the same number."""
         assert self._current is not None
-        diverged = []
+        diverged = {}
         for key, theirs in (self._current.get("versions") or {}).items():
             ours = versions.get(int(key))
             if ours is None:
@@ -200,7 +198,7 @@ class _History:
                 read = await self._area.read_vault(f"data/{self._path}", version=key) or {}
                 matches = _is_same_data(ours.data, read.get("data"))
             if not matches:
-                diverged.append(theirs)
+                diverged[key] = theirs
         return diverged
 
     def _is_deleted(self, version: Data) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from holdfast.core.mounts.scope import Scope
@@ -11,6 +12,7 @@ from holdfast.core.mounts.table import AUTH_PREFIX, Kind, LockoutConfig, Mount
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.server.rollback import kinds
 from holdfast.server.rollback.area import Area, Run
+from holdfast.server.rollback.late_writes import may_delete_unversioned, may_disable_engine
 from holdfast.server.rollback.objects import Data, is_same, read_optional
 from holdfast.server.rollback.report import Severity
 from holdfast.server.rollback.vault import Rejected
@@ -81,7 +83,7 @@ async def carry_mounts(namespace: Area) -> list[Area]:
     for path, entry in list(present.items()):
         if entry["uuid"] in run.baseline.mounts and entry["uuid"] not in uuids:
             with namespace.carrying("mount", path):
-                if await _disable_removed(namespace, path, run.baseline.mounts[entry["uuid"]]):
+                if await _disable_removed(namespace, path, entry):
                     del present[path]
     # A mount that moves may vacate the path of a new one.
     for path, mount in sorted(mounts.items(), key=lambda item: item[1].uuid not in run.baseline.mounts):
@@ -125,14 +127,17 @@ def _table_path(path: str) -> str:
     return f"sys/{path}"[:-1] if path.startswith(AUTH_PREFIX) else f"sys/mounts/{path}"[:-1]
 
 
-async def _disable_removed(namespace: Area, path: str, imported_path: str) -> bool:
+async def _disable_removed(namespace: Area, path: str, entry: Data) -> bool:
     """Disable a mount that Holdfast no longer has, and return whether it is gone."""
+    imported_path = namespace.run.baseline.mounts[entry["uuid"]]
     if path.startswith(AUTH_PREFIX):
         if not _may_disable(namespace, path, imported_path):
             return False
     elif _has_left_out(namespace.run, imported_path):
         reason = "it was disabled in Holdfast, but has objects that the import left out"
         namespace.deny("mount", path, reason, [f"{path}*"])
+        return False
+    elif not await may_disable_engine(replace(namespace.within(path), imported_path=imported_path), entry):
         return False
     namespace.changed("delete", "mount", path)
     namespace.run.vacated.add(namespace.path + path)
@@ -284,9 +289,11 @@ def _lockout_changes(lockout: LockoutConfig, tuning: Mapping[str, Any]) -> Data:
     return {} if wanted == current else {"user_lockout_config": settings}
 
 
-async def _upgrade_kv(namespace: Area, area: Area, entry: Mapping[str, Any]) -> Area:
+async def _upgrade_kv(namespace: Area, area: Area, entry: Mapping[str, Any]) -> Area | None:
     """Enable versioning in Vault if Holdfast did, and wait until the mount serves requests."""
     if (entry.get("options") or {}).get("version") != "2":
+        if not await may_delete_unversioned(area, area.imported("")):
+            return None
         area.changed("update", "mount", "")
         if area.run.report.dry_run:
             return Area(area.run, area.scope, area.mount_path, None, area.imported_path, area.mount)

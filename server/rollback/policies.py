@@ -8,10 +8,12 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from holdfast.common.content_digest import content_digest
 from holdfast.core.policy.rules import Capability, Rule, read
 from holdfast.core.policy.store import BLOCKING_TEXT
 from holdfast.proto.errors import InvalidArgument
 from holdfast.server.rollback.area import Area
+from holdfast.server.rollback.objects import Data
 from holdfast.server.rollback.patterns import WILDCARD, PatternIndex
 from holdfast.server.rollback.report import Severity
 from holdfast.server.rollback.routes import Alternative, find_bypasses, list_alternatives
@@ -105,7 +107,7 @@ async def _carry_policy(
     path = FOLDER + name
     current = await namespace.read_vault(path)
     if policy is None:
-        if current is not None:
+        if current is not None and _may_overwrite(namespace, name, current):
             namespace.changed("delete", "policy", name)
             await namespace.delete(path)
         return
@@ -121,6 +123,9 @@ async def _carry_policy(
             namespace.add(Severity.WITHHELD, "policy", name, reason)
     if current is not None and current["policy"].strip() == text.strip():
         return
+    is_unrestricted = current is not None and current["policy"].strip() == policy[0].strip()
+    if not (is_unrestricted or _may_overwrite(namespace, name, current)):
+        return
     namespace.changed("create" if current is None else "update", "policy", name)
     try:
         await namespace.write(path, {"policy": text})
@@ -129,6 +134,20 @@ async def _carry_policy(
             raise
         await namespace.write(path, {"policy": render(map(_denying, restricted))})
         namespace.add(Severity.WITHHELD, "policy", name, f"{error}, so all its rules deny their paths")
+
+
+def _may_overwrite(namespace: Area, name: str, current: Data | None) -> bool:
+    """Return whether Vault's policy may be replaced: it is as imported, as initialized, or as a rollback wrote it."""
+    text = None if current is None else current["policy"].strip()
+    if name == "default" and not namespace.was_imported(FOLDER + name):
+        return True
+    if text is not None and text == _with_header(text.partition("\n\n")[2]).strip():
+        return True
+    return namespace.may_overwrite("policy", name, FOLDER + name, text)
+
+
+def _with_header(body: str) -> str:
+    return f"{_HEADER}\n# Checksum: {content_digest(body.strip())[:16]}\n\n{body}\n"
 
 
 def _deny_bypasses(namespace: Area, name: str, bypasses: tuple[set[str], set[str]]) -> list[Rule]:
@@ -150,7 +169,9 @@ def _report_limits(namespace: Area, name: str, text: str, rules: Sequence[Rule])
         reason = "it denies every request in Holdfast, but other policies can override it in Vault: write it there"
         namespace.add(Severity.FAILED, "policy", name, reason)
     if re.search(r"\{\{\s*identity\.(entity\.id|groups\.names\.[^}]*\.id|entity\.aliases\.[^.}]*\.id)\s*\}\}", text):
-        reason = "its paths contain IDs. An entity, alias or group that Vault did not have gets another ID, and path"
+        reason = (
+            "its paths contain IDs. An entity, alias or group that Vault did not have gets other paths with its new ID"
+        )
         namespace.add(Severity.NOTE, "policy", name, reason)
 
 
@@ -189,7 +210,7 @@ def _denying(rule: Rule) -> Rule:
 
 def render(rules: Iterable[Rule]) -> str:
     """Return the text of a policy whose rules have no conditions."""
-    blocks = [_HEADER]
+    blocks = []
     for rule in rules:
         settings: dict[str, Any] = {
             "capabilities": sorted(rule.capabilities),
@@ -201,7 +222,7 @@ def render(rules: Iterable[Rule]) -> str:
         }
         lines = [f"  {name} = {_hcl(value)}" for name, value in settings.items() if value is not None]
         blocks.append("\n".join([f"path {_hcl(rule.pattern)} {{", *lines, "}"]))
-    return "\n\n".join(blocks) + "\n"
+    return _with_header("\n\n".join(blocks))
 
 
 def _hcl(value: Any) -> str:

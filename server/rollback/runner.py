@@ -80,6 +80,9 @@ class Rollback:
         run = Run(self.snapshot, self.vault, self.target.baseline, report, imported_at)
         namespaces = await mounts.carry_namespaces(run)
         await _report_limits(namespaces[0])
+        if signs := " and ".join(self.target.signs_of_age):
+            reason = f"Vault may be older than the import's snapshot, because it {signs}: restore that snapshot"
+            namespaces[0].confirm(Severity.OPEN, "older copy", "vault", reason)
         areas = {}
         for namespace in namespaces:
             if not self.ignore_network_rules:

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 
+from holdfast.common.content_digest import content_digest
 from holdfast.core.imports.findings import stored_findings
-from holdfast.core.imports.manifest import stored_manifest
+from holdfast.core.imports.manifest import Manifest, stored_manifest
 from holdfast.core.imports.state import Phase, import_state
 from holdfast.core.mounts.scope import ROOT
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.rollback import policies, tokens
+from holdfast.server.rollback.area import for_each
 from holdfast.server.rollback.baseline import Baseline
 from holdfast.server.rollback.mounts import BUILT_IN_TYPES
 from holdfast.server.rollback.snapshot import Snapshot
@@ -17,6 +21,7 @@ from holdfast.server.rollback.vault import Rejected, Vault
 
 _MARKER_PATH = policies.FOLDER + policies.MARKER
 _COMPLETE = "# complete"
+_LEFT_OUT_TOKEN = re.compile(r"\(accessor (\S+)\)$")
 
 
 @dataclass(frozen=True)
@@ -26,6 +31,8 @@ class Target:
     baseline: Baseline
     is_complete: bool
     """Whether a rollback from this snapshot has finished, so that the target may be serving clients again."""
+    signs_of_age: Sequence[str] = ()
+    """Why the target may be a copy from before the import's snapshot."""
 
 
 async def check_access(vault: Vault) -> str:
@@ -52,8 +59,14 @@ async def verify_target(snapshot: Snapshot, vault: Vault, *, is_empty: bool) -> 
             " or promote a DR secondary first"
         )
     manifest, cluster_id = await stored_manifest(txn), (await vault.send("GET", "sys/seal-status")).get("cluster_id")
-    marker = (await vault.read(_MARKER_PATH) or {}).get("policy", "").splitlines()
+    marker_text = (await vault.read(_MARKER_PATH) or {}).get("policy", "").strip()
+    marker = marker_text.splitlines()
     if _cluster_line(snapshot) not in marker:
+        if marker and not is_empty and manifest.objects.get(_MARKER_PATH) != content_digest(marker_text):
+            raise FailedPrecondition(
+                "a rollback from another Holdfast cluster has changed this Vault since the import: start again with"
+                " Vault's data from the cutover or with an empty Vault"
+            )
         marker = []  # from an earlier migration
     elif _snapshot_line(snapshot) not in marker:
         raise FailedPrecondition(
@@ -85,7 +98,50 @@ async def verify_target(snapshot: Snapshot, vault: Vault, *, is_empty: bool) -> 
             " `vault token create -orphan`"
         )
     baseline = Baseline(manifest.objects, (finding.name for finding in await stored_findings(txn)))
-    return Target(baseline, _COMPLETE in marker)
+    index = (await vault.send("GET", "sys/leader")).get("raft_committed_index")  # only Raft storage has it
+    if index and index < manifest.source_index:
+        raise FailedPrecondition(
+            f"{vault.address} has an older copy of Vault's data (Raft index {index}, but {manifest.source_index} was"
+            " imported), so revoked credentials would work again: restore the snapshot that was imported, or use a new"
+            " Vault with -empty"
+        )
+    signs = [
+        *await _find_revoked_tokens(vault, manifest, baseline),
+        *([] if marker else await _find_lost(vault, baseline)),
+    ]
+    return Target(baseline, _COMPLETE in marker, signs)
+
+
+async def _find_revoked_tokens(vault: Vault, manifest: Manifest, baseline: Baseline) -> list[str]:
+    """Describe the tokens that are older than the import's snapshot, but not in it. A restore raises the Raft index."""
+    left_out = {accessor for name in baseline.left_out for accessor in _LEFT_OUT_TOKEN.findall(name)}
+    revoked = []
+
+    async def check(accessor: str) -> None:
+        try:
+            token = (await vault.send("POST", "auth/token/lookup-accessor", {"accessor": accessor}))["data"]
+        except Rejected as error:
+            if error.status not in (400, 403, 404):
+                raise
+            return
+        # One that has expired by now may have been in the snapshot, because the import skips those.
+        is_live = token["ttl"] > 0 or not token.get("expire_time")
+        if is_live and token["creation_time"] < manifest.source_time - 1:  # the archive's time is rounded
+            revoked.append(accessor)
+
+    await for_each({*await vault.names(tokens.ACCESSORS)} - {*baseline.below(tokens.ACCESSORS)} - left_out, check)
+    return [f"has tokens that were revoked before it ({len(revoked):,}, such as {min(revoked)})"] if revoked else []
+
+
+async def _find_lost(vault: Vault, baseline: Baseline) -> list[str]:
+    """Describe the imported mounts of the root namespace that Vault lacks. Only a rollback should disable one."""
+    entries = [entry for path in ("sys/mounts", "sys/auth") for entry in (await vault.read(path) or {}).values()]
+    present = {entry["uuid"] for entry in entries}
+    namespaces = tuple(f"{name}/" for name in baseline.below("sys/namespaces/"))
+    lost = sorted(
+        path for uuid, path in baseline.mounts.items() if uuid not in present and not path.startswith(namespaces)
+    )
+    return [f"lacks the imported mounts {', '.join(lost)}"] if lost else []
 
 
 async def mark(snapshot: Snapshot, vault: Vault, *, is_complete: bool) -> None:

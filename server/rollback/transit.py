@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import hmac
 from collections.abc import Mapping
-from datetime import UTC, datetime
 
 from holdfast.core.plugin.helpers import soft_delete
 from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes
@@ -13,11 +12,11 @@ from holdfast.engines.transit import store
 from holdfast.engines.transit.backup_format import encode_backup, is_vault_type
 from holdfast.engines.transit.keyring import Key
 from holdfast.server.rollback.area import Area
+from holdfast.server.rollback.late_writes import KEY, key_creation_time
 from holdfast.server.rollback.objects import Data
 from holdfast.server.rollback.report import Severity
-from holdfast.server.rollback.snapshot import parse_time
 
-_KIND = "transit key"
+_KIND = KEY
 _PROBE = b"holdfast rollback"
 _EXPORTS = ("encryption-key", "signing-key", "hmac-key")
 USES = (
@@ -97,23 +96,16 @@ async def _has_version(area: Area, name: str, number: int, hmac_keys: Mapping[in
 async def _may_replace(area: Area, name: str, current: Data, hmac_keys: Mapping[int, bytes]) -> bool:
     """Return whether Vault's key may be overwritten or deleted. Report a version that Holdfast never had."""
     latest, is_imported = current["latest_version"], area.was_imported(f"keys/{name}")
-    if is_imported and _creation_time(current, latest) <= area.run.imported_at:
+    if is_imported and key_creation_time(current, latest) <= area.run.imported_at:
         return True
     if await _has_version(area, name, latest, hmac_keys):
         return True
     if is_imported and current.get("auto_rotate_period"):  # a restarted Vault does this before it has clients
         reason = f"Vault has rotated it since the cutover: whatever it encrypted with its version {latest} is lost"
-        area.add(Severity.NOT_CARRIED, _KIND, name, reason)
-        return True
+        return area.confirm(Severity.OVERWRITTEN, _KIND, name, reason)
     reason = "Vault has a version that was created after the cutover: decrypt what depends on it, then delete the key"
     area.add(Severity.FAILED, _KIND, name, reason)
     return False
-
-
-def _creation_time(current: Data, number: int) -> datetime:
-    """Return when Vault created a version. It does not say that for an HMAC key."""
-    entry = (current.get("keys") or {}).get(str(number)) or {}
-    return datetime.fromtimestamp(entry, UTC) if isinstance(entry, int) else parse_time(entry.get("creation_time"))
 
 
 def _deny_restricted(area: Area, name: str, key: Key) -> None:

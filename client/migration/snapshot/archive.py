@@ -44,12 +44,14 @@ class Archive:
     names: the record names, sorted.
     digest: the SHA-256 of `state.bin` in hexadecimal, which identifies the snapshot.
     raft_index: the index of the last Raft entry that the snapshot includes.
+    created: when Vault wrote the archive, in Unix seconds, or 0. No checksum covers it.
     sealed_sums: the checksums as the source's seal encrypted them. Only they prove that the file is unaltered.
     """
 
     def __init__(self, file: IO[bytes], limits: Limits, progress: Callable[[int, int], None]) -> None:
         """Read a whole snapshot, or raise SnapshotError. `progress` receives the state bytes read and their total."""
         self.names: list[str] = []
+        self.created = 0
         self._offsets = array("Q", [0])
         self._limits = limits
         self._progress = progress
@@ -107,7 +109,7 @@ class Archive:
         if not _read(stream.peek, 1):
             raise SnapshotError(f"the snapshot is empty. {_RETAKE}")
         while any(block := _read_exactly(stream, tarfile.BLOCKSIZE)):
-            name, size = _parse_header(block)
+            name, size, self.created = _parse_header(block)
             if name in members:
                 raise SnapshotError(f"the snapshot is corrupt: it contains {name} twice. {_RETAKE}")
             limit = self._limits.state_bytes if name == _STATE else _SMALL_MEMBER_BYTES_MAX
@@ -178,8 +180,8 @@ def _split_records(chunks: Iterable[bytes], bytes_max: int) -> Iterator[bytes]:
         raise MalformedRecord("the last record is truncated")
 
 
-def _parse_header(block: bytes) -> tuple[str, int]:
-    """Return the name and size of a tar member. `tarfile.open` would read extended headers of any size into memory."""
+def _parse_header(block: bytes) -> tuple[str, int, int]:
+    """Return a tar member's name, size and time. `tarfile.open` would read extended headers of any size into memory."""
     try:
         header = tarfile.TarInfo.frombuf(block, "utf-8", "replace")
     except tarfile.HeaderError:
@@ -188,7 +190,7 @@ def _parse_header(block: bytes) -> tuple[str, int]:
         raise _limit_error(f"{_STATE} expands to 8 GiB or more", Limits.state_bytes)
     if header.name not in (_META, _STATE, _SUMS, _SEALED_SUMS) or not header.isreg() or header.size < 0:
         raise SnapshotError(f"the file is not a Vault snapshot: the archive contains other files. {_RETAKE}")
-    return header.name, header.size
+    return header.name, header.size, max(0, int(header.mtime))
 
 
 def _parse_meta(data: bytes) -> int:

@@ -15,6 +15,7 @@ from holdfast.client.migration.snapshot.barrier import Barrier
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
 from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.snapshot.scope import BATCH_BYTES_MAX, Step
+from holdfast.common.content_digest import content_digest
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
@@ -41,16 +42,18 @@ class Manifest:
             cluster_id = Records.open(barrier).json("core/cluster/local/info")["id"]
         except DECODING_ERRORS:  # only a rollback to a new Vault is then possible
             cluster_id = ""
+        archive = barrier.archive
+        source = {"source_cluster_id": cluster_id, "source_index": archive.raft_index, "source_time": archive.created}
         pages, size = [dict[str, str]()], 0
         for path, detail in self._objects.items():
             if size > BATCH_BYTES_MAX // 4 or len(pages[-1]) == _PAGE_OBJECTS_MAX:
                 pages.append({})
                 size = 0
             pages[-1][path] = detail
-            size += len(path)
+            size += len(path) + len(detail)
         for number, objects in enumerate(pages):
             page = {"page": number, "objects": objects, "more": number + 1 < len(pages)}
-            client.logical.write("sys/import/manifest", {"source_cluster_id": cluster_id, **page})
+            client.logical.write("sys/import/manifest", source | page)
 
 
 def _objects_of(step: Step) -> Iterator[tuple[str, str]]:
@@ -64,9 +67,10 @@ def _objects_of(step: Step) -> Iterator[tuple[str, str]]:
         yield f"{parent}{separator}sys/namespaces/{name}", ""
     elif step.path.endswith(_POLICY):
         if not step.data.get("block"):
-            yield f"{step.path.removesuffix(_POLICY)}sys/policies/acl/{step.data['name']}", ""
+            digest = content_digest(step.data["policy"].strip())
+            yield f"{step.path.removesuffix(_POLICY)}sys/policies/acl/{step.data['name']}", digest
     elif step.kind == "kv secret":
-        yield step.names[0], ""
+        yield step.names[0], _describe_secret(step.data["secrets"][0])
     elif step.kind == "MFA configuration":
         base = step.path.removesuffix("import/mfa")
         yield from ((f"{base}mfa/method/totp/{method['id']}", "") for method in step.data["methods"])
@@ -80,7 +84,7 @@ def _objects_of(step: Step) -> Iterator[tuple[str, str]]:
 def _objects_of_item(step: Step, name: str, item: Any) -> Iterator[tuple[str, str]]:
     base, _, rest = step.path.rpartition("import/")
     if step.kind == "kv secret":
-        yield name, ""  # without "data/" or "metadata/", because a mount's version can change
+        yield name, _describe_secret(item)  # without "data/" or "metadata/", because a mount's version can change
     elif step.batch_field == "tokens":
         yield f"{base}accessors/{item['accessor']}", ""
     elif step.batch_field == "leases":
@@ -97,6 +101,13 @@ def _objects_of_item(step: Step, name: str, item: Any) -> Iterator[tuple[str, st
         for secret in item.get("totp_secrets") or ():
             key = base64.b32decode(secret["key"] + "=" * (-len(secret["key"]) % 8), casefold=True)
             yield f"{base}mfa/secret/{item['id']}/{secret['method_id']}", hashlib.sha256(key).hexdigest()
+
+
+def _describe_secret(item: Any) -> str:
+    """Return the digest of an unversioned secret, or the number of a versioned one's newest version."""
+    if "versions" not in item:
+        return content_digest(item["data"])
+    return str(max((version["version"] for version in item["versions"]), default=0))
 
 
 def _common_folder(one: str, other: str) -> str:
