@@ -193,7 +193,7 @@ async def _carry_mount(namespace: Area, path: str, mount: Mount, present: dict[s
 
 def _report_unknown(namespace: Area, path: str, mount: Mount, at: str | None) -> None:
     """Report a mount whose type cannot be carried. at: the path of Vault's older copy."""
-    namespace.add(Severity.NOT_CARRIED, "mount", path, f"the type {mount.type} cannot be carried: set it up again")
+    namespace.add(Severity.NOT_CARRIED, "mount", path, f"the type {mount.type_name} cannot be carried: set it up")
     reason = "Vault's older copy lacks the deletions and restrictions since the cutover"
     if at is not None and mount.kind is Kind.AUTH:  # disabling it would destroy the only copy that Vault can use
         namespace.confirm(

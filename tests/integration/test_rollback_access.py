@@ -4,19 +4,21 @@ import contextlib
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 from unittest import mock
 
 import pytest
+from support import plugins
 from support.command import Ended, Holdfast
 from support.postgres import CREATION, postgres
 from support.rollbacks import SavedCluster, cut_over
-from support.running import running_cluster
+from support.running import configured, running_cluster
 from support.vault_server import vault_command
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.server.rollback import kinds
-from holdfast.server.rollback.report import Report
+from holdfast.server.rollback.report import Report, Severity
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("vault", "initdb")]
 
@@ -165,3 +167,23 @@ def test_identity_token_keys_are_set_and_reset(returned: Returned) -> None:
     mounts = returned.vault.read("sys/mounts")
     assert [mounts[path]["config"].get("identity_token_key") for path in ("ssh/", "keyed/")] == ["new", "default"]
     assert "old" not in returned.vault.list("identity/oidc/key")
+
+
+@pytest.mark.requires("vault-test-plugin")
+def test_binary_plugin_mounts_are_named_as_not_carried(tmp_path: Path) -> None:
+    settings = configured(plugin_directory=str(tmp_path / "plugins"), plugin_allow_node_user=True)
+    mounts = {"custom/": ("secret", "mounts", plugins.SECRETS), "auth/custom/": ("auth", "auth", plugins.AUTH)}
+    digests = {name: plugins.install(tmp_path / "plugins", name) for _, _, name in mounts.values()}
+    with running_cluster(1, settings) as running, contextlib.closing(Api.of_cluster(running)) as cluster:
+        for kind, table, name in mounts.values():
+            cluster.write(f"sys/plugins/catalog/{kind}/{name}", command=name, sha256=digests[name])
+            cluster.write(f"sys/{table}/custom", type=name)
+        cluster.write("custom/data/a", v="1")
+        assert cluster.call("GET", "custom/creds/a")["lease_id"]
+        Holdfast(running)("network-rule write lab -path=custom/data/lab -cidr=127.0.0.0/8 -enforce")
+        saved = SavedCluster.of(running, tmp_path / "final.hfsnap")
+    with raft_vault() as vault:
+        report = saved.run(vault, is_empty=True)
+    named = {item.name: item.reason for item in report.select(Severity.NOT_CARRIED) if item.kind == "mount"}
+    assert {path: name in named[path] for path, (_, _, name) in mounts.items()} == dict.fromkeys(mounts, True)
+    assert not report.is_incomplete
