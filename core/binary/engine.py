@@ -152,9 +152,7 @@ class BinaryEngine:
         self._due_s = {uuid: self._due_s.get(uuid, now_s) for uuid in locations}
         self._rollbacks = {uuid: task for uuid, task in self._rollbacks.items() if not task.done()}
         for uuid, location in locations.items():
-            # A plugin that has never run is started promptly, because its logins are rejected until then.
-            is_due = self._due_s[uuid] <= now_s or location.plugin.paths is None
-            if is_due and uuid not in self._rollbacks and await self.backends.may_run(location):
+            if self._due_s[uuid] <= now_s and uuid not in self._rollbacks and await self.backends.may_run(location):
                 self._due_s[uuid] = now_s + ROLLBACK_S
                 self._rollbacks[uuid] = asyncio.create_task(self._roll_back(location))
         return _TURN_S

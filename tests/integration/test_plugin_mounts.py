@@ -56,7 +56,9 @@ def installed(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def running(installed):
-    with running_cluster(3, configured(plugin_directory=str(installed[0]), plugin_allow_node_user=True)) as cluster:
+    with running_cluster(
+        3, configured(plugin_directory=str(installed[0]), plugin_allow_node_user=True, workers=1)
+    ) as cluster:
         with cluster.client() as client:
             eventually(lambda: [client.logical.write("sys/config/vault-mode", {"enabled": True})], "Vault mode")
         follower_of(cluster).set_up(installed[1])
