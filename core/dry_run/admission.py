@@ -139,7 +139,9 @@ class DryRunAdmission(Admission):
 
     async def _effective_operation(self, txn: Transaction, route: Route, context: HandlerContext) -> Operation:
         trial = self._dry_run.trial
-        if trial.exists is None or route.path_spec.exists is None:
+        if route.is_binary and context.operation in (Operation.CREATE, Operation.UPDATE):  # a dry run calls no plugin
+            trial.operation = Operation.CREATE if trial.exists is False else Operation.UPDATE
+        elif trial.exists is None or route.path_spec.exists is None:
             trial.operation = await super()._effective_operation(txn, route, context)
         else:
             trial.operation = Operation.UPDATE if trial.exists else Operation.CREATE

@@ -139,12 +139,16 @@ class Decider:
 
     async def _renew(self, txn: Transaction, admitted: Admitted, token: AuthenticatedToken, result: Result) -> None:
         """Run the handler of a renewal, and discard its writes."""
+        mount = (await mount_table(txn, token.scope)).by_uuid.get(token.entry.mount)
+        if token.entry.renewable and mount and mount.plugin:
+            result.outcome, result.cause = Outcome.UNKNOWN, "renewal"
+            result.detail = "a binary plugin decides the renewal, and a dry run does not call it"
+            return
         savepoint = txn.savepoint()
         try:
             response = await run_handler(admitted)
         except (FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated) as error:
             result.outcome, result.cause, result.detail = Outcome.DENIED, "renewal", error.message
-            mount = (await mount_table(txn, token.scope)).by_uuid.get(token.entry.mount)
             if token.entry.renewable and mount and hasattr(self._intake.methods.get(mount.type), "authorities"):
                 result.outcome, result.cause = Outcome.UNKNOWN, "certificate"
                 result.detail = "the renewal checks the client's TLS certificate, which a dry run does not have"

@@ -16,6 +16,7 @@ from holdfast.core.audit import AuditBroker
 from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.binary.backends import Backends
 from holdfast.core.binary.engine import ROLLBACK_S, BinaryEngine
+from holdfast.core.imports.state import STATE_PATH
 from holdfast.core.leases.expiration_manager import ExpirationManager
 from holdfast.core.plugin.binary import catalog
 from holdfast.core.plugin.binary.host import PluginHost, Settings
@@ -394,3 +395,24 @@ async def test_crash_has_an_unknown_outcome_and_the_mount_recovers(rig):
 
     await until(has_ended)
     assert await rig.ask("update", "s/counter") == {"stored": 1, "process": 1}
+
+
+@started
+async def test_dry_run_calls_no_plugin(rig):
+    await rig.ask("update", "sys/auth/a", {"type": plugins.AUTH})
+    await rig.ask("update", "auth/a/users/ann", {"password": "right"})
+    auth = await rig.node.auth("auth/a/login", {"username": "ann", "password": "right"}, token="")
+    imported = await CoreNode().bootstrap()
+    await imported.ask("delete", "sys/mounts/secret")
+    for step in ("begin", "finish"):
+        await imported.ask("update", f"sys/import/{step}", {"digest": "a" * 64})
+    txn = Transaction(rig.node.consensus, rig.barrier())
+    txn.put(STATE_PATH, await Transaction(imported.consensus, imported.barrier).get(STATE_PATH))
+    await rig.node.consensus.propose(txn.batch(), timeout_s=1)
+    rig.host.end_all()
+    requests = [
+        {"operation": "update", "path": "s/data/x", "policies": ["root"]},
+        {"operation": "update", "path": "auth/token/renew-self", "accessor": auth["accessor"]},
+    ]
+    results = (await rig.ask("update", "sys/import/dry-run/requests", {"requests": requests}))["results"]
+    assert [result["outcome"] for result in results] == ["allowed", "unknown"]
