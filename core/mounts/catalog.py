@@ -12,7 +12,17 @@ from typing import Any
 
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text, Texts
+from holdfast.core.plugin import (
+    Boolean,
+    HandlerContext,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    Response,
+    StorageView,
+    Text,
+    Texts,
+)
 from holdfast.core.plugin.binary import catalog
 from holdfast.core.plugin.binary.catalog import Entry
 from holdfast.core.plugin.binary.process import Settings, find_problem
@@ -31,6 +41,7 @@ _REGISTER = {
     "env": Texts("Variables as NAME=VALUE. Each name must be in plugin_allowed_env in the node's configuration."),
     "oci_image": Text("Must be empty, because plug-ins do not run in containers."),
     "runtime": Text("Must be empty, because plug-ins do not run in containers."),
+    "download": Boolean("Must be false, because nodes do not download plug-ins."),
     **_VERSION,
 }
 
@@ -135,6 +146,8 @@ def _parse_entry(ctx: HandlerContext) -> Entry:
     for field in ("oci_image", "runtime"):
         if ctx.data[field]:
             raise InvalidArgument("plug-ins cannot run in containers: install the binary instead", field=field)
+    if ctx.data["download"]:
+        raise InvalidArgument("nodes do not download plug-ins: install the binary instead", field="download")
     command, *inline = (ctx.data["command"] or "").split() or [""]
     if inline and ctx.data["args"]:
         raise InvalidArgument("must not specify args in command and args field", field="args")

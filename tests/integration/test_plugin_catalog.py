@@ -84,6 +84,7 @@ def test_responses_equal_those_of_vault(running, entry, tmp_path):
         ("secret/bad", {"env": ["LD_PRELOAD=library"]}, "not allowed"),
         ("secret/bad", {"env": ["A"]}, "NAME=VALUE"),
         ("secret/bad", {"oci_image": "image"}, "containers"),
+        ("secret/bad", {"download": True}, "do not download"),
         ("secret/kv", {}, "has this name"),
         ("audit/bad", {}, "type must be"),
     ],

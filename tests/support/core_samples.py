@@ -131,6 +131,7 @@ CATALOG = Conformance(
         Sample("read", "secret/kv"),
         Sample("read", "secret/other", refused=NotFound),
     ],
+    unused=["update {kind}/{name}", "delete {kind}/{name}"],  # they need sudo and a plugin directory
 )
 
 LOCKED_USERS = Conformance(LockedUsersEngine, [Sample("read", ""), Sample("update", "auth_userpass_1/unlock/alice")])

@@ -138,7 +138,7 @@ async def select(tree: StorageView, kind: str, name: str, version: str = "") -> 
 def validated(entry: Entry) -> Entry:
     """Return the entry in its canonical form, without looking at its file. Raises InvalidArgument."""
     if entry.kind not in KINDS:
-        raise InvalidArgument("the plug-in type must be secret, auth or database", field="type")
+        raise InvalidArgument("the plug-in type must be secret, auth or database", field="kind")
     rule = "1 to 128 letters, digits and _.+- that begin with a letter, a digit or _"
     if not is_name(entry.name):
         raise InvalidArgument(f"the name must be {rule}", field="name")
