@@ -84,18 +84,13 @@ async def _mounts(ctx: HandlerContext, view: StorageView) -> Mapping[str, Mount]
 def _is_of(mount: Mount, kind: str, name: str) -> bool:
     if kind == "database":  # its plug-ins belong to the database engine
         return mount.type == kind
-    return kind in (mount.kind, "unknown") and name in (mount.type, mount.alias, _binary_name(mount))
-
-
-def _binary_name(mount: Mount) -> str:
-    plugin = getattr(mount, "plugin", None)
-    return "" if plugin is None else str(plugin.name)
+    return kind in (mount.kind, "unknown") and name in (mount.type, mount.alias, mount.type_name)
 
 
 async def _binary_uuids(view: StorageView, mounts: Iterable[Mount]) -> list[str]:
     """Return the UUIDs of the mounts that can have plug-in processes."""
     has_drivers = bool(await view.list(f"{catalog.PREFIX}/database", limit=1))
-    return [mount.uuid for mount in mounts if _binary_name(mount) or (has_drivers and mount.type == "database")]
+    return [mount.uuid for mount in mounts if mount.plugin or (has_drivers and mount.type == "database")]
 
 
 async def _respond(

@@ -2,6 +2,7 @@
 
 import json
 import time
+from pathlib import Path
 
 import pytest
 import requests
@@ -167,3 +168,38 @@ def test_terraform_registers_pins_and_destroys(running, entry, tmp_path):
     assert not workspace.destroy()
     with running.client() as client:
         assert "managed" not in client.logical.read(CATALOG).data["secret"]
+
+
+def is_running(pid):
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+
+
+def test_process_ends_on_reload_seal_and_node_kill_and_data_survives_an_altered_file(running, directory):
+    node, sha256 = running.cluster.nodes[0], plugins.install(directory, plugins.SECRETS)
+
+    def check_ends(action):
+        pid = eventually(lambda: client.logical.read("life/process").data["pid"], "the plugin serves")
+        assert is_running(pid)
+        action()
+        eventually(lambda: not is_running(pid), "the process ends")
+
+    with running.client() as client:
+        client.logical.write(f"{CATALOG}/secret/life", {"command": plugins.SECRETS, "sha256": sha256})
+        client.logical.write("sys/mounts/life", {"type": "life"})
+        client.logical.write("life/data/key", {"value": "kept"})
+        stored = client.logical.read("life/data/key").data
+        check_ends(lambda: client.logical.write("sys/plugins/reload/secret/life"))
+        check_ends(lambda: client.logical.write("sys/plugins/reload/backend", {"mounts": "life", "scope": "global"}))
+        check_ends(lambda: client.logical.write("sys/seal"))
+        plugins.install(directory, plugins.SECRETS, "true")
+        running.unseal(node)
+        running.cluster.wait_serving()
+        with pytest.raises(errors.FailedPrecondition, match="registered SHA-256"):
+            client.logical.read("life/data/key")
+        plugins.install(directory, plugins.SECRETS)
+        check_ends(lambda: running.kill_and_start(node))
+        running.unseal(node)
+        assert eventually(lambda: client.logical.read("life/data/key").data, "the plugin serves") == stored
