@@ -40,6 +40,10 @@ REVIEWED = {
     """,
     "an identifier that is looked up in a table": """
         database:plugin_name sys/audit-search:device sys/plugins:plugin sys/storage:holder sys/storage:sha256
+        sys/auth:plugin_version sys/mounts:plugin_version
+    """,
+    "checked against the node's plugin settings (core/plugin/binary/process.py)": """
+        sys/plugins:args sys/plugins:command sys/plugins:sha256
     """,
     "an HTTP URL": """
         auth/aws:endpoint auth/aws:iam_endpoint auth/aws:sts_endpoint auth/azure:jwks_url
