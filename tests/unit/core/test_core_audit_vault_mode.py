@@ -105,7 +105,8 @@ async def test_line_options_apply_to_their_device_only(tmp_path: Path, vault_mod
     await node.ask("update", "secret/data/a", {"data": {}})
     await node.ask("list", "secret/metadata", token=auth["client_token"])
     await node.ask("delete", "sys/audit/main")
-    assert len((await node.search(start=start, accessor=auth["accessor"]))["entries"]) == 1
+    found = await node.search(start=start, accessor=auth["accessor"])
+    assert len(found["entries"]) == 1, json.dumps(found)
     await node.devices.close()
     clear, main = (
         next(entry for entry in responses(tmp_path / name) if entry["request"]["operation"] == "list")
