@@ -297,7 +297,7 @@ _SETTINGS = Settings(
     _config_from_request,
     _config_response,
     help="Configure the GitHub organization and API URL.",
-    asks_outside=True,
+    calls_external=True,
     risks=lambda config: url_risks("base_url", config.base_url),
     stays=lambda config: {"organization": config.organization, "base_url": config.written_url},
 )

@@ -194,18 +194,18 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         "service_account_secret_name": str(_claims(token).get("kubernetes.io/serviceaccount/secret.name", "")),
         "service_account_uid": uid,
     }
-    known = {}
+    renewal_data = {}
     if role.bound_service_account_namespace_selector and not _matches_any(
         role.bound_service_account_namespaces, namespace
     ):
         labels = await ctx.compute(read_labels, config.kubernetes_host, ca_pem, reviewer, namespace)
-        known[_LABELS] = json.dumps(labels)
-    _check(role, metadata | known)
+        renewal_data[_LABELS] = json.dumps(labels)
+    _check(role, metadata | renewal_data)
     if config.use_annotations_as_alias_metadata:
         annotated = await ctx.compute(_read_annotations, config.kubernetes_host, ca_pem, reviewer, namespace, account)
         metadata = annotated | metadata
     alias = f"{namespace}/{account}" if role.alias_name_source == _BY_NAME else uid
-    return role.params.login(alias, display_name=f"{namespace}-{account}", metadata=metadata, known=known)
+    return role.params.login(alias, display_name=f"{namespace}-{account}", metadata=metadata, renewal_data=renewal_data)
 
 
 def _review(config: Config, token: str, audience: str) -> tuple[str, str, tuple[str, str, str] | None]:
@@ -259,13 +259,13 @@ def _read_annotations(host: str, ca_pem: str, reviewer: str, namespace: str, acc
     return {key[1]: annotations[key[0]] for key in keys}
 
 
-def _read_metadata(host: str, ca_pem: str, reviewer: str, path: str, member: str) -> dict[str, str]:
+def _read_metadata(host: str, ca_pem: str, reviewer: str, path: str, field: str) -> dict[str, str]:
     url = f"{host.rstrip('/')}/api/v1/namespaces/{path}"
     document = fetch_json(_WHO, url, ca_pem, "", (("Authorization", f"Bearer {reviewer}"),))
     try:
-        return msgspec.convert(document["metadata"].get(member) or {}, dict[str, str])
+        return msgspec.convert(document["metadata"].get(field) or {}, dict[str, str])
     except (KeyError, AttributeError, msgspec.ValidationError):
-        raise Unavailable(f"{_WHO} returned malformed {member}") from None
+        raise Unavailable(f"{_WHO} returned malformed {field}") from None
 
 
 def reviewed(host: str, ca_pem: str, reviewer: str, token: str, audience: str) -> tuple[str, str, str] | None:

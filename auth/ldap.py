@@ -131,7 +131,7 @@ class LdapMethod:
                         _LOGIN,
                         alias=requested_name,
                         canonical_alias=_canonical_alias,
-                        asks_outside=True,
+                        calls_external=True,
                     )
                 },
                 "Log in with an LDAP username and password.",
@@ -234,27 +234,27 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     if person.problem:
         raise LoginRejected(person.problem)
     check_active(ctx, person)
-    alias, known = person.alias.lower() or name, account_facts(person)
+    alias, renewal_data = person.alias.lower() or name, account_facts(person)
     case_sensitive = config.directory.case_sensitive_names
     if alias in person.names:
-        known[_USER_ENTRY] = (case_sensitive and person.alias) or alias
+        renewal_data[_USER_ENTRY] = (case_sensitive and person.alias) or alias
     if config.directory.aliases_by_username:
         alias = name
     others = tuple(
         other_name for other_name in dict.fromkeys((person.alias, *person.names)) if other_name and other_name != alias
     )
     groups = await record_groups(view, name, person, case_sensitive=case_sensitive)
-    login = await _login_of(view, config, ctx.fields["name"] if case_sensitive else name, groups, known)
+    login = await _login_of(view, config, ctx.fields["name"] if case_sensitive else name, groups, renewal_data)
     if ctx.like_vault:
         names = {"name": login.alias, "rawUsername": ctx.fields["name"], "effectiveUsername": alias}
         login = msgspec.structs.replace(login, alias_metadata=names)
-    return msgspec.structs.replace(login, alias=alias, other_aliases=others, known=known)
+    return msgspec.structs.replace(login, alias=alias, other_aliases=others, known=renewal_data)
 
 
 async def _login_of(
-    view: StorageView, config: Config, name: str, groups: Sequence[str], known: Mapping[str, str]
+    view: StorageView, config: Config, name: str, groups: Sequence[str], renewal_data: Mapping[str, str]
 ) -> Login:
-    users = dict.fromkeys((name, known.get(_USER_ENTRY, name)))
+    users = dict.fromkeys((name, renewal_data.get(_USER_ENTRY, name)))
     own = [await load(view, f"users/{user}") or Entry() for user in users]
     every = tuple(dict.fromkeys((*groups, *(group for entry in own for group in entry.groups))))
     policies = {*config.params.token_policies, *(policy for entry in own for policy in entry.policies)}

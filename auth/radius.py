@@ -96,7 +96,7 @@ class RadiusMethod:
 
     def paths(self) -> Sequence[PathSpec]:
         login = OperationSpec(
-            login_handler(_REJECTED, _login), "Log in and receive a token.", _LOGIN, alias=_name, asks_outside=True
+            login_handler(_REJECTED, _login), "Log in and receive a token.", _LOGIN, alias=_name, calls_external=True
         )
         return (
             _SETTINGS.spec(),

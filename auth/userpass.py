@@ -188,12 +188,14 @@ class _Users(Records[_User]):
         return user
 
 
-_USERS = _Users(_User, "users", _USER_FIELDS, at="users", one="user", many="users", capture="username", creates=True)
+_USERS = _Users(
+    _User, "users", _USER_FIELDS, path="users", singular="user", plural="users", capture="username", creates=True
+)
 _name = _USERS.named
 
 
 async def _change_password(ctx: HandlerContext, view: StorageView) -> Response:
-    user = await _USERS.known(ctx, view)
+    user = await _USERS.require(ctx, view)
     if not (ctx.data["password"] or ctx.data["password_hash"]):
         raise missing(_GIVEN, "password")
     _USERS.put(view, _name(ctx), await _with_credentials(ctx, view, user))
@@ -201,7 +203,7 @@ async def _change_password(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _change_policies(ctx: HandlerContext, view: StorageView) -> Response:
-    user = await _USERS.known(ctx, view)
+    user = await _USERS.require(ctx, view)
     if ctx.data["policies"] is None and ctx.data["token_policies"] is None:
         raise InvalidArgument("token_policies is missing", field="token_policies")
     params = user.params.changed(ctx.data, aliases={"token_policies": "policies"})

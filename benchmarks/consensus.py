@@ -176,7 +176,7 @@ def targets(runs: Sequence[Figures], failovers_s: Sequence[float], around: Seque
 
 def steady(group: Group, plan: Plan) -> list[Figures]:
     """Measure sequential and concurrent writes, and reads on the leader and on a follower."""
-    leader = group.settled()
+    leader = group.wait_for_leader()
     leader.ask("write", concurrency=10, operations=1000, value_bytes=plan.value_bytes)  # warm-up
     many = f"{plan.concurrency} concurrent"
     runs = [
@@ -185,7 +185,7 @@ def steady(group: Group, plan: Plan) -> list[Figures]:
         _run(f"read index, {many}", leader, "read", plan, concurrency=plan.concurrency, seconds=plan.seconds),
         _run("read index, one at a time", leader, "read", plan, concurrency=1, operations=plan.operations),
     ]
-    follower = group.others(group.settled())[0]
+    follower = group.others(group.wait_for_leader())[0]
     runs.append(
         _run(
             f"read index, {many}, follower", follower, "read", plan, concurrency=plan.concurrency, seconds=plan.seconds
@@ -203,7 +203,7 @@ def cpu(group: Group, plan: Plan) -> tuple[float, float]:
     def spent_s() -> float:
         return sum(float(worker.ask("cpu")["cpu_s"]) for worker in group.workers)
 
-    leader = group.settled()
+    leader = group.wait_for_leader()
     before_s = spent_s()
     time.sleep(IDLE_S)
     idle_s = spent_s() - before_s
@@ -219,7 +219,7 @@ def failover(group: Group, plan: Plan) -> list[float]:
     """Kill the leader under load repeatedly, and return the seconds from each kill to the next acknowledged write."""
     durations_s = []
     for _ in range(plan.kills):
-        leader = group.settled()
+        leader = group.wait_for_leader()
         leader.send("write", concurrency=plan.foreground, seconds=60, value_bytes=plan.value_bytes)
         time.sleep(0.3)
         killed_at_s = time.monotonic()
@@ -245,7 +245,7 @@ def snapshot(group: Group, plan: Plan) -> tuple[list[Figures], list[float]]:
 
     Returns the two runs, and the time to send and install each snapshot.
     """
-    leader = group.settled()
+    leader = group.wait_for_leader()
     fills = max(1, plan.state_mib * MIB // FILL_VALUE_BYTES)
     leader.ask("write", operations=fills, concurrency=FILL_AT_ONCE, value_bytes=FILL_VALUE_BYTES, keys=fills)
     foreground = {"concurrency": plan.foreground, "value_bytes": plan.value_bytes}
@@ -262,7 +262,7 @@ def snapshot(group: Group, plan: Plan) -> tuple[list[Figures], list[float]]:
         away.start()
         if (took_s := _while_sent(leader, away, foreground, during)) is not None:
             took.append(took_s)
-        group.settled()
+        group.wait_for_leader()
     without.add(leader.ask("write", seconds=plan.seconds, **foreground))
     name = f"write, {plan.foreground} concurrent"
     return [without.figures(f"{name}, no snapshot"), during.figures(f"{name}, snapshot sent")], took

@@ -24,7 +24,7 @@ MODULE = "holdfast.server.consensus_worker"
 RESPONSE_TIMEOUT_S = 120.0
 """The timeout for a worker's response, in addition to the duration of the command."""
 
-SETTLED_S = 60.0
+READY_TIMEOUT_S = 60.0
 """The timeout for electing a leader and for all members to catch up."""
 
 ELECTION_TIMEOUT_S = 10
@@ -149,12 +149,12 @@ class Group:
         for worker in self.workers:
             worker.kill()
 
-    def settled(self) -> Worker:
+    def wait_for_leader(self) -> Worker:
         """Wait until the leader is ready and all members are connected and caught up, and return the leader."""
         leaders: list[Worker] = []
 
         def found() -> bool:
-            leaders[:] = [worker for worker in self.workers if _is_settled_leader(worker.ask("status"))]
+            leaders[:] = [worker for worker in self.workers if _is_ready_leader(worker.ask("status"))]
             return bool(leaders)
 
         self.wait_for(found, "a leader with all members caught up")
@@ -165,15 +165,15 @@ class Group:
         return [worker for worker in self.workers if worker is not leader]
 
     def wait_for(self, condition: Callable[[], bool], what: str) -> None:
-        """Poll until `condition` is true. Raises WorkerLost after SETTLED_S."""
-        deadline = time.monotonic() + SETTLED_S
+        """Poll until `condition` is true. Raises WorkerLost after READY_TIMEOUT_S."""
+        deadline = time.monotonic() + READY_TIMEOUT_S
         while not condition():
             if time.monotonic() > deadline:
-                raise WorkerLost(f"timed out after {SETTLED_S:.0f} s waiting for {what}")
+                raise WorkerLost(f"timed out after {READY_TIMEOUT_S:.0f} s waiting for {what}")
             time.sleep(0.05)
 
 
-def _is_settled_leader(status: dict[str, Any]) -> bool:
+def _is_ready_leader(status: dict[str, Any]) -> bool:
     peers = status["peers"]
     level = all(peer["match_index"] >= status["commit_index"] for peer in peers)
     connected = all(peer["connected"] or peer["member"]["node_id"] == status["node_id"] for peer in peers)

@@ -64,12 +64,12 @@ BUGS: dict[str, KnownBug] = {
         (
             Patch(
                 "core/pipeline/committer.py",
-                "return self.consensus.settled(relied_on)",
+                "return self.consensus.stable_position(relied_on)",
                 "return None  # so that every precondition is in the batch",
             ),
             Patch(
                 "core/pipeline/committer.py",
-                "await self.consensus.propose(batch, timeout_s=timeout_s, settled_at=settled_at)",
+                "await self.consensus.propose(batch, timeout_s=timeout_s, stable_at=stable_at)",
                 "await self._hasty(batch, timeout_s)",
             ),
             Patch(
@@ -170,7 +170,7 @@ BUGS: dict[str, KnownBug] = {
                 "core/tokens/engine.py",
                 "store.by_hash(view, ctx.caller.token_hash, now=ctx.now, mounted=ctx.auth_mounts)\n",
                 "store.by_hash(view, ctx.caller.token_hash, now=ctx.now, mounted=ctx.auth_mounts)\n"
-                "    known = known or store._SEEN.get(ctx.caller.accessor)\n",
+                "    token = token or store._SEEN.get(ctx.caller.accessor)\n",
             ),
         ),
     ),

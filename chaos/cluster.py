@@ -255,12 +255,12 @@ class ChaosCluster:
         wait_serving(cluster, START_TIMEOUT_S)
         return cluster
 
-    def forget(self, node_id: str) -> None:
+    def remove_node(self, node_id: str) -> None:
         """Stop a node and stop tracking it. Its files remain."""
         self.stop(node_id)
         self.nodes = {other: node for other, node in self.nodes.items() if other != node_id}
 
-    def unexpected_ends(self) -> Iterator[tuple[str, int]]:
+    def unexpected_exits(self) -> Iterator[tuple[str, int]]:
         """Yield (node id, exit code) once for each unexpected process exit."""
         for node_id in list(self.nodes):
             if (code := self._reap(node_id)) is not None:

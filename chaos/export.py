@@ -25,7 +25,7 @@ _TYPES = {OperationOutcome.DONE: "ok", OperationOutcome.NOT_DONE: "fail", Operat
 
 def _values(steps: Iterable[tuple[str, Step]]) -> dict[tuple[str, int], object]:
     """Return the value of each (key, version) that a client observed."""
-    return {(key, step.version): step.value for key, step in steps if step.known is OperationOutcome.DONE}
+    return {(key, step.version): step.value for key, step in steps if step.outcome is OperationOutcome.DONE}
 
 
 def _steps(entries: Sequence[Entry]) -> list[tuple[str, str, Step]]:
@@ -43,15 +43,15 @@ class _Line:
     def __init__(self, key: str, process: int, step: Step, values: Mapping[tuple[str, int], object]) -> None:
         self.key, self.process, self.step = key, process, step
         self.f, self.given, self.got = "read", None, step.value
-        if step.act is not OperationKind.READ:
+        if step.kind is not OperationKind.READ:
             self.f, self.given, self.got = "write", step.value, step.value
-        if step.act is OperationKind.CAS and (step.expected == 0 or (key, step.expected) in values):
+        if step.kind is OperationKind.CAS and (step.expected == 0 or (key, step.expected) in values):
             before = values.get((key, step.expected))
             self.f = "cas"
             self.given = self.got = (before, step.value)
         self.left_out = (
-            step.act is OperationKind.CAS
-            and step.known is not OperationOutcome.DONE
+            step.kind is OperationKind.CAS
+            and step.outcome is not OperationOutcome.DONE
             and (self.f != "cas" or self.given == (None, step.value))
         )
 
@@ -68,7 +68,7 @@ def _lines(entries: Sequence[Entry]) -> list[_Line]:
         line = _Line(key, numbers[process], step, values)
         if not line.left_out:
             lines.append(line)
-        if step.known is OperationOutcome.UNKNOWN:
+        if step.outcome is OperationOutcome.UNKNOWN:
             numbers[process] = next(fresh)  # in Jepsen's model, a process with a pending operation issues no others
     return lines
 
@@ -79,11 +79,11 @@ def _moments(lines: Sequence[_Line]) -> Iterator[tuple[_Line, bool]]:
     moments += [
         (line.step.returned, 1, order, line, True)
         for order, line in enumerate(lines)
-        if line.step.known is not OperationOutcome.UNKNOWN
+        if line.step.outcome is not OperationOutcome.UNKNOWN
     ]
     moments.sort(key=lambda moment: moment[:3])
     yield from ((line, ends) for _, _, _, line, ends in moments)
-    yield from ((line, True) for line in lines if line.step.known is OperationOutcome.UNKNOWN)
+    yield from ((line, True) for line in lines if line.step.outcome is OperationOutcome.UNKNOWN)
 
 
 def _edn(value: object) -> str:
@@ -98,8 +98,8 @@ def jepsen(entries: Sequence[Entry]) -> str:
     """Render the register operations as `jepsen.independent` tuples, one EDN map per line."""
     lines = []
     for index, (line, ends) in enumerate(_moments(_lines(entries))):
-        kind = _TYPES[line.step.known] if ends else "invoke"
-        time = line.step.returned if ends and line.step.known is not OperationOutcome.UNKNOWN else line.step.called
+        kind = _TYPES[line.step.outcome] if ends else "invoke"
+        time = line.step.returned if ends and line.step.outcome is not OperationOutcome.UNKNOWN else line.step.called
         value = line.got if ends and kind != "fail" else line.given
         lines.append(
             f"{{:index {index}, :time {int(time)}, :type :{kind}, :process {line.process}, :f :{line.f}, "
@@ -133,7 +133,7 @@ def _porcupine_lines(lines: Sequence[_Line]) -> Iterator[str]:
         return str(numbers.setdefault(value, len(numbers) + 1))
 
     for line, ends in _moments(lines):
-        kind = _TYPES[line.step.known] if ends else "invoke"
+        kind = _TYPES[line.step.outcome] if ends else "invoke"
         value = said(line.got if ends else line.given)
         if ends and kind == "info":
             value = ":timed-out"

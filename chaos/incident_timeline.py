@@ -140,7 +140,7 @@ def unsealed_again(text: str) -> Finder:
     return find
 
 
-def first_refused(after: str, text: str, f: frozenset[str] = frozenset()) -> Finder:
+def first_rejected(after: str, text: str, f: frozenset[str] = frozenset()) -> Finder:
     """Return a Finder for the first unsuccessful operation after the step named `after`.
 
     text: describes the event; {error} in it is replaced by the operation's error class.

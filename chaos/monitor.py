@@ -84,10 +84,10 @@ class Monitor:
 
     def _reap(self) -> None:
         while not self._stop.wait(INTERVAL_S):
-            self.note_ends()
+            self.record_exits()
             self._watch_new_nodes()
 
-    def note_ends(self) -> None:
+    def record_exits(self) -> None:
         """Record unexpected process exits."""
-        for node_id, code in self._cluster.unexpected_ends():
+        for node_id, code in self._cluster.unexpected_exits():
             self._history.note(MONITOR, "exit", node=node_id, value=code)

@@ -100,7 +100,7 @@ class Run:
                 with self._watched(cluster, world) as (monitor, live):
                     self._phases(cluster, world, live)
                     replicas = self._agreement(cluster)
-                    monitor.note_ends()
+                    monitor.record_exits()
             except (KeyboardInterrupt, Exception) as problem:  # noqa: BLE001  the verdict says what it was
                 self.problems.append(f"the run was aborted: {str(problem) or type(problem).__name__}")
             finally:
@@ -249,7 +249,7 @@ class Run:
             for node in (cluster.nodes.values() if cluster is not None else ())
         }
         for node in nodes.values():
-            if unforeseen := set(node.exit_codes) - self.scenario.ends:
+            if unforeseen := set(node.exit_codes) - self.scenario.expected_exit_codes:
                 codes = ", ".join(map(str, sorted(unforeseen)))
                 self.problems.append(f"{node.node_id} exited unexpectedly (exit code {codes}); see its log")
         evidence = Evidence(self.settings.folder, nodes, world.facts if world is not None else {})

@@ -86,7 +86,7 @@ class Scenario:
     unseal: whether the runner unseals the nodes at start.
     recovery_s: the real seconds that the cluster has to serve requests again after healing.
     reseal: whether the runner unseals nodes that are sealed after healing; False to measure auto-unseal.
-    ends: exit codes with which nodes may exit on their own (70: fail stop).
+    expected_exit_codes: exit codes with which nodes may exit on their own (70: fail stop).
     dns: whether nodes dial each other by name.
     needs: host capabilities required in addition to those of the faults.
     incident: the real incident that the scenario is modelled on, for comparison in the report.
@@ -112,7 +112,7 @@ class Scenario:
     unseal: bool = True
     reseal: bool = True
     recovery_s: float = 60.0
-    ends: frozenset[int] = frozenset()
+    expected_exit_codes: frozenset[int] = frozenset()
     dns: bool = False
     upgrades: bool = False
     incident: Incident | None = None

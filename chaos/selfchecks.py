@@ -10,7 +10,7 @@ import dataclasses
 from typing import Any
 
 from holdfast.chaos.bugs import BUGS, inject_bug
-from holdfast.chaos.checkers.availability import NoFailedRequest, RefusesWrites, ServesThrough
+from holdfast.chaos.checkers.availability import NoFailedRequest, RejectsWrites, ServesThrough
 from holdfast.chaos.checkers.final_state import EverythingAudited, NoUnexpectedEnd
 from holdfast.chaos.checkers.leases import LeasesKeepTime
 from holdfast.chaos.checkers.replication import CopiedIsKept, DecryptsAfterRotations
@@ -107,7 +107,7 @@ _SHOWN_BY: dict[str, dict[str, Any]] = {
         "setup": [size_limited_disks(192)],
         "timeline": [at(1, _FULL, until=8)],
         "duration_s": 9,
-        "invariants": safe(RefusesWrites(_FULL.name, "NoSpace", after_s=4)),
+        "invariants": safe(RejectsWrites(_FULL.name, "NoSpace", after_s=4)),
     },
     "outlive-lease": {
         "workload": [Leases(rate=4.0, ttl_s=2, bound_s=LEASE_BOUND_S), Registers(clients=1)],
@@ -138,7 +138,11 @@ _SHOWN_BY: dict[str, dict[str, Any]] = {
         "reseal": False,
         "invariants": safe(NoElection(_FLOOD.name), NoSeal(_FLOOD.name)),
     },
-    "end-unexpectedly": {"workload": [Registers(clients=4, rate=20.0)], "duration_s": 14, "ends": frozenset({99})},
+    "end-unexpectedly": {
+        "workload": [Registers(clients=4, rate=20.0)],
+        "duration_s": 14,
+        "expected_exit_codes": frozenset({99}),
+    },
     "forget-unsent": {
         "workload": [ReplicatedWrites()],
         "timeline": [at(4, part_sites(), until=10), at(7, do("the other cluster is promoted", promote_second_cluster))],
@@ -185,7 +189,7 @@ def _control(bug: str) -> Scenario:
         name=CONTROL + bug,
         summary=f"Control run: the faults that expose the bug {bug}, on nodes without it.",
         tags=frozenset({"control"}),
-        **{**_SHOWN_BY[bug], "ends": frozenset()},
+        **{**_SHOWN_BY[bug], "expected_exit_codes": frozenset()},
     )
 
 
@@ -195,7 +199,7 @@ def _self_check(bug: str) -> Scenario:
         name=SELF_CHECK + bug,
         summary=f"Nodes with a bug that must be noticed: {BUGS[bug].breaks}.",
         setup=[*_SHOWN_BY[bug].get("setup", ()), inject_bug(bug, *_ONE_NODE.get(bug, ()))],
-        ends=_SHOWN_BY[bug].get("ends", frozenset()),
+        expected_exit_codes=_SHOWN_BY[bug].get("expected_exit_codes", frozenset()),
         caught_by=BUGS[bug].caught_by,
         tags=frozenset({"self-check"} | ({"smoke"} if bug in SMOKE else set())),
     )

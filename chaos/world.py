@@ -159,7 +159,7 @@ class Cluster(Protocol):
         It is closed with this cluster. The runner neither monitors nor heals it.
         """
 
-    def forget(self, node_id: str) -> None:
+    def remove_node(self, node_id: str) -> None:
         """Stop a node that was removed from the cluster, and remove it from `nodes`."""
 
 
@@ -175,7 +175,7 @@ class World:
     seed: int
     folder: Path
     time_scale: float = 1.0
-    elsewhere: Cluster | None = None
+    second_cluster: Cluster | None = None
     """The second cluster in the same network, if any."""
     former: Path | None = None
     """The interpreter of an older installation, if any."""

@@ -20,7 +20,7 @@ WATCHED_MAX = 100
 GATHER_S = 0.2
 """How long newly cached secrets are batched before a watch starts."""
 
-REFUSED_S = 60.0
+REJECTED_S = 60.0
 """The delay before retrying after a watch could not be established, as on nodes without Watch."""
 
 
@@ -120,7 +120,7 @@ class Coverage:
         self._lanes.remove(lane)
         self._entries.doubt(lane.mount, lane.paths)
         if not lane.is_valid:
-            self._rejected_until = now + REFUSED_S
+            self._rejected_until = now + REJECTED_S
         elif error is not None and not isinstance(error, Unavailable):
             for path in lane.paths:
                 self._entries.evict(path, lane.mount)

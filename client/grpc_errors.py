@@ -32,12 +32,12 @@ class Failure:
     """One failed attempt.
 
     error: the error to raise if this was the last attempt.
-    may_have_acted: True unless the node certainly did nothing.
+    may_have_applied: True unless the node certainly did nothing.
     timed_out: the attempt's own deadline passed, so a longer one may help.
     """
 
     error: HoldfastError
-    may_have_acted: bool
+    may_have_applied: bool
     timed_out: bool = False
 
 
@@ -108,7 +108,7 @@ def translate(failure: RpcFailure, address: str) -> Failure:
             " see `holdfast status`, or allow more time with -timeout.",
             details={"address": address},
         )
-        return Failure(error, may_have_acted=True, timed_out=True)
+        return Failure(error, may_have_applied=True, timed_out=True)
     if any(phrase in text.lower() for phrase in _NOT_GRPC):
         error = errors.Unavailable(
             f"{address} did not respond with gRPC ({text}). A load balancer must use HTTP/2 both to clients and to"
@@ -116,27 +116,27 @@ def translate(failure: RpcFailure, address: str) -> Failure:
             " that the address has the right scheme, https:// or http://.",
             details={"address": address},
         )
-        return Failure(error, may_have_acted=not any(phrase in text.lower() for phrase in _NOT_CONNECTED))
+        return Failure(error, may_have_applied=not any(phrase in text.lower() for phrase in _NOT_CONNECTED))
     if code is grpc.StatusCode.UNAVAILABLE:
         return _no_connection(text, address)
     if code is grpc.StatusCode.RESOURCE_EXHAUSTED and "larger than max" in text:
         return Failure(
-            errors.InvalidArgument(f"the request or its response is too large for {address}."), may_have_acted=False
+            errors.InvalidArgument(f"the request or its response is too large for {address}."), may_have_applied=False
         )
     cls = _BY_CODE.get(code)
     if cls is not None:
-        return Failure(cls(f"{address} returned {code.name}: {text}"), may_have_acted=False)
+        return Failure(cls(f"{address} returned {code.name}: {text}"), may_have_applied=False)
     error = errors.Unavailable(
         f"the call to {address} was interrupted ({code.name}: {text}).", details={"address": address}
     )
-    return Failure(error, may_have_acted=True)
+    return Failure(error, may_have_applied=True)
 
 
 def _from_http_status(status: int, address: str) -> Failure:
     """Classify the response of a proxy, or of a server that is not a current node, to a gRPC-Web call."""
     if status == 413:
         message = f"the proxy at {address} rejects a request of this size: raise its limit, or connect to a node."
-        return Failure(errors.InvalidArgument(message), may_have_acted=False)
+        return Failure(errors.InvalidArgument(message), may_have_applied=False)
     if status in (502, 503, 504):
         advice = "The proxy cannot reach a node, or the node did not respond in time."
     elif status == 505:
@@ -144,7 +144,7 @@ def _from_http_status(status: int, address: str) -> Failure:
     else:
         advice = "Check that it leads to a Holdfast node for every path, and has the right scheme, https:// or http://."
     error = errors.Unavailable(f"{address} responded with HTTP status {status}. {advice}", details={"address": address})
-    return Failure(error, may_have_acted=not (300 <= status < 500 or status == 505))
+    return Failure(error, may_have_applied=not (300 <= status < 500 or status == 505))
 
 
 def _from_details(failure: RpcFailure) -> Failure | None:
@@ -180,8 +180,8 @@ def _from_details(failure: RpcFailure) -> Failure | None:
         retry_after_ms=retry_after_ms,
         details=dict(info.metadata),
     )
-    may_have_acted = isinstance(error, errors.OutcomeUnknown | errors.Fatal) or type(error) is HoldfastError
-    return Failure(error, may_have_acted=may_have_acted)
+    may_have_applied = isinstance(error, errors.OutcomeUnknown | errors.Fatal) or type(error) is HoldfastError
+    return Failure(error, may_have_applied=may_have_applied)
 
 
 def _no_connection(text: str, address: str) -> Failure:
@@ -190,7 +190,7 @@ def _no_connection(text: str, address: str) -> Failure:
     details = {"address": address}
     where = "Is the address right (-address, HOLDFAST_ADDR), and is the node running?"
     if "certificate has expired" in words:
-        return Failure(expired(address), may_have_acted=False)
+        return Failure(expired(address), may_have_applied=False)
     if "certificate is not yet valid" in words:
         return _tls(
             f"the certificate of {address} is not valid yet. Compare this machine's clock with the node's.", address
@@ -217,20 +217,20 @@ def _no_connection(text: str, address: str) -> Failure:
         )
     if "refused" in words:
         error = errors.Unavailable(f"nothing listens at {address} (connection refused). {where}", details=details)
-        return Failure(error, may_have_acted=False)
+        return Failure(error, may_have_applied=False)
     if "resolving" in words or "lookup" in words or "resolution" in words:
         host = address.rpartition(":")[0]
         error = errors.Unavailable(f"the host name {host} could not be resolved. {where}", details=details)
-        return Failure(error, may_have_acted=False)
+        return Failure(error, may_have_applied=False)
     if any(phrase in words for phrase in _NOT_CONNECTED):
         error = errors.Unavailable(
             f"{address} could not be reached, or did not complete the TLS handshake. {where} Port 8201 is for"
             " nodes; clients use 8200.",
             details=details,
         )
-        return Failure(error, may_have_acted=False)
+        return Failure(error, may_have_applied=False)
     error = errors.Unavailable(f"the connection to {address} was lost during the call.", details=details)
-    return Failure(error, may_have_acted=True)
+    return Failure(error, may_have_applied=True)
 
 
 def expired(address: str) -> TlsFailed:
@@ -243,4 +243,4 @@ def expired(address: str) -> TlsFailed:
 
 
 def _tls(message: str, address: str) -> Failure:
-    return Failure(TlsFailed(message, details={"address": address}), may_have_acted=False)
+    return Failure(TlsFailed(message, details={"address": address}), may_have_applied=False)

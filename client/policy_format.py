@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from holdfast.common.hcl.lexer import HclError, Lines, refuse, tokenize_with_comments
+from holdfast.common.hcl.lexer import HclError, Lines, reject, tokenize_with_comments
 
 DEPTH_MAX = 64
 
@@ -107,7 +107,7 @@ class _Reader:
                 self._rest(body.members)
                 return body
             if token.kind not in ("name", "string"):
-                refuse(token.at, f'expected a name or "{closing}"' if closing else "expected a name")
+                reject(token.at, f'expected a name or "{closing}"' if closing else "expected a name")
             body.members.append(self._member(token, depth + 1))
 
     def _member(self, token: _Token, depth: int) -> _Member:
@@ -123,7 +123,7 @@ class _Reader:
             member.mark = "="
             member.value = self._value(depth)
         else:
-            refuse(mark.at, 'expected "{"' if len(head) > 1 else 'expected "=" or "{"')
+            reject(mark.at, 'expected "{"' if len(head) > 1 else 'expected "=" or "{"')
         # comments that cannot stay inline move above
         member.above += self._loose()
         self._end(member)
@@ -136,12 +136,12 @@ class _Reader:
         if token.kind == "mark" and token.text == "{":
             return self._deep(depth, "}")
         if token.kind != "mark" or token.text != "[":
-            refuse(token.at, 'expected a value: a quoted string, a number, true, false, "[" or "{"')
+            reject(token.at, 'expected a value: a quoted string, a number, true, false, "[" or "{"')
         return self._list(token, depth + 1)
 
     def _deep(self, depth: int, closing: str) -> _Body:
         if depth > DEPTH_MAX:
-            refuse(self.next.at, f"blocks or lists are nested more than {DEPTH_MAX} levels deep")
+            reject(self.next.at, f"blocks or lists are nested more than {DEPTH_MAX} levels deep")
         loose, self._comments = self._comments, []
         body = self.body(closing=closing, depth=depth)
         self._comments = loose
@@ -149,7 +149,7 @@ class _Reader:
 
     def _list(self, opening: _Token, depth: int) -> _List:
         if depth > DEPTH_MAX:
-            refuse(self.next.at, f"blocks or lists are nested more than {DEPTH_MAX} levels deep")
+            reject(self.next.at, f"blocks or lists are nested more than {DEPTH_MAX} levels deep")
         found = _List()
         loose, self._comments = self._comments, []
         while not (self.next.kind == "mark" and self.next.text == "]"):
@@ -159,7 +159,7 @@ class _Reader:
             if self.next.text != "]":
                 comma = self._take()
                 if comma.text != ",":
-                    refuse(comma.at, 'expected "," or "]"')
+                    reject(comma.at, 'expected "," or "]"')
                 element.above += self._loose()
             self._beside(element)
             found.elements.append(element)

@@ -48,7 +48,7 @@ class Verdict(enum.Enum):
     """The reaction to one failed attempt."""
 
     FINAL = "final"
-    ELSEWHERE = "elsewhere"
+    OTHER_NODE = "elsewhere"
     """Try only other nodes; this one will keep failing until an operator intervenes."""
     NEXT = "next"
     """Try the next node immediately, and this one again after a backoff."""
@@ -79,11 +79,11 @@ def verdict(failure: Failure, effect: Effect) -> Verdict:
     """Return the reaction to a failed attempt, based on its error class."""
     error = failure.error
     if isinstance(error, TlsFailed):
-        return Verdict.ELSEWHERE
-    if failure.may_have_acted and effect is Effect.ONCE:
+        return Verdict.OTHER_NODE
+    if failure.may_have_applied and effect is Effect.ONCE:
         return Verdict.FINAL
     if isinstance(error, errors.Sealed | errors.Uninitialized):  # also a new node that is still catching up
-        return Verdict.ELSEWHERE
+        return Verdict.OTHER_NODE
     if not error.retryable:
         return Verdict.FINAL
     if isinstance(error, errors.NoLeader | errors.NotLeader | errors.Overloaded | errors.OutcomeUnknown):
@@ -121,7 +121,7 @@ class RetrySession:
         self._addresses = tuple(addresses)
         self._effect = effect
         self._slot_time = now
-        self._acted_since: float | None = None
+        self._maybe_applied_since: float | None = None
         self._deadline = now + timeout_s
         self._uniform = uniform
         self._index = 0
@@ -145,7 +145,7 @@ class RetrySession:
         if len(self._addresses) > 1 and self._effect not in (Effect.ONCE, Effect.SPENDING):
             rounds = self._timeouts // len(self._addresses)
             timeout_s = min(remaining, self._policy.attempt_timeout_s * 2.0 ** min(rounds, 30))
-        age_ms = 0 if self._acted_since is None else max(1, round((now - self._acted_since) * 1000))
+        age_ms = 0 if self._maybe_applied_since is None else max(1, round((now - self._maybe_applied_since) * 1000))
         self._slot_time = now
         return Slot(self._addresses[self._index], timeout_s, age_ms)
 
@@ -155,15 +155,15 @@ class RetrySession:
 
     def failed(self, now: float, failure: Failure) -> float:
         """Return the delay in seconds before the next `slot`. Raises the call's error if none follows."""
-        if failure.may_have_acted and self._acted_since is None:
-            self._acted_since = self._slot_time
+        if failure.may_have_applied and self._maybe_applied_since is None:
+            self._maybe_applied_since = self._slot_time
         self._timeouts += failure.timed_out
         decision, error = verdict(failure, self._effect), self._with_cause(failure)
         if decision is Verdict.FINAL:
             raise self._final(error)
         self._tried.add(self._index)
         self._excluded.discard(self._index)
-        if decision is Verdict.ELSEWHERE:
+        if decision is Verdict.OTHER_NODE:
             self._excluded.add(self._index)
         if len(self._excluded) == len(self._addresses):
             raise self._final(error)
@@ -187,7 +187,7 @@ class RetrySession:
 
     def _is_too_old(self, now: float) -> bool:
         """Return whether a write is so old that the cluster may have expired its request ID."""
-        old = self._acted_since is not None and now - self._acted_since > REQUEST_AGE_S_MAX
+        old = self._maybe_applied_since is not None and now - self._maybe_applied_since > REQUEST_AGE_S_MAX
         return old and self._effect is Effect.WRITE
 
     def _advance(self, error: HoldfastError, decision: Verdict) -> float:
@@ -208,9 +208,9 @@ class RetrySession:
     def _final(self, error: HoldfastError) -> HoldfastError:
         """Return the error to raise: `error`, or OutcomeUnknown if an earlier attempt may have been applied."""
         if (
-            self._acted_since is None
+            self._maybe_applied_since is None
             or self._effect in (Effect.READ, Effect.GIVING, Effect.SPENDING)
-            or isinstance(error, errors.SETTLING)
+            or isinstance(error, errors.CONCLUSIVE)
         ):
             return error
         if isinstance(error, errors.OutcomeUnknown):

@@ -255,8 +255,8 @@ class CallSession:
         self._uses_http1 = slot.address in self._state.http1_addresses
         self._tried.setdefault(slot.address, "")
         metadata = self._state.common_metadata
-        forgotten = self._call.effect is not Effect.WRITE and slot.age_ms > REQUEST_AGE_S_MAX * 1000
-        if self._request_id and not forgotten:
+        is_record_expired = self._call.effect is not Effect.WRITE and slot.age_ms > REQUEST_AGE_S_MAX * 1000
+        if self._request_id and not is_record_expired:
             metadata += ("x-holdfast-request-id", self._request_id), ("x-holdfast-request-age-ms", str(slot.age_ms))
         if self._state.config.wrap_ttl_s and self._call.method.startswith(_WRAPPED):
             metadata += (("x-vault-wrap-ttl", str(int(self._state.config.wrap_ttl_s))),)

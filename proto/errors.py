@@ -252,7 +252,7 @@ class StorageFailed(Fatal):
     reason = "STORAGE_FAILED"
 
 
-SETTLING = InvalidArgument, NotFound, AlreadyExists, Conflict, FailedPrecondition
+CONCLUSIVE = InvalidArgument, NotFound, AlreadyExists, Conflict, FailedPrecondition
 """Errors of a retried write that also prove that its earlier attempts had no effect.
 
 The cluster raises these only after it has looked up the request ID and found no earlier attempt that was applied.

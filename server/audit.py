@@ -68,7 +68,7 @@ class Auditing:
             runtime=runtime,
             on_failure=self._device_failed,
             on_outage=self._outage,
-            elsewhere=self._elsewhere,
+            test_on_peers=self._test_on_peers,
         )
         self._local_search = NodeSearch(
             node_id,
@@ -111,7 +111,7 @@ class Auditing:
         self._metrics.audit_failure(device, error)
         self._local_search.note_failure(device, self._runtime.now())
 
-    async def _elsewhere(self, path: str, device: Device) -> tuple[Mapping[str, str], Sequence[str]]:
+    async def _test_on_peers(self, path: str, device: Device) -> tuple[Mapping[str, str], Sequence[str]]:
         """Test a device on the other members. Return the failures by node id, and the ids of unreachable members."""
         payload = msgspec.msgpack.encode(_Test(path, device))
         others = self._other_members()

@@ -53,7 +53,7 @@ class ClockSync(Collector):
         self._calls = calls
         self._measured = ""
         """The leader whose clock was read last."""
-        self._settled = ""
+        self._checked_leader = ""
         """The leader under which reads need not wait."""
         self._progress = asyncio.Event()
         self._leader_changed = asyncio.Event()
@@ -84,7 +84,7 @@ class ClockSync(Collector):
 
     def _is_set(self) -> bool:
         leader_id = self._consensus.leader_id()
-        return leader_id in (self._settled, self._node_id) if leader_id else bool(self._settled)
+        return leader_id in (self._checked_leader, self._node_id) if leader_id else bool(self._checked_leader)
 
     def skew_ms(self, node_id: str) -> int | None:
         """Return how far a node's clock is ahead of the leader's, or None if that is unknown here.
@@ -122,17 +122,17 @@ class ClockSync(Collector):
         except Unimplemented:
             self._clock.set_offset(None)
             self._measured = ""
-            self._settle(leader_id)
+            self._mark_checked(leader_id)
             return OLD_LEADER_EVERY_S
         except HoldfastError:  # also a Fatal, which is the leader's
             if self._measured:
-                self._settle(leader_id)
+                self._mark_checked(leader_id)
             return RETRY_S if self._measured != leader_id else EVERY_S
         if self._consensus.leader_id() == leader_id:
             self._clock.observe(reading.time_s, sent_s=sent_s, received_s=self._monotonic())
             self.round_trip_ms = round((self._monotonic() - sent_s) * 1000)
             self._measured = leader_id
-            self._settle(leader_id)
+            self._mark_checked(leader_id)
             self._log_skew(leader_id)
         return EVERY_S
 
@@ -143,8 +143,8 @@ class ClockSync(Collector):
                 await self._leader_changed.wait()
         self._leader_changed.clear()
 
-    def _settle(self, leader_id: str) -> None:
-        self._settled = leader_id
+    def _mark_checked(self, leader_id: str) -> None:
+        self._checked_leader = leader_id
         self._progress.set()
         self._progress = asyncio.Event()
 
@@ -154,7 +154,7 @@ class ClockSync(Collector):
         if self._consensus.leads():
             self._clock.set_offset(None)
             self._measured, self.round_trip_ms = self._node_id, 0
-            self._settle(self._node_id)
+            self._mark_checked(self._node_id)
 
     def _log_skew(self, leader_id: str) -> None:
         skew_s = self._clock.skew_s

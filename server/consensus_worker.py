@@ -32,7 +32,7 @@ from holdfast.server.config import NodeConfig, election_timeout_s
 from holdfast.server.config_file import load
 from holdfast.server.event_loop import run_loop
 from holdfast.server.exits import EXIT_FATAL
-from holdfast.server.process import DataFolder, harden, settle_garbage_collector
+from holdfast.server.process import DataFolder, harden, tune_garbage_collector
 from holdfast.storage.batch import Batch, Put
 from holdfast.storage.keys import KeyClass, frame
 from holdfast.storage.rocksdb import RocksStore
@@ -186,7 +186,7 @@ async def run(config: NodeConfig) -> int:
         raft.set_eligible(eligible=True)
         await network.start()
         await raft.start()
-        settle_garbage_collector()
+        tune_garbage_collector()
         serving = asyncio.ensure_future(_serve(Worker(raft, events)))
         waiting: set[asyncio.Future[Any]] = {serving, fatal}
         await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)

@@ -17,7 +17,7 @@ from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Integer, Operation, PathSpec, Response
-from holdfast.core.plugin.contract import ActionContext, act
+from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.proto.errors import Conflict, FailedPrecondition, HoldfastError, InvalidArgument, Unimplemented
 from holdfast.server.member_version import query_supported_level
 from holdfast.server.sys import sys_mount
@@ -57,8 +57,12 @@ class FeatureLevelManager:
             "The new level. Default: the highest that the leader supports.", minimum=1, maximum=NEWEST_LEVEL.value
         )
         operations = {
-            Operation.READ: act(self._read, "Read the level, and the highest one that each member supports."),
-            Operation.UPDATE: act(self._raise, "Raise the feature level. This cannot be undone.", {"level": level}),
+            Operation.READ: node_operation(
+                self._read, "Read the level, and the highest one that each member supports."
+            ),
+            Operation.UPDATE: node_operation(
+                self._raise, "Raise the feature level. This cannot be undone.", {"level": level}
+            ),
         }
         path = PathSpec("", operations, "The cluster's feature level.", sudo=True)
         return [sys_mount("feature-level", "Which stored formats the cluster may write.", path)]

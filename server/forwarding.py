@@ -133,7 +133,7 @@ class PeerForwarder:
         """Send a request to the leader. Raises the leader's error, Unavailable or OutcomeUnknown."""
         outcome = "ERROR"
         try:
-            response = await (self._act if action else self._request)(leader_id, request)
+            response = await (self._node_operation if action else self._request)(leader_id, request)
             outcome = "OK"
             return response
         except HoldfastError as error:
@@ -171,7 +171,7 @@ class PeerForwarder:
             return await self._request(leader_id, compatible, name)
         return await json_worker.parse(reply, decode_response, reply)
 
-    async def _act(self, leader_id: str, request: Request) -> Response:
+    async def _node_operation(self, leader_id: str, request: Request) -> Response:
         try:
             return await self._request(leader_id, request, CORE_ACTION)
         except Unimplemented:  # a 0.1.0 leader does not implement actions

@@ -16,7 +16,7 @@ from holdfast.server.config import ConfigError, NodeConfig, cache_bytes
 from holdfast.server.exits import EXIT_FATAL
 from holdfast.server.garbage_collector import GarbageCollector
 from holdfast.server.node import Node
-from holdfast.server.process import on_hangup, on_termination, process_age_ms, settle_garbage_collector
+from holdfast.server.process import on_hangup, on_termination, process_age_ms, tune_garbage_collector
 from holdfast.server.systemd import ServiceManager
 
 log = structlog.stdlib.get_logger(__name__)
@@ -88,7 +88,7 @@ async def _run_to_the_end(
     if not interrupted:
         log.info("ready", started_ms=process_age_ms(), version=node.version, sealed=node.sealed)
         on_ready()
-        settle_garbage_collector()
+        tune_garbage_collector()
         GarbageCollector(budget_bytes, node.hand_over).start()
         await _until(asyncio.Event().wait(), stopping, node.fatal)
     if node.fatal.done() or await _until(node.stop(), asyncio.Event(), node.fatal):

@@ -43,7 +43,7 @@ def harden(*, inspectable: bool = False) -> None:
         ctypes.CDLL(None).prctl(_PR_SET_DUMPABLE, 0, 0, 0, 0)
 
 
-def settle_garbage_collector() -> None:
+def tune_garbage_collector() -> None:
     """After startup, exclude existing objects from garbage collection and make collections less frequent."""
     gc.collect()
     gc.freeze()

@@ -465,12 +465,12 @@ class Transaction:
                 keys.append(watch.key)
         return keys
 
-    def batch(self, request: RequestRecord | None = None, *, settled: bool = False) -> Batch:
+    def batch(self, request: RequestRecord | None = None, *, omit_cached: bool = False) -> Batch:
         """Return the encrypted writes as a batch, with the keyring's revision and all reads as preconditions.
 
-        settled: the records behind the cached values that were used (`relied_on`) are certain to be unchanged when the
-            batch is applied. Their preconditions, often a dozen, are then omitted, which saves log space and lookups on
-            every node.
+        omit_cached: the records behind the cached values that were used (`relied_on`) are certain to be unchanged when
+            the batch is applied. Their preconditions, often a dozen, are then omitted, which saves log space and
+            lookups on every node.
         """
         puts: list[Put] = []
         deletes: list[bytes] = []
@@ -482,7 +482,7 @@ class Transaction:
                 puts.append(Put(key, encrypt(key, value)))
         read = {(key, revision) for key, (revision, _) in self._read.items()}
         # A record that changed between two reads appears with both revisions, so the batch conflicts.
-        if not settled:
+        if not omit_cached:
             read |= self._relied_on_revisions()
         ranges: tuple[RangePrecondition, ...] = ()
         if self._listings:

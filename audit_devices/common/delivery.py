@@ -109,7 +109,7 @@ class Sender:
         self._timeout_s = timeout_s
         self._line_bytes_max = line_bytes_max
         self._waiting: deque[_Entry] = deque()
-        self._unsettled: list[bytes] = []
+        self._unconfirmed: list[bytes] = []
         self._recent: deque[bytes] = deque()
         self._recent_bytes = 0
         self._rest_until = 0.0
@@ -182,7 +182,7 @@ class Sender:
         if not batch:
             return
         try:
-            await self._settle_before()
+            await self._resend_unconfirmed()
             await self._send(batch)
         except BatchRejected as rejection:
             await self._one_by_one(batch, rejection)
@@ -194,10 +194,10 @@ class Sender:
         else:
             _end(batch, None)
 
-    async def _one_by_one(self, batch: list[_Entry], refusal: BatchRejected) -> None:
+    async def _one_by_one(self, batch: list[_Entry], rejection: BatchRejected) -> None:
         """Resend a rejected batch entry by entry, so that one bad entry does not fail the others."""
         if len(batch) == 1:
-            _end(batch, FailedPrecondition(f"the receiver rejected the entry: {refusal}"))
+            _end(batch, FailedPrecondition(f"the receiver rejected the entry: {rejection}"))
             return
         for entry in batch:
             if entry.bytes:
@@ -208,15 +208,15 @@ class Sender:
         for entry in batch:
             line = self._chain.line(entry.bytes)
             self._chain.advance(line)
-            self._unsettled.append(line)
+            self._unconfirmed.append(line)
         try:
-            await self._settle()
+            await self._send_unconfirmed()
         except BatchRejected:
-            self._unsettled.clear()
+            self._unconfirmed.clear()
             self._chain.seq, self._chain.prev = before
             raise
 
-    async def _settle_before(self) -> None:
+    async def _resend_unconfirmed(self) -> None:
         """Resend the lines of an earlier batch whose outcome is unknown.
 
         If the receiver rejects them now, it may still have stored the first attempt, so a new hash chain begins.
@@ -224,14 +224,14 @@ class Sender:
         not exist.
         """
         try:
-            await self._settle()
+            await self._send_unconfirmed()
         except BatchRejected:
-            self._unsettled.clear()
+            self._unconfirmed.clear()
             self._chain.start_new_chain()
 
-    async def _settle(self) -> None:
+    async def _send_unconfirmed(self) -> None:
         """Send the pending lines, retrying once if an old connection is broken. Raises BatchRejected or OSError."""
-        if not self._unsettled:
+        if not self._unconfirmed:
             return
         clock = asyncio.get_running_loop().time
         if clock() < self._rest_until:
@@ -245,8 +245,8 @@ class Sender:
             await self._transport.close()
             raise
         if not self._transport.acknowledges:
-            self._remember(self._unsettled)
-        self._unsettled.clear()
+            self._remember(self._unconfirmed)
+        self._unconfirmed.clear()
 
     def _remember(self, lines: Sequence[bytes]) -> None:
         self._recent.extend(lines)
@@ -261,7 +261,7 @@ class Sender:
         """
         fresh = await self._transport.connect()
         try:
-            await self._transport.send([*self._recent, *self._unsettled] if fresh else self._unsettled)
+            await self._transport.send([*self._recent, *self._unconfirmed] if fresh else self._unconfirmed)
         except OSError:
             if fresh or not again:
                 raise

@@ -65,7 +65,7 @@ class ApproleMethod:
             login_handler(_REJECTED, _login),
             "Log in and receive a token.",
             _LOGIN,
-            in_turn=_meets,
+            serialize=_meets,
             optional_lockout=lambda ctx: ctx.data["role_id"].strip(),
         )
         return (  # matched in this order
@@ -159,7 +159,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     role, name, hashed, secret = await _load_login_records(ctx, view)
     if not contained(ctx.remote_address, role.secret_id_bound_cidrs):
         raise LoginRejectedWithoutGuess("the client's address is not in secret_id_bound_cidrs")
-    metadata = known = {"role_name": name}
+    metadata = renewal_data = {"role_name": name}
     cidrs = role.params.token_bound_cidrs
     if not contained(ctx.remote_address, cidrs):
         raise LoginRejectedWithoutGuess("the client's address is not in token_bound_cidrs")
@@ -171,11 +171,11 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         if not contained(ctx.remote_address, secret.cidrs):
             raise LoginRejectedWithoutGuess("the client's address is not in the secret ID's cidr_list")
         await _use(ctx, view, role, hashed, secret)
-        metadata = {**secret.metadata, **known}
+        metadata = {**secret.metadata, **renewal_data}
         if not contained(ctx.remote_address, secret.token_cidrs):
             raise LoginRejectedWithoutGuess("the client's address is not in the secret ID's token_bound_cidrs")
         cidrs = common(cidrs, secret.token_cidrs) or ()  # the role's CIDRs may have been narrowed since
-    of_alias = metadata if ctx.vault_mode else known
+    of_alias = metadata if ctx.vault_mode else renewal_data
     return role.params.login(role.role_id, metadata=metadata, alias_metadata=of_alias, bound_cidrs=cidrs)
 
 

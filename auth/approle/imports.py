@@ -12,7 +12,7 @@ from holdfast.auth.approle.records import (
     SecretId,
     encode,
     hashes,
-    known_role,
+    require_role,
     role_name,
     secret_ids_of,
     store,
@@ -69,7 +69,7 @@ def import_path() -> PathSpec:
 
 
 async def _import(ctx: HandlerContext, view: StorageView) -> Response:
-    role, hashed = await known_role(ctx, view), await hashes(view)
+    role, hashed = await require_role(ctx, view), await hashes(view)
     if role.hmac_key != ctx.data["hmac_key"]:
         if await secret_ids_of(view, role).list(f"secret/{role.uuid}/id", limit=1):
             raise FailedPrecondition("the role has secret IDs that another hmac_key would invalidate: destroy them")

@@ -189,7 +189,7 @@ def _unlimited(record: bytes | None) -> SecretId:
     return secret_id
 
 
-async def known_role(ctx: HandlerContext, view: StorageView) -> Role:
+async def require_role(ctx: HandlerContext, view: StorageView) -> Role:
     """Load the role that the request path names. Raises NotFound."""
     role = await load_role(view, role_name(ctx))
     if role is None:

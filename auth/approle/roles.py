@@ -14,9 +14,9 @@ from holdfast.auth.approle.records import (
     ROLE_NAME,
     Role,
     hashes,
-    known_role,
     load_secret_id,
     remove,
+    require_role,
     role_name,
     secret_ids_of,
 )
@@ -82,15 +82,15 @@ def _effects() -> Sequence[Effect]:
 
 
 def _one(path: str, name: str) -> PathSpec:
-    member = name if path.replace("-", "_") == name else path.replace("-", "_")
-    takes = {name: _FIELDS[name], member: _FIELDS.get(member, _FIELDS[name])}
+    field = name if path.replace("-", "_") == name else path.replace("-", "_")
+    takes = {name: _FIELDS[name], field: _FIELDS.get(field, _FIELDS[name])}
     if path == "policies":  # Vault normalizes both names here
-        takes[name] = dataclasses.replace(takes[member], deprecated="")
+        takes[name] = dataclasses.replace(takes[field], deprecated="")
     return PathSpec(
         f"role/{{role_name}}/{path}",
         {
             Operation.READ: OperationSpec(
-                functools.partial(_read_one, name=name, member=member), f"Read the role's {name}."
+                functools.partial(_read_one, name=name, field=field), f"Read the role's {name}."
             ),
             Operation.UPDATE: OperationSpec(functools.partial(_write_one, name=name), f"Set the role's {name}.", takes),
             Operation.DELETE: OperationSpec(
@@ -149,9 +149,9 @@ ROLES = _Roles(
     Role,
     "role",
     _FIELDS,
-    at="role",
-    one="role",
-    many="roles",
+    path="role",
+    singular="role",
+    plural="roles",
     capture="role_name",
     creates=True,
     about="Manage an AppRole. Deleting a role also deletes its secret IDs.",
@@ -184,11 +184,11 @@ def _apply_updates(role: Role, data: Mapping[str, Any]) -> Role:
 
 
 async def _read_id(ctx: HandlerContext, view: StorageView) -> Response:
-    return Response(data={"role_id": (await known_role(ctx, view)).role_id})
+    return Response(data={"role_id": (await require_role(ctx, view)).role_id})
 
 
 async def _write_id(ctx: HandlerContext, view: StorageView) -> Response:
-    role, role_id = await known_role(ctx, view), ctx.data["role_id"]
+    role, role_id = await require_role(ctx, view), ctx.data["role_id"]
     if role_id != role.role_id:
         await _index(ctx, view, role_name(ctx), role, role_id, role.role_id)
         ROLES.put(view, role_name(ctx), msgspec.structs.replace(role, role_id=role_id))
@@ -212,16 +212,16 @@ def _drawn(ctx: HandlerContext) -> str:
     return str(UUID(bytes=ctx.random_bytes(16), version=4))
 
 
-async def _read_one(ctx: HandlerContext, view: StorageView, *, name: str, member: str) -> Response:
-    role = await known_role(ctx, view)
+async def _read_one(ctx: HandlerContext, view: StorageView, *, name: str, field: str) -> Response:
+    role = await require_role(ctx, view)
     owner = role.params if name.startswith("token_") else role
     value = with_nulls(_role_response(ctx, role), owner, like_vault=ctx.like_vault)[name]
-    return Response(data={name: value, member: value})
+    return Response(data={name: value, field: value})
 
 
 async def _write_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Response:
     _check_writable(ctx, name)
-    role = await known_role(ctx, view)
+    role = await require_role(ctx, view)
     if sum(value is not None for value in ctx.data.values()) != 1:
         raise InvalidArgument(
             f"send exactly one value for {name}: use either that parameter or its alias, if it has one", field=name
@@ -233,7 +233,7 @@ async def _write_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Re
 
 async def _reset_one(ctx: HandlerContext, view: StorageView, *, name: str) -> Response:
     _check_writable(ctx, name)
-    role = _apply_updates(await known_role(ctx, view), {name: _DEFAULTS[name]})
+    role = _apply_updates(await require_role(ctx, view), {name: _DEFAULTS[name]})
     role = msgspec.structs.replace(unwritten(role, name), params=unwritten(role.params, name))
     ROLES.put(view, role_name(ctx), role)
     return Response()

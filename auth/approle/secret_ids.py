@@ -11,9 +11,9 @@ from holdfast.auth.approle.records import (
     SecretId,
     accessor_path,
     hashes,
-    known_role,
     load_secret_id,
     remove,
+    require_role,
     secret_ids_of,
     store,
 )
@@ -121,7 +121,7 @@ def _asking(pattern: str, operation: OperationSpec, *, delete: bool = False) -> 
 
 
 async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
-    role = await known_role(ctx, view)
+    role = await require_role(ctx, view)
     if not role.bind_secret_id:
         raise FailedPrecondition("the role has bind_secret_id=false, so it has no secret IDs")
     uses = _within(ctx.data["num_uses"], role.secret_id_num_uses, "num_uses", "secret_id_num_uses")
@@ -184,7 +184,7 @@ def _check_within(requested: Sequence[str], bounds: Sequence[str], name: str, of
 
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:
-    role = await known_role(ctx, view)
+    role = await require_role(ctx, view)
     names = scan(secret_ids_of(view, role), f"secret/{role.uuid}/id")
     records = [await load_secret_id(view, role, name) async for name in names]
     accessors = sorted(secret.accessor for secret in records if secret is not None)
@@ -221,7 +221,7 @@ async def _destroy(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _load_requested_secret_id(ctx: HandlerContext, view: StorageView) -> tuple[Role, str, SecretId]:
     """Load the secret ID that the request names by value or by accessor. Raises NotFound."""
-    role, hashed = await known_role(ctx, view), await hashes(view)
+    role, hashed = await require_role(ctx, view), await hashes(view)
     if "secret_id" in ctx.data:
         digest = hashed.secret_id(role, ctx.data["secret_id"])
     else:

@@ -332,13 +332,13 @@ def _login_of(role: Role, alias: str, presented: str, attributes: Mapping[str, s
         "inferred_entity_id": attributes.get("instance_id", ""),
         "inferred_aws_region": role.inferred_aws_region,
     }
-    known = {**(inferred if role.inferred_entity_type else {}), **attributes}
-    alias_metadata = {name: known[name] for name in kept if name in known}
+    renewal_data = {**(inferred if role.inferred_entity_type else {}), **attributes}
+    alias_metadata = {name: renewal_data[name] for name in kept if name in renewal_data}
     return role.params.login(alias, display_name=presented, metadata=attributes, alias_metadata=alias_metadata)
 
 
 async def _make_tag(ctx: HandlerContext, view: StorageView) -> Response:
-    role = await _ROLES.known(ctx, view)
+    role = await _ROLES.require(ctx, view)
     if not role.role_tag:
         raise FailedPrecondition("the role does not use role tags: set role_tag to the tag's key")
     tag = role_tags.Tag(role=_ROLES.named(ctx), **ctx.data)
@@ -395,11 +395,11 @@ def _check_principal(role: Role, arn: str, user_id: str) -> None:
         raise LoginRejected("the principal does not match bound_iam_principal_arn")
 
 
-def _check_bound(role: Role, attributes: Mapping[str, str], members: Sequence[str]) -> None:
-    for member in members:
-        allowed, value = getattr(role, member), attributes.get(_SAID_AS.get(member, member.removeprefix("bound_")))
+def _check_bound(role: Role, attributes: Mapping[str, str], fields: Sequence[str]) -> None:
+    for field in fields:
+        allowed, value = getattr(role, field), attributes.get(_SAID_AS.get(field, field.removeprefix("bound_")))
         if allowed and not (value and value in allowed):
-            raise LoginRejected(f"the identity does not match {member}")
+            raise LoginRejected(f"the identity does not match {field}")
 
 
 _SAID_AS = {"bound_ec2_instance_id": "instance_id"}

@@ -64,7 +64,7 @@ async def _import_instances(ctx: HandlerContext, view: StorageView) -> Response:
             pending_time=item["pending_time"],
             created=item["creation_time"],
             updated=item["last_updated_time"],
-            ends=item["expiration_time"],
+            expires_at=item["expiration_time"],
             closed=item["disallow_reauthentication"] or not item["client_nonce"],
         )
         view.put(f"instances/{item['instance_id']}", msgspec.msgpack.encode(seen))

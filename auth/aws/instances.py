@@ -29,7 +29,7 @@ SWEPT_AT_ONCE = 500
 class Seen(Redacted, frozen=True, kw_only=True):
     """An entry of the access list.
 
-    nonce: the nonce's SHA-256. pending_time: from the newest document. ends: when the entry expires, in Unix seconds.
+    nonce: the nonce's SHA-256. pending_time: from the newest document. expires_at: in Unix seconds.
     closed: whether reauthentication is disallowed.
     """
 
@@ -39,7 +39,7 @@ class Seen(Redacted, frozen=True, kw_only=True):
     pending_time: str
     created: int
     updated: int
-    ends: int
+    expires_at: int = msgspec.field(name="ends")
     closed: bool = False
 
 
@@ -105,7 +105,7 @@ async def admit(
         nonce=hash_nonce(new_nonce or nonce),
         pending_time=document.pending_time,
         updated=at,
-        ends=max(at + lifetime_s, 0 if before is None else before.ends),
+        expires_at=max(at + lifetime_s, 0 if before is None else before.expires_at),
         created=at if before is None else before.created,
         closed=once or value == "",
     )
@@ -118,7 +118,7 @@ async def extend(view: StorageView, instance_id: str, now: datetime, max_ttl_s: 
     seen, at = await load_instance_entry(view, instance_id), int(now.timestamp())
     if seen is None:
         raise LoginRejected("the instance is not in the identity access list")
-    extended = msgspec.structs.replace(seen, updated=at, ends=at + max(seen.ends - seen.updated, max_ttl_s))
+    extended = msgspec.structs.replace(seen, updated=at, expires_at=at + max(seen.expires_at - seen.updated, max_ttl_s))
     view.put(f"instances/{instance_id}", msgspec.msgpack.encode(extended))
 
 
@@ -127,7 +127,7 @@ async def sweep(view: StorageView, after: str, ended_before: float) -> str:
     names = await view.list("instances", after=after, limit=SWEPT_AT_ONCE)
     for name in names:
         seen = await load_instance_entry(view, name)
-        if seen is not None and seen.ends < ended_before:
+        if seen is not None and seen.expires_at < ended_before:
             view.delete(f"instances/{name}")
     return names[-1] if len(names) >= SWEPT_AT_ONCE else ""
 
@@ -154,7 +154,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     seen = await load_instance_entry(view, ctx.fields["instance_id"])
     if seen is None:
         raise NotFound("the instance is not in the identity access list")
-    times = {"creation_time": seen.created, "last_updated_time": seen.updated, "expiration_time": seen.ends}
+    times = {"creation_time": seen.created, "last_updated_time": seen.updated, "expiration_time": seen.expires_at}
     presented = {name: rfc3339(datetime.fromtimestamp(at, UTC)) for name, at in times.items()}
     said = {"role": seen.role, "pending_time": seen.pending_time, "disallow_reauthentication": seen.closed}
     return Response(data={**said, **presented})

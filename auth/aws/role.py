@@ -129,11 +129,11 @@ def check_role(role: Role) -> Sequence[str]:
             field="inferred_entity_type",
         )
     if role.auth_type == "iam" and not inferred:
-        for member in _OF_INSTANCES:
-            if getattr(role, member):
+        for field in _OF_INSTANCES:
+            if getattr(role, field):
                 raise InvalidArgument(
-                    f"{member} applies only to instances: set auth_type=ec2, or inferred_entity_type=ec2_instance",
-                    field=member,
+                    f"{field} applies only to instances: set auth_type=ec2, or inferred_entity_type=ec2_instance",
+                    field=field,
                 )
     if role.role_tag and role.auth_type != "ec2":
         raise InvalidArgument("role_tag applies only to instances: set auth_type=ec2", field="role_tag")

@@ -94,14 +94,14 @@ def read(value: str, key: str) -> Tag:
     said, _, _ = value.rpartition(":")
     if not hmac.compare_digest(_signed(said, key).encode(), value.encode(errors="surrogatepass")):
         raise LoginRejected("the instance's role tag is missing or was not created for this role")
-    members = dict(part.split("=", 1) for part in said.split(":")[2:])
+    fields = dict(part.split("=", 1) for part in said.split(":")[2:])
     return Tag(
-        role=members["r"],
-        instance_id=members.get("i", ""),
-        max_ttl=int(members.get("t", 0)),
-        policies=tuple(filter(None, members["p"].split(","))) if "p" in members else None,
-        allow_instance_migration=members["m"] == "true",
-        disallow_reauthentication=members["d"] == "true",
+        role=fields["r"],
+        instance_id=fields.get("i", ""),
+        max_ttl=int(fields.get("t", 0)),
+        policies=tuple(filter(None, fields["p"].split(","))) if "p" in fields else None,
+        allow_instance_migration=fields["m"] == "true",
+        disallow_reauthentication=fields["d"] == "true",
     )
 
 

@@ -202,8 +202,8 @@ def _application_api(config: Config, until: Deadline) -> Callable[..., JsonRespo
 
 
 def _create_secret(config: Config, now: datetime, until: Deadline) -> Config:
-    ends = now + timedelta(seconds=config.root_password_ttl or _SECRET_TTL_S)
-    body = {"passwordCredential": {"displayName": "holdfast", "endDateTime": ends.isoformat()}}
+    expires_at = now + timedelta(seconds=config.root_password_ttl or _SECRET_TTL_S)
+    body = {"passwordCredential": {"displayName": "holdfast", "endDateTime": expires_at.isoformat()}}
     created = _application_api(config, until)("POST", "/addPassword", body).data
     if not isinstance(created, dict) or not (created.get("secretText") and created.get("keyId")):
         raise Unavailable("Microsoft Graph returned no secret: the current secret remains in use")

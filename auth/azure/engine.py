@@ -165,17 +165,17 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         raise LoginRejected("the tid or iss claim names another tenant")
     groups = claims.groups(wanted, jwt_claims) or ()
     metadata = {"role": name, "oid": str(jwt_claims.get("oid", "")), **_resource(jwt_claims)}
-    known = {
+    renewal_data = {
         _TENANT: stored.tenant_id.lower(),
         _GROUPS: " ".join(group for group in groups if group.lower() in _lower(role.bound_group_ids)),
     }
     if role.bound_locations:
         metadata["location"] = await _located(ctx, view, config, metadata)
-    _check(role, metadata | known)
+    _check(role, metadata | renewal_data)
     # sub can differ between the applications of one principal, and was the alias in earlier releases.
     subject = claims.user(wanted, jwt_claims)
     alias = metadata["oid"] or subject
-    login = role.params.login(alias, display_name=subject, metadata=metadata, known=known)
+    login = role.params.login(alias, display_name=subject, metadata=metadata, renewal_data=renewal_data)
     return msgspec.structs.replace(login, groups=groups, other_aliases=() if alias == subject else (subject,))
 
 
@@ -244,14 +244,14 @@ def _check(role: Role, metadata: Mapping[str, str]) -> None:
     if role.bound_locations and metadata.get("location", "") not in {*map(_plain, role.bound_locations)} - {""}:
         raise LoginRejected("the resource does not match bound_locations")
     scale_set = metadata.get("resource_type") == "microsoft.compute/virtualmachinescalesets"
-    for member, value in (
+    for field, value in (
         ("bound_subscription_ids", metadata.get("subscription_id")),
         ("bound_resource_groups", metadata.get("resource_group_name")),
         ("bound_scale_sets", metadata.get("resource_name") if scale_set else None),
     ):
-        allowed = _lower(getattr(role, member))
+        allowed = _lower(getattr(role, field))
         if allowed and not (value and value in allowed):
-            raise LoginRejected(f"the resource does not match {member}")
+            raise LoginRejected(f"the resource does not match {field}")
 
 
 def _lower(ids: Iterable[str]) -> set[str]:

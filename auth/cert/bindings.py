@@ -329,7 +329,7 @@ def _may_issue(authority: x509.Certificate, now: datetime) -> bool:
 def check(role: Role, presented: ClientCertificate) -> None:
     """Raise LoginRejected unless the certificate has the names and extensions that the role requires."""
     every = (presented.common_name, *presented.dns, *presented.emails)
-    for member, names in (
+    for field, names in (
         ("allowed_names", every),
         ("allowed_common_names", (presented.common_name,)),
         ("allowed_dns_sans", presented.dns),
@@ -338,9 +338,9 @@ def check(role: Role, presented: ClientCertificate) -> None:
         ("allowed_organizational_units", presented.units),
         ("allowed_organizations", presented.organizations),
     ):
-        allowed = getattr(role, member)
+        allowed = getattr(role, field)
         if allowed and not any(matches(pattern, name) for pattern in allowed for name in names if name):
-            raise LoginRejected(f"the certificate does not match {member}")
+            raise LoginRejected(f"the certificate does not match {field}")
     for wanted in role.required_extensions:
         as_hex = wanted.startswith(_HEX)
         oid, _, pattern = wanted.removeprefix(_HEX).partition(":")

@@ -130,9 +130,9 @@ async def fetch_next(
         try:
             crl = parse_crl(await context.compute(fetch_crl, listed.url))
             if not listed.serials_only:  # an imported CRL has no issuer or date to compare
-                known = x509.load_der_x509_crl(await view.get(f"revoked/{name}") or b"")
+                existing = x509.load_der_x509_crl(await view.get(f"revoked/{name}") or b"")
                 check_successor(
-                    crl, known, [x509.load_pem_x509_certificate(pem.encode()) for pem in await authorities(view)]
+                    crl, existing, [x509.load_pem_x509_certificate(pem.encode()) for pem in await authorities(view)]
                 )
         except (Unavailable, InvalidArgument) as error:
             problem = error
@@ -174,8 +174,8 @@ class _Lists(Records[CrlMetadata]):
             numbers = stored.decode().split()
         else:
             numbers = [str(revoked.serial_number) for revoked in x509.load_der_x509_crl(stored)]
-        ends = rfc3339(datetime.fromtimestamp(record.next_update, UTC)) if record.next_update else ""
-        place = {"url": record.url, "valid_until": ends} if record.url else None
+        expires_at = rfc3339(datetime.fromtimestamp(record.next_update, UTC)) if record.next_update else ""
+        place = {"url": record.url, "valid_until": expires_at} if record.url else None
         serials: dict[str, Any] = {number: {} for number in numbers}
         return {"cdp": place, "serials": serials, "fail_open": record.fail_open}
 
@@ -204,10 +204,10 @@ LISTS = _Lists(
     CrlMetadata,
     "crls",
     _LIST,
-    at="crls",
-    one="CRL",
-    many="CRLs",
+    path="crls",
+    singular="CRL",
+    plural="CRLs",
     count_max=LISTS_MAX,
-    asks_outside=True,
+    calls_external=True,
     about="Manage a certificate revocation list (CRL).",
 )

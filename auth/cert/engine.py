@@ -208,7 +208,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
             presented.name,
             display_name=role.display_name or name,
             metadata=said,
-            known={_ISSUER: presented.certificate.issuer.public_bytes().hex(), _KEY: _key_digest(presented)},
+            renewal_data={_ISSUER: presented.certificate.issuer.public_bytes().hex(), _KEY: _key_digest(presented)},
             alias_metadata=said if kept else {},
             case_insensitive="/" not in presented.name,  # the path of a URI, such as a SPIFFE ID, is case-sensitive
         )
@@ -283,8 +283,8 @@ async def _config_from_request(ctx: HandlerContext, view: StorageView, before: C
 class _CertRoles(Roles[Role]):
     def __init__(self) -> None:
         super().__init__(Role, {}, _check_role, path="certs", aliases={"token_ttl": "lease"})
-        lease = dataclasses.replace(self.members["lease"], null_value=0)  # in Vault, an integer and not a duration
-        self.members = {**self.members, "lease": lease}
+        lease = dataclasses.replace(self.fields["lease"], null_value=0)  # in Vault, an integer and not a duration
+        self.fields = {**self.fields, "lease": lease}
 
     async def build_record(
         self, ctx: HandlerContext, view: StorageView, before: Role | None

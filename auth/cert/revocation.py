@@ -100,12 +100,12 @@ def build_crl_metadata(
         key_id = found.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
     except x509.ExtensionNotFound:
         key_id = None
-    ends = found.next_update_utc
+    expires_at = found.next_update_utc
     return CrlMetadata(
         url=url,
         issuer=found.issuer.public_bytes(),
         key_id=key_id or b"",
-        next_update=0 if ends is None else int(ends.timestamp()),
+        next_update=0 if expires_at is None else int(expires_at.timestamp()),
         fetched=int(now.timestamp()),
         fail_open=fail_open,
     )
@@ -247,8 +247,8 @@ def _is_good(
             max_age = timedelta(seconds=max_age_s)
             if max_age and now - single_response.this_update_utc > max_age:
                 raise Unavailable(f"the response of {_WHO_ANSWERS} is older than ocsp_this_update_max_age")
-            ends = single_response.next_update_utc or single_response.this_update_utc + (max_age or FRESH)
-            if not single_response.this_update_utc - SKEW <= now <= ends + SKEW:
+            expires_at = single_response.next_update_utc or single_response.this_update_utc + (max_age or FRESH)
+            if not single_response.this_update_utc - SKEW <= now <= expires_at + SKEW:
                 raise Unavailable(f"the response of {_WHO_ANSWERS} is too old, or the clocks differ")
             if status is ocsp.OCSPCertStatus.UNKNOWN:
                 raise Unavailable(f"{_WHO_ANSWERS} does not know the certificate")

@@ -53,7 +53,7 @@ class ThrottledCall:
         self._turn = asyncio.Lock()
         self._found: Any = None
         self._problem = ""
-        self._at = 0.0
+        self._path = 0.0
 
     @property
     def busy(self) -> bool:
@@ -64,8 +64,8 @@ class ThrottledCall:
         """Call the function, or reuse its recent result or error. Raises Unavailable."""
         async with self._turn:
             now = ctx.now.timestamp()
-            if not 0 <= now - self._at < RETRY_S:
-                self._at, self._problem = now, "the auth method's external server does not respond"
+            if not 0 <= now - self._path < RETRY_S:
+                self._path, self._problem = now, "the auth method's external server does not respond"
                 try:
                     self._found = await ctx.compute(function, *args)
                 except (Unavailable, InvalidArgument) as error:
@@ -83,7 +83,7 @@ def fetch_json(
     ca_pem: str,
     body: str = "",
     headers: Sequence[tuple[str, str]] = (),
-    refusals: Container[int] = (),
+    rejections: Container[int] = (),
     *,
     told: bool = False,
     redirects: int = 0,
@@ -92,7 +92,7 @@ def fetch_json(
     says otherwise.
     """
     sent = {"Accept": "application/json", **({"Content-Type": "application/json"} if body else {}), **dict(headers)}
-    response = fetch(who, url, ca_pem, body.encode(), tuple(sent.items()), refusals, told=told, redirects=redirects)
+    response = fetch(who, url, ca_pem, body.encode(), tuple(sent.items()), rejections, told=told, redirects=redirects)
     try:
         document = {} if response is None else json.loads(response)
     except (ValueError, RecursionError):
@@ -108,7 +108,7 @@ def fetch(
     ca_pem: str = "",
     body: bytes = b"",
     headers: Sequence[tuple[str, str]] = (),
-    refusals: Container[int] = (),
+    rejections: Container[int] = (),
     *,
     told: bool = False,
     signed: bool = False,
@@ -117,7 +117,7 @@ def fetch(
     """GET a URL, or POST `body` to it, and return the response body.
 
     who: identifies the server in errors.
-    refusals: error statuses for which None is returned, or the body if `told` is true.
+    rejections: error statuses for which None is returned, or the body if `told` is true.
     signed: the response is signed and the request has no secret, so plain HTTP is not insecure.
     redirects: how many redirects to follow, if they keep the URL's scheme, host and port.
     Raises Unavailable, which quotes neither the request nor the response, or FailedPrecondition for a forbidden URL.
@@ -149,8 +149,8 @@ def fetch(
         with contextlib.suppress(ValueError):  # a malformed location
             if urlsplit(target := urljoin(url, response.headers.get("Location", "")))[:2] == urlsplit(url)[:2]:
                 return fetch(
-                    who, target, ca_pem, body, headers, refusals, told=told, signed=signed, redirects=redirects - 1
+                    who, target, ca_pem, body, headers, rejections, told=told, signed=signed, redirects=redirects - 1
                 )
-    if response.status in refusals:
+    if response.status in rejections:
         return response.body if told else None
     raise Unavailable(f"{who} returned HTTP status {response.status}")

@@ -195,9 +195,9 @@ async def keys_for(
         return [read_public_key(pem) for pem in config.public_keys]
     if config.jwks_pairs:
         return await _keys_of_pairs(ctx, view, config, key_id)
-    known, now = await find(view, kept, Fetched), int(ctx.now.timestamp())
-    chosen = _chosen(known, key_id)
-    age_s = FRESH_S if known is None else now - known.at
+    cached, now = await find(view, kept, Fetched), int(ctx.now.timestamp())
+    chosen = _chosen(cached, key_id)
+    age_s = FRESH_S if cached is None else now - cached.at
     if age_s >= FRESH_S or (not chosen and age_s >= RETRY_S):
         asking = await view.parsed("config", ProviderThrottles)
         fetch = asking.keys[kept]
@@ -209,9 +209,9 @@ async def keys_for(
             if not chosen:
                 raise
             return chosen  # stale keys are better than failing the login
-        known = Fetched(keys=keys, at=now)
-        view.put(kept, msgspec.msgpack.encode(known))
-        chosen = _chosen(known, key_id)
+        cached = Fetched(keys=keys, at=now)
+        view.put(kept, msgspec.msgpack.encode(cached))
+        chosen = _chosen(cached, key_id)
     return chosen
 
 
@@ -228,7 +228,7 @@ async def _keys_of_pairs(ctx: HandlerContext, view: StorageView, config: Config,
     return keys
 
 
-def _chosen(known: Fetched | None, key_id: str) -> Sequence[Any]:
-    if known is None:
+def _chosen(cached: Fetched | None, key_id: str) -> Sequence[Any]:
+    if cached is None:
         return []
-    return [key.key for key in parse(known.keys) if not key_id or key.key_id in (key_id, None)]
+    return [key.key for key in parse(cached.keys) if not key_id or key.key_id in (key_id, None)]

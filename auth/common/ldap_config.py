@@ -32,21 +32,21 @@ def directory_response(directory: Directory) -> dict[str, Any]:
 
 
 async def directory_from_request(
-    ctx: HandlerContext, view: StorageView, known: Directory | None, *, adds_server: bool = False
+    ctx: HandlerContext, view: StorageView, existing: Directory | None, *, adds_server: bool = False
 ) -> Directory:
     """Apply a request to the stored configuration, if any. Raises InvalidArgument or FailedPrecondition.
 
     adds_server: the request names a further server that would be sent the stored password.
     """
-    directory = await updated_endpoint(ctx, view, known or Directory, _SINCE_0_3)
+    directory = await updated_endpoint(ctx, view, existing or Directory, _SINCE_0_3)
     if directory.username_as_alias and directory.has_custom_filter:
         (await view.feature_level()).require(FeatureLevel.V0_4, "username_as_alias with a userfilter")
-    if known is None:
+    if existing is None:
         return directory
-    is_moved = adds_server or known.url.lower() != directory.url.lower()
-    if not is_moved and known.binddn in ("", directory.binddn):
-        return msgspec.structs.replace(directory, bindpass=ctx.data["bindpass"] or known.bindpass)
-    if known.bindpass and directory.binddn and not ctx.data["bindpass"]:
+    is_moved = adds_server or existing.url.lower() != directory.url.lower()
+    if not is_moved and existing.binddn in ("", directory.binddn):
+        return msgspec.structs.replace(directory, bindpass=ctx.data["bindpass"] or existing.bindpass)
+    if existing.bindpass and directory.binddn and not ctx.data["bindpass"]:
         raise InvalidArgument(
             "bindpass is missing: send it whenever url, rotation_url or binddn changes", field="bindpass"
         )

@@ -25,14 +25,16 @@ class LdapEntries(Entries):
     def __init__(
         self,
         kind: str,
-        members: Mapping[str, Field],
+        fields: Mapping[str, Field],
         about: str,
         is_case_sensitive: Callable[[StorageView], Awaitable[bool]],
         *,
         flattens: bool,
     ) -> None:
-        super().__init__(kind, members, about)
-        self.captures = {"name": f"Name of the {self._one}. It is case-insensitive unless case_sensitive_names is set."}
+        super().__init__(kind, fields, about)
+        self.captures = {
+            "name": f"Name of the {self._singular}. It is case-insensitive unless case_sensitive_names is set."
+        }
         self._is_case_sensitive, self._flattens = is_case_sensitive, flattens
 
     def paths(self) -> Sequence[PathSpec]:

@@ -53,14 +53,14 @@ async def record_groups(
 
 
 async def current_groups(
-    ctx: HandlerContext, view: StorageView, name: str, directory: Directory | None, known: Mapping[str, str]
+    ctx: HandlerContext, view: StorageView, name: str, directory: Directory | None, renewal_data: Mapping[str, str]
 ) -> tuple[str, ...] | None:
     """Return the current groups of a token's holder, or those of the last login if the directory cannot be searched.
 
     Returns None if the account is gone, disabled or expired, has lost its password, or if the name now leads to another
-    account. known: holds the `account_facts` of the login."""
+    account. renewal_data: holds the `account_facts` of the login."""
     seen = await load(view, f"seen/{name}") if name else None
-    if seen is None and (groups := imported_groups(known)) is not None:
+    if seen is None and (groups := imported_groups(renewal_data)) is not None:
         seen = Entry(groups=groups)
     if seen is None or directory is None or not directory.searches:
         return None if seen is None else seen.groups
@@ -71,6 +71,6 @@ async def current_groups(
     if person is None or not _is_active(ctx, person):
         return None
     facts = account_facts(person)
-    if any(fact in known and known[fact] != facts.get(fact) for fact in (_ACCOUNT, _HAS_PASSWORD)):
+    if any(fact in renewal_data and renewal_data[fact] != facts.get(fact) for fact in (_ACCOUNT, _HAS_PASSWORD)):
         return None
     return await record_groups(view, name, person, case_sensitive=directory.case_sensitive_names)

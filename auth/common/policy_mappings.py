@@ -84,11 +84,13 @@ class Entries(Records[Entry]):
     """The stored mappings from users, or from groups, to policies.
 
     kind: the storage prefix, such as "users" or "groups". path: the API path, if it differs from `kind`.
-    members: the write parameters: POLICIES, WITH_GROUPS, or a single "value" (Vault's older name for the policies).
+    fields: the write parameters: POLICIES, WITH_GROUPS, or a single "value" (Vault's older name for the policies).
     """
 
-    def __init__(self, kind: str, members: Mapping[str, Field], about: str, *, path: str = "") -> None:
-        super().__init__(Entry, kind, members, at=path or kind, one=kind.removesuffix("s"), many=kind, about=about)
+    def __init__(self, kind: str, fields: Mapping[str, Field], about: str, *, path: str = "") -> None:
+        super().__init__(
+            Entry, kind, fields, path=path or kind, singular=kind.removesuffix("s"), plural=kind, about=about
+        )
 
     async def build_record(
         self,
@@ -97,20 +99,20 @@ class Entries(Records[Entry]):
         before: Entry | None,  # noqa: ARG002
     ) -> RecordWithWarnings[Entry]:
         value = text if isinstance(text := ctx.data.get("value"), str) else None
-        policies = POLICIES["policies"].read(value or "", "value") if "value" in self.members else ctx.data["policies"]
+        policies = POLICIES["policies"].read(value or "", "value") if "value" in self.fields else ctx.data["policies"]
         groups = tuple(group.lower() for group in ctx.data.get("groups", ()))
         return Entry(
             policies=policies, groups=groups, value=value, is_null=isinstance(ctx.data.get("value"), NullMap)
         ), ()
 
     def grant_risks(self, record: Entry) -> Sequence[Risk]:
-        return root_risks(next(iter(self.members)), record.policies)
+        return root_risks(next(iter(self.fields)), record.policies)
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: Entry) -> dict[str, Any]:  # noqa: ARG002
-        if "value" in self.members:
+        if "value" in self.fields:
             value = (",".join(record.policies) or None) if record.value is None else record.value
             return {"key": ctx.fields["name"]} | ({} if value is None and not record.is_null else {"value": value})
         groups = (
-            {"groups": ",".join(record.groups)} if "groups" in self.members else {}
+            {"groups": ",".join(record.groups)} if "groups" in self.fields else {}
         )  # a comma-separated string, as in Vault
         return {"policies": list(record.policies), **groups}

@@ -28,39 +28,41 @@ RecordWithWarnings = tuple[T, Sequence[str]]
 class Records(ABC, Generic[T]):
     """A collection of named records.
 
-    kind: the stored Struct, which has a `format` field. folder: the storage prefix. members: the write parameters.
-    at: the API path under which the records are. lists: the paths that list them, if not `at`.
-    one, many: the singular and plural noun for help and errors. about: the help of a record's path.
+    kind: the stored Struct, which has a `format` field. folder: the storage prefix. fields: the write parameters.
+    path: the API path under which the records are. lists: the paths that list them, if not `path`.
+    singular, plural: the singular and plural noun for help and errors. about: the help of a record's path.
     capture: the name of the path parameter. exact: whether names are case-sensitive.
     creates: whether writing a new record needs the "create" capability. count_max: the record limit, or 0 for none.
-    asks_outside: whether a write waits for an external server, and so uses a separate pool (see OperationSpec).
+    calls_external: whether a write waits for an external server, and so uses a separate pool (see OperationSpec).
     """
 
     def __init__(
         self,
         kind: type[T],
         folder: str,
-        members: Mapping[str, Field],
+        fields: Mapping[str, Field],
         *,
-        at: str,
-        one: str,
-        many: str,
+        path: str,
+        singular: str,
+        plural: str,
         about: str = "",
         lists: Sequence[str] = (),
         capture: str = "name",
         exact: bool = False,
         creates: bool = False,
         count_max: int = 0,
-        asks_outside: bool = False,
+        calls_external: bool = False,
     ) -> None:
         self.kind = kind
         self.folder = folder
-        self.members = members
-        self.captures = {capture: f"Name of the {one}." if exact else f"Name of the {one} (case-insensitive)."}
-        self._at, self._lists = at, lists or (at,)
-        self._one, self._many, self._about = one, many, about or f"Manage one of the {many}."
+        self.fields = fields
+        self.captures = {
+            capture: f"Name of the {singular}." if exact else f"Name of the {singular} (case-insensitive)."
+        }
+        self._path, self._lists = path, lists or (path,)
+        self._singular, self._plural, self._about = singular, plural, about or f"Manage one of the {plural}."
         self._capture, self._exact, self._creates = capture, exact, creates
-        self._count_max, self._asks_outside = count_max, asks_outside
+        self._count_max, self._calls_external = count_max, calls_external
 
     @abstractmethod
     async def build_record(self, ctx: HandlerContext, view: StorageView, before: T | None) -> RecordWithWarnings[T]:
@@ -80,24 +82,24 @@ class Records(ABC, Generic[T]):
     async def diagnose(self, view: StorageView) -> AsyncIterator[Finding]:
         """Report the stored records that grant what no login can get."""
         async for name, record in stored_records(view, self.folder, self.kind):
-            for finding in risk_findings(f"{self._at}/{name}", self.grant_risks(record)):
+            for finding in risk_findings(f"{self._path}/{name}", self.grant_risks(record)):
                 yield finding
 
     def paths(self) -> Sequence[PathSpec]:
         """Return the list path and the path of a single record."""
-        listing = OperationSpec(self._list, f"List the {self._many}.", PAGING)
+        listing = OperationSpec(self._list, f"List the {self._plural}.", PAGING)
         operations = {
-            Operation.READ: OperationSpec(self._read, f"Read the {self._one}. Secrets are omitted."),
+            Operation.READ: OperationSpec(self._read, f"Read the {self._singular}. Secrets are omitted."),
             Operation.UPDATE: OperationSpec(
-                self._write, f"Create or update the {self._one}.", self.members, asks_outside=self._asks_outside
+                self._write, f"Create or update the {self._singular}.", self.fields, calls_external=self._calls_external
             ),
-            Operation.DELETE: OperationSpec(self._delete, f"Delete the {self._one}."),
+            Operation.DELETE: OperationSpec(self._delete, f"Delete the {self._singular}."),
         }
         lists = {Operation.LIST: listing, Operation.READ: listing}
         return (
-            *(PathSpec(path, lists, f"List all {self._many}.") for path in self._lists),
+            *(PathSpec(path, lists, f"List all {self._plural}.") for path in self._lists),
             PathSpec(
-                f"{self._at}/{{{self._capture}}}",
+                f"{self._path}/{{{self._capture}}}",
                 operations,
                 self._about,
                 captures=self.captures,
@@ -125,10 +127,10 @@ class Records(ABC, Generic[T]):
             return await all_names(view, self.folder)
         return sorted(await view.list(self.folder, limit=limit))
 
-    async def known(self, ctx: HandlerContext, view: StorageView) -> T:
+    async def require(self, ctx: HandlerContext, view: StorageView) -> T:
         """Load the record that the request path names. Raises NotFound."""
         if (record := await self.load(view, self.named(ctx))) is None:
-            raise NotFound(f"no {self._one} with this name exists")
+            raise NotFound(f"no {self._singular} with this name exists")
         return record
 
     def put(self, view: StorageView, name: str, record: T) -> None:
@@ -142,7 +144,7 @@ class Records(ABC, Generic[T]):
         return Response(data={"keys": names}, warnings=warnings)
 
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
-        record = await self.known(ctx, view)
+        record = await self.require(ctx, view)
         return Response(data=with_nulls(await self.to_response(ctx, view, record), record, like_vault=ctx.like_vault))
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -151,7 +153,7 @@ class Records(ABC, Generic[T]):
             raise InvalidArgument(f"the name must be at most {NAME_BYTES_MAX} bytes long", field=self._capture)
         before = await self.load(view, name)
         if before is None and self._count_max and await view.is_full(self.folder, self._count_max):
-            raise FailedPrecondition(f"the limit of {self._count_max} {self._many} is reached: delete one first")
+            raise FailedPrecondition(f"the limit of {self._count_max} {self._plural} is reached: delete one first")
         record, warnings = await self.build_record(ctx, view, before)
         await require_levels(view, record)
         warnings = (*warnings, *insecure.accept(self.grant_risks(record)))

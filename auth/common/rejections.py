@@ -8,7 +8,7 @@ from holdfast.core.plugin import (
     Field,
     HandlerContext,
     Login,
-    LoginRefused,
+    LoginDenied,
     Operation,
     OperationSpec,
     PathSpec,
@@ -46,7 +46,7 @@ def login_handler(
             return Response(login=await authenticate(ctx, view))
         except LoginRejected as rejected:
             counts = not isinstance(rejected, LoginRejectedWithoutGuess)
-            error = LoginRefused(generic_error, why=str(rejected), counts=counts)
+            error = LoginDenied(generic_error, why=str(rejected), counts=counts)
             if ctx.like_vault and isinstance(rejected, LoginUnverifiable):
                 error.details["kind"] = "unverifiable"
             raise error from None
@@ -57,7 +57,7 @@ def login_handler(
 def login_path(
     generic_error: str,
     authenticate: Callable[[HandlerContext, StorageView], Awaitable[Login]],
-    members: Mapping[str, Field],
+    fields: Mapping[str, Field],
     help_: str,
 ) -> PathSpec:
     """Create a `login` path that has no username in it. Its first two arguments are those of `login_handler`.
@@ -68,9 +68,9 @@ def login_path(
     login = OperationSpec(
         login_handler(generic_error, authenticate),
         "Log in and receive a token.",
-        members,
-        in_turn=False,
-        asks_outside=True,
+        fields,
+        serialize=False,
+        calls_external=True,
     )
     return PathSpec("login", {Operation.UPDATE: login}, help_, unauthenticated=True)
 

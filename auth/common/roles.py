@@ -106,7 +106,7 @@ class AnyRole(msgspec.Struct, frozen=True, kw_only=True):
 class Roles(Records[T]):
     """The roles of one auth method.
 
-    kind: the role's Struct. members: its parameters, besides the token parameters and those that `kind` declares
+    kind: the role's Struct. fields: its parameters, besides the token parameters and those that `kind` declares
         (`core/plugin/declared.py`).
     check: raises InvalidArgument for an invalid role, and returns warnings.
     path: the API path. plural: a second list path, which Vault's clients use.
@@ -120,7 +120,7 @@ class Roles(Records[T]):
     def __init__(
         self,
         kind: type[T],
-        members: Mapping[str, Field],
+        fields: Mapping[str, Field],
         check: Callable[[T], Sequence[str]],
         *,
         path: str = "role",
@@ -134,16 +134,16 @@ class Roles(Records[T]):
         super().__init__(
             kind,
             "roles",
-            {**parameters(kind), **members, **_TOKEN_MEMBERS, **deprecated_fields(self._aliases)},
-            at=path,
+            {**parameters(kind), **fields, **_TOKEN_MEMBERS, **deprecated_fields(self._aliases)},
+            path=path,
             lists=[name for name in (path, plural) if name],
-            one="role",
-            many="roles",
+            singular="role",
+            plural="roles",
             capture="role",
             creates=True,
-            asks_outside=finish is not None,
+            calls_external=finish is not None,
         )
-        self._own, self._check, self._finish = members, check, finish
+        self._own, self._check, self._finish = fields, check, finish
 
     def import_path(self, generated: Mapping[str, Field]) -> PathSpec:
         """Return the path that imports a role from a Vault snapshot.
@@ -158,8 +158,8 @@ class Roles(Records[T]):
             self.put(view, self.named(ctx), role)
             return Response(warnings=warnings)
 
-        members = {**parameters(self.kind), **self._own, **generated, **_TOKEN_MEMBERS}
-        operation = OperationSpec(import_role, "Import a role with its ID.", members, imports=True)
+        fields = {**parameters(self.kind), **self._own, **generated, **_TOKEN_MEMBERS}
+        operation = OperationSpec(import_role, "Import a role with its ID.", fields, imports=True)
         return PathSpec(
             "import/role/{role}", {Operation.UPDATE: operation}, operation.help, captures=self.captures, caseless=True
         )
@@ -203,7 +203,7 @@ class Roles(Records[T]):
     async def diagnose(self, view: StorageView) -> AsyncIterator[Finding]:
         """Report stored roles that would fail validation, or cause a warning, if they were written now."""
         async for name, role in stored_records(view, self.folder, self.kind):
-            path = f"{self._at}/{name}"
+            path = f"{self._path}/{name}"
             findings = revalidate(path, self._check, role)
             findings = findings or [Finding(path, text, "review the role") for text in self._check(role)]
             for finding in (*risk_findings(path, [*role.risks(), *self.grant_risks(role)]), *findings):

@@ -22,7 +22,7 @@ T = TypeVar("T")
 class Settings(Generic[T]):
     """A configuration record and its path.
 
-    kind: the stored Struct, which has a `format` field. members: the write parameters.
+    kind: the stored Struct, which has a `format` field. fields: the write parameters.
     make: builds the record from a request and the existing record; raises InvalidArgument.
     show: returns the response fields, without secrets. path: the API and storage path.
     default: used until a record is written. deletes: whether the path supports delete, as in Vault.
@@ -37,7 +37,7 @@ class Settings(Generic[T]):
     def __init__(
         self,
         kind: type[T],
-        members: Mapping[str, Field],
+        fields: Mapping[str, Field],
         make: Callable[[HandlerContext, StorageView, T | None], Awaitable[T]],
         show: Callable[[T], dict[str, Any]],
         *,
@@ -45,7 +45,7 @@ class Settings(Generic[T]):
         path: str = "config",
         default: T | None = None,
         deletes: bool = False,
-        asks_outside: bool = False,
+        calls_external: bool = False,
         stays: Callable[[T], Mapping[str, Any]] | None = None,
         risks: Callable[[T], Sequence[insecure.Risk]] = lambda _: (),
         missing: Callable[[T], str] = lambda _: "",
@@ -59,27 +59,27 @@ class Settings(Generic[T]):
         self._missing = missing
         self._risks = risks
         self._kind = kind
-        self._members = members
+        self._fields = fields
         self._make = make
         self._show = show
         self._help = help
         self._path = path
         self._default = default
         self._deletes = deletes
-        self._asks_outside = asks_outside
+        self._calls_external = calls_external
         self._stays = stays
 
     def spec(self) -> PathSpec:
         """Return the configuration's path."""
-        help_, members = "Replace the auth method's configuration.", self._members
+        help_, fields = "Replace the auth method's configuration.", self._fields
         if self._stays is not None or self._merges:
-            help_, members = (
+            help_, fields = (
                 "Create or update the configuration. Omitted parameters keep their values.",
-                changes(members),
+                changes(fields),
             )
         operations = {
             Operation.READ: OperationSpec(self._read, "Read the configuration. Secrets are omitted."),
-            Operation.UPDATE: OperationSpec(self._write, help_, members, asks_outside=self._asks_outside),
+            Operation.UPDATE: OperationSpec(self._write, help_, fields, calls_external=self._calls_external),
         }
         if self._deletes:
             operations[Operation.DELETE] = OperationSpec(self._delete, "Delete the auth method's configuration.")
@@ -124,7 +124,7 @@ class Settings(Generic[T]):
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
         before = await self.find(view)
         if self._stays is not None:
-            ctx = completed(ctx, self._members, None if before is None else self._stays(before))
+            ctx = completed(ctx, self._fields, None if before is None else self._stays(before))
         settings = await self._make(ctx, view, before)
         if isinstance(settings, msgspec.Struct):
             await require_levels(view, settings)

@@ -344,10 +344,10 @@ def _check(role: Role, metadata: Mapping[str, str]) -> None:
     ):
         raise LoginRejected("the service account does not match bound_service_accounts")
     zone = metadata.get("zone", "")
-    for member, value in (("projects", metadata["project_id"]), ("zones", zone), ("regions", zone.rpartition("-")[0])):
-        allowed = getattr(role, f"bound_{member}")
+    for field, value in (("projects", metadata["project_id"]), ("zones", zone), ("regions", zone.rpartition("-")[0])):
+        allowed = getattr(role, f"bound_{field}")
         if allowed and not (value and value in allowed):
-            raise LoginRejected(f"the JWT does not match bound_{member}")
+            raise LoginRejected(f"the JWT does not match bound_{field}")
 
 
 async def _check_instance(
@@ -378,9 +378,9 @@ def _check_role(role: Role) -> Sequence[str]:
     if role.type == "iam":
         if not role.bound_service_accounts:
             raise InvalidArgument("bound_service_accounts is missing", field="bound_service_accounts")
-        for member in ("bound_zones", "bound_regions", "bound_labels", "bound_instance_groups"):
-            if getattr(role, member):
-                raise InvalidArgument(f"{member} applies only to instances: set type=gce", field=member)
+        for field in ("bound_zones", "bound_regions", "bound_labels", "bound_instance_groups"):
+            if getattr(role, field):
+                raise InvalidArgument(f"{field} applies only to instances: set type=gce", field=field)
     return ()
 
 
@@ -396,9 +396,9 @@ class _Roles(Roles[Role]):
     def __init__(self) -> None:
         super().__init__(Role, {}, _check_role, plural="roles", finish=_finish)
         older = {
-            old: dataclasses.replace(self.members[new], deprecated=new, hints=None) for old, new in _OLDER_NAMES.items()
+            old: dataclasses.replace(self.fields[new], deprecated=new, hints=None) for old, new in _OLDER_NAMES.items()
         }
-        self.members = {**self.members, **older}
+        self.fields = {**self.fields, **older}
 
     def paths(self) -> Sequence[PathSpec]:
         """Return the paths of roles, and those that edit one of a role's lists."""
@@ -445,7 +445,7 @@ class _Roles(Roles[Role]):
         return await self._write_list(ctx, view, bound_service_accounts=kept)
 
     async def _role_to_edit(self, ctx: HandlerContext, view: StorageView, kind: str) -> Role:
-        role = await self.known(ctx, view)
+        role = await self.require(ctx, view)
         if not (ctx.data["add"] or ctx.data["remove"]):
             raise InvalidArgument("must provide at least one value to add or remove", field="add")
         if role.type != kind:
@@ -453,7 +453,7 @@ class _Roles(Roles[Role]):
         return role
 
     async def _write_list(self, ctx: HandlerContext, view: StorageView, **lists: tuple[str, ...]) -> Response:
-        data = dict.fromkeys(self.members) | {name: self.members[name].read(lists[name], name) for name in lists}
+        data = dict.fromkeys(self.fields) | {name: self.fields[name].read(lists[name], name) for name in lists}
         return await self._write(msgspec.structs.replace(ctx, data=data), view)
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:

@@ -183,7 +183,7 @@ def post_form(url: str, config: Config, body: tuple[tuple[str, str], ...]) -> di
     if config.client_secret:
         presented = urlencode({config.client_id: config.client_secret}).replace("=", ":", 1)
         headers.append(("Authorization", f"Basic {base64.b64encode(presented.encode()).decode()}"))
-    return fetch_json("the OIDC provider", url, config.ca_pem, urlencode(body), headers, refusals=(400,), told=True)
+    return fetch_json("the OIDC provider", url, config.ca_pem, urlencode(body), headers, rejections=(400,), told=True)
 
 
 def _same(wanted: str, allowed: str) -> bool:

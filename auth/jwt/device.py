@@ -36,8 +36,10 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
     body = (("client_id", config.client_id), *browser.role_parameters(role).items())
     response = await ctx.compute(browser.post_form, place, config, body)
     try:
-        ends = int(ctx.now.timestamp()) + int(response["expires_in"])
-        state = State(client_nonce=ctx.data["client_nonce"], expires=ends, role=name, code=str(response["device_code"]))
+        expires_at = int(ctx.now.timestamp()) + int(response["expires_in"])
+        state = State(
+            client_nonce=ctx.data["client_nonce"], expires=expires_at, role=name, code=str(response["device_code"])
+        )
         presented = (
             str(response.get("verification_uri_complete") or response["verification_uri"]),
             str(response["user_code"]),

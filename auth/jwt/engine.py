@@ -33,7 +33,7 @@ from holdfast.core.plugin import (
     Field,
     HandlerContext,
     Login,
-    LoginRefused,
+    LoginDenied,
     Operation,
     OperationSpec,
     PathSpec,
@@ -112,8 +112,8 @@ class JwtMethod:
                         _explain,
                         "Check a JWT against the role, and return the reason if it is rejected.",
                         _EXPLAIN,
-                        in_turn=False,
-                        asks_outside=True,
+                        serialize=False,
+                        calls_external=True,
                     )
                 },
                 "Explain why a role rejects a JWT.",
@@ -125,7 +125,7 @@ class JwtMethod:
                 "oidc/auth_url",
                 {
                     Operation.UPDATE: OperationSpec(
-                        _begin, "Start an OIDC login.", browser.BEGIN, in_turn=False, reads=True, asks_outside=True
+                        _begin, "Start an OIDC login.", browser.BEGIN, serialize=False, reads=True, calls_external=True
                     )
                 },
                 "Get the provider's authorization URL for an OIDC login.",
@@ -138,16 +138,16 @@ class JwtMethod:
                         login_handler(_REJECTED, _return),
                         "Log in and receive a token.",
                         browser.RETURN,
-                        in_turn=False,
+                        serialize=False,
                         writes=True,
-                        asks_outside=True,
+                        calls_external=True,
                     ),
                     Operation.UPDATE: OperationSpec(
                         _post_callback,
                         "Log in with the parameters in the request body, or receive the provider's form post.",
                         browser.RETURN,
-                        in_turn=False,
-                        asks_outside=True,
+                        serialize=False,
+                        calls_external=True,
                     ),
                 },
                 "Complete an OIDC login with the provider's authorization code.",
@@ -160,8 +160,8 @@ class JwtMethod:
                         login_handler(_REJECTED, _poll),
                         "Receive a token if the user has completed the device login.",
                         device.POLL,
-                        in_turn=False,
-                        asks_outside=True,
+                        serialize=False,
+                        calls_external=True,
                     )
                 },
                 "Poll for the completion of an OIDC device login.",
@@ -184,10 +184,10 @@ class JwtMethod:
         """Re-evaluate a login for token renewal: check its recorded claims against the current role."""
         config = await _config(view)
 
-        def check(role: Role, known: Mapping[str, str]) -> None:
-            if _SAID in known:
-                recorded = json.loads(known[_SAID])
-                if role.role_type == "oidc" or (role.accepts_oidc and _OIDC_LOGIN in known):
+        def check(role: Role, renewal_data: Mapping[str, str]) -> None:
+            if _SAID in renewal_data:
+                recorded = json.loads(renewal_data[_SAID])
+                if role.role_type == "oidc" or (role.accepts_oidc and _OIDC_LOGIN in renewal_data):
                     role = _with_default_audience(role, config)
                     _check_issuer(config, "".join(recorded["iss"]))
                 claims.check_bound(role, recorded, config.bound_issuer)
@@ -251,7 +251,7 @@ async def _post_callback(ctx: HandlerContext, view: StorageView) -> Response:
                 raise LoginRejected("the nonce claim does not match")
             await posted.store(ctx, view, state, ctx.data["id_token"])
     except LoginRejected as rejected:
-        raise LoginRefused(_REJECTED, why=str(rejected)) from None
+        raise LoginDenied(_REJECTED, why=str(rejected)) from None
     if not is_from_ui:
         return Response()
     location = f"{state.redirect_uri}?{urlencode({name: ctx.data[name] for name in ('state', 'code')})}"
@@ -346,8 +346,8 @@ async def _login_of(
         said = {**added.claims, **said}
     fitting = claims.check(bound, said, config.bound_issuer, ctx.now)
     who, metadata = claims.user(role, said), {**claims.metadata(role, said), "role": name}
-    known = {_SAID: json.dumps(fitting), **({_OIDC_LOGIN: "true"} if is_oidc else {})}
-    login = role.params.login(who, display_name=who, metadata=metadata, known=known)
+    renewal_data = {_SAID: json.dumps(fitting), **({_OIDC_LOGIN: "true"} if is_oidc else {})}
+    login = role.params.login(who, display_name=who, metadata=metadata, renewal_data=renewal_data)
     case_insensitive = role.user_claim.removeprefix("/") in _CASE_INSENSITIVE_CLAIMS
     groups = added.groups
     if groups is None:
@@ -494,7 +494,7 @@ _SETTINGS = Settings(
     default=Config(),
     risks=lambda config: [risk for name, url in _urls(config) for risk in url_risks(name, url)],
     vault_default=lambda: None,
-    asks_outside=True,
+    calls_external=True,
     cached=True,
 )
 _config = _SETTINGS.load

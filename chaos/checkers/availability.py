@@ -92,7 +92,7 @@ class NoFailedRequest:
 
 
 @dataclass(frozen=True)
-class RefusesWrites:
+class RejectsWrites:
     """Checks that every write fails with `error`, from `after_s` real seconds after the injection until healing."""
 
     fault: str

@@ -77,7 +77,7 @@ def time_to_seal_s(entries: Sequence[Entry]) -> float | None:
     return None
 
 
-def refusals(entries: Sequence[Entry]) -> str:
+def rejections(entries: Sequence[Entry]) -> str:
     """Summarize the failed and indeterminate operations by error class."""
     counts = Counter(entry.error for entry in entries if entry.op is not None and entry.type != "ok" and entry.error)
     return ", ".join(f"{name} {count}" for name, count in counts.most_common()) or "none"
@@ -117,7 +117,7 @@ TIME_TO_SEAL = Figure("time_to_seal_s", time_to_seal_s)
 TIME_TO_SERVE = Figure("time_to_serve_s", _serving)
 LOST = Figure("lost", _violation_counter(NothingLost()))
 STALE = Figure("stale", _violation_counter(NothingStale()))
-REFUSALS = Figure("refusals", refusals)
+REJECTIONS = Figure("refusals", rejections)
 P50 = Figure("p50_ms", latency_ms(0.50))
 P99 = Figure("p99_ms", latency_ms(0.99))
 

@@ -42,9 +42,9 @@ class NothingLost:
         looked_at = 0
         unread: list[str] = []
         for key, steps in by_key(entries).items():
-            done = [step for step in steps if step.known is OperationOutcome.DONE]
-            reads = [step for step in done if step.act is OperationKind.READ]
-            written = {step.version: step for step in done if step.act is not OperationKind.READ}
+            done = [step for step in steps if step.outcome is OperationOutcome.DONE]
+            reads = [step for step in done if step.kind is OperationKind.READ]
+            written = {step.version: step for step in done if step.kind is not OperationKind.READ}
             final = [step.version for step in reads if step.index in finals]
             if not final:
                 unread.append(key)
@@ -81,7 +81,7 @@ class NothingStale:
         stale: list[object] = []
         looked_at = 0
         for key, steps in by_key(entries).items():
-            done = [step for step in steps if step.known is OperationOutcome.DONE]
+            done = [step for step in steps if step.outcome is OperationOutcome.DONE]
             looked_at += len(done)
             seen = _newest_by_end(done)
             ends = [end for end, _ in seen]

@@ -42,8 +42,8 @@ class Step:
     """
 
     index: int
-    act: OperationKind
-    known: OperationOutcome
+    kind: OperationKind
+    outcome: OperationOutcome
     called: float
     returned: float = math.inf
     version: int = 0
@@ -69,7 +69,11 @@ def refute(steps: Iterable[Step]) -> Violation | None:
     """Return a violation if no order of the operations explains the results, otherwise None."""
     try:
         _Register(
-            [step for step in steps if not (step.act is OperationKind.READ and step.known is not OperationOutcome.DONE)]
+            [
+                step
+                for step in steps
+                if not (step.kind is OperationKind.READ and step.outcome is not OperationOutcome.DONE)
+            ]
         ).check()
     except _Refuted as refuted:
         return refuted.violation
@@ -78,23 +82,23 @@ def refute(steps: Iterable[Step]) -> Violation | None:
 
 class _Register:
     def __init__(self, steps: Sequence[Step]) -> None:
-        self._reads = [step for step in steps if step.act is OperationKind.READ]
+        self._reads = [step for step in steps if step.kind is OperationKind.READ]
         self._writes: dict[int, Step] = {}
         self._unknown: dict[object, Step] = {}
         self._failed: dict[object, Step] = {}
         for step in steps:
-            if step.act is not OperationKind.READ:
+            if step.kind is not OperationKind.READ:
                 self._take(step)
 
     def _take(self, step: Step) -> None:
-        if step.known is OperationOutcome.UNKNOWN:
+        if step.outcome is OperationOutcome.UNKNOWN:
             self._unknown[step.value] = step
-        elif step.known is OperationOutcome.NOT_DONE:
+        elif step.outcome is OperationOutcome.NOT_DONE:
             self._failed[step.value] = step
         else:
             if step.version < 1:
                 raise _Refuted(f"a write returned version {step.version}", step)
-            if step.act is OperationKind.CAS and step.version != step.expected + 1:
+            if step.kind is OperationKind.CAS and step.version != step.expected + 1:
                 raise _Refuted(f"a cas on version {step.expected} returned version {step.version}", step)
             if (other := self._writes.get(step.version)) is not None:
                 raise _Refuted(f"two writes returned version {step.version}", other, step)
@@ -119,7 +123,7 @@ class _Register:
                 if (failed := self._failed.get(read.value)) is not None:
                     raise _Refuted("a read returned a value whose write had definitely failed", failed, read)
                 raise _Refuted(f"version {read.version} was read with a value that was never written", read)
-            if write.act is OperationKind.CAS and write.expected != read.version - 1:
+            if write.kind is OperationKind.CAS and write.expected != read.version - 1:
                 raise _Refuted(f"a cas on version {write.expected} created version {read.version}", write, read)
             self._writes[read.version] = write
         elif write.value != read.value:
@@ -148,7 +152,7 @@ class _Register:
         swaps: dict[int, list[Step]] = {}
         free: list[Step] = []
         for step in sorted(self._unknown.values(), key=lambda step: step.called):
-            (free if step.act is OperationKind.WRITE else swaps.setdefault(step.expected + 1, [])).append(step)
+            (free if step.kind is OperationKind.WRITE else swaps.setdefault(step.expected + 1, [])).append(step)
         free.reverse()
         for version in sorted(limits):
             limit = limits[version]

@@ -32,7 +32,7 @@ UNRECORDED = "HOLDFAST_DRILL_UNSEEN"
 
 REMOVED_WITHIN_S = 30.0
 
-_FORGET = """for name in $(env | sed -n -e 's/^\\(HOLDFAST_[A-Za-z0-9_]*\\)=.*/\\1/p' \\
+_UNSET_VARIABLES = """for name in $(env | sed -n -e 's/^\\(HOLDFAST_[A-Za-z0-9_]*\\)=.*/\\1/p' \\
   -e 's/^\\(VAULT_[A-Za-z0-9_]*\\)=.*/\\1/p'); do unset "$name"; done
 """
 
@@ -80,7 +80,7 @@ class Folder:
         self.names |= {FOLDER: str(self.path), **names}
         exports = "".join(f"export {name}={shlex.quote(value)}\n" for name, value in self.names.items())
         path = f'export PATH={shlex.quote(str(command.parent))}:"$PATH"\n'
-        self.environment_file.write_text(_FORGET + exports + path)
+        self.environment_file.write_text(_UNSET_VARIABLES + exports + path)
         self.environment_file.chmod(0o600)
 
     def environment(self) -> dict[str, str]:

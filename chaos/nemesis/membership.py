@@ -46,7 +46,7 @@ def replace_member(world: World, target: Target) -> Injection:
     world.cluster.wipe(old)
     new = _next_id(list(world.cluster.nodes))
     world.cluster.add(new)
-    world.cluster.forget(old)
+    world.cluster.remove_node(old)
     node = world.cluster.nodes[new]
     cluster_address = node.cluster_address
     _retry_change(
@@ -137,7 +137,7 @@ def clone(world: World, target: Target) -> Injection:
 
     def heal() -> None:
         world.cluster.kill(copy_id)
-        world.cluster.forget(copy_id)
+        world.cluster.remove_node(copy_id)
 
     return Injection([node_id, copy_id], heal)
 

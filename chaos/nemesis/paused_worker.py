@@ -89,9 +89,9 @@ class _Pause:
         pid, *other_pids = node.worker_pids
         if not other_pids:
             raise FaultError("pausing a worker across a change needs `workers: 2` or more in the node configuration")
-        elsewhere = self._connect_client(*(other for other in cluster.nodes if other != self._node_id))
-        elsewhere.logical.write(f"sys/policies/acl/{self._label}", {"policy": _ALLOW})
-        created = elsewhere.logical.write("auth/token/create", {"policies": [self._label], "no_parent": True})
+        other_client = self._connect_client(*(other for other in cluster.nodes if other != self._node_id))
+        other_client.logical.write(f"sys/policies/acl/{self._label}", {"policy": _ALLOW})
+        created = other_client.logical.write("auth/token/create", {"policies": [self._label], "no_parent": True})
         token = (created.auth or {})["client_token"]
         reader, writer, token_reader, token_writer = connections = [
             self._stack.enter_context(contextlib.closing(VaultConnection(node.api_address, cluster.ca_file)))
@@ -100,17 +100,17 @@ class _Pause:
         with _paused(other_pids):
             for connection in connections:
                 connection.request("auth/token/lookup-self", token)
-        self._write(elsewhere, "before")
+        self._write(other_client, "before")
         token_writer.request(_OTHER_SECRET, token, {"data": {VALUE: 0}})
         token_reader.request(_OTHER_SECRET, token)
         reader.request(_REGISTER, cluster.token)
 
         with _paused([pid]):
-            self._apply(change, elsewhere, token)
+            self._apply(change, other_client, token)
             if change in _ENDS_ACCESS:
                 history = self._world.history
                 history.complete(history.invoke(self._label, "revoke", key=self._label), "ok")
-            self._write(elsewhere, "during")
+            self._write(other_client, "during")
             value = self._get_value("after")
             read = self._send(reader, "read", _REGISTER, cluster.token, None)
             others = [
@@ -124,14 +124,14 @@ class _Pause:
             receive()
         return read() is not None
 
-    def _apply(self, change: Change, elsewhere: Client, token: str) -> None:
+    def _apply(self, change: Change, other_client: Client, token: str) -> None:
         match change:
             case "revocation":
-                elsewhere.logical.write("auth/token/revoke", {"token": token})
+                other_client.logical.write("auth/token/revoke", {"token": token})
             case "policy change":
-                elsewhere.logical.write(f"sys/policies/acl/{self._label}", {"policy": _DENY})
+                other_client.logical.write(f"sys/policies/acl/{self._label}", {"policy": _DENY})
             case "key rotation":
-                elsewhere.keys.rotate()
+                other_client.keys.rotate()
             case "leader change":
                 self._connect_client(self._leader_id).sys.step_down()
             case "seal":  # the response waits for the paused worker to exit

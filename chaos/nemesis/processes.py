@@ -42,7 +42,7 @@ def lose(world: World, target: Target) -> Injection:
     world.cluster.kill(*targets)
     for node_id in targets:
         world.cluster.wipe(node_id)
-        world.cluster.forget(node_id)
+        world.cluster.remove_node(node_id)
     return Injection(targets, lambda: None)  # keeps the fault active until the run ends
 
 

@@ -14,8 +14,8 @@ from holdfast.client.replication import promote
 PROMOTION_S = 60.0
 
 
-def elsewhere(fault: Fault) -> Fault:
-    """Apply a fault to the second cluster: `elsewhere(kill("leader"))`."""
+def in_second_cluster(fault: Fault) -> Fault:
+    """Apply a fault to the second cluster: `in_second_cluster(kill("leader"))`."""
 
     def inject(world: World) -> Injection:
         return fault.inject(replace(world, cluster=second_cluster(world)))
@@ -41,8 +41,8 @@ def promote_second_cluster(world: World) -> Mapping[str, Any]:
 
 def second_cluster(world: World) -> Cluster:
     """Return the second cluster. Raises FaultError if the run has none."""
-    if world.elsewhere is None:
+    if world.second_cluster is None:
         raise FaultError(
             "this fault needs a second cluster; add the ReplicatedWrites workload, which creates the second cluster"
         )
-    return world.elsewhere
+    return world.second_cluster

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from holdfast.chaos.checkers.availability import RefusesWrites, ServesThrough
+from holdfast.chaos.checkers.availability import RejectsWrites, ServesThrough
 from holdfast.chaos.checkers.standard import safe
 from holdfast.chaos.nemesis.corruption import flipped_bits, restore_damaged
 from holdfast.chaos.nemesis.disks import (
@@ -25,7 +25,7 @@ SCENARIOS = [
         setup=[size_limited_disks(192)],
         timeline=[at(4, full_disk("follower"), until=11), at(18, full_disk("leader"), until=25)],
         duration_s=32,
-        ends=frozenset({70}),
+        expected_exit_codes=frozenset({70}),
         invariants=safe(may_end=None),
     ),
     # Free space on all nodes falls below the reserve, which is a quarter of a disk this small. Writes are rejected with
@@ -38,7 +38,7 @@ SCENARIOS = [
         duration_s=18,
         reseal=False,
         invariants=safe(
-            RefusesWrites(FULL.name, "NoSpace", after_s=4),
+            RejectsWrites(FULL.name, "NoSpace", after_s=4),
             ServesThrough(FULL.name, within_s=2, pause_s=3, served=("read",)),
         ),
     ),
@@ -53,7 +53,7 @@ SCENARIOS = [
             at(25, failing_sync("majority"), until=28),
         ],
         duration_s=33,
-        ends=frozenset({70}),
+        expected_exit_codes=frozenset({70}),
         invariants=safe(may_end=None),
     ),
     Scenario(
@@ -86,7 +86,7 @@ SCENARIOS = [
             at(18, flipped_bits("follower", "data"), until=22),
         ],
         duration_s=34,
-        ends=frozenset({70}),
+        expected_exit_codes=frozenset({70}),
         invariants=safe(may_end=None),
         recovery_s=90,
     ),

@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from holdfast.chaos.checkers.measures import Figure
-from holdfast.chaos.incident_timeline import Incident, TimelineEntry, first_refused, first_served, healed, remark, step
-from holdfast.chaos.incidents.health import CERTIFICATE as ENDS_SOON
+from holdfast.chaos.incident_timeline import Incident, TimelineEntry, first_rejected, first_served, healed, remark, step
+from holdfast.chaos.incidents.health import CERTIFICATE as EXPIRES_SOON
 from holdfast.chaos.incidents.health import CLIENTS, HealthChecks
 from holdfast.chaos.incidents.isolation import (
     APPLICATIONS,
@@ -52,7 +52,7 @@ MENDED = fixes_rule("on-call engineer")
 CERTIFICATE = expiring_certificate(["node-2"], in_s=900 / TIME_SCALE)
 RENEWED = operator_step("on-call engineer", "renews the certificate", _renewed)
 
-CUT = first_refused(PROMOTED.name, "the first request of an application fails ({error})", REQUESTS)
+CUT = first_rejected(PROMOTED.name, "the first request of an application fails ({error})", REQUESTS)
 SERVED = first_served(step(GLASS.name), "applications are served again", REQUESTS)
 
 SCENARIOS = [
@@ -71,7 +71,7 @@ SCENARIOS = [
             at(14 * MINUTE_S, GLASS),
             at(17 * MINUTE_S, MENDED),
             at(18 * MINUTE_S, CERTIFICATE, until=39 * MINUTE_S),
-            at(18.1 * MINUTE_S, do("the alarm about the certificate", HEALTH.waits(ENDS_SOON, 20))),
+            at(18.1 * MINUTE_S, do("the alarm about the certificate", HEALTH.waits(EXPIRES_SOON, 20))),
             at(21 * MINUTE_S, RENEWED),
         ],
         duration_s=40 * MINUTE_S,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from holdfast.chaos.checkers.contract import Measure
 from holdfast.chaos.checkers.measures import Figure
-from holdfast.chaos.incident_timeline import Incident, TimelineEntry, first_refused, first_served, healed, step
+from holdfast.chaos.incident_timeline import Incident, TimelineEntry, first_rejected, first_served, healed, step
 from holdfast.chaos.incidents.health import HealthChecks
 from holdfast.chaos.incidents.isolation import (
     APPLICATIONS,
@@ -37,7 +37,7 @@ NOTICED = operator_step(
 EMERGENCY = removes("on-call engineer", "opens access to all networks")
 FIXED = writes_rule("network team", "stages the rule again", "", enforced=False)
 
-CUT_OFF = first_refused(REACHES.name, "the first request of an application fails ({error})", REQUESTS)
+CUT_OFF = first_rejected(REACHES.name, "the first request of an application fails ({error})", REQUESTS)
 NAMES_BACK = healed(NAMES.name, "names resolve again")
 SERVED = first_served(NAMES_BACK, "applications are served again", REQUESTS)
 

@@ -19,7 +19,7 @@ from holdfast.chaos.incident_timeline import (
     Finder,
     Incident,
     TimelineEntry,
-    first_refused,
+    first_rejected,
     first_served,
     healed,
     remark,
@@ -86,7 +86,7 @@ def incident(*, attempt: Finder, emergency: Finder) -> Incident:
             TimelineEntry("02:17", "seals automatically, quorum lost", sealed(1, "the first node has sealed itself")),
             TimelineEntry("", "", sealed(len(NODES), "all five nodes are sealed")),
             TimelineEntry(
-                "02:20", "all applications lose access", first_refused(ALONE.name, "the first request fails ({error})")
+                "02:20", "all applications lose access", first_rejected(ALONE.name, "the first request fails ({error})")
             ),
             TimelineEntry("", "", NETWORK_BACK),
             TimelineEntry("02:25", "on-call engineer attempts manual unseal", attempt),

@@ -20,7 +20,7 @@ from holdfast.chaos.history import Entry
 from holdfast.chaos.incident_timeline import Finder, Incident, Moment, TimelineEntry, remark, step
 from holdfast.chaos.scenario import Scenario, Step, at, do
 from holdfast.chaos.workload.registers import Registers
-from holdfast.chaos.workload.rollout import REFUSALS, Rollout, all_run_at_ns, starts
+from holdfast.chaos.workload.rollout import REJECTIONS, Rollout, all_run_at_ns, starts
 
 MINUTE_S = 60.0
 TIME_SCALE = 90.0
@@ -41,7 +41,7 @@ def bystanders() -> Registers:
     return Registers(keys=4, clients=3, rate=8.0, prefix="bystanders", name="bystanders")
 
 
-def first_start_refused(entries: Sequence[Entry]) -> Moment | None:
+def first_start_rejected(entries: Sequence[Entry]) -> Moment | None:
     """Find the first service start that failed."""
     for entry in starts(entries):
         if entry.type != "ok":
@@ -72,7 +72,7 @@ def incident(*, caching: Finder, again: Finder) -> Incident:
                 remark("all services request secrets concurrently"),
             ),
             TimelineEntry("14:10", "requests are throttled", remark("from the first second on: see the measures")),
-            TimelineEntry("14:15", "applications fail to start", first_start_refused),
+            TimelineEntry("14:15", "applications fail to start", first_start_rejected),
             TimelineEntry("14:20", "deployment rollback initiated", step(ROLLBACK)),
             TimelineEntry("14:45", "caching layer implemented for secrets", caching),
             TimelineEntry("15:30", "deployment restarted successfully", again),
@@ -106,7 +106,7 @@ def _of_bystanders(of: Callable[[Sequence[Entry]], Any]) -> Callable[[Sequence[E
     return lambda entries: of([entry for entry in entries if entry.process.startswith("bystanders")])
 
 
-def bystanders_refused(entries: Sequence[Entry]) -> str:
+def bystanders_rejected(entries: Sequence[Entry]) -> str:
     """Return the failed requests of running services, counted by error class."""
     counts = Counter(
         e.error for e in entries if e.process.startswith("bystanders") and e.error not in ("", "Conflict", "NotFound")
@@ -121,7 +121,7 @@ class RateLimitRejections:
     name: str = "refused_by_rate_limit"
 
     def measure(self, entries: Sequence[Entry], evidence: Evidence) -> float | int | str | None:  # noqa: ARG002
-        count = evidence.facts.get(REFUSALS)
+        count = evidence.facts.get(REJECTIONS)
         return None if count is None else int(count)
 
 
@@ -159,7 +159,7 @@ MEASURES: Sequence[Measure] = (
     Figure("all_services_run_s", all_run_s),
     RateLimitRejections(),
     Figure("refusals_felt_by_services", service_errors),
-    Figure("bystanders_refused", bystanders_refused),
+    Figure("bystanders_refused", bystanders_rejected),
     Figure("bystanders_p50_ms", _of_bystanders(latency_ms(0.50))),
     Figure("bystanders_p99_ms", _of_bystanders(latency_ms(0.99))),
 )

@@ -8,7 +8,7 @@ from holdfast.chaos.checkers.replication import CopiedIsKept, DecryptsAfterRotat
 from holdfast.chaos.checkers.standard import safe
 from holdfast.chaos.nemesis.membership import clone, leave_behind, replace_member, restore_image, step_down, take_image
 from holdfast.chaos.nemesis.processes import kill
-from holdfast.chaos.nemesis.sites import elsewhere, part_sites, promote_second_cluster
+from holdfast.chaos.nemesis.sites import in_second_cluster, part_sites, promote_second_cluster
 from holdfast.chaos.scenario import Scenario, at, do
 from holdfast.chaos.workload.registers import Registers
 from holdfast.chaos.workload.replicated_writes import ReplicatedWrites
@@ -61,7 +61,7 @@ SCENARIOS = [
         workload=[ReplicatedWrites()],
         timeline=[
             at(2, kill("leader"), until=6),
-            at(8, elsewhere(kill("leader")), until=12),
+            at(8, in_second_cluster(kill("leader")), until=12),
             at(14, part_sites(), until=18),
             at(21, part_sites(), until=30),  # so that the last writes are not replicated
             at(22, kill("all"), until=28),

@@ -95,7 +95,7 @@ SCENARIOS = [
         summary="A follower runs out of file descriptors, then runs low on memory.",
         timeline=[at(3, few_files("follower"), until=11), at(14, little_memory("follower"), until=20)],
         duration_s=26,
-        ends=frozenset({70, -6}),
+        expected_exit_codes=frozenset({70, -6}),
         invariants=safe(may_end=None),
     ),
     Scenario(

@@ -101,8 +101,8 @@ class _Run:
                 with self._world.cluster.client(node_id, timeout_s=self._settings.timeout_s, max_retries=0) as client:
                     action(client, node_id)
 
-    def _at(self, in_s: float, act: LeaseAction) -> None:
-        heapq.heappush(self._due, (self._world.history.elapsed_s() + in_s, next(self._order), act))
+    def _at(self, in_s: float, action: LeaseAction) -> None:
+        heapq.heappush(self._due, (self._world.history.elapsed_s() + in_s, next(self._order), action))
 
     def _give(self, client: Client, node_id: str) -> None:
         history, ttl_s = self._world.history, self._settings.ttl_s

@@ -18,7 +18,7 @@ from holdfast.client import Client, errors
 
 MOUNT = "secret"
 VALUE = "v"
-REFUSED_PAUSE_S = 0.05
+REJECTED_PAUSE_S = 0.05
 
 
 @dataclass(frozen=True)
@@ -77,7 +77,7 @@ class Registers:
                     count += 1
                     value = f"{self.get_marker(world)}-{number}-{count}"
                     if not self._operate(world, client, rng, process, node_id, value, seen):
-                        stop.wait(REFUSED_PAUSE_S)
+                        stop.wait(REJECTED_PAUSE_S)
                         break
 
     def _operate(

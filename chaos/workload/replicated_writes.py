@@ -49,7 +49,7 @@ class ReplicatedWrites:
     def prepare(self, world: World) -> None:
         """Create the second cluster and make it a secondary of the first."""
         world.facts.setdefault(MARKERS, []).append(_marker(world))
-        world.elsewhere = secondary = world.cluster.start_second_cluster("copy", self.nodes)
+        world.second_cluster = secondary = world.cluster.start_second_cluster("copy", self.nodes)
         with world.cluster.client(timeout_s=30.0) as client:
             client.keys.configure_rotation(keep_terms=1)  # so that every rotation starts a re-encryption
             for namespace in filter(None, NAMESPACES):
@@ -148,8 +148,8 @@ def _marker(world: World) -> str:
 
 
 def _other(world: World) -> Cluster:
-    assert world.elsewhere is not None
-    return world.elsewhere
+    assert world.second_cluster is not None
+    return world.second_cluster
 
 
 def _status(cluster: Cluster) -> dict[str, Any]:

@@ -22,7 +22,7 @@ from holdfast.client import CachedKv, Client, errors
 
 Kind = Literal["naive", "patient"]
 
-REFUSALS = "rate_limit_refusals"
+REJECTIONS = "rate_limit_refusals"
 """The key in the run's recorded facts for the number of requests that the nodes' rate limits rejected."""
 
 PREFIX = "rollout"
@@ -112,7 +112,7 @@ class Rollout:
 
     def finish(self, world: World) -> None:
         """Record the number of rate-limited requests from the nodes' metrics."""
-        world.facts[REFUSALS] = sum(
+        world.facts[REJECTIONS] = sum(
             int(total(scrape(world, node), "holdfast_rate_limit_refusals_total"))
             for node in world.cluster.nodes.values()
         )
@@ -146,26 +146,26 @@ class Rollout:
         else:
             world.history.complete(invoke, "fail", error="RolledBack", details=details)
 
-    def _naive(self, client: Client, paths: Sequence[str], refused: Counter[str]) -> bool:
+    def _naive(self, client: Client, paths: Sequence[str], rejected: Counter[str]) -> bool:
         while not self._over.is_set():
-            if all(self._retry_read(client, path, refused) for path in paths):
+            if all(self._retry_read(client, path, rejected) for path in paths):
                 return True
             self._over.wait(self.restart_s)
         return False
 
-    def _retry_read(self, client: Client, path: str, refused: Counter[str]) -> bool:
+    def _retry_read(self, client: Client, path: str, rejected: Counter[str]) -> bool:
         for _ in range(self.attempts):
             try:
                 client.kv.get(path)
             except errors.HoldfastError as error:
-                refused[type(error).__name__] += 1
+                rejected[type(error).__name__] += 1
                 if self._over.wait(self.retry_s):
                     return False
             else:
                 return True
         return False
 
-    def _patient(self, cache: CachedKv, paths: Sequence[str], refused: Counter[str]) -> bool:
+    def _patient(self, cache: CachedKv, paths: Sequence[str], rejected: Counter[str]) -> bool:
         for path in paths:
             while True:
                 if self._over.is_set():
@@ -173,7 +173,7 @@ class Rollout:
                 try:
                     cache.get(path)
                 except errors.HoldfastError as error:
-                    refused[type(error).__name__] += 1
+                    rejected[type(error).__name__] += 1
                 else:
                     break
         return True

@@ -292,7 +292,7 @@ class Agent:
         if number in (signal.SIGTERM, signal.SIGINT):
             self._stopped = number
             if self._child is not None:
-                self._child.ends(number)
+                self._child.begin_shutdown(number)
             if self._interruptible:
                 self._interruptible = False
                 raise _Stopped

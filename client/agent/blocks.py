@@ -142,7 +142,7 @@ class Blocks:
         items = [(name, item) for name, body in self._bodies.items() for item in body.items]
         return Block(self, "", "", items, ("", 0))
 
-    def refuse(self, at: Position | None, what: str) -> None:
+    def reject(self, at: Position | None, what: str) -> None:
         """Record an error at a position, or for the whole configuration if `at` is None."""
         self._problems.append(("", 0, what) if at is None else (*self._line(at), what))
 
@@ -192,7 +192,7 @@ class Block:
             try:
                 result[name] = read(_plain(item.value))
             except InvalidValue as wrong:
-                self._blocks.refuse((file, item.at), f"{self._named(item.key)} must be {wrong}")
+                self._blocks.reject((file, item.at), f"{self._named(item.key)} must be {wrong}")
         return result
 
     def blocks(self, name: str, *, most: int = 0, config: bool = False) -> Iterator[Block]:
@@ -209,14 +209,14 @@ class Block:
         if most:
             found = [block for block in found if block._at[0] == found[-1]._at[0]]  # noqa: SLF001
             if len(found) > most:
-                self._blocks.refuse(found[most]._at, f"only one {self._named(name)} is allowed")  # noqa: SLF001
+                self._blocks.reject(found[most]._at, f"only one {self._named(name)} is allowed")  # noqa: SLF001
         yield from found[:most] if most else found
 
     def _of(self, file: str, item: Item, *, config: bool) -> Iterator[Block]:
         """Yield the blocks of `name "label" {}`, `name {}`, or JSON `"name": {"label": {}}` and `"name": [{}, {}]`."""
         for value in _elements(item.value):
             if not isinstance(value.value, Body):
-                self._blocks.refuse((file, item.at), f"{self._named(item.key)} must be a block")
+                self._blocks.reject((file, item.at), f"{self._named(item.key)} must be a block")
                 continue
             inner = value.value.items
             nested = [(element, body.value) for element in inner for body in _elements(element.value)]
@@ -243,15 +243,15 @@ class Block:
         """Return whether a setting that may also be a block is given as a string."""
         return any(item.key == name and isinstance(item.value.value, str) for _, item in self._items)
 
-    def refuse(self, what: str) -> None:
+    def reject(self, what: str) -> None:
         """Record a configuration error at this block's position."""
-        self._blocks.refuse(self._at, f"{self._name}: {what}")
+        self._blocks.reject(self._at, f"{self._name}: {what}")
 
     def warn(self, what: str) -> None:
         """Record a warning at this block's position."""
         self._blocks.warn(self._at, f"{self._name}: {what}")
 
-    def ends(self, *harmless: str) -> None:
+    def reject_unread(self, *harmless: str) -> None:
         """Reject or warn about every setting that was not read. The `harmless` ones are ignored silently."""
         for file, item in self._items:
             if item.key in self._known or item.key in harmless:
@@ -263,7 +263,7 @@ class Block:
             elif instead and _plain(item.value) in ("", False):
                 continue  # not in use
             elif instead or self._name in _STRICT_BLOCKS:
-                self._blocks.refuse(at, f"{named} is not supported{f': {instead}' if instead else ''}")
+                self._blocks.reject(at, f"{named} is not supported{f': {instead}' if instead else ''}")
             else:
                 self._blocks.warn(at, f"{named} is ignored: the agent has no such setting")
 

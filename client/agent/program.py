@@ -88,7 +88,7 @@ class Child:
                 else:
                     self._process.send_signal(number)
 
-    def ends(self, number: int) -> None:
+    def begin_shutdown(self, number: int) -> None:
         """Prevent further starts after a termination signal. Call this from the signal handler."""
         self._terminating = True
         self._already_signalled = number == signal.SIGINT and not self._program.grouped and is_in_foreground()

@@ -55,7 +55,7 @@ class _CachedSecret:
 
     value: the response, by the field names that templates use.
     due_s: the clock time at which to renew or re-read it.
-    ends_s: the clock time at which its lease expires.
+    expires_at_s: the clock time at which its lease expires.
     place: its mount and name, if it can be watched.
     asked: whether a template has used it since the last `begin`.
     stored: it is a certificate from a destination file, and `value` is the result of `pkiCert`.
@@ -65,7 +65,7 @@ class _CachedSecret:
     due_s: float
     lease_id: str = ""
     lease_s: float = 0
-    ends_s: float = 0
+    expires_at_s: float = 0
     renewable: bool = False
     place: tuple[str, str] | None = None
     asked: bool = True
@@ -192,10 +192,10 @@ class Secrets:
         """
         self._unavailable = None
         self._cache = {key: entry for key, entry in self._cache.items() if entry.lease_id}
-        ends = [key for key, entry in self._cache.items() if entry.due_s <= self._clock() and not self._renewed(entry)]
-        for key in ends:
+        due = [key for key, entry in self._cache.items() if entry.due_s <= self._clock() and not self._renewed(entry)]
+        for key in due:
             del self._cache[key]
-        return [path for path, _ in ends]
+        return [path for path, _ in due]
 
     @property
     def due_s(self) -> float:
@@ -216,7 +216,7 @@ class Secrets:
                 "parameters": dict(parameters),
                 "value": entry.value,
                 "due_s": entry.due_s + offset_s,
-                "ends_s": entry.ends_s + offset_s,
+                "ends_s": entry.expires_at_s + offset_s,
             }
             for (path, parameters), entry in self._cache.items()
             if entry.lease_id and not entry.value["Auth"]
@@ -231,7 +231,7 @@ class Secrets:
                 due_s=-math.inf if value["Renewable"] else entry["due_s"] - offset_s,
                 lease_id=value["LeaseID"],
                 lease_s=value["LeaseDuration"],
-                ends_s=entry["ends_s"] - offset_s,
+                expires_at_s=entry["ends_s"] - offset_s,
                 renewable=value["Renewable"],
             )
 
@@ -276,7 +276,7 @@ class Secrets:
             data = {"lease_id": entry.lease_id, "increment": int(entry.lease_s)}
             response = self._request(self._client.logical.write, "sys/leases/renew", data)
         except HoldfastError as error:
-            if isinstance(error, TRANSIENT_ERRORS) and self._clock() + RETRY_S < entry.ends_s:
+            if isinstance(error, TRANSIENT_ERRORS) and self._clock() + RETRY_S < entry.expires_at_s:
                 entry.due_s = self._clock() + RETRY_S  # still valid: retry when the cluster is back
                 return True
             log.info("a lease was not renewed, so its secret is read again: %s", error.message)
@@ -284,7 +284,7 @@ class Secrets:
         if response.lease_duration_s < entry.lease_s / 2:
             return False  # near its maximum TTL
         entry.due_s = self._clock() + response.lease_duration_s * RENEW_AT
-        entry.ends_s = self._clock() + response.lease_duration_s
+        entry.expires_at_s = self._clock() + response.lease_duration_s
         return True
 
     def _write(self, key: Key) -> _CachedSecret:
@@ -357,8 +357,8 @@ class Secrets:
         data = response.data or {}
         if token_s := (response.auth or {}).get("lease_duration"):
             return float(token_s) * self._renew_at
-        if "certificate" in data and isinstance(ends := data.get("expiration"), int):
-            return max(1.0, (ends - self._wall_clock()) * self._renew_at)
+        if "certificate" in data and isinstance(due := data.get("expiration"), int):
+            return max(1.0, (due - self._wall_clock()) * self._renew_at)
         rotates = "rotation_period" in data or "rotation_schedule" in data
         if rotates and isinstance(ttl := data.get("ttl"), int):
             return ttl + 1.0

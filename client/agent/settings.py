@@ -245,9 +245,9 @@ def parse_files(sources: Mapping[str, str]) -> AgentSettings:
                 "lease_renewal_threshold": ("renew_at", number),
             }
         )
-        block.ends("max_connections_per_host")
+        block.reject_unread("max_connections_per_host")
     proxy = proxying(top)
-    top.ends("disable_idle_connections", "disable_keep_alives")
+    top.reject_unread("disable_idle_connections", "disable_keep_alives")
     settings = AgentSettings(
         client=client,
         method=method,
@@ -260,13 +260,13 @@ def parse_files(sources: Mapping[str, str]) -> AgentSettings:
         **connection,
     )
     if method is None and sinks:
-        blocks.refuse(None, "auto_auth.sink needs an auto_auth.method")
+        blocks.reject(None, "auto_auth.sink needs an auto_auth.method")
     if method is None and proxy.token_mode is not AutoAuthTokenMode.NEVER:
-        blocks.refuse(None, "use_auto_auth_token needs an auto_auth.method to supply the token")
+        blocks.reject(None, "use_auto_auth_token needs an auto_auth.method to supply the token")
     if any(template.variable for template in templates) and program is None:
-        blocks.refuse(None, "env_template needs an exec block, whose program gets the variables")
+        blocks.reject(None, "env_template needs an exec block, whose program gets the variables")
     if not (sinks or templates or program or proxy.listeners or blocks.problems):
-        blocks.refuse(None, "there is nothing to do: add a template, an auto_auth.sink, a listener, or an exec block")
+        blocks.reject(None, "there is nothing to do: add a template, an auto_auth.sink, a listener, or an exec block")
     return replace(settings, problems=blocks.problems, warnings=blocks.warnings)
 
 
@@ -277,26 +277,26 @@ def _auto_auth(top: Block) -> tuple[Method | None, list[Sink]]:
             values = child.settings(_METHOD)
             type_ = child.label or values.get("type", "")
             if not type_:
-                child.refuse("type is missing")
+                child.reject("type is missing")
             mount = values.get("mount", "").strip("/").removeprefix("auth/") or type_
             method = Method(**{**values, "type": type_, "mount": mount}, config=child.config())
-            child.ends()
+            child.reject_unread()
         parents = [block, *block.blocks("sinks")]  # JSON configurations have "sinks": [{"sink": {...}}]
         for child in [sink for parent in parents for sink in parent.blocks("sink", config=True)]:
             values = child.settings({"type": ("type", text), "wrap_ttl": ("wrap_ttl_s", duration)})
             if (child.label or values.pop("type", "")) != "file":
-                child.refuse('type must be "file"')
+                child.reject('type must be "file"')
             values.pop("type", None)
             config = child.inner("config")
             inner = config.settings(_SINK)
-            config.ends()
-            child.ends()
+            config.reject_unread()
+            child.reject_unread()
             if "path" not in inner:
-                child.refuse("config.path is missing")
+                child.reject("config.path is missing")
             else:
                 sinks.append(Sink(**inner, **values))
         for parent in parents:
-            parent.ends()
+            parent.reject_unread()
     return method, sinks
 
 
@@ -306,11 +306,11 @@ def _templates(top: Block) -> list[TemplateSettings]:
         values = block.settings(_TEMPLATE)
         for exec_block in block.blocks("exec", most=1):
             values |= exec_block.settings({"command": ("command", strings), "timeout": ("command_s", duration)})
-            exec_block.ends()
+            exec_block.reject_unread()
         if not values.get("destination"):
-            block.refuse("destination is missing")
+            block.reject("destination is missing")
         values["wait_s"] = _wait(block)
-        block.ends()
+        block.reject_unread()
         if _has_source(block, values):
             templates.append(TemplateSettings(**values))
     return templates
@@ -324,7 +324,7 @@ def _wait(template: Block) -> tuple[float, float] | None:
     else:
         block = template.inner("wait")
         values = block.settings({"min": ("min", duration), "max": ("max", duration), "enabled": ("enabled", boolean)})
-        block.ends()
+        block.reject_unread()
     if not values.get("min") or not values.get("enabled", True):
         return None
     return values["min"], values.get("max") or 4 * values["min"]
@@ -335,8 +335,8 @@ def _variables(top: Block) -> list[TemplateSettings]:
     for block in top.blocks("env_template"):
         values = block.settings(_VARIABLE)
         if not block.label or "=" in block.label or "\0" in block.label:
-            block.refuse("the variable's name is missing")
-        block.ends()
+            block.reject("the variable's name is missing")
+        block.reject_unread()
         if _has_source(block, values):
             templates.append(TemplateSettings(**values, variable=block.label))
     return templates
@@ -346,7 +346,7 @@ def _has_source(block: Block, values: Mapping[str, Any]) -> bool:
     """Return whether a template has exactly one source of its text, and record an error otherwise."""
     valid = not values.get("contents") if values.get("source") else "contents" in values
     if not valid:
-        block.refuse("needs either source or contents")
+        block.reject("needs either source or contents")
     return valid
 
 
@@ -360,15 +360,15 @@ def _program(top: Block) -> Program | None:
                 "signal_on_secret_changes": ("signal", text),
             }
         )
-        block.ends()
+        block.reject_unread()
         command, restarts, sent = values.get("command"), values.get("restarts", "always"), values.get("signal", "")
         stops = values.get("stop_signal", "SIGTERM")
         if not command:
-            block.refuse("command is missing")
+            block.reject("command is missing")
         if restarts not in ("always", "never"):
-            block.refuse('restart_on_secret_changes must be "always" or "never"')
+            block.reject('restart_on_secret_changes must be "always" or "never"')
         if not {stops, sent or stops} <= set(_SIGNALS):
-            block.refuse(f"the signal must be one of {', '.join(_SIGNALS)}")
+            block.reject(f"the signal must be one of {', '.join(_SIGNALS)}")
         words = ["/bin/sh", "-c", command] if isinstance(command, str) else command or ()
         return Program(
             words, sent or ("restart" if restarts == "always" else "ignore"), stops, isinstance(command, str)
@@ -388,7 +388,7 @@ def _client(top: Block) -> tuple[dict[str, Any], dict[str, Any]]:
         connection = block.settings({"ca_path": ("ca_directory", text), "tls_skip_verify": ("skip_verify", boolean)})
         for retry_block in block.blocks("retry", most=1):
             connection |= retry_block.settings({"num_retries": ("retries", _retries)})
-            retry_block.ends()
-        block.ends()
+            retry_block.reject_unread()
+        block.reject_unread()
         return {name: value for name, value in client.items() if value}, connection
     return {}, {}

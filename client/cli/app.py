@@ -163,14 +163,14 @@ class App:
             case Format.TABLE:
                 click.echo(text())
 
-    def show_field(self, members: Mapping[str, object], name: str) -> None:
+    def show_field(self, fields: Mapping[str, object], name: str) -> None:
         """Print the raw value of one field. A newline follows only on a terminal."""
-        if name not in members:
+        if name not in fields:
             raise NotFound(f"the response has no field {name!r}.")
         if self.format is Format.TABLE:
-            click.echo(raw(members[name]), nl=sys.stdout.isatty())
+            click.echo(raw(fields[name]), nl=sys.stdout.isatty())
         else:
-            self.show(members[name], str)
+            self.show(fields[name], str)
 
     def print_message(self, text: str) -> None:
         """Print a success message, unless the format is JSON or YAML."""

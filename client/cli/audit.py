@@ -128,7 +128,7 @@ def hash_(app: App, path: str, value: str) -> None:
     Example:
       grep "$(holdfast audit hash file -)" /var/log/holdfast/audit.log
     """
-    parameters = app.data((f"input={value}",)).members
+    parameters = app.data((f"input={value}",)).fields
     if value == "-":
         parameters = {
             "input": str(parameters["input"]).removesuffix("\n")

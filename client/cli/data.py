@@ -30,7 +30,7 @@ class ParsedData:
     marked: keys whose values begin with a byte-order mark. The mark is preserved, like all file content.
     """
 
-    members: dict[str, Any] = field(repr=False)
+    fields: dict[str, Any] = field(repr=False)
     exposed: tuple[str, ...] = ()
     marked: tuple[str, ...] = ()
 
@@ -42,15 +42,15 @@ def parse_data(arguments: Sequence[str], *, read_input: Callable[[str], str]) ->
     `@` or `-`. A repeated key yields a list. `@name` or `-` without a key is a whole JSON object, or a dotenv or
     YAML file. Raises LocalError, whose message never contains a value.
     """
-    members: dict[str, Any] = {}
+    fields: dict[str, Any] = {}
     exposed: list[str] = []
     marked: list[str] = []
     repeated: dict[str, list[str]] = {}
     for argument in arguments:
         if argument == "-":
-            _merge(members, _parse_object(read_input(""), "standard input"))
+            _merge(fields, _parse_object(read_input(""), "standard input"))
         elif argument.startswith("@"):
-            _merge(members, _parse_file(_read_file(argument[1:]), argument[1:]))
+            _merge(fields, _parse_file(_read_file(argument[1:]), argument[1:]))
         else:
             key, equals, value = argument.partition("=")
             if not equals or not key:
@@ -61,8 +61,8 @@ def parse_data(arguments: Sequence[str], *, read_input: Callable[[str], str]) ->
             if text.startswith(MARK):
                 marked.append(key)
             repeated.setdefault(key, []).append(text)
-    _merge(members, {key: texts if len(texts) > 1 else texts[0] for key, texts in repeated.items()})
-    return ParsedData(members, tuple(dict.fromkeys(exposed)), tuple(marked))
+    _merge(fields, {key: texts if len(texts) > 1 else texts[0] for key, texts in repeated.items()})
+    return ParsedData(fields, tuple(dict.fromkeys(exposed)), tuple(marked))
 
 
 def named_values(arguments: Sequence[str], written: str, *, field: str) -> dict[str, str]:
@@ -91,11 +91,11 @@ def _value(key: str, value: str, read_input: Callable[[str], str]) -> tuple[bool
     return True, value
 
 
-def _merge(members: dict[str, Any], more: dict[str, Any]) -> None:
+def _merge(fields: dict[str, Any], more: dict[str, Any]) -> None:
     for key, value in more.items():
-        if key in members:
+        if key in fields:
             raise LocalError(f"the key {key!r} is given twice.", field="data")
-        members[key] = value
+        fields[key] = value
 
 
 def _read_file(name: str) -> str:
@@ -139,7 +139,7 @@ def _parse_object(text: str, source: str) -> dict[str, Any]:
 
 
 def _reject_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    members = dict(pairs)
-    if len(members) != len(pairs):
+    fields = dict(pairs)
+    if len(fields) != len(pairs):
         raise LocalError("the JSON contains an object with a duplicate key.", field="data")
-    return members
+    return fields

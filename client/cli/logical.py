@@ -37,7 +37,7 @@ def read(app: App, path: str, data: tuple[str, ...], field: str) -> None:
       holdfast read auth/token/lookup-self
       holdfast read -format=json secret/data/myapp/db
     """
-    parameters = app.data(data).members
+    parameters = app.data(data).fields
     with app.client() as client, _kv_path_hint(app, client, path, "get"):
         response = client.logical.read(path, parameters)
     if response.data is None:
@@ -63,7 +63,7 @@ def write(app: App, path: str, data: tuple[str, ...], force: bool, field: str) -
     """
     if not data and not force:
         raise LocalError("no data was given. Use key=value, or add -force to write without data.", field="data")
-    parameters = app.data(data).members
+    parameters = app.data(data).fields
     with app.client() as client, _kv_path_hint(app, client, path, "put"):
         response = client.logical.write(path, parameters, ignore_unknown=True)
     show_response(app, response, field, done="Written.")
@@ -85,7 +85,7 @@ def patch(app: App, path: str, data: tuple[str, ...], field: str) -> None:
     """
     if not data:
         raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
-    parameters = app.data(data).members
+    parameters = app.data(data).fields
     with app.client() as client, _kv_path_hint(app, client, path, "patch"):
         response = client.logical.patch(path, parameters, ignore_unknown=True)
     show_response(app, response, field, done="Changed.")
@@ -103,7 +103,7 @@ def list_(app: App, path: str, data: tuple[str, ...]) -> None:
       holdfast list secret/metadata/myapp
       holdfast list secret/metadata/myapp limit=10 after=db
     """
-    parameters = app.data(data).members
+    parameters = app.data(data).fields
     with app.client() as client, _kv_path_hint(app, client, path, "list"):
         response = client.logical.list(path, parameters)
     keys = (response.data or {}).get("keys")
@@ -125,7 +125,7 @@ def delete(app: App, path: str, data: tuple[str, ...], field: str) -> None:
     Example:
       holdfast delete secret/data/myapp/db
     """
-    parameters = app.data(data).members
+    parameters = app.data(data).fields
     with app.client() as client, _kv_path_hint(app, client, path, "delete"):
         response = client.logical.delete(path, parameters)
     show_response(app, response, field, done="Deleted.")

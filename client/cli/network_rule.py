@@ -105,8 +105,8 @@ def write(
       holdfast network-rule write logins -path=auth -cidr=10.0.0.0/8 -enforce
     """
     mode = "enforced" if enforce else "staged"
-    members = {"path": path, "cidrs": list(cidrs), "mode": mode, "description": description, "force": force}
-    app.write(f"{_RULES}/rule/{name}", members)
+    fields = {"path": path, "cidrs": list(cidrs), "mode": mode, "description": description, "force": force}
+    app.write(f"{_RULES}/rule/{name}", fields)
     state = "enforced." if enforce else "staged: `holdfast network-rule report` shows what it would deny."
     app.print_message(f"The rule {name} is {state}")
 

@@ -43,9 +43,9 @@ def table(headings: Sequence[str], rows: Sequence[Sequence[object]]) -> str:
     return "\n".join(lines)
 
 
-def pairs(members: Mapping[str, object], headings: tuple[str, str] = ("Key", "Value")) -> str:
+def pairs(fields: Mapping[str, object], headings: tuple[str, str] = ("Key", "Value")) -> str:
     """Format a mapping as a two-column table."""
-    return table(headings, list(members.items()))
+    return table(headings, list(fields.items()))
 
 
 def section(title: str, width: int) -> str:

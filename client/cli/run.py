@@ -41,7 +41,7 @@ STOP_S = 10.0
 INTERVAL_S = 300.0
 """The polling interval for secrets that have no lease and cannot be watched."""
 
-AGAIN_S, REFUSED_S = 5.0, 60.0
+AGAIN_S, REJECTED_S = 5.0, 60.0
 """The retry delays after a failed read: for a retryable error, and for any other."""
 
 SIGNALS = ("SIGHUP", "SIGUSR1", "SIGUSR2")
@@ -345,7 +345,7 @@ class _Supervisor:
             if error.message != self._problem:
                 _warn(self._app, f"cannot read a secret, so the program keeps its current values: {error.message}")
             self._problem = error.message
-            self._retry_at_s = elapsed_s() + (AGAIN_S if error.retryable else REFUSED_S)
+            self._retry_at_s = elapsed_s() + (AGAIN_S if error.retryable else REJECTED_S)
             return before
         self._secrets.end(all_filled=True)
         self._retry_at_s, self._problem = math.inf, ""

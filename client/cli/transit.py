@@ -71,8 +71,8 @@ def _import_key(app: App, path: str, operation: str, key: str, data: tuple[str, 
     mount, keys, name = path.strip("/").rpartition("/keys/")
     if not keys or "/" in name:
         raise LocalError("the path must name a key, such as transit/keys/orders.", field="path")
-    secret = _read(str(app.data((f"key={key}",)).members["key"]))
-    parameters = app.data(data).members
+    secret = _read(str(app.data((f"key={key}",)).fields["key"]))
+    parameters = app.data(data).fields
     with app.client() as client:
         wrapped = _wrap_key(client, mount, secret)
         client.logical.write(f"{mount}/keys/{name}/{operation}", {**parameters, "ciphertext": wrapped})

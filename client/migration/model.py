@@ -146,7 +146,7 @@ class LeftOut:
 class Inventory:
     """What to copy, in write order, and what is left out.
 
-    refused: the paths that the token cannot read.
+    denied: the paths that the token cannot read.
     unknown_restrictions: for each refused path that can hold restrictions, the name prefixes of the grants it guards.
     listings, folders: where to look for objects and secrets that only the target has.
     excludes: returns whether the operator excluded a name.
@@ -156,7 +156,7 @@ class Inventory:
     documents: list[Document] = field(default_factory=list)
     items: list[Item] = field(default_factory=list)
     left_out: list[LeftOut] = field(default_factory=list)
-    refused: list[str] = field(default_factory=list)
+    denied: list[str] = field(default_factory=list)
     unknown_restrictions: dict[str, Sequence[str]] = field(default_factory=dict)
     listings: list[Listing] = field(default_factory=list)
     folders: list[Folder] = field(default_factory=list)
@@ -164,7 +164,7 @@ class Inventory:
     whole: bool = False
 
     @contextmanager
-    def record_refusal(self, name: str, guards: Sequence[str] = ()) -> Iterator[None]:
+    def record_denial(self, name: str, guards: Sequence[str] = ()) -> Iterator[None]:
         """Record `name` as refused, and continue, if the enclosed code raises PermissionDenied.
 
         guards: the name prefixes of the grants that restrictions under `name` can apply to.
@@ -174,8 +174,8 @@ class Inventory:
         except PermissionDenied:
             if self.excludes(name.rstrip("/")):
                 return
-            if name not in self.refused:
-                self.refused.append(name)
+            if name not in self.denied:
+                self.denied.append(name)
             if guards:
                 self.unknown_restrictions[name] = guards
 

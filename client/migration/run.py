@@ -69,7 +69,7 @@ def migrate(source: Source, target: Target, *, concurrency: int, write: bool, pr
     resumes from there.
     """
     inventory = source.inventory()
-    copied = [Entry(FOLDER, name, Outcome.FAILED, "the token may not list it") for name in inventory.refused]
+    copied = [Entry(FOLDER, name, Outcome.FAILED, "the token may not list it") for name in inventory.denied]
     granted = list(_granted_extras(target, inventory))
     copied += _documents(target, inventory, granted)
     doing = "copied" if write else "compared"
@@ -78,7 +78,7 @@ def migrate(source: Source, target: Target, *, concurrency: int, write: bool, pr
     extras += [*_extra_objects(target, inventory), *_extra_secrets(target, inventory)]
     if not write or not any(entry.outcome in _WRITTEN for entry in (*copied, *extras)):
         return Report(inventory, copied, dry_run=not write, extras=extras)
-    settled = {(entry.kind, entry.name) for entry in (*copied, *extras) if not entry.good}
+    reported = {(entry.kind, entry.name) for entry in (*copied, *extras) if not entry.good}
     before = {entry.name for entry in copied if entry.outcome is Outcome.SAME}
     exactly, as_before = target.comparing(), target.comparing(trust_times=True)
     latest = source.inventory()
@@ -92,7 +92,7 @@ def migrate(source: Source, target: Target, *, concurrency: int, write: bool, pr
         partial(progress, "verified"),
     )
     again += [*_extra_objects(exactly, latest), *_extra_secrets(exactly, latest)]
-    differing = [e for e in again if e.outcome is not Outcome.SAME and (e.kind, e.name) not in settled]
+    differing = [e for e in again if e.outcome is not Outcome.SAME and (e.kind, e.name) not in reported]
     return Report(inventory, copied, differing, extras=extras)
 
 
@@ -177,7 +177,7 @@ def _extra_secrets(target: Target, inventory: Inventory) -> Iterator[Entry]:
             continue
         for path in paths:
             name = f"{folder.source}{path.removeprefix(folder.target)}"
-            if not inventory.excludes(name) and not name.startswith(tuple(inventory.refused)):
+            if not inventory.excludes(name) and not name.startswith(tuple(inventory.denied)):
                 yield _attempt(SECRET, path, partial(target.remove, target.metadata_path(path)))
 
 

@@ -128,13 +128,13 @@ class Target:
 
     def secret_paths(self, folder: str) -> Iterator[str]:
         """Yield the paths of all secrets below a folder, which has a trailing slash."""
-        if self._known_mount(folder):
+        if self._require_mount(folder):
             for key in self._list(self.metadata_path(folder).rstrip("/")):
                 yield from self.secret_paths(f"{folder}{key}") if key.endswith("/") else [f"{folder}{key}"]
 
     def metadata_path(self, path: str) -> str:
         """Return the API path that lists a folder, or that deletes a secret with all its versions."""
-        mount = self._known_mount(path)
+        mount = self._require_mount(path)
         return f"{mount}metadata/{path.removeprefix(mount)}" if self._mounts[mount] else path
 
     def remove(self, path: str) -> tuple[Outcome, str]:
@@ -147,7 +147,7 @@ class Target:
 
     def secret(self, path: str, secret: Secret) -> tuple[Outcome, str]:
         """Copy a secret to a path. Return the outcome and a note."""
-        mount = self._known_mount(path)
+        mount = self._require_mount(path)
         if not mount:
             if self._write:
                 raise NotFound("no KV mount serves the path in the target")
@@ -200,7 +200,7 @@ class Target:
         self._mounts[mount] = (info.get("options") or {}).get("version") != "1"
         return mount
 
-    def _known_mount(self, path: str) -> str:
+    def _require_mount(self, path: str) -> str:
         return max((mount for mount in self._mounts if path.startswith(mount)), key=len, default="")
 
     def _list(self, path: str) -> list[str]:

@@ -182,7 +182,7 @@ class VaultSource:
         while folders:
             folder = folders.pop()
             listed: list[str] = []
-            with contents.record_refusal(f"{mount.path}{folder}"):
+            with contents.record_denial(f"{mount.path}{folder}"):
                 listed = self._api.names(f"{base}{folder}".rstrip("/"))
             for name in listed:
                 if not name.endswith("/"):

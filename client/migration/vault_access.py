@@ -29,7 +29,7 @@ def read(api: VaultApi, namespaces: Sequence[str], inventory: Inventory) -> None
     """Add the access rules of the namespaces to the inventory. Each is "" or ends with a slash, parents first."""
     mounts: dict[str, vault_auth.AuthMount] = {}
     for namespace in namespaces:
-        with inventory.record_refusal(f"{namespace}sys/policies/password"):
+        with inventory.record_denial(f"{namespace}sys/policies/password"):
             inventory.documents += read_collection(
                 api, "password policy", f"{namespace}sys/policies/password", inventory
             )
@@ -43,14 +43,14 @@ def read(api: VaultApi, namespaces: Sequence[str], inventory: Inventory) -> None
         for document in inventory.documents
     ]
     for namespace in namespaces:
-        with inventory.record_refusal(f"{namespace}sys/policies/acl", guards=(namespace,)):
+        with inventory.record_denial(f"{namespace}sys/policies/acl", guards=(namespace,)):
             # A rule that names a mount that is not copied would be accepted, but would no longer deny anything.
             _add_policies(api, namespace, identities.ids | mounts.keys(), inventory)
         for kind in ("egp", "rgp"):
             _add_sentinel_policies(api, namespace, f"{namespace}sys/policies/{kind}", inventory)
-    with inventory.record_refusal("sys/audit", guards=("",)):
+    with inventory.record_denial("sys/audit", guards=("",)):
         _add_audit_devices(api, inventory)
-    with inventory.record_refusal("sys/quotas", guards=("",)):
+    with inventory.record_denial("sys/quotas", guards=("",)):
         _add_quotas(api, inventory)
     vault_settings.read(api, inventory)
     inventory.leave_out(
@@ -119,7 +119,7 @@ def _guarded_by(policy: str, namespace: str, holders: Sequence[Document]) -> lis
 def _add_sentinel_policies(api: VaultApi, namespace: str, base: str, inventory: Inventory) -> None:
     """Add Vault Enterprise's Sentinel policies as restrictions that cannot be copied."""
     reason = "Holdfast has no Sentinel policies: replace it with ACL rules, then skip it with -exclude"
-    with inventory.record_refusal(base, guards=(namespace,)), suppress(UnsupportedOperation):
+    with inventory.record_denial(base, guards=(namespace,)), suppress(UnsupportedOperation):
         inventory.documents += [
             Document("Sentinel policy", path, path, {}, guards=(namespace,), unsupported=reason)
             for path in (f"{base}/{name}" for name in api.names(base))

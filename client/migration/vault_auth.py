@@ -39,7 +39,7 @@ class AuthMount:
 def read(api: VaultApi, namespace: str, inventory: Inventory) -> dict[str, AuthMount]:
     """Add a namespace's auth methods to the inventory, and return them by accessor."""
     table: dict[str, Any] = {}
-    with inventory.record_refusal(f"{namespace}sys/auth"):
+    with inventory.record_denial(f"{namespace}sys/auth"):
         table = api.read(f"{namespace}sys/auth")
         inventory.listings.append(
             Listing(
@@ -65,7 +65,7 @@ def read(api: VaultApi, namespace: str, inventory: Inventory) -> dict[str, AuthM
             continue
         mount_path = f"{namespace}sys/auth/{path.rstrip('/')}"
         inventory.documents.append(_mount(mount, mount_path, method))
-        with inventory.record_refusal(place):
+        with inventory.record_denial(place):
             inventory.documents.append(_tuning(api, mount, f"{mount_path}/tune"))
             inventory.documents += as_grants(_READERS[type_](api, place, inventory))
     return mounts

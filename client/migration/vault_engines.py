@@ -37,12 +37,12 @@ def read(api: VaultApi, namespace: str, path: str, mount: Mapping[str, Any], inv
     data |= mount_flags(mount)
     mount_path = f"{namespace}sys/mounts/{path.rstrip('/')}"
     inventory.documents.append(Document("mount", place, mount_path, data, ("type", "local"), guards=(place,)))
-    with inventory.record_refusal(f"{mount_path}/tune", guards=(place,)):
+    with inventory.record_denial(f"{mount_path}/tune", guards=(place,)):
         inventory.documents.append(_tuning(api, place, f"{mount_path}/tune"))
     if type_ == "transit":
         vault_transit.read(api, place, inventory)
         return
-    with inventory.record_refusal(place):
+    with inventory.record_denial(place):
         inventory.documents += as_grants(read_collection(api, "role", f"{place}roles", inventory))
     inventory.leave_out(place, _WITH_ROLES[type_].format(place))
 

@@ -38,7 +38,7 @@ class IdentityReader:
         """Read each kind of object in all namespaces before the next kind, because references can cross namespaces."""
         for read_kind in (self._entities, self._groups, self._mfa):
             for namespace in namespaces:
-                with self._inventory.record_refusal(f"{namespace}identity", guards=(namespace,)):
+                with self._inventory.record_denial(f"{namespace}identity", guards=(namespace,)):
                     read_kind(namespace)
         for mount in sorted(self._case_sensitive):
             self._inventory.leave_out(
@@ -47,7 +47,7 @@ class IdentityReader:
                 " exactly: check their spelling, or a login misses the restrictions of its entity or group",
             )
         for namespace in namespaces:
-            with self._inventory.record_refusal(f"{namespace}identity/oidc"):
+            with self._inventory.record_denial(f"{namespace}identity/oidc"):
                 self._oidc(namespace)
 
     def _read_named(self, namespace: str, kind: str) -> dict[str, dict[str, Any]]:

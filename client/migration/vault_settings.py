@@ -27,7 +27,7 @@ def read(api: VaultApi, inventory: Inventory) -> None:
         ("sys/config/group-policy-application", _name_setting),
         ("sys/plugins/catalog", _name_plugins),
     ):
-        with inventory.record_refusal(path), suppress(NotFound, UnsupportedOperation):
+        with inventory.record_denial(path), suppress(NotFound, UnsupportedOperation):
             add(api, path, inventory)
 
 

@@ -25,7 +25,7 @@ def read(api: VaultApi, mount: str, inventory: Inventory) -> None:
     """
     keys: list[Document] = []
     disable_upsert = True
-    with inventory.record_refusal(mount):
+    with inventory.record_denial(mount):
         found = dict(api.read_all(f"{mount}keys"))
         copied = set()
         for name, facts in found.items():

@@ -12,7 +12,7 @@ import structlog
 
 from holdfast.cluster.hsm.messages import LENGTH_BYTES, HsmRequest, HsmResponse, HsmSettings, Login
 from holdfast.cluster.seal.providers.processes import kill
-from holdfast.cluster.seal.providers.refused_credentials import RefusedCredentials
+from holdfast.cluster.seal.providers.rejected_credentials import RejectedCredentials
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 from holdfast.storage.decoding import MALFORMED
 
@@ -33,11 +33,11 @@ class _HsmUnavailable(Exception):
 
 
 class Hsm:
-    """The client for a node's PKCS#11 token. `memory` is the file that records rejected PINs (RefusedCredentials)."""
+    """The client for a node's PKCS#11 token. `memory` is the file that records rejected PINs (RejectedCredentials)."""
 
     def __init__(self, settings: HsmSettings, *, memory: Path | None = None) -> None:
         self._settings = settings
-        self._spent = RefusedCredentials(memory)
+        self._spent = RejectedCredentials(memory)
         self._turns = asyncio.Semaphore(PROCESSES_MAX)
         self._logging_in = asyncio.Lock()  # so that a wrong PIN is tried once, not by four workers concurrently
         self._idle: list[Process] = []

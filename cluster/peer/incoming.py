@@ -102,7 +102,7 @@ class Incoming:
         The peer at the address that this node dials keeps its session. Normally a new session replaces the older one,
         but the two machines would then keep disconnecting each other, and neither could communicate.
         """
-        self._counters.refusals["runs_twice"] += 1
+        self._counters.rejections["runs_twice"] += 1
         self._log.warning(
             "peer_runs_twice",
             cause=session.address,
@@ -110,15 +110,15 @@ class Incoming:
             message=f"{session.peer} connects from both {session.address} and its known address: if a clone of its"
             " machine is running at the first, stop the clone",
         )
-        session.refuse(Opening.NOT_READY, self._lineage(), "runs_twice")
+        session.reject(Opening.NOT_READY, self._lineage(), "runs_twice")
 
     def _reject(self, session: Session, opening: Opening) -> None:
         cause = opening.name.lower()
         self._count(session.peer, cause)
-        session.refuse(opening, self._lineage(), cause)
+        session.reject(opening, self._lineage(), cause)
 
     def _count(self, peer: str, cause: str) -> None:
-        self._counters.refusals[cause] += 1
+        self._counters.rejections[cause] += 1
         self._log.warning("peer_refused", cause=cause, about=peer)
 
     def session_frame(self, session: Session, payload: bytes) -> None:

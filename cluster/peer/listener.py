@@ -136,7 +136,7 @@ class Listener:
             self._rejected(session.cause or "connection_lost", host, session.detail)
 
     def _rejected(self, cause: str, host: str, detail: str) -> None:
-        self._counters.refusals[cause] += 1
+        self._counters.rejections[cause] += 1
         self._log.warning("peer_refused", cause=cause, address=host, detail=detail)
 
 

@@ -290,7 +290,7 @@ class PeerNetwork:
             calls_served=counters.calls_served,
             calls_in_flight=sum(link.in_flight for link in calls),
             calls_being_served=self._calls.in_flight,
-            refusals=dict(counters.refusals),
+            rejections=dict(counters.rejections),
             dial_failures=dict(counters.dial_failures),
             closed=dict(counters.closed),
             certificate_not_after_s=self._contexts.not_after_s,

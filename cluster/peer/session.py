@@ -215,7 +215,7 @@ class Session(asyncio.Protocol):
         if self._transport is not None:
             self._transport.close()
 
-    def refuse(self, opening: Opening, lineage: bytes, cause: str) -> None:
+    def reject(self, opening: Opening, lineage: bytes, cause: str) -> None:
         """Reject an incoming session, and send the peer the reason."""
         assert self._transport is not None
         assert opening is not Opening.WELCOME

@@ -18,7 +18,7 @@ class PeerStats:
 
     sessions_outgoing, sessions_incoming: open Raft and call sessions.
     handshakes: connections that are not authenticated yet.
-    refusals: incoming connections that did not become sessions, by cause.
+    rejections: incoming connections that did not become sessions, by cause.
     dial_failures: dials that did not become sessions, by cause.
     closed: sessions that ended, by cause.
     certificate_not_after_s: when this node's certificate expires, as Unix time in seconds.
@@ -35,7 +35,7 @@ class PeerStats:
     calls_served: int
     calls_in_flight: int
     calls_being_served: int
-    refusals: Mapping[str, int]
+    rejections: Mapping[str, int]
     dial_failures: Mapping[str, int]
     closed: Mapping[str, int]
     certificate_not_after_s: float
@@ -51,7 +51,7 @@ class Counters:
     messages_received: int = 0
     calls_sent: int = 0
     calls_served: int = 0
-    refusals: Counter[str] = field(default_factory=Counter)
+    rejections: Counter[str] = field(default_factory=Counter)
     dial_failures: Counter[str] = field(default_factory=Counter)
     closed: Counter[str] = field(default_factory=Counter)
 

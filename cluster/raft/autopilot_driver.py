@@ -68,7 +68,7 @@ class AutopilotDriver:
                     progress.connected,
                     progress.contact_s,
                     progress.match,
-                    progress.needs_snapshot or not progress.is_whole,
+                    progress.needs_snapshot or not progress.has_acknowledged_entries,
                 )
             elif member.node_id == self._self_id:
                 views[member.node_id] = ServerView(member.voter, True, now_s, self._journal.synced)

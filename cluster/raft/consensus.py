@@ -119,11 +119,11 @@ RoleListener = Callable[["ConsensusStatus"], None]
 class Consensus(Protocol):
     """A replicated state machine over opaque batches. All methods are called from the event-loop thread."""
 
-    async def propose(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
+    async def propose(self, batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Outcome:
         """Commit a batch, and return once it is durable on a quorum and applied locally.
 
-        settled_at: the result of `settled` for records that the batch depends on without a precondition. The batch
-            conflicts if anything was proposed or applied since.
+        stable_at: the result of `stable_position` for records that the batch depends on without a precondition. The
+            batch conflicts if anything was proposed or applied since.
 
         Raises NotLeader (nothing was appended), Overloaded (the queue is full, or the batch was still queued after
         `timeout_s`; nothing was appended), InvalidArgument (over MAX_BATCH_BYTES) or OutcomeUnknown (leadership was
@@ -131,7 +131,7 @@ class Consensus(Protocol):
         """
         ...
 
-    def settled(self, keys: Iterable[bytes]) -> int | None:
+    def stable_position(self, keys: Iterable[bytes]) -> int | None:
         """Check that no pending Raft proposal writes any of the keys. Return a marker for `propose`, or None if one
         does.
 

@@ -10,7 +10,7 @@ All entries above the base are also held in memory (`log_entries.py`).
 
 Truncations, appends, term, vote and compaction accumulate in memory until `begin_sync` writes them as one batch. The
 job that it returns makes the batch durable and may run in another thread; `end_sync` records completion. `synced` is
-the highest index that may be acknowledged, and `settled` is whether term and vote are durable.
+the highest index that may be acknowledged, and `is_vote_durable` is whether term and vote are durable.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ class Journal(LogEntries, JournalInterface):
     """The log, the term and the vote of one node.
 
     initial: the configuration in entry 1 of a new log. None creates an empty log, whose node waits to be contacted.
-    stamp: returns the cluster time, in milliseconds, for entries appended through pysyncobj's `add`.
+    cluster_time_ms: returns the cluster time, in milliseconds, for entries appended through pysyncobj's `add`.
 
     Raises Corruption if the stored log has a gap, a wrong digest or an unknown format, and Diverged if `mark_corrupt`
     has marked it.
@@ -84,7 +84,7 @@ class Journal(LogEntries, JournalInterface):
         self._meta_in_flight = False
         self._in_flight: int | None = None
         self._restart: Restart | None = None
-        self.stamp: Callable[[], int] = lambda: self.last.cluster_time_ms
+        self.cluster_time_ms: Callable[[], int] = lambda: self.last.cluster_time_ms
         if store.get(_CONDEMNED) is not None:
             raise Diverged(
                 "this node stopped because its records were found to be corrupt, and does not start with them"
@@ -217,7 +217,7 @@ class Journal(LogEntries, JournalInterface):
             self._log_complete, self._founded, self._owed = False, True, (term, index)
             self._meta_changed = True
 
-    def owed(self, term: int) -> int:
+    def required_index(self, term: int) -> int:
         """Return the index that the log must reach before this member may vote again, after its disk lost entries.
 
         Only a loss that the leader of `term` reported counts; otherwise the result is 0.
@@ -289,7 +289,7 @@ class Journal(LogEntries, JournalInterface):
         return bool(self._puts or self._deletes) or self._meta_changed
 
     @property
-    def settled(self) -> bool:
+    def is_vote_durable(self) -> bool:
         """Whether term and vote are durable."""
         return not (self._meta_changed or self._meta_in_flight)
 
@@ -330,7 +330,9 @@ class Journal(LogEntries, JournalInterface):
         """Append a command in this node's term. pysyncobj uses this on becoming leader."""
         assert idx == self.last_index + 1, "entries are appended in order"
         kind = Kind(command[0])
-        self.append(follow(self.last, term=term, cluster_time_ms=self.stamp(), kind=kind, payload=command[1:]))
+        self.append(
+            follow(self.last, term=term, cluster_time_ms=self.cluster_time_ms(), kind=kind, payload=command[1:])
+        )
 
     def __len__(self) -> int:
         return len(self._entries) + 1

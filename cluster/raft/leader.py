@@ -26,7 +26,7 @@ from holdfast.cluster.raft.timing import Limits, Timing
 Send = Callable[[str, Message], bool]
 
 _log = structlog.get_logger(__name__)
-_STAMPS_PER_S = 1_000_000
+_ROUNDS_PER_S = 1_000_000
 
 
 class Transfer(enum.Enum):
@@ -55,7 +55,7 @@ class Leadership:
         self._send = send
         self.began_s = now_s
         self._began_cluster_ms = journal.last.cluster_time_ms
-        self._stamp = 0
+        self._round = 0
         self._age_ms = 0
         self.heartbeat_due_s = now_s
         self._in_use = True
@@ -163,7 +163,7 @@ class Leadership:
         """
         if not self.rounds.waits:
             return
-        self.rounds.echoed(self._majority(self._stamp, lambda progress: progress.stamp))
+        self.rounds.echoed(self._majority(self._round, lambda progress: progress.round))
 
     def holds_lease(self, now_s: float) -> bool:
         """Return whether the lease is valid, so that no other leader can exist. Recomputed only after it expires."""
@@ -232,13 +232,13 @@ class Leadership:
     def broadcast(self, now_s: float) -> None:
         """Send every connected member its missing entries, or a heartbeat, under a new sequence number (a round)."""
         self._round_s = now_s
-        self._stamp = max(self._stamp + 1, int(now_s * _STAMPS_PER_S))
+        self._round = max(self._round + 1, int(now_s * _ROUNDS_PER_S))
         used = self._in_use or self._journal.last_index != self._broadcast_index
         self.heartbeat_due_s = now_s + (self._timing.heartbeat_s if used else self._timing.idle_heartbeat_s)
         self._in_use, self._broadcast_index = False, self._journal.last_index
         self._commit_due_s = float("inf")
         if self.read_ready:
-            self.rounds.begin(self._stamp, self.commit)
+            self.rounds.begin(self._round, self.commit)
         self._age_ms = max(0, int((now_s - self.quorum_contact_s(now_s)) * 1000))
         for node_id, progress in self.progress.items():
             if progress.connected:
@@ -270,8 +270,8 @@ class Leadership:
     def _replicate(self, node_id: str, progress: Progress, *, heartbeat: bool) -> None:
         while True:
             message = self._append_for(node_id, progress)
-            if progress.owed and not progress.is_whole:
-                message = msgspec.structs.replace(message, owed=progress.owed)
+            if progress.acknowledged_before_loss and not progress.has_acknowledged_entries:
+                message = msgspec.structs.replace(message, acknowledged_before_loss=progress.acknowledged_before_loss)
             if not (message.entries or heartbeat) or not self._send(node_id, message):
                 return
             if not message.entries:
@@ -289,7 +289,7 @@ class Leadership:
         probe = progress.mode is Mode.PROBE
         # Followers at the same position share one message, which is encoded only once.
         states = (self.comparison.sample.index, self.comparison.agreed.index)
-        key = (self._stamp, self.commit, progress.next, self._journal.last_index, int(room), int(probe), *states)
+        key = (self._round, self.commit, progress.next, self._journal.last_index, int(room), int(probe), *states)
         if self._shared is None or self._shared[0] != key:
             entries: tuple[Entry, ...] = ()
             if room and progress.next <= self._journal.last_index:
@@ -304,7 +304,7 @@ class Leadership:
             prev_term=previous.term,
             prev_digest=previous.digest,
             commit=self.commit,
-            stamp=self._stamp,
+            round=self._round,
             trim=self.trim_index(),
             quorum_age_ms=self._age_ms,
             entries=entries,
@@ -335,15 +335,15 @@ class Leadership:
         progress = self.progress.get(node_id)
         if progress is None:
             return
-        if reply.stamp > self._stamp or (reply.accepted and reply.index > self._journal.last_index):
+        if reply.round > self._round or (reply.accepted and reply.index > self._journal.last_index):
             raise MalformedMessage("the peer acknowledged a heartbeat or a log entry that this leader never sent")
         progress.eligible, progress.low_on_disk = reply.eligible, reply.low_on_disk
-        if reply.stamp > progress.stamp:
-            progress.stamp, sent_s = reply.stamp, reply.stamp / _STAMPS_PER_S
+        if reply.round > progress.round:
+            progress.round, sent_s = reply.round, reply.round / _ROUNDS_PER_S
             progress.contact_s = max(progress.contact_s, sent_s)
             progress.lease_until_s = max(progress.lease_until_s, sent_s + lease_s(reply.votes_held_ms / 1000))
-        if reply.accepted and reply.stamp > progress.forgot_stamp:
-            progress.acknowledged(reply.index, self._stamp)
+        if reply.accepted and reply.round > progress.loss_round:
+            progress.acknowledged(reply.index, self._round)
         before = progress.next
         if not reply.accepted:
             self._rejected(node_id, progress, reply)
@@ -354,7 +354,7 @@ class Leadership:
     def _rejected(self, node_id: str, progress: Progress, reply: AppendReply) -> None:
         knew = progress.lost_entries
         progress.gives_no_vote(reply.owes, reply.index)
-        progress.rejected(reply.rejected, reply.index, reply.stamp)
+        progress.rejected(reply.rejected, reply.index, reply.round)
         if progress.lost_entries and not knew:
             _log.error(
                 "member_lost_acknowledged_entries",
@@ -420,6 +420,6 @@ class Leadership:
             if node_id in self._journal.configurations.voters
             and progress.connected
             and progress.mode is Mode.PIPELINE
-            and progress.is_whole
+            and progress.has_acknowledged_entries
         ]
         return [node_id for _, node_id in sorted(fit)]

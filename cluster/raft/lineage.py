@@ -44,7 +44,7 @@ class PeerDecision(enum.Enum):
     SPEAK = "speak"
     FOUNDED = "founded"
     """Accept the peer, and record that the cluster already exists, so that this node does not bootstrap another."""
-    REFUSE = "refuse"
+    REJECT = "refuse"
     LEFT_BEHIND = "left behind"
     """The cluster was recovered from quorum loss without this node, which must stop permanently."""
 
@@ -65,4 +65,4 @@ def judge(own: bytes, peer: bytes, *, log_complete: bool, has_led_or_heard: bool
         case LineageRelation.AHEAD if not has_led_or_heard:
             return PeerDecision.LEFT_BEHIND
         case _:
-            return PeerDecision.REFUSE
+            return PeerDecision.REJECT

@@ -27,7 +27,7 @@ class MemberChanges:
         self._append = append
         self._waiting: dict[int, OnChangeDone] = {}
 
-    def _settled(self, leadership: Leadership) -> bool:
+    def _may_append_change(self, leadership: Leadership) -> bool:
         """Return whether a change may be appended: the term's no-op and the previous change are committed."""
         return leadership.read_ready and self._journal.configurations.index <= leadership.commit
 
@@ -45,7 +45,7 @@ class MemberChanges:
         Raises Conflict, FailedPrecondition if the remaining voters could not form a quorum, or an error of `change`.
         """
         configuration = change(self._journal.configurations.current)
-        if not self._settled(leadership):
+        if not self._may_append_change(leadership):
             raise Conflict(
                 "another membership change is in progress, or the leader was just elected; try again in a moment"
             )
@@ -57,7 +57,7 @@ class MemberChanges:
     def promote_learners(self, leadership: Leadership, now_s: float, *, may_vote: Callable[[str], bool]) -> None:
         """Promote one learner that is marked for promotion, is allowed by `may_vote` and has caught up."""
         current = self._journal.configurations.current
-        if not current.promoting or not self._settled(leadership):
+        if not current.promoting or not self._may_append_change(leadership):
             return
         for node_id in current.promoting:
             progress = leadership.progress.get(node_id)
@@ -74,7 +74,7 @@ class MemberChanges:
 
     def remove_dead(self, leadership: Leadership, node_id: str, *, silent_s: float) -> None:
         """Remove a dead member, unless another change is in progress."""
-        if self._settled(leadership):
+        if self._may_append_change(leadership):
             _log.warning(
                 "dead_server_removed",
                 member=node_id,

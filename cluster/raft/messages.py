@@ -100,14 +100,14 @@ class Append(msgspec.Struct, frozen=True, array_like=True, tag=5):
 
     prev_*: the position before the entries; the digest proves that both logs are identical up to there.
     commit: the leader's commit index.
-    stamp: increases with every round. The response echoes it, which confirms contact and leadership as of that round.
+    round: increases with every round. The response echoes it, which confirms contact and leadership as of that round.
     trim: the highest index that is durable on every member.
     quorum_age_ms: the time since the leader's last confirmed contact with a quorum.
     sample, agreed: the leader's state digest at an applied index, and the latest digest on which a majority agrees.
     contacts: while the leader is probing, the members and their cluster addresses, so that a node whose log does not
         list the leader yet can respond.
-    owed: if not 0, the follower lost entries that it acknowledged up to this index, and must not vote until it has them
-        again.
+    acknowledged_before_loss: if not 0, the follower lost entries that it acknowledged up to this index, and must not
+        vote until it has them again.
     """
 
     term: Count
@@ -115,14 +115,14 @@ class Append(msgspec.Struct, frozen=True, array_like=True, tag=5):
     prev_term: Count
     prev_digest: Digest
     commit: Count
-    stamp: Count
+    round: Count
     trim: Count
     quorum_age_ms: Count
     entries: Annotated[tuple[Entry, ...], msgspec.Meta(max_length=ENTRIES_MAX)] = ()
     contacts: Contacts = ()
     sample: StateMark = StateMark()
     agreed: StateMark = StateMark()
-    owed: Count = 0
+    acknowledged_before_loss: Count = 0
 
 
 class AppendReply(msgspec.Struct, frozen=True, array_like=True, tag=6, gc=False):
@@ -133,7 +133,7 @@ class AppendReply(msgspec.Struct, frozen=True, array_like=True, tag=6, gc=False)
     state: the sender's state digest at a sampled index.
     votes_held_ms: how long the sender withholds its vote after receiving the Append, and after a restart; 0 from a
         version that makes no such promise.
-    owes: the `owed` index that the sender has recorded, while it does not vote for that reason.
+    owes: the `acknowledged_before_loss` index that the sender has recorded, while it does not vote for that reason.
     low_on_disk: the sender's free disk space is below its reserve.
     """
 
@@ -141,7 +141,7 @@ class AppendReply(msgspec.Struct, frozen=True, array_like=True, tag=6, gc=False)
     accepted: bool
     index: Count
     rejected: Count
-    stamp: Count
+    round: Count
     eligible: bool
     state: StateMark = StateMark()
     votes_held_ms: Count = 0

@@ -285,7 +285,7 @@ class RaftNode:
 
     def _end_transfers(self, error: HoldfastError) -> None:
         for future in self._transfers:
-            settle(future, error)
+            resolve_future(future, error)
 
     def _announce(self) -> None:
         machine = self._running()
@@ -336,17 +336,17 @@ class RaftNode:
 
     # Consensus
 
-    async def propose(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
+    async def propose(self, batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Outcome:
         if self._exclusion.holder is not None:
             timeout_s = await self._exclusion.wait_for_turn(timeout_s=timeout_s)
         machine = self._running()
-        if settled_at is not None and settled_at != machine.moment:
+        if stable_at is not None and stable_at != machine.moment:
             return Conflicted(b"")
         if self.amend is not None:
             batch = self.amend(batch)
         encoded = admit(batch)
         future: asyncio.Future[Outcome] = self._loop.create_future()
-        proposal = machine.propose(encoded, lambda result: settle(future, result), batch.written)
+        proposal = machine.propose(encoded, lambda result: resolve_future(future, result), batch.written)
         return await self._within(future, timeout_s, proposal.abandon)
 
     @asynccontextmanager
@@ -359,8 +359,8 @@ class RaftNode:
             await self.propose(Batch(), timeout_s=timeout_s)
             yield
 
-    def settled(self, keys: Iterable[bytes]) -> int | None:
-        return None if self._machine is None else self._machine.settled(keys)
+    def stable_position(self, keys: Iterable[bytes]) -> int | None:
+        return None if self._machine is None else self._machine.stable_position(keys)
 
     def current(self) -> bool:
         return self._machine is not None and self._machine.current()
@@ -384,7 +384,7 @@ class RaftNode:
         if machine.current():
             return machine.machine.last_revision
         future: asyncio.Future[int] = self._loop.create_future()
-        barrier = machine.read(lambda result: settle(future, result))
+        barrier = machine.read(lambda result: resolve_future(future, result))
         index = await self._within(future, timeout_s, lambda: barrier.resolve(no_leader(machine.leader_id)))
         return index + machine.machine.ahead
 
@@ -416,7 +416,7 @@ class RaftNode:
     @property
     def cluster_time_ms(self) -> int:
         """The current cluster time (see ConsensusStatus), or 0 if this node is not the leader."""
-        return self._running().log.stamp()
+        return self._running().log.cluster_time_ms()
 
     async def children(self, prefix: bytes, after: bytes, limit: int) -> list[tuple[bytes, bool, bool]]:
         self._running()
@@ -507,11 +507,11 @@ class RaftNode:
         Raises NotLeader, Conflict or OutcomeUnknown.
         """
         future: asyncio.Future[int] = self._loop.create_future()
-        self._running().restore(restoration, lambda result: settle(future, result))
+        self._running().restore(restoration, lambda result: resolve_future(future, result))
         late = OutcomeUnknown(
             "the restore was not confirmed in time and may still take effect; check the cluster's data before you retry"
         )
-        return await self._within(future, timeout_s, lambda: settle(future, late))
+        return await self._within(future, timeout_s, lambda: resolve_future(future, late))
 
     def accepts_unknown_peers(self) -> bool:
         """Return whether this node has no leader contact, and so accepts messages from nodes that its log does not
@@ -541,7 +541,7 @@ class RaftNode:
         if verdict is PeerDecision.FOUNDED:
             machine.log.note_founded()
             self._wake()
-        elif verdict is PeerDecision.REFUSE and lineage != self._other_lineage:
+        elif verdict is PeerDecision.REJECT and lineage != self._other_lineage:
             self._other_lineage = lineage
             _log.error("cluster_recovered_apart", peer=peer, advice=_SPLIT_CLUSTER_ADVICE)
         elif verdict is PeerDecision.LEFT_BEHIND:
@@ -602,7 +602,7 @@ class RaftNode:
         try:
             machine.transfer(chosen)
             asked = machine.leadership
-            return await self._within(future, timeout_s, lambda: settle(future, _transfer_timeout_error(asked)))
+            return await self._within(future, timeout_s, lambda: resolve_future(future, _transfer_timeout_error(asked)))
         finally:
             self._transfers.discard(future)
             unsubscribe()
@@ -686,11 +686,11 @@ class RaftNode:
         self, change: Callable[[Configuration], Configuration], timeout_s: float, *, force: bool = False
     ) -> int:
         future: asyncio.Future[int] = self._loop.create_future()
-        self._running().change_members(change, lambda result: settle(future, result), force=force)
+        self._running().change_members(change, lambda result: resolve_future(future, result), force=force)
         late = OutcomeUnknown(
             "the membership change was not confirmed in time and may still take effect; check the list of peers"
         )
-        return await self._within(future, timeout_s, lambda: settle(future, late))
+        return await self._within(future, timeout_s, lambda: resolve_future(future, late))
 
 
 def _transfer_timeout_error(leadership: Leadership | None) -> HoldfastError:
@@ -711,7 +711,7 @@ def _remove(listeners: list[T], listener: T) -> None:
         listeners.remove(listener)
 
 
-def settle(future: asyncio.Future[T], result: T | HoldfastError) -> None:
+def resolve_future(future: asyncio.Future[T], result: T | HoldfastError) -> None:
     """Resolve a future unless it is already done."""
     if future.done():
         return

@@ -20,39 +20,40 @@ class Mode(enum.Enum):
 
 @dataclass
 class Progress:
-    """A follower's progress in the leader's current term.
-
-    match: the highest index known to be durable on the follower and to match the leader's log. It decreases only if the
-        follower's disk loses entries.
-    next: the next index to send; always greater than `match`.
-    stamp: the latest round that the follower acknowledged.
-    contact_s: when that round was sent, on the leader's clock.
-    lease_until_s: until when, on the leader's clock, the follower votes for no other node.
-    lost_entries: the follower lacks entries that it acknowledged, because its disk was replaced or rolled back. It
-        receives no entries until it has recorded that it must not vote.
-    owed: the index up to which it had acknowledged entries before that loss.
-    forgot_stamp: the round that revealed the loss; acknowledgements of earlier rounds are ignored.
-    needs_snapshot: the follower needs entries that the leader has compacted.
-    round_end, round_began_s: the leader's commit index (None before the first round) and the time at the start of a
-        learner's catch-up round (Raft thesis 4.2.1).
-    """
+    """A follower's progress in the leader's current term."""
 
     next: int
+    """The next index to send; always greater than `match`."""
     match: int = 0
+    """The highest index known to be durable on the follower and to match the leader's log. It decreases only if the
+    follower's disk loses entries."""
     mode: Mode = Mode.PROBE
-    stamp: int = 0
+    round: int = 0
+    """The latest round of AppendEntries that the follower acknowledged."""
     contact_s: float = float("-inf")
+    """When that round was sent, on the leader's clock."""
     lease_until_s: float = float("-inf")
+    """Until when, on the leader's clock, the follower votes for no other node."""
     eligible: bool = False
+    """The follower reported that it may become the leader."""
     low_on_disk: bool = False
+    """The follower reported that its disk is nearly full."""
     connected: bool = False
+    """A session with the follower is open."""
     lost_entries: bool = False
-    owed: int = 0
-    forgot_stamp: int = -1
+    """The follower lacks entries that it acknowledged, because its disk was replaced or rolled back. It receives no
+    entries until it has recorded that it must not vote."""
+    acknowledged_before_loss: int = 0
+    """The index up to which it had acknowledged entries."""
+    loss_round: int = -1
+    """The round that revealed the loss; acknowledgements of earlier rounds are ignored."""
     needs_snapshot: bool = False
+    """The follower needs entries that the leader has compacted."""
     round_end: int | None = None
+    """The leader's commit index at the start of a learner's catch-up round (Raft thesis 4.2.1), if one has begun."""
     round_began_s: float = 0.0
-    _match_stamp: int = 0
+    """When that catch-up round began."""
+    _match_round: int = 0
     _in_flight: deque[tuple[int, int]] = field(default_factory=deque)
     _in_flight_bytes: int = 0
 
@@ -62,12 +63,12 @@ class Progress:
         It must have responded since the time `heard_s`, have the log up to `index`, and have lost no acknowledged
         entries.
         """
-        return self.connected and self.contact_s >= heard_s and self.match >= index and self.is_whole
+        return self.connected and self.contact_s >= heard_s and self.match >= index and self.has_acknowledged_entries
 
     @property
-    def is_whole(self) -> bool:
+    def has_acknowledged_entries(self) -> bool:
         """Whether the follower has every entry that it acknowledged in this term."""
-        return self.match >= self.owed and not self.lost_entries
+        return self.match >= self.acknowledged_before_loss and not self.lost_entries
 
     def window_is_open(self, *, window_bytes: int, window_messages: int) -> bool:
         """Return whether flow control allows the leader to send this follower more entries now."""
@@ -84,16 +85,16 @@ class Progress:
         self._in_flight.append((last_index, size_bytes))
         self._in_flight_bytes += size_bytes
 
-    def acknowledged(self, index: int, latest_stamp: int) -> None:
+    def acknowledged(self, index: int, latest_round: int) -> None:
         """Record that the follower durably has the leader's log up to `index`.
 
-        latest_stamp: the sequence number of the leader's latest AppendEntries broadcast. Any later broadcast is sent
+        latest_round: the sequence number of the leader's latest AppendEntries broadcast. Any later broadcast is sent
             after `index` became durable on the follower.
         """
-        if self.lost_entries and index >= self.owed:
+        if self.lost_entries and index >= self.acknowledged_before_loss:
             self.lost_entries = False  # the messages were only reordered
         if index > self.match:
-            self._match_stamp = latest_stamp
+            self._match_round = latest_round
         self.match = max(self.match, index)
         self.next = max(self.next, self.match + 1)
         self.mode = Mode.PIPELINE
@@ -116,16 +117,16 @@ class Progress:
         self.round_end, self.round_began_s = commit, now_s
         return quick
 
-    def rejected(self, index: int, hint: int, stamp: int) -> None:
+    def rejected(self, index: int, hint: int, round_number: int) -> None:
         """Record that the follower's log does not match at `index`, and retry from `hint`.
 
         A rejection proves that the follower lost acknowledged entries only if the rejected message was sent after the
         acknowledgement arrived. An earlier message may have overtaken those entries.
         """
         if index <= self.match:
-            if stamp > self._match_stamp:
-                self.lost_entries, self.forgot_stamp = True, stamp
-                self.owed = max(self.owed, self.match)
+            if round_number > self._match_round:
+                self.lost_entries, self.loss_round = True, round_number
+                self.acknowledged_before_loss = max(self.acknowledged_before_loss, self.match)
             return
         self.next = max(self.match + 1, min(hint, index))
         self._restart()
@@ -136,7 +137,7 @@ class Progress:
         `owes` is the index that its log must reach, or 0 if it has not confirmed. Replication then restarts from
         `hint`, as for a new member.
         """
-        if self.lost_entries and owes >= self.owed:
+        if self.lost_entries and owes >= self.acknowledged_before_loss:
             self.lost_entries = False
             self.match, self.next = 0, max(1, min(hint, self.next))
             self._restart()

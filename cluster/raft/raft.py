@@ -242,7 +242,7 @@ class Raft(Chassis):
     # Inputs
 
     def propose(self, encoded: bytes, on_done: OnDone, writes: Sequence[bytes] = ()) -> Proposal:
-        """Queue an encoded batch. `writes` must list every key that it writes (see `settled`).
+        """Queue an encoded batch. `writes` must list every key that it writes (see `stable_position`).
 
         Raises NotLeader, Overloaded, or the Fatal that stopped this node.
         """
@@ -259,7 +259,7 @@ class Raft(Chassis):
         """A counter that changes whenever anything is proposed or applied."""
         return self.applied + self.proposals.added
 
-    def settled(self, keys: Iterable[bytes]) -> int | None:
+    def stable_position(self, keys: Iterable[bytes]) -> int | None:
         """Return a marker of the current log position if no pending proposal writes any of the keys, otherwise None.
 
         A batch that is proposed immediately then needs no preconditions on those keys. Once the leader has applied its
@@ -644,7 +644,7 @@ class Raft(Chassis):
             send=self._send,
         )
         self.leadership.commit = self.commit
-        self.log.stamp = lambda: self.leadership.cluster_time_ms(self._clock()) if self.leadership else 0
+        self.log.cluster_time_ms = lambda: self.leadership.cluster_time_ms(self._clock()) if self.leadership else 0
         self._leadership_began(self.leadership)
         self.transition("onBecomeLeader")
 
@@ -652,7 +652,7 @@ class Raft(Chassis):
 
     def _on_election_timeout(self, now_s: float) -> None:
         """Handle an election timeout: start a pre-vote if this node may campaign."""
-        if not (self.log.settled or self._disk_is_stalled(now_s)):
+        if not (self.log.is_vote_durable or self._disk_is_stalled(now_s)):
             return  # this node's vote is still being synced; wait for its effect
         self._reset_election_timer(now_s)
         self.leader_id = ""
@@ -838,7 +838,7 @@ class Raft(Chassis):
 
     def _on_append(self, node_id: str, message: Append) -> None:
         if not self._from_leader(node_id, message.term):
-            self._reply(node_id, AppendReply(self.term, False, 0, 0, 0, self.eligible), settled=True)
+            self._reply(node_id, AppendReply(self.term, False, 0, 0, 0, self.eligible), entries_durable=True)
             return
         self._contact.reported(self.leader_contact_s - message.quorum_age_ms / 1000)
         if message.contacts:
@@ -846,8 +846,8 @@ class Raft(Chassis):
         self._contacts.clear_callers()
         if message.commit > 1:
             self.log.note_founded()
-        if message.owed and not self._matches_leader_to(message.owed):
-            self._record_lost_entries(message.owed)
+        if message.acknowledged_before_loss and not self._matches_leader_to(message.acknowledged_before_loss):
+            self._record_lost_entries(message.acknowledged_before_loss)
         if not self.log.log_complete and self.voted_for is None:
             self.set_term(self.term, node_id)  # a previous disk may have voted in this term
         self._reporting.received(message.sample, message.agreed)
@@ -857,9 +857,9 @@ class Raft(Chassis):
         verdict = accept(self.log, self.commit, message)
         if not verdict.accepted:
             reply = self._append_reply(message, accepted=False, index=verdict.index)
-            self._reply(node_id, reply, settled=True)
+            self._reply(node_id, reply, entries_durable=True)
             return
-        if not self.log.log_complete and self._matches_leader_to(self.log.owed(self.term)):
+        if not self.log.log_complete and self._matches_leader_to(self.log.required_index(self.term)):
             self.log.mark_log_complete()
             _log.info("new_disk_brought_up_to_date", member=self.node_id, last_index=self.log.last_index)
         if not message.contacts and verdict.index >= message.commit and node_id in self.log.configurations.peers:
@@ -869,7 +869,7 @@ class Raft(Chassis):
         # A heartbeat response reports only what is already durable, so reads and contact do not wait for the disk.
         index = verdict.index if message.entries else min(verdict.index, self.log.synced)
         reply = self._append_reply(message, accepted=True, index=index)
-        self._reply(node_id, reply, settled=index <= self.log.synced)
+        self._reply(node_id, reply, entries_durable=index <= self.log.synced)
 
     def _matches_leader_to(self, index: int) -> bool:
         """Return whether the log matches the current leader's up to `index` and includes an entry of its term."""
@@ -894,17 +894,17 @@ class Raft(Chassis):
             accepted,
             index,
             rejected,
-            message.stamp,
+            message.round,
             self.eligible,
             self._state_report(),
             int(self._timing.election_min_s * 1000),
-            self.log.owed(self.term),
+            self.log.required_index(self.term),
             self.low_on_disk,
         )
 
-    def _reply(self, node_id: str, reply: AppendReply, *, settled: bool) -> None:
+    def _reply(self, node_id: str, reply: AppendReply, *, entries_durable: bool) -> None:
         """Send the reply immediately if everything it acknowledges is durable, otherwise after the next sync."""
-        if settled and self.log.settled:
+        if entries_durable and self.log.is_vote_durable:
             self._send(node_id, reply)
         else:
             self._post(node_id, reply)
@@ -1262,7 +1262,7 @@ class Raft(Chassis):
                 self.on_entries([entry], chunk.outcomes)
             _log.warning("restore_refused", index=entry.index)
             self.barriers.applied(self.applied)
-            self.restores.refused(entry.index)
+            self.restores.rejected(entry.index)
             self._wake()
             return
         content = self.restores.content(restoration)

@@ -52,20 +52,20 @@ class ReadRounds:
         self._waiting.add(key)
         self._open[key] = on_index
 
-    def begin(self, stamp: int, commit: int) -> None:
-        """Assign the queued ReadIndex requests to the heartbeat that is being sent, whose sequence number is `stamp`.
+    def begin(self, round_number: int, commit: int) -> None:
+        """Assign the queued ReadIndex requests to the heartbeat that is being sent, numbered `round_number`.
 
         `commit` must be the current commit index and must cover an entry of the leader's term.
         """
         if self._open:
-            self._rounds.append((stamp, commit, self._open))
+            self._rounds.append((round_number, commit, self._open))
             self._open = {}
 
-    def echoed(self, stamp: int) -> None:
-        """Respond to the ReadIndex requests that waited for heartbeats up to number `stamp`, now acknowledged by a
+    def echoed(self, round_number: int) -> None:
+        """Respond to the ReadIndex requests that waited for heartbeats up to `round_number`, now acknowledged by a
         quorum.
         """
-        while self._rounds and self._rounds[0][0] <= stamp:
+        while self._rounds and self._rounds[0][0] <= round_number:
             _, index, questions = self._rounds.popleft()
             self._waiting.difference_update(questions)
             for on_index in questions.values():

@@ -156,7 +156,7 @@ class Restores:
         """Return whether queued proposals must wait, because they were evaluated on a state about to be replaced."""
         return self._index > applied
 
-    def refused(self, index: int) -> None:
+    def rejected(self, index: int) -> None:
         """Fail the waiter of the restore at `index`, which changed nothing because a precondition failed."""
         on_done = self._waiting.pop(index, None)
         if on_done is not None:

@@ -367,9 +367,9 @@ class _Run:
         return Applied(revision)
 
     def _write(self, revision: int, batch: Batch | Change, entry: Entry) -> None:
-        stamp = _U64.pack(revision)
+        encoded_revision = _U64.pack(revision)
         for put in batch.puts:
-            self._change(put.key, stamp + put.value)
+            self._change(put.key, encoded_revision + put.value)
         for key in batch.deletes:
             self._change(key, None)
         if batch.request is not None:

@@ -82,7 +82,7 @@ class FullCopy:
         self._start: wire.LogPosition | None = None
         self._latest: wire.LogPosition | None = None
         self._index_min = 0
-        self._unsettled: tuple[KeyRange, ...] | None = None
+        self._incomplete_ranges: tuple[KeyRange, ...] | None = None
 
     async def run(self) -> Bookmark:
         """Copy the key ranges that differ from the primary's.
@@ -123,7 +123,7 @@ class FullCopy:
         removed = [keys for keys in change.excluded if next(state.stored_between(*keys), None) is not None]
         added = [(prefix, successor(prefix) or b"") for prefix in change.added]
         self._start = wire.LogPosition(before.index, before.digest, before.revision, before.restored_at)
-        self._extent, self._index_min, self._unsettled = pulled.extent, pulled.head, (*removed, *added)
+        self._extent, self._index_min, self._incomplete_ranges = pulled.extent, pulled.head, (*removed, *added)
         self._read_at(replace(pulled.at, index=pulled.head))  # that node has the new filter
         for start, end in removed:
             while keys := [key for key, _ in islice(state.stored_between(start, end), DELETED_RECORDS)]:
@@ -142,7 +142,7 @@ class FullCopy:
             usable=self._usable,
             back=(held.epoch, held.revision, held.restored_at),
             back_requests_since_ms=held.requests_since_ms,
-            unsettled=self._unsettled,
+            incomplete_ranges=self._incomplete_ranges,
             traced=self._traced,
             copied_at=copied_at,
         )
@@ -154,7 +154,7 @@ class FullCopy:
     def _read_at(self, position: wire.LogPosition) -> None:
         self._start = self._start or position
         if position.restored_at != self._start.restored_at:
-            self._unsettled = None  # a restore at the primary affects every record
+            self._incomplete_ranges = None  # a restore at the primary affects every record
         if self._latest is None or position.index > self._latest.index:
             self._latest = position
 

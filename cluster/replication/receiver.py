@@ -161,10 +161,10 @@ class Receiver:
             if str(trouble) != self.progress.trouble:
                 _log.warning("primary_trouble", message=str(trouble))
             self.progress.trouble = str(trouble)
-            self.progress.state = "refused" if trouble.refused else "waiting"
+            self.progress.state = "refused" if trouble.rejected else "waiting"
             if replication_state.mode is Mode.PERFORMANCE:
                 await self._roll_back_if_stalled()
-            return IDLE_S if trouble.refused else RETRY_DELAY_S
+            return IDLE_S if trouble.rejected else RETRY_DELAY_S
         except StateChanged:
             return RETRY_DELAY_S
         return 0.0
@@ -370,15 +370,15 @@ class Receiver:
                 if moved.whole:
                     known = timeline or (pulled.segment and pulled.segment == self._segment)
                     moved = replace(moved, traced=moved.revision if known else 0)
-                if moved.whole and moved.unsettled is not None:
-                    moved = replace(moved, unsettled=None)
+                if moved.whole and moved.incomplete_ranges is not None:
+                    moved = replace(moved, incomplete_ranges=None)
                 if moved.whole and moved.requests_since_ms is None:  # earlier writes were copied without IDs
                     moved = replace(moved, requests_since_ms=self._raft.cluster_time_ms)
-                settled = moved.requests_since_ms != bookmark.requests_since_ms or bookmark.forked or bool(timeline)
+                has_news = moved.requests_since_ms != bookmark.requests_since_ms or bookmark.forked or bool(timeline)
                 top = pulled.top if moved.whole else None
-                settled = settled or (top is not None and top.earlier is not None)
+                has_news = has_news or (top is not None and top.earlier is not None)
                 raised = pulled.at.feature_level > self._raft.state.feature_level
-                must_commit = bool(pulled.changes) or now_s - written_s > BOOKMARK_INTERVAL_S or settled or raised
+                must_commit = bool(pulled.changes) or now_s - written_s > BOOKMARK_INTERVAL_S or has_news or raised
                 next_requested_s = now_s
                 if pulled.leads and len(primary.nodes) > 1:
                     primary.turn()  # move the load off the primary's leader

@@ -383,7 +383,7 @@ class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
     usable: whether the data has ever been consistent. If so, a copy saves the records that it replaces (`undo.py`).
     back: the epoch, revision and `restored_at` of the state that undoing the copy restores.
     extent: identifies the set of keys that the secondary receives.
-    unsettled: while the data is inconsistent, the only affected key ranges; None if all may be.
+    incomplete_ranges: while the data is inconsistent, the only affected key ranges; None if all may be.
     requests_since_ms: the cluster time since which the stored request ids, which deduplicate retries, are complete;
         None if not yet determined.
     back_requests_since_ms: the same for `back`.
@@ -403,7 +403,7 @@ class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
     back: tuple[str, int, int] = ("", 0, 0)
     requests_since_ms: int | None = None
     back_requests_since_ms: int | None = None
-    unsettled: tuple[KeyRange, ...] | None = None
+    incomplete_ranges: tuple[KeyRange, ...] | None = msgspec.field(default=None, name="unsettled")
     traced: int = 0
     """The revision up to which the stored timeline of the primary describes the consistent data; 0 if it does not."""
     forked: bool = False

@@ -23,14 +23,14 @@ class PrimaryError(Exception):
     """A node of the primary was unreachable or returned an error. The error is wrapped so that it is never mistaken for
     a local one, especially a Fatal.
 
-    refused: the primary rejected the request, so another node would too.
+    rejected: the primary rejected the request, so another node would too.
     may_have_arrived: whether the node may have received the request.
     """
 
     def __init__(self, node_id: str, error: HoldfastError) -> None:
         super().__init__(f"{node_id}: {error.message}")
         self.error = error
-        self.refused = isinstance(error, FailedPrecondition)
+        self.rejected = isinstance(error, FailedPrecondition)
         self.may_have_arrived = not isinstance(error, Unavailable)
 
 

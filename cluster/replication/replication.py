@@ -105,7 +105,9 @@ class Replication:
             LeaderLoop(name, step, runtime=runtime, on_failure=on_failure, rest=self.receiver.rest())
             for name, step in loops.items()
         ]
-        self._loops.append(LeaderLoop("replication epochs", self._settle, runtime=runtime, on_failure=on_failure))
+        self._loops.append(
+            LeaderLoop("replication epochs", self._record_progress, runtime=runtime, on_failure=on_failure)
+        )
         self._loops.append(LeaderLoop("former primaries", self._remind, runtime=runtime, on_failure=on_failure))
         self._deletions = DeletionJournal(raft, self.state_tracker)
         self._siblings_reached = 0
@@ -184,7 +186,7 @@ class Replication:
             return True
         return following.superseded is None and bookmark is not None and bookmark.epoch == following.epoch.id
 
-    async def commit_write(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
+    async def commit_write(self, batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Outcome:
         """Commit a batch that this cluster evaluated, together with the paths filter updates that it requires.
 
         Raise Unavailable if this cluster may not write (see `check`).
@@ -197,9 +199,9 @@ class Replication:
         ):
             batch, _ = await self.amend_filters(batch, "")
         proposer = self.shared_writes if self.state_tracker.secondary else self._raft
-        return await proposer.propose(batch, timeout_s=timeout_s, settled_at=settled_at)
+        return await proposer.propose(batch, timeout_s=timeout_s, stable_at=stable_at)
 
-    def refuse(self) -> None:
+    def reject(self) -> None:
         """Raise the error with which a DR secondary rejects requests."""
         raise Unavailable(
             "this cluster is a DR secondary and serves nothing until it is promoted: send the request to the primary"
@@ -212,7 +214,7 @@ class Replication:
 
     def check_serving(self) -> None:
         """Raise Unavailable on a performance secondary while a full copy from its primary may affect any record."""
-        if self.state_tracker.unsettled is None:
+        if self.state_tracker.incomplete_ranges is None:
             self.transitions.check_whole()
 
     def check_read(self, key: bytes) -> None:
@@ -221,10 +223,10 @@ class Replication:
         This also stops the requests and jobs that began before the copy. They would take a table that has not arrived
         yet for corruption. Local records stay readable, because the operations that end a copy are audited.
         """
-        if (unsettled := self.state_tracker.unsettled) is None:
+        if (incomplete_ranges := self.state_tracker.incomplete_ranges) is None:
             if key >= FIRST_KEYS[Mode.PERFORMANCE]:
                 self.check_whole()
-        elif any(start <= key < end for start, end in unsettled):
+        elif any(start <= key < end for start, end in incomplete_ranges):
             raise Unavailable("a change of the paths filter is being applied to this mount or namespace: retry shortly")
 
     def check(self, batch: Batch) -> None:
@@ -237,7 +239,7 @@ class Replication:
         if replication_state is None or all(key < FIRST_KEY and key != KEYRING_KEY for key in batch.written):
             return
         if self.state_tracker.closed:
-            self.refuse()
+            self.reject()
         if not self.state_tracker.whole and max(batch.written) >= FIRST_KEYS[Mode.PERFORMANCE]:
             self.check_whole()  # a rollback of the copy would undo the write here
         if self.state_tracker.secondary and KEYRING_KEY in batch.written:
@@ -309,7 +311,7 @@ class Replication:
 
     # Epochs
 
-    async def _settle(self) -> float:
+    async def _record_progress(self) -> float:
         """On the leader: finish and announce promotions, and store what secondaries have reported."""
         replication_state = self.state_tracker.current
         if replication_state is None or not self._raft.leader_term():
@@ -390,7 +392,7 @@ class Replication:
                 try:
                     await remote.send_to_node(node, call, message, wire.Accepted, timeout_s=RESPONSE_TIMEOUT_S)
                 except PrimaryError as trouble:
-                    if pending and trouble.refused and self._apart.get(name) != str(trouble.error):
+                    if pending and trouble.rejected and self._apart.get(name) != str(trouble.error):
                         self._apart[name] = str(trouble.error)
                         _log.error("replication_promoted_apart", cluster=target.site.name, message=str(trouble))
                 else:

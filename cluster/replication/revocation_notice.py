@@ -113,7 +113,7 @@ class RevocationNotices:
             try:
                 await remote.send_to_node(node, CALL, notice, wire.Accepted, timeout_s=TIMEOUT_S)
             except PrimaryError as trouble:
-                return trouble.refused or isinstance(trouble.error, Unimplemented)
+                return trouble.rejected or isinstance(trouble.error, Unimplemented)
             return True
 
         try:

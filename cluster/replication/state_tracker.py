@@ -36,7 +36,7 @@ class ReplicationStateTracker:
         """The active filters that this cluster enforces as a primary, by the id of the secondary or invitation."""
         self.whole = True
         """Whether the data is consistent. False only on a secondary during a full copy from its primary."""
-        self.unsettled: tuple[KeyRange, ...] | None = ()
+        self.incomplete_ranges: tuple[KeyRange, ...] | None = ()
         """The key ranges that cannot be served while they are being copied from the primary; None for all."""
 
     def start(self) -> None:
@@ -87,7 +87,7 @@ class ReplicationStateTracker:
         record = self._raft.state.get(BOOKMARK_KEY) if self.secondary else None
         bookmark = None if record is None else decode(record.value, Bookmark)
         self.whole = bookmark is None or bookmark.whole
-        self.unsettled = () if bookmark is None or bookmark.whole else bookmark.unsettled
+        self.incomplete_ranges = () if bookmark is None or bookmark.whole else bookmark.incomplete_ranges
 
 
 def _active_filters(replication_state: ReplicationState) -> dict[str, Filter]:

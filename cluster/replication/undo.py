@@ -63,7 +63,11 @@ async def roll_back(state: StateMachine, bookmark: Bookmark | None, commit: Call
         return False
     if not bookmark.copying:  # the feed must not continue on a partly restored state
         await commit(
-            Batch(puts=(Put(BOOKMARK_KEY, encode(msgspec.structs.replace(bookmark, copying=True, unsettled=None))),))
+            Batch(
+                puts=(
+                    Put(BOOKMARK_KEY, encode(msgspec.structs.replace(bookmark, copying=True, incomplete_ranges=None))),
+                )
+            )
         )
     while True:
         changes, saved = restoring_changes(state)

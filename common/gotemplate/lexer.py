@@ -42,7 +42,7 @@ _ESCAPE = re.compile(r"\\(?:([0-3][0-7]{2})|(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0
 _SIMPLE_ESCAPES = dict(zip('abfnrtv\\"', '\a\b\f\n\r\t\v\\"', strict=True))
 
 
-def refuse(what: str, line: int) -> Never:
+def reject(what: str, line: int) -> Never:
     """Raise TemplateError for a problem at a line of the template."""
     raise TemplateError(what, line)
 
@@ -84,10 +84,10 @@ def _action(text: str, at: int, right: str, line: int) -> tuple[list[Token], int
             return [*found, Token("end", "", line)], end.end()
         match = _TOKEN.match(text, at)
         if match is None:
-            refuse(f'the action does not end with "{right}", or contains an invalid character', line)
+            reject(f'the action does not end with "{right}", or contains an invalid character', line)
         kind = str(match.lastgroup)
         if kind == "number" and match[0][0] in "+-" and found and text[at - 1] not in " \t(\r\n":
-            refuse("a signed number must be preceded by a space", line)
+            reject("a signed number must be preceded by a space", line)
         if kind != "space":
             found.append(Token(kind, match[0], line))
         else:
@@ -111,7 +111,7 @@ def string_of(token: Token, *, binary: bool = False) -> str:
             return letter
         code = int(octal, 8) if octal else int(hexadecimal[1:], 16) if hexadecimal else -1
         if not 0 <= code <= 0x10FFFF or 0xD800 <= code <= 0xDFFF:
-            refuse("the string has an invalid escape sequence", token.line)
+            reject("the string has an invalid escape sequence", token.line)
         is_byte = binary and code >= 0x80 and (octal or hexadecimal[0] == "x")
         return chr(0xDC00 + code if is_byte else code)
 

@@ -9,7 +9,7 @@ import math
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from holdfast.common.gotemplate.lexer import Token, refuse, string_of, tokens
+from holdfast.common.gotemplate.lexer import Token, reject, string_of, tokens
 
 
 @dataclass(frozen=True)
@@ -129,7 +129,7 @@ def parse(text: str, functions: Collection[str], left: str = "{{", right: str = 
     reader = _Reader(tokens(text, left or "{{", right or "}}"), functions, binary=binary)
     body, ended = reader.body(within=0)
     if ended is not None:
-        refuse(f'unexpected "{ended.value}": no block is open', ended.line)
+        reject(f'unexpected "{ended.value}": no block is open', ended.line)
     return Tree(body, reader.definitions)
 
 
@@ -149,7 +149,7 @@ class _Reader:
         loops: the number of enclosing `range` actions.
         """
         if within > 64:
-            refuse("blocks are nested more than 64 levels deep", self._next.line)
+            reject("blocks are nested more than 64 levels deep", self._next.line)
         nodes: list[Node] = []
         while self._at < len(self._tokens):
             token = self._take()
@@ -175,9 +175,9 @@ class _Reader:
                 nodes.append(self._range(within, loops))
             elif word in ("break", "continue"):
                 if not loops:
-                    refuse(f'"{word}" is allowed only inside a range', token.line)
+                    reject(f'"{word}" is allowed only inside a range', token.line)
                 self._at += 1
-                self._ends()
+                self._expect_end()
                 nodes.append(Leave(word))
             else:
                 nodes.append(self._show())
@@ -188,27 +188,27 @@ class _Reader:
         self._space()
         token = self._take()
         if token.kind not in ("string", "raw"):
-            refuse(f'"{keyword.value}" must be followed by a quoted name', keyword.line)
+            reject(f'"{keyword.value}" must be followed by a quoted name', keyword.line)
         name = string_of(token)
         self._space()
         data = Literal(None) if keyword.value == "define" or self._stops() else self._pipeline()
-        self._ends()
+        self._expect_end()
         if keyword.value != "template":
             self.definitions[name], ended = self.body(within=within + 1)
             if ended is None or ended.value != "end":
-                refuse(f'"{keyword.value}" has no "end"', keyword.line)
-            self._ends()
+                reject(f'"{keyword.value}" has no "end"', keyword.line)
+            self._expect_end()
         return [] if keyword.value == "define" else [Include(name, data, keyword.line)]
 
     def _branch(self, kind: str, within: int, loops: int) -> Branch:
         names, value = self._declared()
-        self._ends()
+        self._expect_end()
         body, otherwise = self._bodies(kind, within, loops)
         return Branch(kind, value, names[0] if names else "", body, otherwise)
 
     def _range(self, within: int, loops: int) -> Range:
         names, value = self._declared(most=2)
-        self._ends()
+        self._expect_end()
         body, otherwise = self._bodies("range", within, loops)
         return Range(value, names, body, otherwise)
 
@@ -222,11 +222,11 @@ class _Reader:
             if follows.kind == "name" and follows.value in ("if", "with") and kind != "range":
                 self._at += 1
                 return body, (self._branch(follows.value, within + 1, loops),)
-            self._ends()
+            self._expect_end()
             otherwise, ended = self.body(within=within + 1, loops=loops)
         if ended is None or ended.value != "end":
-            refuse(f'"{kind}" has no "end"', line)
-        self._ends()
+            reject(f'"{kind}" has no "end"', line)
+        self._expect_end()
         return body, otherwise
 
     def _show(self) -> Show:
@@ -237,11 +237,11 @@ class _Reader:
             mark = self._take()
             if mark.value in (":=", "="):
                 shown = Show(self._pipeline(), name, new=mark.value == ":=")
-                self._ends()
+                self._expect_end()
                 return shown
             self._at = begun
         shown = Show(self._pipeline())
-        self._ends()
+        self._expect_end()
         return shown
 
     def _declared(self, most: int = 1) -> tuple[tuple[str, ...], Expression]:
@@ -266,7 +266,7 @@ class _Reader:
             line = self._take().line
             into = self._command()
             if not isinstance(into, Call | Fields):
-                refuse('"|" must be followed by a function', line)
+                reject('"|" must be followed by a function', line)
             calls.append(into)
         return Pipe(value, tuple(calls)) if calls else value
 
@@ -278,13 +278,13 @@ class _Reader:
         arguments: list[Expression] = []
         while self._spaced() and not self._stops():
             if (token.value == "(" and not isinstance(value, Fields)) or not isinstance(value, Call | Fields):
-                refuse("a value is followed by another: only functions take arguments", token.line)
+                reject("a value is followed by another: only functions take arguments", token.line)
             arguments.append(self._operand())
         return replace(value, arguments=tuple(arguments)) if arguments and isinstance(value, Call | Fields) else value
 
     def _function(self, token: Token) -> str:
         if token.value not in self._functions:
-            refuse(f'the function "{token.value}" is not supported', token.line)
+            reject(f'the function "{token.value}" is not supported', token.line)
         return token.value
 
     def _operand(self) -> Expression:
@@ -295,7 +295,7 @@ class _Reader:
                 value = Literal(string_of(token, binary=self._binary))
             case "character":
                 if len(character := string_of(token)) != 1:
-                    refuse("single quotes hold one character: use double quotes for a string", token.line)
+                    reject("single quotes hold one character: use double quotes for a string", token.line)
                 value = Literal(ord(character))
             case "number":
                 value = Literal(_number(token))
@@ -313,14 +313,14 @@ class _Reader:
             case "mark" if token.value == "(":
                 self._parentheses += 1
                 if self._parentheses > 64:
-                    refuse("parentheses are nested more than 64 levels deep", token.line)
+                    reject("parentheses are nested more than 64 levels deep", token.line)
                 value = self._pipeline()
                 self._parentheses -= 1
                 self._space()
                 if self._take().value != ")":
-                    refuse('a "(" has no matching ")"', token.line)
+                    reject('a "(" has no matching ")"', token.line)
             case _:
-                refuse("a value is missing", token.line)
+                reject("a value is missing", token.line)
         names: list[str] = []
         while self._next.kind == "field":
             names.append(self._take().value[1:])
@@ -348,17 +348,17 @@ class _Reader:
     def _stops(self) -> bool:
         return self._next.kind == "end" or (self._next.kind == "mark" and self._next.value in ("|", ")"))
 
-    def _ends(self) -> None:
+    def _expect_end(self) -> None:
         self._space()
         token = self._take()
         if token.kind != "end":
-            refuse("unexpected text at the end of the action", token.line)
+            reject("unexpected text at the end of the action", token.line)
 
 
 def _number(token: Token) -> int | float:
     text = token.value
     if len(text) > 1000:
-        refuse("the number is too long", token.line)
+        reject("the number is too long", token.line)
     try:
         if set(text) & set("xXoObB"):
             return int(text, 0)
@@ -366,7 +366,7 @@ def _number(token: Token) -> int | float:
             return int(text, 8 if text.lstrip("+-").startswith("0") else 10)
         number = float(text)
     except ValueError:
-        refuse("the number is invalid", token.line)
+        reject("the number is invalid", token.line)
     if math.isinf(number):
-        refuse("the number is too large", token.line)
+        reject("the number is too large", token.line)
     return number

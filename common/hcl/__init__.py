@@ -9,7 +9,7 @@ interpolation. 0640 is octal. Heredocs are `<<END` and the indented `<<-END`. Pa
 text, which `Lines` converts to a line and a column. Errors never quote the text.
 """
 
-from holdfast.common.hcl.lexer import HclError, Lines, refuse
+from holdfast.common.hcl.lexer import HclError, Lines, reject
 from holdfast.common.hcl.parser import TEXT_BYTES_MAX, Body, Item, Value, parse, plain
 
-__all__ = ["TEXT_BYTES_MAX", "Body", "HclError", "Item", "Lines", "Value", "parse", "plain", "refuse"]
+__all__ = ["TEXT_BYTES_MAX", "Body", "HclError", "Item", "Lines", "Value", "parse", "plain", "reject"]

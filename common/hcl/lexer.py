@@ -60,7 +60,7 @@ class Lines:
         return before + 1, at - (self._ends[before - 1] if before else -1)
 
 
-def refuse(at: int, what: str) -> Never:
+def reject(at: int, what: str) -> Never:
     """Raise HclError with the message `what` for the offset `at` in the text."""
     raise HclError(at, what)
 
@@ -97,12 +97,12 @@ def _reject_at(text: str, at: int) -> Never:
     if (space := _TRIVIA.match(text, at)) is not None:
         at = space.end()
     if text.startswith('"', at):
-        refuse(at, "the string is not closed on its line")
+        reject(at, "the string is not closed on its line")
     if text.startswith("/*", at):
-        refuse(at, "the comment is not closed")
+        reject(at, "the comment is not closed")
     if text.startswith("<<", at):
-        refuse(at, "the heredoc is not closed: its end marker must be alone on a line")
-    refuse(at, "unexpected character")
+        reject(at, "the heredoc is not closed: its end marker must be alone on a line")
+    reject(at, "unexpected character")
 
 
 def heredoc_value(token: Token) -> str:

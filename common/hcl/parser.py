@@ -6,7 +6,7 @@ import base64
 import json
 from typing import Any, NamedTuple
 
-from holdfast.common.hcl.lexer import Token, heredoc_value, refuse, tokenize
+from holdfast.common.hcl.lexer import Token, heredoc_value, reject, tokenize
 from holdfast.proto.errors import InvalidArgument
 
 TEXT_BYTES_MAX = 256 * 1024
@@ -88,12 +88,12 @@ class _Reader:
     def end(self) -> None:
         kind, _, at = self.next
         if kind != "nothing":
-            refuse(at, "unexpected text after the end of the JSON object")
+            reject(at, "unexpected text after the end of the JSON object")
 
     def body(self, *, closing: str, depth: int) -> Body:
         """Parse items through the closing mark, or to the end of the text if `closing` is empty."""
         if depth > DEPTH_MAX:
-            refuse(self.next[2], f"blocks or lists are nested more than {DEPTH_MAX} levels deep")
+            reject(self.next[2], f"blocks or lists are nested more than {DEPTH_MAX} levels deep")
         items: list[Item] = []
         while True:
             token = self.take()
@@ -101,7 +101,7 @@ class _Reader:
             if (kind == "mark" and text == closing) or (kind == "nothing" and not closing):
                 return Body(tuple(items))
             if kind not in ("name", "string"):
-                refuse(at, f'expected a name or "{closing}"' if closing else "expected a name")
+                reject(at, f'expected a name or "{closing}"' if closing else "expected a name")
             items.append(self._item(token, depth))
             self.passes(",")
 
@@ -115,7 +115,7 @@ class _Reader:
         elif kind == "mark" and mark in "=:" and not labels:
             value = self._value(depth + 1)
         else:
-            refuse(at, 'expected "{"' if labels else 'expected "=" or "{"')
+            reject(at, 'expected "{"' if labels else 'expected "=" or "{"')
         return Item(key, tuple(labels), value, token[2])
 
     def _value(self, depth: int) -> Value:
@@ -132,26 +132,26 @@ class _Reader:
         if text == "{":
             return Value(self.body(closing="}", depth=depth), at)
         if text != "[":
-            refuse(at, 'expected a value: a quoted string, a number, true, false, "[" or "{"')
+            reject(at, 'expected a value: a quoted string, a number, true, false, "[" or "{"')
         return Value(self._list(depth), at)
 
     def _list(self, depth: int) -> list[Value]:
         if depth > DEPTH_MAX:
-            refuse(self.next[2], f"blocks or lists are nested more than {DEPTH_MAX} levels deep")
+            reject(self.next[2], f"blocks or lists are nested more than {DEPTH_MAX} levels deep")
         values: list[Value] = []
         while not self.passes("]"):
             values.append(self._value(depth + 1))
             if not self.passes(","):
                 if self.passes("]"):
                     break
-                refuse(self.next[2], 'expected "," or "]"')
+                reject(self.next[2], 'expected "," or "]"')
         return values
 
 
 def _number(token: Token) -> int | float:
     _, text, at = token
     if len(text) > _NUMBER_CHARS_MAX:
-        refuse(at, "the number is too long")
+        reject(at, "the number is too long")
     if len(text) < 16 and text.isdigit():
         return int(text, 8 if text[0] == "0" and len(text) > 1 else 10)
     number = json.loads(text)
@@ -168,6 +168,6 @@ def _word(token: Token) -> str:
     try:
         word = json.loads(text, strict=False)
     except ValueError:
-        refuse(at, "the string has an invalid escape sequence")
+        reject(at, "the string has an invalid escape sequence")
     assert isinstance(word, str)
     return word

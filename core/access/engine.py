@@ -83,7 +83,7 @@ class AccessAnalysisEngine:
         )
 
     def _declare(self, pattern: str, analysis: Analysis, help_: str, fields: Mapping[str, Field]) -> PathSpec:
-        operation = OperationSpec(partial(self._handle, analysis), help_, fields, reads=True, in_turn=False)
+        operation = OperationSpec(partial(self._handle, analysis), help_, fields, reads=True, serialize=False)
         return PathSpec(pattern, {Operation.UPDATE: operation}, help_, sudo=True, tree=True)
 
     async def _handle(self, analysis: Analysis, ctx: HandlerContext, view: StorageView) -> Response:

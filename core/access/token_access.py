@@ -131,7 +131,7 @@ async def _look_up(services: Services, ctx: HandlerContext, txn: Transaction, sc
     if accessor:
         found = await tokens.by_accessor(store, accessor, now=ctx.now, mounted=mounted)
     elif token.startswith(BATCH_PREFIX):
-        found = await services.batch.known(store, token, now=ctx.now, mounted=mounted, scope=scope)
+        found = await services.batch.lookup(store, token, now=ctx.now, mounted=mounted, scope=scope)
     else:
         found = await tokens.by_token(store, token, now=ctx.now, mounted=mounted)
     return None if found is None else found.entry

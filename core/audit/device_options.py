@@ -42,9 +42,9 @@ class LineOptions(NamedTuple):
 
 def _elide(entry: bytes) -> bytes:
     """Replace `keys` and `key_info` in the response to a list request with their lengths."""
-    members: dict[str, Any] = msgspec.json.decode(entry)
-    data = members.get("response", {}).get("data")
-    if not isinstance(data, dict) or members["request"]["operation"] != "list":
+    fields: dict[str, Any] = msgspec.json.decode(entry)
+    data = fields.get("response", {}).get("data")
+    if not isinstance(data, dict) or fields["request"]["operation"] != "list":
         return entry
     data.update((name, len(data[name])) for name in ("keys", "key_info") if isinstance(data.get(name), list | dict))
-    return msgspec.json.encode(members)
+    return msgspec.json.encode(fields)

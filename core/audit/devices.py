@@ -206,7 +206,7 @@ class AuditDevices:
     drill_device: the device that replaces all others while the cluster is in a drill.
     allow_api_creation: whether this node agrees to new devices in the table.
     on_failure, on_outage: passed to AuditBroker.
-    elsewhere: tests a device on the other nodes before it is enabled; None for a single node.
+    test_on_peers: tests a device on the other nodes before it is enabled; None for a single node.
     main: the main process's audit devices; None unless this is a worker process.
     """
 
@@ -218,7 +218,7 @@ class AuditDevices:
         runtime: Runtime,
         on_failure: FailureListener | None = None,
         on_outage: Callable[[], None] | None = None,
-        elsewhere: PeerTester | None = None,
+        test_on_peers: PeerTester | None = None,
         main: MainAudit | None = None,
         declared: Mapping[str, DeclaredDevice] | None = None,
         allow_api_creation: bool = True,
@@ -230,7 +230,7 @@ class AuditDevices:
         self._allow_api_creation = allow_api_creation
         self._main = main
         self.types = types
-        self._elsewhere = elsewhere
+        self._test_on_peers = test_on_peers
         self._node_id = node_id
         self._runtime = runtime
         self._on_failure = on_failure
@@ -321,7 +321,7 @@ class AuditDevices:
             raise rejected_in_drill("cannot test a new audit device")
         async with self._test_device(path, device, mac) as problem:
             # Keep the device open here while the others test it, to detect a file that several nodes share.
-            failed, unresponsive = ({}, ()) if self._elsewhere is None else await self._elsewhere(path, device)
+            failed, unresponsive = ({}, ()) if self._test_on_peers is None else await self._test_on_peers(path, device)
         problems = ({self._node_id: problem} if problem else {}) | dict(failed)
         if problems:
             reasons = "; ".join(f"{node}: {reason}" for node, reason in sorted(problems.items()))

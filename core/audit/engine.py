@@ -79,7 +79,7 @@ class AuditEngine:
                 "{device}",
                 {
                     Operation.UPDATE: OperationSpec(
-                        self._enable, "Enable an audit device.", _ENABLE_FIELDS, asks_outside=True
+                        self._enable, "Enable an audit device.", _ENABLE_FIELDS, calls_external=True
                     ),
                     Operation.DELETE: OperationSpec(self._disable, "Disable an audit device."),
                 },
@@ -97,7 +97,7 @@ class AuditEngine:
                 self._import,
                 "Enable an audit device unless its path is in use.",
                 _ENABLE_FIELDS,
-                asks_outside=True,
+                calls_external=True,
                 imports=True,
             ),
             "salt": OperationSpec(_import_salt, "Hash audited values with Vault's salt.", salt, imports=True),

@@ -223,8 +223,8 @@ def _encode_vault_response(entry: AuditEntry, vault: VaultFields) -> bytes:
     del fields["warnings"]
     if entry.response is None:
         del fields["data"]
-    members = _ENCODER.encode(fields)[1:-1] + entry.in_response + vault.mount
-    return b"{%b}" % members.removeprefix(b",")
+    parameters = _ENCODER.encode(fields)[1:-1] + entry.in_response + vault.mount
+    return b"{%b}" % parameters.removeprefix(b",")
 
 
 def _response_fields(entry: AuditEntry) -> dict[str, Any]:

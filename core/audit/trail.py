@@ -541,11 +541,11 @@ def hashed(hasher: Hasher, response: Response, clear: Sequence[str], numbers: Se
     if response.stored_data is not None:
         return hasher.hash(response.stored_data.text.decode())
     if (derived := response.derived) is not None and not clear and response.auth is None:
-        if (known := derived.get(hasher)) is None:
-            known = vault_format.reveal_numbers(_scrubbed(hasher, response.data, clear), response.data, numbers)
-            if isinstance(known, dict) and len(encoded := msgspec.json.encode(known)) <= _CACHED_BYTES_MAX:
-                known = derived[hasher] = Hashed(encoded)
-        return known
+        if (cached := derived.get(hasher)) is None:
+            cached = vault_format.reveal_numbers(_scrubbed(hasher, response.data, clear), response.data, numbers)
+            if isinstance(cached, dict) and len(encoded := msgspec.json.encode(cached)) <= _CACHED_BYTES_MAX:
+                cached = derived[hasher] = Hashed(encoded)
+        return cached
     if response.audit_as_one_hash and type(response.data) is not _Prehashed:
         return hasher.scrub(response.data, AS_ONE_HASH)
     data = _scrubbed(hasher, response.data, clear)

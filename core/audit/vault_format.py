@@ -48,7 +48,7 @@ def vault_caller(
     hashed_token = hasher.hash(token)
     if entry is None:
         auth = _present(client_token=hashed_token, token_type="default")  # noqa: S106
-        return AuditCaller(hashed_token, (), msgspec.Raw(_json(auth)), _members(client_token=hashed_token))
+        return AuditCaller(hashed_token, (), msgspec.Raw(_json(auth)), _encode_fields(client_token=hashed_token))
     auth = _present(
         client_token=hashed_token,
         accessor=hasher.accessor("accessor", entry.accessor),
@@ -64,7 +64,7 @@ def vault_caller(
         remaining_uses=entry.num_uses,
         token_namespace=namespace_id,
     )
-    in_request = _members(
+    in_request = _encode_fields(
         client_id=entry.entity_id or _client_id(entry.policies, namespace_id or ROOT.id),
         client_token=hashed_token,
         client_token_accessor=hasher.accessor("client_token_accessor", entry.accessor),
@@ -101,7 +101,7 @@ def vault_fields(
     described = b""
     if mount is not None:
         path, entry = mount
-        described = _members(
+        described = _encode_fields(
             mount_point=path,
             mount_type=entry.type_name,
             mount_accessor=entry.accessor,
@@ -180,7 +180,7 @@ def describe_response(hasher: Hasher, response: Response) -> bytes:
         token_issue_time=entry and _issue_time(entry),
         **{name: auth.get(name) for name in _PUBLIC_AUTH},
     )
-    return _members(auth=issued, warnings=[hasher.hash(warning) for warning in response.warnings])
+    return _encode_fields(auth=issued, warnings=[hasher.hash(warning) for warning in response.warnings])
 
 
 _PUBLIC_AUTH = ("policies", "token_policies", "identity_policies", "metadata", "entity_id", "token_type", "num_uses")
@@ -230,7 +230,7 @@ def _present(**fields: Any) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value}
 
 
-def _members(**fields: Any) -> bytes:
+def _encode_fields(**fields: Any) -> bytes:
     """Encode the fields that are not empty as further members of a JSON object, each after a comma."""
     present = _present(**fields)
     return b"," + _json(present)[1:-1] if present else b""

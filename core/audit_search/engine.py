@@ -100,7 +100,7 @@ class AuditSearchEngine:
 
     def paths(self) -> Sequence[PathSpec]:
         """Return the path. It requires sudo, because entries name objects that the token may be unable to list."""
-        search = OperationSpec(self._handle, "Find and count audit entries.", _FIELDS, reads=True, in_turn=False)
+        search = OperationSpec(self._handle, "Find and count audit entries.", _FIELDS, reads=True, serialize=False)
         return (PathSpec("", {Operation.UPDATE: search}, self.help, sudo=True, tree=True),)
 
     async def _handle(self, ctx: HandlerContext, view: StorageView) -> Response:

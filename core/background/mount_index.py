@@ -93,27 +93,27 @@ class MountIndex:
         records = [await self._consensus.get(key) for key in keys]
         return barrier, self._consensus.leader_term(), [record and record.revision for record in records]
 
-    async def _load(self, known: Tables | None) -> Tables:
+    async def _load(self, cached: Tables | None) -> Tables:
         """Read the new or changed namespace and mount tables, watching each storage key before reading it."""
         txn = Transaction(self._consensus, self._barrier())
         changed, self._changed = self._changed, set()
         namespaces_key = txn.physical(TABLE_PATH)
         self._watched.add(namespaces_key)
-        if known is None or namespaces_key in changed:
+        if cached is None or namespaces_key in changed:
             namespaces = await stored_namespaces(txn)
             scopes: Sequence[Scope] = namespaces.scopes()
         else:
-            namespaces, scopes = known.namespaces, known.scopes
+            namespaces, scopes = cached.namespaces, cached.scopes
         keys: dict[Scope, bytes] = {}
         mounts: dict[Scope, MountTable] = {}
         async for scope in paced(scopes):
             key = self._keys.get(scope)
-            if known is None or key is None or key in changed:
+            if cached is None or key is None or key in changed:
                 key = txn.physical(scope.shared(MOUNTS_NAME))
                 self._watched.add(key)
                 if (record := await txn.get(scope.shared(MOUNTS_NAME))) is not None:
                     mounts[scope] = MountTable.decode(record)
-            elif (table := known.mounts.get(scope)) is not None:
+            elif (table := cached.mounts.get(scope)) is not None:
                 mounts[scope] = table
             keys[scope] = key
         self._keys, self._watched = keys, {namespaces_key, *keys.values()}

@@ -14,7 +14,7 @@ LOOK_S = 1.0
 STOOD_S_MIN = 5.0
 """The shortest gap between clock checks that counts as a suspension rather than a busy process, in seconds."""
 
-SETTLED_S = 1.0
+DRAIN_S = 1.0
 """The time after a suspension within which all buffered requests are read, in seconds."""
 
 
@@ -25,7 +25,7 @@ class SuspensionDetector:
         self._clock = clock
         self._seen_s: float | None = None
         self._suspended_s = 0.0
-        self._settled_s = float("-inf")
+        self._drained_s = float("-inf")
 
     async def step(self) -> float:
         """Check the clock and return the pause before the next check."""
@@ -36,7 +36,7 @@ class SuspensionDetector:
         """Record that the process is running. After the first call, call this at least every LOOK_S seconds."""
         now_s = self._clock()
         if self._seen_s is not None and now_s - self._seen_s > STOOD_S_MIN:
-            self._suspended_s, self._settled_s = now_s - self._seen_s, now_s + SETTLED_S
+            self._suspended_s, self._drained_s = now_s - self._seen_s, now_s + DRAIN_S
         self._seen_s = now_s
 
     def waited_s(self) -> float:
@@ -44,4 +44,4 @@ class SuspensionDetector:
         if self._seen_s is None:
             return 0.0
         self.poll()
-        return self._suspended_s if self._seen_s < self._settled_s else 0.0
+        return self._suspended_s if self._seen_s < self._drained_s else 0.0

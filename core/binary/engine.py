@@ -48,7 +48,7 @@ class BinaryEngine:
         self.backends = backends
         self._due_s: dict[str, float] = {}
         self._rollbacks: dict[str, asyncio.Task[None]] = {}
-        operation = OperationSpec(_defer, _HELP, free_form=True, writes=True, in_turn=False)
+        operation = OperationSpec(_defer, _HELP, free_form=True, writes=True, serialize=False)
         self._specs = {
             (sudo, is_public): PathSpec(
                 "{path...}",

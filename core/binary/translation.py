@@ -159,7 +159,7 @@ def login_of(auth: pb.BackendAuth) -> Login:
 
 def auth_of(entry: TokenEntry, increment_s: int) -> pb.BackendAuth:
     """Return a token as its plugin receives it at renewal."""
-    renewal = msgspec.json.decode(entry.known.get(PLUGIN_AUTH, "{}"), type=_Renewal)
+    renewal = msgspec.json.decode(entry.renewal_data.get(PLUGIN_AUTH, "{}"), type=_Renewal)
     terms = pb.BackendTerms(
         ttl=renewal.ttl * SECOND, max_ttl=renewal.max_ttl * SECOND, increment=increment_s * SECOND, renewable=True
     )

@@ -61,12 +61,12 @@ class DryRunPolicy:
         self._policies = policies
         self.trial = Trial()
 
-    async def decide(self, txn: Transaction, known: AuthenticatedToken, access: AccessRequest) -> Decision:
+    async def decide(self, txn: Transaction, token: AuthenticatedToken, access: AccessRequest) -> Decision:
         """Evaluate the token's policies. A constraint on an unknown value is assumed to be met."""
-        decision = await self._policies.decide(txn, known, access)
+        decision = await self._policies.decide(txn, token, access)
         if decision.deciding is not None and decision.deciding.conditional and has_unknown(access.data):
-            subject = None if known.identity is None else known.identity.subject
-            acl = await self._policies.acl(txn, known.scope, known.policies)
+            subject = None if token.identity is None else token.identity.subject
+            acl = await self._policies.acl(txn, token.scope, token.policies)
             evaluation = Evaluation(self._policies, acl, subject, "", Unknowns(values=True))
             data = {name: UNKNOWN if has_unknown(value) else value for name, value in access.data.items()}
             decision = await evaluation.decide(msgspec.structs.replace(access, data=data))

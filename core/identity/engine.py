@@ -85,12 +85,12 @@ class IdentityEngine:
             *oidc_imports.import_paths(),
             PathSpec(
                 "lookup/entity",
-                {Operation.UPDATE: OperationSpec(_lookup_entity, "Look up an entity.", _LOOKUP, in_turn=False)},
+                {Operation.UPDATE: OperationSpec(_lookup_entity, "Look up an entity.", _LOOKUP, serialize=False)},
                 "Looks up an entity by ID, name or alias.",
             ),
             PathSpec(
                 "lookup/group",
-                {Operation.UPDATE: OperationSpec(_lookup_group, "Look up a group.", _LOOKUP, in_turn=False)},
+                {Operation.UPDATE: OperationSpec(_lookup_group, "Look up a group.", _LOOKUP, serialize=False)},
                 "Looks up a group by ID, name or alias.",
             ),
         )

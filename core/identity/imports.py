@@ -136,8 +136,8 @@ _MFA: Mapping[str, Field] = {
 def import_paths() -> Sequence[PathSpec]:
     """Return the paths that import entities, groups and MFA settings."""
     operations = {
-        "entities": OperationSpec(_import_entities, "Import entities.", _ENTITIES, in_turn=False, imports=True),
-        "groups": OperationSpec(_import_groups, "Import groups.", _GROUPS, in_turn=False, imports=True),
+        "entities": OperationSpec(_import_entities, "Import entities.", _ENTITIES, serialize=False, imports=True),
+        "groups": OperationSpec(_import_groups, "Import groups.", _GROUPS, serialize=False, imports=True),
         "mfa": OperationSpec(_import_mfa, "Import the MFA methods and login enforcements.", _MFA, imports=True),
     }
     return [PathSpec(f"import/{name}", {Operation.UPDATE: spec}, spec.help) for name, spec in operations.items()]

@@ -116,8 +116,8 @@ class LeasesEngine:
         self._check_side_effects = check_side_effects
         self._engines = engines
         terms: dict[str, Field] = {**_ID, "increment": Duration(help="Requested TTL, counted from now.")}
-        self.renewing = OperationSpec(self._renew, "Renew a lease.", terms, in_turn=False)
-        self.revoking = OperationSpec(self._revoke, "Revoke a lease and its secret.", {**_ID, **_SYNC}, in_turn=False)
+        self.renewing = OperationSpec(self._renew, "Renew a lease.", terms, serialize=False)
+        self.revoking = OperationSpec(self._revoke, "Revoke a lease and its secret.", {**_ID, **_SYNC}, serialize=False)
         self.revoking_prefix = OperationSpec(self._revoke_prefix, "Revoke all leases under a path prefix.", _SYNC)
         self.revoking_force = OperationSpec(
             self._revoke_force,
@@ -129,7 +129,7 @@ class LeasesEngine:
             partial(importing.import_leases, self._engines),
             "Import leases from a Vault snapshot.",
             importing.LEASES,
-            in_turn=False,
+            serialize=False,
             imports=True,
         )
         paths = (
@@ -171,7 +171,7 @@ class LeasesEngine:
             raise FailedPrecondition("the lease is not renewable: request a new secret")
         namespaces = await stored_namespaces(txn)
         namespaces.check_open(namespaces.locate("", entry.id).scope)
-        ended, ends = await Holders(txn, ctx.now).ends(entry)
+        ended, expires_at = await Holders(txn, ctx.now).token_expiration(entry)
         if ended:
             raise FailedPrecondition("the lease has ended because its token expired or was revoked")
         if entry.longest_s(ctx.now) <= 0:
@@ -189,7 +189,7 @@ class LeasesEngine:
         if terms is not None:
             after, wanted_s = _apply_terms(entry, terms), terms.ttl_s or wanted_s
         ttl_s = max(1, min(wanted_s, after.longest_s(ctx.now)))
-        renewed = schedule_check(msgspec.structs.replace(after, renewed=ctx.now, ttl_s=ttl_s), ends)
+        renewed = schedule_check(msgspec.structs.replace(after, renewed=ctx.now, ttl_s=ttl_s), expires_at)
         store.change(view, entry, renewed)
         warnings = (f"the increment was capped at the maximum of {ttl_s} s",) if increment_s > ttl_s else ()
         return Response(

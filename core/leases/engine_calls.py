@@ -112,7 +112,7 @@ class LeaseHooks:
             random_bytes=self._random_bytes,
             options=entry.options,
             increment_s=increment_s,
-            ends=now + timedelta(seconds=ttl_s),
+            expires_at=now + timedelta(seconds=ttl_s),
             path=entry.id.removeprefix(entry.mount_path).rpartition("/")[0],
             make_password=make_password,
             ttl_s=entry.ttl_s,

@@ -32,7 +32,7 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
     max_ttl_s: the maximum lifetime, counted from `issued`.
     token: the hash of the owning token. The lease is revoked with it.
     tokens: the storage prefix of that token's store.
-    token_ends: the expiration of an owning batch token. `token` is then its parent, if any.
+    token_expires_at: the expiration of an owning batch token. `token` is then its parent, if any.
     auth_mount: the UUID of the auth method that issued an owning batch token. Disabling it revokes the lease.
     mount: the UUID of the issuing mount.
     mount_type, mount_path, mount_view, options: the mount's properties when the lease was issued.
@@ -58,7 +58,7 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
     mount_view: str
     tokens: str
     token: str = ""
-    token_ends: datetime | None = None
+    token_expires_at: datetime | None = msgspec.field(default=None, name="token_ends")
     auth_mount: str = ""
     renewed: datetime | None = None
     renewable: bool = True

@@ -44,8 +44,8 @@ async def check_due(txn: Transaction, ids: Sequence[str], now: datetime) -> None
         if entry.expires <= now:  # skip reading the token, which may be in heavy use
             store.mark_for_revocation(view, entry, now)
             continue
-        ended, ends = await holders.ends(entry)
-        after = schedule_check(entry, ends)
+        ended, expires_at = await holders.token_expiration(entry)
+        after = schedule_check(entry, expires_at)
         if ended:
             store.mark_for_revocation(view, entry, now)
         elif after.due != entry.due:

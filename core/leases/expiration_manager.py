@@ -139,7 +139,7 @@ class ExpirationManager:
         self._stopped = True
         for task in self._running:
             task.cancel()
-        await self.settle()
+        await self.wait_for_revocations()
 
     async def turn(self) -> float:
         """Run one step of the leader's lease expiration loop, and return the pause to pass to `rest`."""
@@ -179,9 +179,9 @@ class ExpirationManager:
 
         While the value is unchanged, there can be no new lease to expire or revoke.
         """
-        return self._term, self._consensus.settled(()), int(self._runtime.now().timestamp()) // SLOT_S
+        return self._term, self._consensus.stable_position(()), int(self._runtime.now().timestamp()) // SLOT_S
 
-    async def settle(self) -> None:
+    async def wait_for_revocations(self) -> None:
         """Wait for running revocations to finish."""
         while self._running:
             await asyncio.wait(self._running)
@@ -350,14 +350,14 @@ class ExpirationManager:
         The pause also keeps the rate of marking at or below the rate of revocation.
         """
         began_s = self._runtime.monotonic()
-        ends_s = began_s + until_beat_s(seconds)
+        deadline_s = began_s + until_beat_s(seconds)
         pause_s = min(max(BUSY_S, self._marked / self._queue.rate_per_s), GAP_S / 2)
         if self._done:  # idle: wake up only once, on the shared beat
-            pause_s = ends_s - began_s
+            pause_s = deadline_s - began_s
         await asyncio.sleep(pause_s)
         self._queue.adapt(max(self._runtime.monotonic() - began_s - pause_s, self._write_s * _WRITE_WEIGHT))
         self._write_s = 0.0
-        while not self._wake.is_set() and (left_s := ends_s - self._runtime.monotonic()) > 0:
+        while not self._wake.is_set() and (left_s := deadline_s - self._runtime.monotonic()) > 0:
             self._begin()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(min(left_s, BEGIN_S) if self._queue.busy else left_s):

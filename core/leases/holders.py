@@ -21,19 +21,19 @@ class Holders:
         self._now = now
         self._mounted: dict[str, frozenset[str]] = {}
 
-    async def ends(self, entry: LeaseEntry) -> tuple[bool, datetime | None]:
+    async def token_expiration(self, entry: LeaseEntry) -> tuple[bool, datetime | None]:
         """Return whether a lease's token is invalid, and otherwise when it expires (None for never)."""
-        if entry.token_ends is not None and entry.token_ends <= self._now:
+        if entry.token_expires_at is not None and entry.token_expires_at <= self._now:
             return True, None
         if not entry.token and not entry.auth_mount:
-            return False, entry.token_ends
+            return False, entry.token_expires_at
         mounted = await self._auth_methods(entry.tokens)
         if entry.auth_mount and entry.auth_mount not in mounted:
             return True, None
         if not entry.token:
-            return False, entry.token_ends
+            return False, entry.token_expires_at
         token = await load_valid_token(self._txn.view(entry.tokens), entry.token, self._now, mounted)
-        return (True, None) if token is None else (False, earlier(token.expires_at, entry.token_ends))
+        return (True, None) if token is None else (False, earlier(token.expires_at, entry.token_expires_at))
 
     async def _auth_methods(self, tokens: str) -> frozenset[str]:
         """Return the auth method UUIDs of the namespace with this token prefix; empty if the namespace was deleted."""
@@ -43,9 +43,9 @@ class Holders:
         return self._mounted[tokens]
 
 
-def schedule_check(entry: LeaseEntry, token_ends: datetime | None) -> LeaseEntry:
+def schedule_check(entry: LeaseEntry, token_expires_at: datetime | None) -> LeaseEntry:
     """Return the lease, scheduled for the earlier of its own expiration and its token's."""
-    due = earlier(entry.expires, token_ends)
+    due = earlier(entry.expires, token_expires_at)
     assert due is not None
     return msgspec.structs.replace(entry, due=due)
 

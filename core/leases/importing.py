@@ -62,7 +62,7 @@ async def import_leases(engines: Mapping[str, Engine], ctx: HandlerContext, tree
         if (before := await store.load(view, entry.id)) is not None:
             store.remove(view, before)
         store.add(view, entry)
-        ownerless += entry.token_ends is not None and entry.expires > ctx.now
+        ownerless += entry.token_expires_at is not None and entry.expires > ctx.now
     warning = f"leases whose tokens have ended or were not imported will be revoked: {ownerless}"
     return Response(warnings=(warning,) if ownerless else ())
 
@@ -108,8 +108,8 @@ async def _build_entry(
         generation=await revocation_jobs.generation(txn.view(LEASES_PREFIX)),
     )
     if owner is None:  # a lease ends with its token
-        ends = ctx.now if lease["token"] else None
-        return schedule_check(msgspec.structs.replace(entry, token_ends=ends), ends)
+        expires_at = ctx.now if lease["token"] else None
+        return schedule_check(msgspec.structs.replace(entry, token_expires_at=expires_at), expires_at)
     return schedule_check(entry, owner.expires_at)
 
 

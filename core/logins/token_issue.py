@@ -102,7 +102,7 @@ async def issue(
         bound_cidrs=login.bound_cidrs,
         display_name=_display_name(at.mount_path, login.display_name),
         metadata=login.metadata,
-        known=login.known,
+        renewal_data=login.known,
         path=at.path,
         mount=mount.uuid,
         entity_id=entity_id,

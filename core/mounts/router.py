@@ -130,14 +130,14 @@ class Route(msgspec.Struct, frozen=True):
 class DeclaredAction:
     """A request that was routed to a node operation, such as sealing, which runs outside a transaction.
 
-    members: its declared parameters.
+    parameters: its declared parameters.
     fields: the captures of its path.
     sudo: whether it requires the sudo capability.
     endpoint: see Route.
     """
 
     action: Action
-    members: Mapping[str, Field]
+    parameters: Mapping[str, Field]
     fields: Mapping[str, str] = field(repr=False)
     sudo: bool
     endpoint: Endpoint

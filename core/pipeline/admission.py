@@ -513,7 +513,7 @@ def _with_sudo(context: HandlerContext) -> HandlerContext:
 
 
 def _renews_by_plugin(request: Request, token: AuthenticatedToken) -> bool:
-    return PLUGIN_AUTH in token.entry.known and request.path.endswith("token/renew-self")
+    return PLUGIN_AUTH in token.entry.renewal_data and request.path.endswith("token/renew-self")
 
 
 def _needs_no_token(target: Target) -> bool:

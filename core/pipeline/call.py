@@ -127,7 +127,7 @@ class Intent(Redacted, frozen=True):
     wrap: wraps the final response, if wrapping was requested.
     """
 
-    act: SideEffect
+    side_effect: SideEffect
     admitted: Admitted
     lease: str
     context: SideEffectContext

@@ -56,7 +56,7 @@ class Proposal(NamedTuple):
     """A batch, and what the leader needs to order it."""
 
     batch: Batch
-    settled_at: int | None = None
+    stable_at: int | None = None
     """See `Consensus.propose`."""
     lock_key: str = ""
     """The name of the written object's lock; empty if the write takes none."""
@@ -225,12 +225,12 @@ class Committer:
         relied_on = txn.relied_on
         if relied_on is None:
             return None  # a cached record changed during evaluation
-        settled_at = self._settled_at(relied_on) if evaluated.needs_entry else None
-        batch = txn.batch(record, settled=settled_at is not None)
+        stable_at = self._stable_at(relied_on) if evaluated.needs_entry else None
+        batch = txn.batch(record, omit_cached=stable_at is not None)
         if (key := self.queues.contended_key(call, batch)) is not None:
             return _Contended(key)
         fitted = batch if recorder is None else recorder.fit(batch)
-        proposal = Proposal(fitted, settled_at, lock_key, evaluated.needs_entry, evaluated.decided_s)
+        proposal = Proposal(fitted, stable_at, lock_key, evaluated.needs_entry, evaluated.decided_s)
         match await self._propose(call, proposal):
             case Applied():
                 return evaluated
@@ -273,9 +273,9 @@ class Committer:
 
     async def order(self, proposal: Proposal, timeout_s: float) -> Outcome:
         """On the leader, append a batch to the log, or only confirm its preconditions if it needs no entry."""
-        batch, settled_at = proposal.batch, proposal.settled_at
+        batch, stable_at = proposal.batch, proposal.stable_at
         if proposal.needs_entry or batch.written or batch.ranges:
-            return await self.consensus.propose(batch, timeout_s=timeout_s, settled_at=settled_at)
+            return await self.consensus.propose(batch, timeout_s=timeout_s, stable_at=stable_at)
         if not self.consensus.current():
             await self.consensus.read_barrier(timeout_s=timeout_s)
         if not self.consensus.leads():
@@ -287,9 +287,9 @@ class Committer:
                 return Conflicted(precondition.key)
         return Applied(0)
 
-    def _settled_at(self, relied_on: Collection[bytes]) -> int | None:
+    def _stable_at(self, relied_on: Collection[bytes]) -> int | None:
         """Return a marker if the preconditions on these cached records may be left out of the batch."""
-        return self.consensus.settled(relied_on)
+        return self.consensus.stable_position(relied_on)
 
     def _send(self, call: Call, proposal: Proposal, timeout_s: float) -> Awaitable[Outcome]:  # noqa: ARG002
         return self.order(proposal, timeout_s)

@@ -19,7 +19,7 @@ from holdfast.core.mounts.table import Kind
 from holdfast.core.pipeline.call import Admitted
 from holdfast.core.pipeline.effect_guard import EffectGuard, RoutedRequest
 from holdfast.core.plugin import HandlerContext, StorageView
-from holdfast.core.plugin.contract import AskElsewhere, Compute
+from holdfast.core.plugin.contract import Compute, Subrequest
 from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.request import Operation, Response
@@ -41,7 +41,7 @@ class Contexts:
     external: WorkerPool = field(default_factory=lambda: WorkerPool(running_max=EXTERNAL_CALLS_MAX, name="outside"))
 
     def build(
-        self, routed: RoutedRequest, auth_mounts: Container[str], now: datetime, subrequest: AskElsewhere
+        self, routed: RoutedRequest, auth_mounts: Container[str], now: datetime, subrequest: Subrequest
     ) -> HandlerContext:
         """Build the context for the handler of a route."""
         request, target, route, mount = routed.request, routed.target, routed.route, routed.route.mount
@@ -81,7 +81,7 @@ class Contexts:
     def compute(self, routed: RoutedRequest) -> Compute:
         """Return the runner of a handler's expensive calls."""
         pool = self.public if routed.token is NOBODY else self.authenticated
-        return routed.target.call.compute(self.external if routed.route.spec.asks_outside else pool)
+        return routed.target.call.compute(self.external if routed.route.spec.calls_external else pool)
 
 
 def view_of(txn: Transaction, route: Route) -> StorageView:

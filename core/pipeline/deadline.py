@@ -25,7 +25,7 @@ class Deadline:
     sent: whether a proposal with an unknown outcome is in flight.
     """
 
-    __slots__ = ("_clock", "_ends_at", "at", "sent")
+    __slots__ = ("_clock", "_expires_at", "at", "sent")
 
     def __init__(self, timeout_s: float, clock: Callable[[], float] = elapsed_s) -> None:
         """Raise InvalidArgument unless `timeout_s` is positive."""
@@ -33,13 +33,13 @@ class Deadline:
             raise InvalidArgument("the timeout must be greater than 0 seconds", field="timeout")
         timeout_s = min(timeout_s, TIMEOUT_S_MAX)
         self._clock = clock
-        self._ends_at = clock() + timeout_s
+        self._expires_at = clock() + timeout_s
         self.at = asyncio.get_running_loop().time() + timeout_s
         self.sent = False
 
     def remaining_s(self) -> float:
         """Return the remaining seconds. Raises Unavailable if the deadline has passed."""
-        remaining = self._ends_at - self._clock()
+        remaining = self._expires_at - self._clock()
         if remaining <= 0:
             raise Unavailable("the deadline passed before anything was changed: retry, or increase the timeout")
         return remaining

@@ -22,7 +22,7 @@ from holdfast.core.pipeline.shield import Shield
 from holdfast.core.pipeline.write_path import WritePath, rejection_error
 from holdfast.core.request import Request, RequestId, Response
 from holdfast.proto.errors import (
-    SETTLING,
+    CONCLUSIVE,
     Fatal,
     HoldfastError,
     NamespaceLocked,
@@ -153,7 +153,7 @@ class Dispatcher:
     async def _is_leader(self, call: Call) -> bool:
         """Return whether this node is the leader. If so, it has applied everything committed in earlier terms."""
         consensus = self.intake.consensus
-        if consensus.settled(()) is not None:  # equivalent to status(), at 1% of the cost
+        if consensus.stable_position(()) is not None:  # equivalent to status(), at 1% of the cost
             return True
         if consensus.leader_id() != self.intake.node_id:
             return False
@@ -188,7 +188,7 @@ class Dispatcher:
                 continue
             except OutcomeUnknown:
                 unknown_outcomes += 1
-            except (Fatal, *SETTLING):
+            except (Fatal, *CONCLUSIVE):
                 raise
             except HoldfastError:
                 break  # this error says nothing about the earlier attempt

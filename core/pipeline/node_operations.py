@@ -215,7 +215,7 @@ class ActionRunner:
         if action.guard is not Guard.TOKEN:
             decide = self._audit_unauthenticated
             self._limit_unauthenticated(request.remote_address)
-            secret_names = {name for name, field in declared.members.items() if field.secret}
+            secret_names = {name for name, field in declared.parameters.items() if field.secret}
             known = {name: value for name, value in request.data.items() if name not in secret_names}
             audited = msgspec.structs.replace(request, data=known)  # never audit key shares, even as hashes
         if action.guard is Guard.RECOVERY:
@@ -259,7 +259,7 @@ class ActionRunner:
         return partial(self._authorize, action=declared.action, sudo=declared.sudo, asks=asks, waited=waited)
 
     async def _run(self, request: Request, declared: DeclaredAction, caller: Caller) -> Response:
-        data, ignored = parse_parameters(request, declared.members, declared.endpoint)
+        data, ignored = parse_parameters(request, declared.parameters, declared.endpoint)
         response = await declared.action.run(ActionContext(request, declared.fields, data, caller))
         return msgspec.structs.replace(response, warnings=(*response.warnings, *ignored_parameters_warning(ignored)))
 

@@ -70,12 +70,12 @@ async def register(
     # A batch token expires at its own expiry time, or with its parent token if it has one.
     token = admitted.token.hash or ("" if holder.orphan else holder.parent)
     own_end, own_mount = (None, "") if admitted.token.hash else (holder.expires, holder.mount)
-    ends = own_end
+    expires_at = own_end
     if token:
         valid_token = await load_valid_token(txn.view(tokens), token, ctx.now, ctx.auth_mounts)
         if valid_token is None:
             raise Unauthenticated("the token is no longer valid: log in again and send the new token")
-        ends = earlier(own_end, valid_token.expires_at)
+        expires_at = earlier(own_end, valid_token.expires_at)
     name = base64.urlsafe_b64encode(ctx.random_bytes(REF_BYTES)).decode()
     entry = LeaseEntry(
         id=f"{ctx.scope.path}{route.mount_path}{route.path}/{name}",
@@ -91,14 +91,14 @@ async def register(
         options=dict(route.options),
         tokens=tokens,
         token=token,
-        token_ends=own_end,
+        token_expires_at=own_end,
         auth_mount=own_mount,
         renewable=lease.renewable,
         private=private_bytes(lease),
         unconfirmed_until=next_slot(ctx.now + timedelta(seconds=LATE_S)) if is_unconfirmed else None,
         generation=await revocation_jobs.generation(txn.view(LEASES_PREFIX)),
     )
-    store.add(txn.view(LEASES_PREFIX), schedule_check(entry, ends))
+    store.add(txn.view(LEASES_PREFIX), schedule_check(entry, expires_at))
     return entry
 
 
@@ -129,7 +129,7 @@ class Postprocessor:
 
     async def finish(self, write: Write, admitted: Admitted, response: Response, *, without_primary: bool) -> Evaluated:
         """Return the response for the client. If this raises, the request has no effect."""
-        call, txn, act, entry, intent = write.call, admitted.target.txn, response.act, None, None
+        call, txn, side_effect, entry, intent = write.call, admitted.target.txn, response.act, None, None
         if response.acme_identifiers and (mount := admitted.route.mount) is not None:
             context = admitted.context
             self.on_acme_order(response.acme_identifiers, context.scope.id, mount.accessor, context.now)
@@ -140,7 +140,7 @@ class Postprocessor:
                 return Evaluated(response)  # no token yet, so nothing to wrap
         if response.lease is not None:
             await self._reserve_lease(write, admitted)
-            entry = await register(txn, admitted, response.lease, is_unconfirmed=act is not None)
+            entry = await register(txn, admitted, response.lease, is_unconfirmed=side_effect is not None)
             response = msgspec.structs.replace(
                 response,
                 lease=None,
@@ -149,10 +149,10 @@ class Postprocessor:
                 renewable=entry.renewable,
             )
         lease_name = "" if entry is None else entry.ref
-        if act is not None:
+        if side_effect is not None:
             await check_activated(txn)
             response = msgspec.structs.replace(response, act=None)
-            intent = self.side_effects.intended(act, admitted, entry)
+            intent = self.side_effects.intended(side_effect, admitted, entry)
         has_content = response.data is not None or response.auth is not None or response.raw is not None
         if call.request.wrap_ttl_s and has_content and response.wrap_info is None:
             if admitted.is_public and response.auth is None:  # would let any client fill the storage

@@ -51,7 +51,7 @@ class RemoteCommitter(Committer):
             begun = self.transaction()
         return begun, await evaluate(call, begun)
 
-    def _settled_at(self, relied_on: Collection[bytes]) -> int | None:  # noqa: ARG002
+    def _stable_at(self, relied_on: Collection[bytes]) -> int | None:  # noqa: ARG002
         return None  # only the leader sees pending proposals, so cached records are preconditions too
 
     async def _send(self, call: Call, proposal: Proposal, timeout_s: float) -> Outcome:

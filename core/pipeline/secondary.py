@@ -187,4 +187,4 @@ def _acknowledges(admitted: Admitted, response: Response) -> bool:
         return True  # a KV copy, move or restore; those within local mounts must work without the primary
     if admitted.context.operation is not Operation.UPDATE or (response.data is None and response.raw is None):
         return True
-    return admitted.route.mount is not None and admitted.route.spec.in_turn is True
+    return admitted.route.mount is not None and admitted.route.spec.serialize is True

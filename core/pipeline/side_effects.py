@@ -57,7 +57,7 @@ class SideEffectRunner:
         self._running = Counter[str]()
         self._in_progress: dict[tuple[bytes, int], asyncio.Task[Response]] = {}
 
-    def intended(self, act: SideEffect, admitted: Admitted, lease: LeaseEntry | None) -> Intent:
+    def intended(self, side_effect: SideEffect, admitted: Admitted, lease: LeaseEntry | None) -> Intent:
         """Return the description of a pending change to an external system and of its lease."""
         mount = admitted.route.mount
         if mount is None:
@@ -67,9 +67,9 @@ class SideEffectRunner:
         self._check_side_effects()
         until = Deadline(SIDE_EFFECT_S)
         if lease is None:
-            return Intent(act, admitted, "", SideEffectContext(until))
-        ends = lease.issued + timedelta(seconds=lease.first_ttl_s)
-        return Intent(act, admitted, lease.id, SideEffectContext(until, ends))
+            return Intent(side_effect, admitted, "", SideEffectContext(until))
+        expires_at = lease.issued + timedelta(seconds=lease.first_ttl_s)
+        return Intent(side_effect, admitted, lease.id, SideEffectContext(until, expires_at))
 
     async def earlier(self, call: Call) -> None:
         """Wait for the side effect of an earlier attempt with the same request id, whose result also serves this retry.
@@ -85,7 +85,7 @@ class SideEffectRunner:
         if isinstance(failed, Unavailable):
             raise type(failed)(failed.message, details=dict(failed.details))
 
-    async def act(self, call: Call, intent: Intent, response: Response) -> Response:
+    async def run(self, call: Call, intent: Intent, response: Response) -> Response:
         """Run a side effect, commit its result and return the response. After an error it has not run or is being
         undone.
 
@@ -94,10 +94,10 @@ class SideEffectRunner:
         """
         request_id = call.request.request_id
         if request_id is None or call.own_id:
-            return await self._act(call, intent, response)
+            return await self._run(call, intent, response)
         call.deadline.sent = True
         own = Call(call.request, Deadline(2 * SIDE_EFFECT_S), call.trail)
-        task = asyncio.create_task(self._act(own, intent, response))
+        task = asyncio.create_task(self._run(own, intent, response))
         key = (request_id.client, request_id.sequence)
         self._in_progress[key] = task
 
@@ -110,7 +110,7 @@ class SideEffectRunner:
         task.add_done_callback(over)
         return await asyncio.shield(task)
 
-    async def _act(self, call: Call, intent: Intent, response: Response) -> Response:
+    async def _run(self, call: Call, intent: Intent, response: Response) -> Response:
         call.deadline.sent = True  # a caller that times out does not know the outcome
         try:
             added = await self._do(intent)
@@ -139,7 +139,7 @@ class SideEffectRunner:
         self._running += mount
         try:
             async with asyncio.timeout(intent.context.until.remaining_s()):
-                return await intent.act.do(intent.context)
+                return await intent.side_effect.do(intent.context)
         except (NothingDone, HoldfastError) as error:
             met = error.error if isinstance(error, NothingDone) else error
             problem = met.reason if isinstance(met, Unavailable) else ""
@@ -163,8 +163,8 @@ class SideEffectRunner:
             raise FailedPrecondition("the mount was disabled or changed during the request: retry the request")
         if intent.lease:
             await self._confirm(intent, txn)
-        if intent.act.record is not None:
-            await intent.act.record(view_of(txn, intent.admitted.route))
+        if intent.side_effect.record is not None:
+            await intent.side_effect.record(view_of(txn, intent.admitted.route))
 
     async def _confirm(self, intent: Intent, txn: Transaction) -> None:
         """Replace the lease's provisional TTL with its real TTL."""
@@ -172,9 +172,9 @@ class SideEffectRunner:
         entry = await _load_unconfirmed(txn, intent)
         if entry is not None:
             confirmed = msgspec.structs.replace(entry, ttl_s=entry.first_ttl_s, unconfirmed_until=None)
-            ended, ends = await Holders(txn, now).ends(entry)
+            ended, expires_at = await Holders(txn, now).token_expiration(entry)
             if not ended:
-                store.change(view, entry, schedule_check(confirmed, ends))
+                store.change(view, entry, schedule_check(confirmed, expires_at))
                 return
         raise Unavailable(
             "the lease expired before its secret was created, and the secret is being revoked: retry the request"
@@ -193,8 +193,8 @@ class SideEffectRunner:
                 store.mark_for_revocation(view, entry, self._runtime.now())
             elif entry is not None:
                 store.remove(view, entry)
-            if not undo and intent.act.forget is not None and await _is_mounted(intent, txn):
-                await intent.act.forget(view_of(txn, intent.admitted.route))
+            if not undo and intent.side_effect.forget is not None and await _is_mounted(intent, txn):
+                await intent.side_effect.forget(view_of(txn, intent.admitted.route))
 
         try:
             await self._committer.commit_change(call, end)

@@ -29,7 +29,7 @@ from holdfast.core.pipeline.postprocess import Postprocessor
 from holdfast.core.pipeline.secondary import SecondaryWrites, check_use_left, count_use
 from holdfast.core.pipeline.side_effects import SideEffectRunner
 from holdfast.core.pipeline.unique_names import UniqueNames
-from holdfast.core.plugin import LoginRefused
+from holdfast.core.plugin import LoginDenied
 from holdfast.core.request import Response
 from holdfast.proto.errors import (
     FailedPrecondition,
@@ -94,7 +94,7 @@ class WritePath:
         except HoldfastError as error:
             if call.trail.token is not None and call.trail.token.num_uses:
                 await self._consume_use(write)
-            if isinstance(error, LoginRefused):
+            if isinstance(error, LoginDenied):
                 origin = {"id": call.request.id, "remote_address": call.request.remote_address}
                 log.info("login_refused", method=error.details[LOGIN_METHOD], reason=error.why, **origin)
             raise
@@ -107,7 +107,7 @@ class WritePath:
         if response.follow_up is not None:
             warnings = await self._committer.follow_up(call, response.follow_up)
             return msgspec.structs.replace(response, follow_up=None, warnings=(*response.warnings, *warnings))
-        return response if intent is None else await self._stages.side_effects.act(call, intent, response)
+        return response if intent is None else await self._stages.side_effects.run(call, intent, response)
 
     async def _consume_use(self, write: Write) -> None:
         async def take(txn: Transaction) -> None:
@@ -135,7 +135,7 @@ class WritePath:
             await self._end_stage()
             begun, (admitted, lock_key) = await self._first_admission(write, begun)
             call.trail.begin_decision()
-            if admitted.is_public or admitted.route.spec.asks_outside:
+            if admitted.is_public or admitted.route.spec.calls_external:
                 await call.trail.decision()
             else:
                 await self._end_stage()
@@ -198,12 +198,12 @@ class WritePath:
     async def _admit_with_lock(self, call: Call, txn: Transaction) -> tuple[Admitted, str]:
         """Authenticate, route and authorize a request. Also return the key of the lock it needs, or "" for none."""
         admitted = await self._admit(call, txn)
-        route, in_turn = admitted.route, admitted.route.spec.in_turn
+        route, serialize = admitted.route, admitted.route.spec.serialize
         if call.request.unique_name:
             return admitted, self._stages.unique_names.lock_key(route)
-        if isinstance(in_turn, bool):
-            return admitted, route.object_key if in_turn else ""
-        object_name = await in_turn(admitted.context, view_of(txn, route))
+        if isinstance(serialize, bool):
+            return admitted, route.object_key if serialize else ""
+        object_name = await serialize(admitted.context, view_of(txn, route))
         return admitted, f"{route.view_prefix}/{object_name}" if object_name else ""
 
     async def _evaluate(self, write: Write, login: LoginAttempt | None, admitted: Admitted) -> Evaluated:
@@ -221,7 +221,7 @@ class WritePath:
             effective, result = await self._run(call, admitted)
         except Unauthenticated as error:
             if login is not None:
-                login.rejected = not isinstance(error, LoginRefused) or error.counts
+                login.rejected = not isinstance(error, LoginDenied) or error.counts
             error.details[LOGIN_METHOD] = admitted.route.mount_type
             raise
         except HoldfastError as error:

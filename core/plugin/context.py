@@ -127,7 +127,7 @@ class StorageView(Protocol):
         ...
 
 
-class AskElsewhere(Protocol):
+class Subrequest(Protocol):
     """Runs subrequests on other mounts of the namespace with the caller's token, for example to encrypt."""
 
     async def __call__(self, operation: Operation, path: str, data: Mapping[str, Any], /) -> Mapping[str, Any]:
@@ -194,7 +194,7 @@ class HandlerContext(msgspec.Struct, frozen=True):
     compute: runs expensive work in a thread.
     auth_mounts: the UUIDs of the auth methods in the request's and the caller's namespaces. For the core's own engines.
     make_password: generates a password from one of the namespace's password policies.
-    elsewhere: runs a read-only subrequest on another mount.
+    elsewhere: the released name of `subrequest`.
     allows: returns whether the caller's policies and the network rules allow an operation on another path of this
         mount, for handlers that filter their results. A path that begins with "/" is relative to the namespace.
     effects: the effects that the operation declares.
@@ -226,7 +226,7 @@ class HandlerContext(msgspec.Struct, frozen=True):
     auth_mounts: Container[str] = ()
     allows: Callable[[Operation, str], Awaitable[bool]] = nothing_allowed
     make_password: MakePassword = no_password
-    elsewhere: AskElsewhere = nobody
+    elsewhere: Subrequest = nobody
     longest_ttl_s: int = LONGEST_TTL_S
     mount_ttl_s: int = 0
     mount_max_ttl_s: int = 0
@@ -241,6 +241,11 @@ class HandlerContext(msgspec.Struct, frozen=True):
     """The mount's UUID; empty outside a request."""
     vault_mode: bool = False
     """Whether the cluster is in Vault mode. Rights depend on this, and responses on `like_vault`."""
+
+    @property
+    def subrequest(self) -> Subrequest:
+        """Runs a read-only subrequest on another mount."""
+        return self.elsewhere
 
     @property
     def like_vault(self) -> bool:

@@ -10,14 +10,15 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NoReturn, Protocol
 
+from holdfast.core.plugin.aliases import field_aliases
 from holdfast.core.plugin.context import (
-    AskElsewhere,
     Caller,
     Compute,
     Handler,
     HandlerContext,
     MakePassword,
     StorageView,
+    Subrequest,
     inline,
     no_password,
     nobody,
@@ -32,7 +33,6 @@ from holdfast.proto.errors import Unauthenticated
 __all__ = [
     "Action",
     "ActionContext",
-    "AskElsewhere",
     "Caller",
     "Compute",
     "Engine",
@@ -40,6 +40,7 @@ __all__ = [
     "Handler",
     "HandlerContext",
     "HasVariants",
+    "LoginDenied",
     "LoginRefused",
     "MakePassword",
     "OperationSpec",
@@ -48,16 +49,18 @@ __all__ = [
     "RenewsLogins",
     "ResolvesRoles",
     "StorageView",
+    "Subrequest",
     "TakesCertificates",
     "TakesOptions",
-    "act",
     "inline",
     "no_password",
     "nobody",
+    "node_operation",
     "nothing_allowed",
 ]
 
 
+@field_aliases(in_turn="serialize", asks_outside="calls_external")
 @dataclass(frozen=True)
 class OperationSpec:
     """One operation of a path.
@@ -68,7 +71,7 @@ class OperationSpec:
     writes: this READ or LIST may write or request a lease, so it runs on the leader like a write.
     reads: this UPDATE normally changes nothing, like encryption, so any node serves it as a read. If it does write, it
         is re-evaluated as a write. The same applies to a READ with this flag.
-    in_turn: serialize requests for the same object (mount and captures). Set it to False if requests rarely touch the
+    serialize: serialize requests for the same object (mount and captures). Set it to False if requests rarely touch the
         same record, so that a slow one blocks no others; conflicts are then re-evaluated. It can also be a function
         that returns the lock key from stored state, or "" for no lock.
     alias: for a login, returns the username by which failures (Unauthenticated) are counted, or "". Logins with the
@@ -78,8 +81,8 @@ class OperationSpec:
     lockout: lock a username out after too many failures.
     optional_lockout: for a login without `alias`, returns the name by which failures are counted on a mount that has a
         `user_lockout_config`. Logins with the same name are not serialized, because many machines may share it.
-    asks_outside: its `compute` calls wait for another server. They use a separate pool, so a slow server does not delay
-        password hashing or signing.
+    calls_external: its `compute` calls wait for another server. They use a separate pool, so a slow server does not
+        delay password hashing or signing.
     frees: this write frees space or needs almost none, so it is allowed when the disks are nearly full.
     action: runs instead of the handler (`node_actions.py`). For the core's own engines only.
     effects: what the operation does to its objects; set by `effects.with_effects`. An operation without effects is
@@ -99,10 +102,10 @@ class OperationSpec:
     free_form: bool = False
     writes: bool = False
     reads: bool = False
-    in_turn: bool | Callable[[HandlerContext, StorageView], Awaitable[str]] = True
+    serialize: bool | Callable[[HandlerContext, StorageView], Awaitable[str]] = True
     alias: Callable[[HandlerContext], str] | None = None
     lockout: bool = True
-    asks_outside: bool = False
+    calls_external: bool = False
     frees: bool = False
     action: Action | None = None
     canonical_alias: Callable[[HandlerContext, StorageView], Awaitable[str]] | None = None
@@ -172,7 +175,7 @@ class Engine(Protocol):
         ...
 
 
-class LoginRefused(Unauthenticated):
+class LoginDenied(Unauthenticated):
     """A rejected login. The client sees only the message; `why` goes to the node's log and must not contain secrets.
 
     counts: the failure counts toward the user lockout.
@@ -182,6 +185,10 @@ class LoginRefused(Unauthenticated):
         super().__init__(message)
         self.why = why
         self.counts = counts
+
+
+LoginRefused = LoginDenied
+"""The name in releases up to 0.3.0."""
 
 
 class RenewsLogins(Protocol):
@@ -254,7 +261,7 @@ class HasVariants(Protocol):
         ...
 
 
-def act(run: Run, help: str, fields: Mapping[str, Field] | None = None, **how: Any) -> OperationSpec:  # noqa: A002
+def node_operation(run: Run, help: str, fields: Mapping[str, Field] | None = None, **how: Any) -> OperationSpec:  # noqa: A002
     """Declare an operation that runs once outside any transaction, such as sealing. how: the other fields of Action."""
     return OperationSpec(_in_a_transaction, help, fields or {}, action=Action(run, **how))
 

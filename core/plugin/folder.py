@@ -99,7 +99,7 @@ class Folder(Generic[R]):
 
     def shown(self, name: str, record: R) -> dict[str, Any]:  # noqa: ARG002
         """Return all fields of a record. Plug-ins written for 0.2.0 override this method instead of `to_response`."""
-        return members(record)
+        return record_fields(record)
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Delete a record if it exists. Secrets issued from it remain until their leases end."""
@@ -133,7 +133,7 @@ class Folder(Generic[R]):
         return f"{self.path}/{ctx.fields[self._capture]}"
 
 
-def members(record: Any) -> dict[str, Any]:
+def record_fields(record: Any) -> dict[str, Any]:
     """Return a record's fields by name, without `format`."""
     fields = msgspec.structs.asdict(record)
     del fields["format"]

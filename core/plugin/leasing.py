@@ -14,6 +14,7 @@ from datetime import datetime
 from typing import Any, Protocol
 
 from holdfast.core.mounts.table import BinaryPlugin
+from holdfast.core.plugin.aliases import field_aliases
 from holdfast.core.plugin.contract import Compute, MakePassword, StorageView, inline, no_password
 from holdfast.core.plugin.fields import Field
 from holdfast.core.request import NewLease
@@ -26,6 +27,7 @@ PRIVATE_BYTES_MAX = 16 * 1024
 """The maximum size of a lease's private data, in bytes of JSON."""
 
 
+@field_aliases(ends="expires_at")
 @dataclass(frozen=True)
 class LeaseContext:
     """A lease, as passed to the hooks of the engine that issued it.
@@ -34,7 +36,7 @@ class LeaseContext:
     issued: when the lease was issued.
     options: the mount's options at that time.
     increment_s: for a renewal, the requested TTL; 0 if none was requested.
-    ends: for a renewal, the new expiration under the lease's current terms.
+    expires_at: for a renewal, the new expiration under the lease's current terms.
     now: the evaluating node's clock, in UTC.
     random_bytes: a cryptographically secure source.
     path: the path of the request that issued the lease, relative to the mount, such as creds/web.
@@ -48,7 +50,7 @@ class LeaseContext:
     random_bytes: Callable[[int], bytes] = field(repr=False)
     options: Mapping[str, str] = field(default_factory=dict)
     increment_s: int = 0
-    ends: datetime | None = None
+    expires_at: datetime | None = None
     path: str = field(default="", repr=False)
     make_password: MakePassword = no_password
     vault_mode: bool = False

@@ -27,6 +27,7 @@ from datetime import datetime
 from typing import Any, TypeVar
 
 from holdfast.core.pipeline.deadline import Deadline
+from holdfast.core.plugin.aliases import field_aliases
 from holdfast.core.request import SideEffect
 from holdfast.proto.errors import HoldfastError
 
@@ -62,16 +63,17 @@ clock skew.
 """
 
 
+@field_aliases(lease_ends="lease_expires_at")
 @dataclass(frozen=True)
 class SideEffectContext:
     """The argument of `SideEffect.do`.
 
     until: the deadline. Check it immediately before each external call.
-    lease_ends: when the response's lease expires unless it is renewed.
+    lease_expires_at: when the response's lease expires unless it is renewed.
     """
 
     until: Deadline
-    lease_ends: datetime | None = None
+    lease_expires_at: datetime | None = None
 
 
 Act, ActContext, ACT_S = SideEffect, SideEffectContext, SIDE_EFFECT_S

@@ -32,7 +32,7 @@ from holdfast.storage.transaction import Transaction
 class Policy(Protocol):
     """Authorizes requests. The default is to deny."""
 
-    async def decide(self, txn: Transaction, known: AuthenticatedToken, access: AccessRequest) -> Decision:
+    async def decide(self, txn: Transaction, token: AuthenticatedToken, access: AccessRequest) -> Decision:
         """Evaluate the token's policies, which are those of its own namespace.
 
         txn: reads the stored policies, which become preconditions of the request's write.

@@ -140,9 +140,9 @@ async def requester_token(
     if scope is not None:
         view, mounted = txn.view(tokens_prefix(scope)), (await mount_table(txn, scope)).auth_uuids
         entry = await entry_at(view, waiting.token)
-        ends = now if entry is None else await effective_expiration(view, entry, mounted)
-        if entry is not None and ends > now and address_allowed(entry, remote_address):
-            return AuthenticatedToken(waiting.token, entry, scope, expires_at=ends)
+        expires_at = now if entry is None else await effective_expiration(view, entry, mounted)
+        if entry is not None and expires_at > now and address_allowed(entry, remote_address):
+            return AuthenticatedToken(waiting.token, entry, scope, expires_at=expires_at)
     raise FailedPrecondition(
         "the requester's token has expired, was revoked or cannot be used from this address: send the original"
         " request again"
@@ -152,7 +152,7 @@ async def requester_token(
 async def defer(
     txn: Transaction,
     request: Request,
-    known: AuthenticatedToken,
+    token: AuthenticatedToken,
     factors: Sequence[Factor],
     methods: Collection[str],
     *,
@@ -167,7 +167,7 @@ async def defer(
 
     scope, path: the request's target. node: the target node's ID, if any. Raises FailedPrecondition.
     """
-    if not known.hash or known.identity is None:
+    if not token.hash or token.identity is None:
         raise FailedPrecondition(
             "this request requires approval, so the requester must be identifiable: use a service token that"
             " has an entity, from a login"
@@ -186,10 +186,10 @@ async def defer(
         needs=request.needs,
         lenient=request.lenient,
         ignore_unknown=request.ignore_unknown,
-        token=known.hash,
-        namespace=known.scope.path,
-        entity_id=known.identity.entity_id,
-        entity_name=known.identity.subject.name,
+        token=token.hash,
+        namespace=token.scope.path,
+        entity_id=token.identity.entity_id,
+        entity_name=token.identity.subject.name,
         factors=tuple(factors),
         methods=frozenset(methods),
         node=node,
@@ -208,7 +208,7 @@ def approval_mounts() -> Sequence[SystemMount]:
     """Return the system mounts for approving control group requests."""
     authorize = OperationSpec(_authorize, "Approve a pending request.", _ACCESSOR)
     status = OperationSpec(
-        _read_status, "Read a pending request's requester, target and approvals.", _ACCESSOR, in_turn=False
+        _read_status, "Read a pending request's requester, target and approvals.", _ACCESSOR, serialize=False
     )
     paths = [
         PathSpec(name, {Operation.UPDATE: one}, one.help, tree=True)
@@ -235,13 +235,13 @@ async def _load_pending(
 ) -> tuple[Transaction, AuthenticatedToken, Wrapped, PendingRequest]:
     assert isinstance(tree, Transaction)
     token = await by_accessor(tree.view(tokens_prefix(ctx.scope)), ctx.data["accessor"], now=ctx.now)
-    known = None if token is None else AuthenticatedToken(token.hash, token.entry, ctx.scope)
-    wrapped = None if known is None else await store.find(tree, known)
-    if known is None or wrapped is None or not wrapped.waiting:
+    authenticated = None if token is None else AuthenticatedToken(token.hash, token.entry, ctx.scope)
+    wrapped = None if authenticated is None else await store.find(tree, authenticated)
+    if authenticated is None or wrapped is None or not wrapped.waiting:
         raise InvalidArgument(
             "no pending request has this accessor: it has expired or was already run", field="accessor"
         )
-    return tree, known, wrapped, await load_pending_request(tree, wrapped)
+    return tree, authenticated, wrapped, await load_pending_request(tree, wrapped)
 
 
 async def _authorize(ctx: HandlerContext, tree: StorageView) -> Response:

@@ -22,7 +22,7 @@ from datetime import datetime, timedelta
 from functools import lru_cache
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from holdfast.common.hcl import Body, Value, refuse
+from holdfast.common.hcl import Body, Value, reject
 from holdfast.core.plugin import Duration
 from holdfast.core.plugin.forms import contained
 from holdfast.proto.errors import InvalidArgument
@@ -139,15 +139,15 @@ def zone_of(name: str) -> ZoneInfo | None:
 MEMBERS = ("bound_cidrs", "allowed_times", "mfa_methods", "control_group")
 
 
-def read(members: Mapping[str, Value], capabilities: frozenset[str]) -> Conditions | None:
+def read(fields: Mapping[str, Value], capabilities: frozenset[str]) -> Conditions | None:
     """Parse the conditions among a rule's keys, or return None if there are none. Raises HclError."""
-    if not members.keys() & set(MEMBERS):
+    if not fields.keys() & set(MEMBERS):
         return None
-    factors, waits_s = _control_group(members.get("control_group"), capabilities)
+    factors, waits_s = _control_group(fields.get("control_group"), capabilities)
     return Conditions(
-        networks=tuple(_network(value) for value in _texts(members.get("bound_cidrs"), "bound_cidrs")),
-        windows=tuple(_window(value) for value in _texts(members.get("allowed_times"), "allowed_times")),
-        methods=tuple(_text(value) for value in _texts(members.get("mfa_methods"), "mfa_methods")),
+        networks=tuple(_network(value) for value in _texts(fields.get("bound_cidrs"), "bound_cidrs")),
+        windows=tuple(_window(value) for value in _texts(fields.get("allowed_times"), "allowed_times")),
+        methods=tuple(_text(value) for value in _texts(fields.get("mfa_methods"), "mfa_methods")),
         factors=factors,
         waits_s=waits_s,
     )
@@ -158,7 +158,7 @@ def _texts(value: Value | None, name: str) -> Sequence[Value]:
     if value is None:
         return ()
     if not isinstance(value.value, list) or not value.value:
-        refuse(value.at, f'{name} must be a non-empty list of strings, such as ["..."]')
+        reject(value.at, f'{name} must be a non-empty list of strings, such as ["..."]')
     for element in value.value:
         _text(element)
     return value.value
@@ -166,7 +166,7 @@ def _texts(value: Value | None, name: str) -> Sequence[Value]:
 
 def _text(value: Value) -> str:
     if not isinstance(value.value, str) or not value.value:
-        refuse(value.at, "expected a quoted string")
+        reject(value.at, "expected a quoted string")
     return value.value
 
 
@@ -174,7 +174,7 @@ def _network(value: Value) -> str:
     try:
         return str(ipaddress.ip_network(_text(value), strict=False))
     except ValueError:
-        refuse(value.at, 'expected an IP address or a CIDR block, such as "10.0.0.0/8"')
+        reject(value.at, 'expected an IP address or a CIDR block, such as "10.0.0.0/8"')
 
 
 def _window(value: Value) -> Window:
@@ -182,7 +182,7 @@ def _window(value: Value) -> Window:
     begin, end = (_minute(parsed[part]) if parsed else -1 for part in ("from", "to"))
     days = _days(parsed["days"]) if parsed else None
     if parsed is None or days is None or not (0 <= begin < 1440 and 0 <= end <= 1440) or begin == end:
-        refuse(value.at, 'expected a time window, such as "Mon-Fri 08:00-18:00 Europe/Berlin"')
+        reject(value.at, 'expected a time window, such as "Mon-Fri 08:00-18:00 Europe/Berlin"')
     return Window(days, begin, end, parsed["zone"] or "UTC")
 
 
@@ -216,17 +216,17 @@ def _control_group(value: Value | None, capabilities: frozenset[str]) -> tuple[t
             try:
                 waits_s = int(_DURATION.read(item.value.value, item.key))
             except InvalidArgument:
-                refuse(item.at, f'{item.key} must be a duration, such as "4h"')
+                reject(item.at, f'{item.key} must be a duration, such as "4h"')
             if not waits_s:
-                refuse(item.at, f"{item.key} must be at least one second")
+                reject(item.at, f"{item.key} must be at least one second")
         elif item.key == "factor" and item.labels:
             factors.append(_factor(item.labels[0], item.value, capabilities))
         elif item.key == "factor":  # JSON
             factors += [_factor(element.key, element.value, capabilities) for element in _body(item.value).items]
         else:
-            refuse(item.at, 'a control_group accepts only ttl and factor "name" { ... }')
+            reject(item.at, 'a control_group accepts only ttl and factor "name" { ... }')
     if not factors:
-        refuse(value.at, 'a control_group needs a factor "name" { identity { group_names = [...] approvals = 1 } }')
+        reject(value.at, 'a control_group needs a factor "name" { identity { group_names = [...] approvals = 1 } }')
     return tuple(factors), waits_s
 
 
@@ -237,7 +237,7 @@ def _factor(name: str, value: Value, capabilities: frozenset[str]) -> Factor:
         if item.key == "controlled_capabilities":
             operations = frozenset(_text(element) for element in _texts(item.value, item.key))
             if not operations <= capabilities:
-                refuse(item.at, "controlled_capabilities must be among the rule's capabilities")
+                reject(item.at, "controlled_capabilities must be among the rule's capabilities")
         elif item.key == "identity":
             for element in _body(item.value).items:
                 if element.key in ("group_names", "group_ids"):
@@ -245,15 +245,15 @@ def _factor(name: str, value: Value, capabilities: frozenset[str]) -> Factor:
                 elif element.key == "approvals" and type(element.value.value) is int and 0 < element.value.value <= 100:
                     approvals = element.value.value
                 else:
-                    refuse(element.at, "an identity accepts only group_names, group_ids and approvals (1 to 100)")
+                    reject(element.at, "an identity accepts only group_names, group_ids and approvals (1 to 100)")
         else:
-            refuse(item.at, "a factor accepts only identity and controlled_capabilities")
+            reject(item.at, "a factor accepts only identity and controlled_capabilities")
     if not groups or not approvals:
-        refuse(value.at, "a factor needs an identity with groups and approvals")
+        reject(value.at, "a factor needs an identity with groups and approvals")
     return Factor(name, frozenset(groups), approvals, operations)
 
 
 def _body(value: Value) -> Body:
     if not isinstance(value.value, Body):
-        refuse(value.at, 'expected "{"')
+        reject(value.at, 'expected "{"')
     return value.value

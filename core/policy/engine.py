@@ -294,7 +294,7 @@ class _CapabilityQueries:
     async def _of_token(self, ctx: HandlerContext, view: StorageView) -> Response:
         token, token_store = ctx.data["token"], _tree(view).view(tokens_prefix(ctx.scope))
         if token.startswith(BATCH_PREFIX):
-            result = await self._batch.known(token_store, token, now=ctx.now, mounted=ctx.auth_mounts, scope=ctx.scope)
+            result = await self._batch.lookup(token_store, token, now=ctx.now, mounted=ctx.auth_mounts, scope=ctx.scope)
         else:
             result = await tokens.by_token(token_store, token, now=ctx.now, mounted=ctx.auth_mounts)
         return await self._capabilities(ctx, view, await _holder(ctx, view, result))
@@ -383,7 +383,7 @@ def _query_path(
     pattern: str, handler: Handler, help_: str, fields: Mapping[str, Field], *, sudo: bool = False
 ) -> PathSpec:
     """Declare a query path. It changes nothing, so it takes no object lock."""
-    return PathSpec(pattern, {Operation.UPDATE: OperationSpec(handler, help_, fields, in_turn=False)}, sudo=sudo)
+    return PathSpec(pattern, {Operation.UPDATE: OperationSpec(handler, help_, fields, serialize=False)}, sudo=sudo)
 
 
 def _sources(holder: _PolicyHolder) -> dict[str, list[str]]:

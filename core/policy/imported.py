@@ -40,7 +40,7 @@ _FIELDS = {
 
 def policy_import_mounts() -> Sequence[SystemMount]:
     """Return the system mount for `sys/import/policy`, which every namespace has."""
-    spec = OperationSpec(_import, "Import an ACL policy.", _FIELDS, imports=True, in_turn=False)
+    spec = OperationSpec(_import, "Import an ACL policy.", _FIELDS, imports=True, serialize=False)
     paths = Paths("import-policy", spec.help, (PathSpec("", {Operation.UPDATE: spec}),))
     return [SystemMount("sys/import/policy/", paths, policy_prefix)]
 

@@ -11,7 +11,7 @@ from typing import TypeVar
 
 import msgspec
 
-from holdfast.common.hcl import Body, HclError, Item, parse, plain, refuse
+from holdfast.common.hcl import Body, HclError, Item, parse, plain, reject
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
@@ -81,16 +81,16 @@ def _policy(body: Body) -> PasswordPolicy:
             length = _integer(item, LENGTH_MIN, LENGTH_MAX)
         elif item.key == "rule" and isinstance(item.value.value, Body):
             if item.labels != ("charset",):
-                refuse(item.at, 'the only kind of rule is "charset"')
+                reject(item.at, 'the only kind of rule is "charset"')
             charsets.append(_charset(item.value.value, item.at))
         else:
-            refuse(item.at, 'expected length or rule "charset" { ... }')
+            reject(item.at, 'expected length or rule "charset" { ... }')
     if not length:
-        refuse(0, "the length is missing")
+        reject(0, "the length is missing")
     if not charsets:
-        refuse(0, 'the policy needs at least one rule "charset"')
+        reject(0, 'the policy needs at least one rule "charset"')
     if sum(charset.minimum for charset in charsets) > length:
-        refuse(0, "the min-chars of the rules add up to more than the length")
+        reject(0, "the min-chars of the rules add up to more than the length")
     return PasswordPolicy(length, tuple(charsets))
 
 
@@ -102,16 +102,16 @@ def _charset(body: Body, at: int) -> Charset:
         elif item.key == "min-chars":
             minimum = _integer(item, 0, LENGTH_MAX)
         else:
-            refuse(item.at, 'expected charset = "..." or min-chars = a number')
+            reject(item.at, 'expected charset = "..." or min-chars = a number')
     if not characters.isprintable() or not characters:
-        refuse(at, "charset must contain at least one character, and only printable ones")
+        reject(at, "charset must contain at least one character, and only printable ones")
     return Charset(characters, minimum)
 
 
 def _integer(item: Item, lowest: int, highest: int) -> int:
     value = item.value.value
     if not isinstance(value, int) or isinstance(value, bool) or not lowest <= value <= highest:
-        refuse(item.value.at, f"expected a number from {lowest} to {highest}")
+        reject(item.value.at, f"expected a number from {lowest} to {highest}")
     return value
 
 

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from holdfast.common.hcl import Body, HclError, Item, Lines, Value, parse, refuse
+from holdfast.common.hcl import Body, HclError, Item, Lines, Value, parse, reject
 from holdfast.core.plugin import Duration
 from holdfast.core.policy import conditions, templates
 from holdfast.core.policy.conditions import Conditions
@@ -84,11 +84,11 @@ def _rules(text: str) -> list[Rule]:
         if item.key == "name":  # ignored, as in Vault
             continue
         if item.key != "path":
-            refuse(item.at, 'a policy consists of blocks: path "..." { ... }')
+            reject(item.at, 'a policy consists of blocks: path "..." { ... }')
         for pattern, at, body in _paths(item):
             rules.append(_rule(pattern, at, body, lines))
             if len(rules) > RULES_MAX:
-                refuse(at, f"the policy has over {RULES_MAX} rules: split it")
+                reject(at, f"the policy has over {RULES_MAX} rules: split it")
     return rules
 
 
@@ -101,7 +101,7 @@ def _paths(item: Item) -> list[tuple[str, int, Body]]:
     """Parse `path "x" {...}`, or the JSON forms `"path": {"x": {...}, ...}` and `"path": [{"x": {...}}, ...]`."""
     if item.labels:
         if len(item.labels) > 1:
-            refuse(item.at, 'a rule must have exactly one path: path "..." { ... }')
+            reject(item.at, 'a rule must have exactly one path: path "..." { ... }')
         return [(item.labels[0], item.at, _body(item.value))]
     values = item.value.value if isinstance(item.value.value, list) else [item.value]
     return [(inner.key, inner.at, _body(inner.value)) for value in values for inner in _body(value).items]
@@ -109,40 +109,40 @@ def _paths(item: Item) -> list[tuple[str, int, Body]]:
 
 def _body(value: Value) -> Body:
     if not isinstance(value.value, Body):
-        refuse(value.at, 'expected "{"')
+        reject(value.at, 'expected "{"')
     return value.value
 
 
 def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
-    members: dict[str, Value] = {}
+    fields: dict[str, Value] = {}
     for item in body.items:
         if item.labels or item.key not in _RULE_KEYS:
-            refuse(item.at, f"unknown key in a rule; the valid keys are {', '.join(sorted(_RULE_KEYS))}")
-        if item.key in members:
-            refuse(item.at, f"{item.key} is set twice in this rule")
-        members[item.key] = item.value
+            reject(item.at, f"unknown key in a rule; the valid keys are {', '.join(sorted(_RULE_KEYS))}")
+        if item.key in fields:
+            reject(item.at, f"{item.key} is set twice in this rule")
+        fields[item.key] = item.value
     pattern, template = _pattern(pattern, at)
-    capabilities = _capabilities(members)
+    capabilities = _capabilities(fields)
     rule = Rule(
         pattern=pattern,
         template=template,
         capabilities=capabilities,
-        conditions=conditions.read(members, capabilities),
-        allowed=_parameters(members["allowed_parameters"]) if "allowed_parameters" in members else None,
-        denied=_parameters(members["denied_parameters"]) if "denied_parameters" in members else {},
+        conditions=conditions.read(fields, capabilities),
+        allowed=_parameters(fields["allowed_parameters"]) if "allowed_parameters" in fields else None,
+        denied=_parameters(fields["denied_parameters"]) if "denied_parameters" in fields else {},
         required=frozenset(
-            _text(value).lower() for value in _list(members.get("required_parameters"), "required_parameters")
+            _text(value).lower() for value in _list(fields.get("required_parameters"), "required_parameters")
         ),
-        min_wrapping_s=_duration(members.get("min_wrapping_ttl"), "min_wrapping_ttl"),
-        max_wrapping_s=_duration(members.get("max_wrapping_ttl"), "max_wrapping_ttl"),
+        min_wrapping_s=_duration(fields.get("min_wrapping_ttl"), "min_wrapping_ttl"),
+        max_wrapping_s=_duration(fields.get("max_wrapping_ttl"), "max_wrapping_ttl"),
         line=lines.line_and_column(at)[0],
-        ignored=_IGNORED_KEYS.intersection(members)
-        | _IGNORED_CAPABILITIES.intersection(map(_text, _list(members.get("capabilities"), "capabilities"))),
-        needs_level_3=("policy" in members) == ("capabilities" in members)
+        ignored=_IGNORED_KEYS.intersection(fields)
+        | _IGNORED_CAPABILITIES.intersection(map(_text, _list(fields.get("capabilities"), "capabilities"))),
+        needs_level_3=("policy" in fields) == ("capabilities" in fields)
         or (template is not None and templates.UNKNOWN in template.parts),
     )
     if rule.max_wrapping_s and rule.min_wrapping_s > rule.max_wrapping_s:
-        refuse(members["max_wrapping_ttl"].at, "max_wrapping_ttl is less than min_wrapping_ttl")
+        reject(fields["max_wrapping_ttl"].at, "max_wrapping_ttl is less than min_wrapping_ttl")
     return rule
 
 
@@ -186,35 +186,35 @@ _LEGACY_POLICIES = {
 def _legacy_capabilities(value: Value) -> frozenset[Capability]:
     capabilities = _LEGACY_POLICIES.get(_text(value))
     if capabilities is None:
-        refuse(value.at, f'invalid value for "policy"; the valid values are {", ".join(_LEGACY_POLICIES)}')
+        reject(value.at, f'invalid value for "policy"; the valid values are {", ".join(_LEGACY_POLICIES)}')
     return frozenset(capabilities)
 
 
 def _pattern(pattern: str, at: int) -> tuple[str, Template | None]:
     pattern = pattern.removeprefix("/")
     if not pattern:
-        refuse(at, 'a rule needs a path, such as "secret/data/myapp/*"')
+        reject(at, 'a rule needs a path, such as "secret/data/myapp/*"')
     if len(pattern.encode(errors="surrogatepass")) > PATH_BYTES_MAX:
-        refuse(at, f"the path is over {PATH_BYTES_MAX} bytes long")
+        reject(at, f"the path is over {PATH_BYTES_MAX} bytes long")
     try:
         template = templates.parse(pattern, unknown=templates.UNKNOWN)
     except ValueError as error:
-        refuse(at, str(error))
+        reject(at, str(error))
     shape = pattern if template is None else template.shape
     if shape.endswith("+*"):
-        refuse(at, 'the path ends in "+*": end it in "+" or "+/*"')
+        reject(at, 'the path ends in "+*": end it in "+" or "+/*"')
     return pattern, template
 
 
-def _capabilities(members: Mapping[str, Value]) -> frozenset[Capability]:
-    capabilities = set(_legacy_capabilities(members["policy"]) if "policy" in members else ())
-    for item in _list(members.get("capabilities"), "capabilities"):
+def _capabilities(fields: Mapping[str, Value]) -> frozenset[Capability]:
+    capabilities = set(_legacy_capabilities(fields["policy"]) if "policy" in fields else ())
+    for item in _list(fields.get("capabilities"), "capabilities"):
         if _text(item) in _IGNORED_CAPABILITIES:
             continue
         try:
             capabilities.add(Capability(_text(item)))
         except ValueError:
-            refuse(item.at, f"no such capability; the valid capabilities are {', '.join(Capability)}")
+            reject(item.at, f"no such capability; the valid capabilities are {', '.join(Capability)}")
     # deny overrides all other capabilities
     return frozenset((Capability.DENY,)) if Capability.DENY in capabilities else frozenset(capabilities)
 
@@ -223,10 +223,10 @@ def _parameters(value: Value) -> Allowed:
     parameters: dict[str, tuple[Any, ...]] = {}
     for item in _body(value).items:
         if item.labels:
-            refuse(item.at, "expected a parameter and the list of its values")
+            reject(item.at, "expected a parameter and the list of its values")
         name = item.key.lower()
         if name in parameters:
-            refuse(item.at, "this parameter is listed twice")
+            reject(item.at, "this parameter is listed twice")
         parameters[name] = tuple(_plain(element) for element in _list(item.value, "a parameter's values"))
     return parameters
 
@@ -237,7 +237,7 @@ def _plain(value: Value) -> Any:
     if isinstance(value.value, list):
         return [_plain(item) for item in value.value]
     if isinstance(value.value, float) and not math.isfinite(value.value):
-        refuse(value.at, "this number is too large")
+        reject(value.at, "this number is too large")
     return value.value
 
 
@@ -245,13 +245,13 @@ def _list(value: Value | None, what: str) -> list[Value]:
     if value is None:
         return []
     if not isinstance(value.value, list):
-        refuse(value.at, f'{what} must be a list, such as ["a", "b"]')
+        reject(value.at, f'{what} must be a list, such as ["a", "b"]')
     return value.value
 
 
 def _text(value: Value) -> str:
     if not isinstance(value.value, str):
-        refuse(value.at, "expected a quoted string")
+        reject(value.at, "expected a quoted string")
     return value.value
 
 
@@ -261,4 +261,4 @@ def _duration(value: Value | None, name: str) -> int:
     try:
         return int(_DURATION.read(value.value, name))
     except InvalidArgument:
-        refuse(value.at, f'{name} must be a duration, such as "90s" or "1h"')
+        reject(value.at, f'{name} must be a duration, such as "90s" or "1h"')

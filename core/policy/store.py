@@ -97,26 +97,26 @@ class StoredPolicies:
         """The compiled policies in use, by name and text hash. Namespaces and concurrent requests share them."""
         self._in_thread = asyncio.Semaphore(1)
 
-    async def decide(self, txn: Transaction, known: AuthenticatedToken, access: AccessRequest) -> Decision:
+    async def decide(self, txn: Transaction, token: AuthenticatedToken, access: AccessRequest) -> Decision:
         """Evaluate the token's policies for a request."""
-        if ROOT_POLICY in known.entry.policies:
+        if ROOT_POLICY in token.entry.policies:
             return Decision(Reason.ALLOWED, deciding=_ROOT, same_for_siblings=True)
-        acl = await self._union(txn, known.scope, known.policies)
-        if known.identity is not None and acl.depends_on_subject(access.path):
-            acl = await self._render(txn, known.scope, known.policies, acl, known.identity.subject)
+        acl = await self._union(txn, token.scope, token.policies)
+        if token.identity is not None and acl.depends_on_subject(access.path):
+            acl = await self._render(txn, token.scope, token.policies, acl, token.identity.subject)
         if acl.weight <= _SEGMENTS_IN_LOOP_MAX:
             return acl.decide(access)
         return await self.ask(acl, acl.decide, access)
 
-    async def decision_key(self, txn: Transaction, known: AuthenticatedToken) -> bytes:
+    async def decision_key(self, txn: Transaction, token: AuthenticatedToken) -> bytes:
         """Return a key that is equal for two tokens only if `decide` treats them alike on all paths outside
         `identity/`."""
         rendered: Filled = ()
-        is_root = ROOT_POLICY in known.entry.policies
-        if known.identity is not None and not is_root:
-            acl = await self._union(txn, known.scope, known.policies)
-            rendered = acl.fill(known.identity.subject, outside=_IDENTITY_MOUNT)
-        grants = known.scope.uuid, is_root, known.policies, rendered if any(rendered) else ()
+        is_root = ROOT_POLICY in token.entry.policies
+        if token.identity is not None and not is_root:
+            acl = await self._union(txn, token.scope, token.policies)
+            rendered = acl.fill(token.identity.subject, outside=_IDENTITY_MOUNT)
+        grants = token.scope.uuid, is_root, token.policies, rendered if any(rendered) else ()
         return hashlib.sha256(ascii(grants).encode()).digest()
 
     async def ask(self, acl: Acl, query: Callable[..., T], *arguments: Any, times: int = 1) -> T:

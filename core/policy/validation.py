@@ -29,7 +29,7 @@ _FIELDS = {"policy": Text("Policy document in HCL or JSON, optionally base64-enc
 
 def validation_mounts(policies: StoredPolicies) -> Sequence[SystemMount]:
     """Return the system mounts for `sys/policy-validate`."""
-    operation = OperationSpec(partial(_validate, policies), _HELP, _FIELDS, reads=True, in_turn=False)
+    operation = OperationSpec(partial(_validate, policies), _HELP, _FIELDS, reads=True, serialize=False)
     paths = Paths("policy-validate", _HELP, (PathSpec("", {Operation.UPDATE: operation}, _HELP),), sole_routes=("",))
     return [SystemMount("sys/policy-validate/", paths, Scope.shared)]
 

@@ -31,7 +31,7 @@ REST = 10
 PAGE = 500
 """The number of leases counted between pauses. Each pause lasts as long as the page took."""
 
-SETTLE_S = 10.0
+FLUSH_TIMEOUT_S = 10.0
 
 _AFTER = b"\xff"
 """A suffix that sorts after all keys with the same prefix."""
@@ -58,7 +58,7 @@ class LeaseQuotas:
         self._on_rejected = on_rejected
         self._tallies = LeaseCounts()
         self._term = -1
-        self._unknown = self._settled = 0
+        self._unknown = self._flushed = 0
         self._counting: dict[QuotaTarget, asyncio.Task[None]] = {}
         self._one_count, self._one_reading = asyncio.Lock(), asyncio.Lock()
 
@@ -140,25 +140,27 @@ class LeaseQuotas:
     async def _count(self, target: QuotaTarget) -> None:
         async with self._one_count:
             count = self._tallies.begin(target)
-            await self._settle()
+            await self._flush_unknown_writes()
             began = self._runtime.monotonic()
             result = await self._count_stored(target)
             now = self._runtime.monotonic()
             self._tallies.finish(count, result, again_at_s=now + max(PAUSE_S, REST * (now - began)))
 
-    async def _settle(self) -> None:
+    async def _flush_unknown_writes(self) -> None:
         """Commit an empty write, so that earlier lease writes with an unknown outcome cannot commit after a count.
 
         The empty write follows them in the Raft log. Once it has committed, each of them is either stored or lost.
         """
         unknown = self._unknown
-        if unknown == self._settled:
+        if unknown == self._flushed:
             return
         try:
-            await self._consensus.propose(Transaction(self._consensus, self._barrier()).batch(), timeout_s=SETTLE_S)
+            await self._consensus.propose(
+                Transaction(self._consensus, self._barrier()).batch(), timeout_s=FLUSH_TIMEOUT_S
+            )
         except OutcomeUnknown:
             raise Unavailable("the leases under a quota cannot be counted right now: retry the request") from None
-        self._settled = unknown
+        self._flushed = unknown
 
     async def _count_stored(self, target: QuotaTarget) -> int:
         """Count the stored leases that a quota covers, by scanning only their keys."""

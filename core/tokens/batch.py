@@ -94,12 +94,12 @@ class BatchTokens:
             else AuthenticatedToken("", entry, scope, expires_at=await effective_expiration(view, entry, mounted))
         )
 
-    async def known(
+    async def lookup(
         self, view: StorageView, token: str, *, now: datetime, mounted: Container[str], scope: Scope
     ) -> AuthenticatedToken | None:
         """Return a valid batch token of a namespace, or None if it is invalid or has expired."""
-        known = await self.authenticate(view, token, mounted=mounted, scope=scope)
-        return None if known is None or known.expires_at <= now else known
+        lookup = await self.authenticate(view, token, mounted=mounted, scope=scope)
+        return None if lookup is None or lookup.expires_at <= now else lookup
 
     async def _decrypt(self, token: str, scope: Scope) -> TokenEntry | None:
         if len(token) > BATCH_CHARS_MAX:

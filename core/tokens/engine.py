@@ -116,7 +116,7 @@ async def _current_login(
     elif mount is None or hook is None:
         return None
     else:
-        login = await hook({**entry.metadata, **entry.known}, tree.view(mount.records(scope)))
+        login = await hook({**entry.metadata, **entry.renewal_data}, tree.view(mount.records(scope)))
     if login is None:
         raise FailedPrecondition("the auth method no longer accepts the holder of this token: log in again")
     return login, mount
@@ -164,19 +164,19 @@ class TokenEngine:
 
     def paths(self) -> Sequence[PathSpec]:
         create = OperationSpec(
-            functools.partial(create_token, batch=self._batch), "Create a token.", CREATE_FIELDS, in_turn=False
+            functools.partial(create_token, batch=self._batch), "Create a token.", CREATE_FIELDS, serialize=False
         )
         create_orphan = OperationSpec(
             functools.partial(create_token, batch=self._batch, orphan=True),
             "Create an orphan token.",
             CREATE_FIELDS,
-            in_turn=False,
+            serialize=False,
         )
         create_key = OperationSpec(
             functools.partial(create_access_key, batch=self._batch),
             "Create a token with an access key, for clients that sign requests with AWS Signature Version 4.",
             CREATE_FIELDS,
-            in_turn=False,
+            serialize=False,
         )
         self_lookup = OperationSpec(lookup_self, "Look up the calling token.")
         paths = (
@@ -227,7 +227,7 @@ class TokenEngine:
                 {
                     Operation.READ: self_lookup,
                     Operation.UPDATE: OperationSpec(
-                        self._lookup, "Look up the properties of a token.", _TOKEN_OR_SELF, in_turn=False
+                        self._lookup, "Look up the properties of a token.", _TOKEN_OR_SELF, serialize=False
                     ),
                 },
                 "The properties of the given token or, for a read, of the calling token.",
@@ -241,10 +241,10 @@ class TokenEngine:
                 tree=True,
             ),
             _update_path(
-                "renew-self", self._renew_self, "Renew the calling token.", _INCREMENT, tree=True, asks_outside=True
+                "renew-self", self._renew_self, "Renew the calling token.", _INCREMENT, tree=True, calls_external=True
             ),
             _update_path(
-                "renew", self._renew, "Renew a token.", {**_TOKEN, **_INCREMENT}, tree=True, asks_outside=True
+                "renew", self._renew, "Renew a token.", {**_TOKEN, **_INCREMENT}, tree=True, calls_external=True
             ),
             _update_path(
                 "renew-accessor",
@@ -252,7 +252,7 @@ class TokenEngine:
                 "Renew a token by its accessor.",
                 {**_ACCESSOR, **_INCREMENT},
                 tree=True,
-                asks_outside=True,
+                calls_external=True,
             ),
             _update_path("revoke-self", _revoke_self, "Revoke the calling token and its children.", {}, tree=True),
             _update_path("revoke", _revoke, "Revoke a token and its children.", _TOKEN),
@@ -284,31 +284,31 @@ class TokenEngine:
 
     async def _renew_self(self, ctx: HandlerContext, tree: StorageView) -> Response:
         view = token_scope.caller_store(ctx, tree)
-        known = await self._renewable(ctx, tree, ctx.caller.scope, await _calling_token(ctx, view))
-        identity = await token_scope.entity_of(ctx.caller.scope, tree, known.entry)  # a renewal may change its groups
-        return _apply_renewal(ctx, view, known, identity[1])
+        token = await self._renewable(ctx, tree, ctx.caller.scope, await _calling_token(ctx, view))
+        identity = await token_scope.entity_of(ctx.caller.scope, tree, token.entry)  # a renewal may change its groups
+        return _apply_renewal(ctx, view, token, identity[1])
 
     async def _renew(self, ctx: HandlerContext, tree: StorageView) -> Response:
         view = token_scope.request_store(ctx, tree)
-        known = await self._renewable(ctx, tree, ctx.scope, await _token_from_request(ctx, view))
-        return _apply_renewal(ctx, view, known, (await token_scope.entity_of(ctx.scope, tree, known.entry))[1])
+        token = await self._renewable(ctx, tree, ctx.scope, await _token_from_request(ctx, view))
+        return _apply_renewal(ctx, view, token, (await token_scope.entity_of(ctx.scope, tree, token.entry))[1])
 
     async def _renew_accessor(self, ctx: HandlerContext, tree: StorageView) -> Response:
         view = token_scope.request_store(ctx, tree)
-        known = await self._renewable(ctx, tree, ctx.scope, await _token_from_accessor(ctx, view))
-        return _apply_renewal(ctx, view, known, (await token_scope.entity_of(ctx.scope, tree, known.entry))[1])
+        token = await self._renewable(ctx, tree, ctx.scope, await _token_from_accessor(ctx, view))
+        return _apply_renewal(ctx, view, token, (await token_scope.entity_of(ctx.scope, tree, token.entry))[1])
 
     async def _renewable(
-        self, ctx: HandlerContext, tree: StorageView, scope: Scope, known: AuthenticatedToken
+        self, ctx: HandlerContext, tree: StorageView, scope: Scope, token: AuthenticatedToken
     ) -> AuthenticatedToken:
         assert isinstance(tree, Transaction)
-        if not known.entry.renewable:
+        if not token.entry.renewable:
             raise FailedPrecondition("the token is not renewable: log in again, or create a renewable token")
-        entry = await apply_role_limits(tree.view(store.tokens_prefix(scope)), known.entry)
+        entry = await apply_role_limits(tree.view(store.tokens_prefix(scope)), token.entry)
         entry = await apply_auth_method_limits(ctx, tree, scope, entry, self._methods)
         if entry.longest_s(ctx.now) <= 0:
             raise FailedPrecondition("the token has reached its maximum TTL: log in again")
-        return AuthenticatedToken(known.hash, entry, known.scope)
+        return AuthenticatedToken(token.hash, entry, token.scope)
 
     async def _lookup(self, ctx: HandlerContext, tree: StorageView) -> Response:
         token, view = ctx.data["token"], token_scope.request_store(ctx, tree)
@@ -317,12 +317,14 @@ class TokenEngine:
                 return await lookup_self(ctx, tree)
             raise missing(_TOKEN["token"], "token")
         if token.startswith(BATCH_PREFIX):
-            known = await self._batch.known(view, token, now=ctx.now, mounted=ctx.auth_mounts, scope=ctx.scope)
-            if known is None:
+            authenticated = await self._batch.lookup(view, token, now=ctx.now, mounted=ctx.auth_mounts, scope=ctx.scope)
+            if authenticated is None:
                 raise NotFound("no such token: it does not exist, has expired or was revoked")
         else:
-            known = await _token_from_request(ctx, view)
-        return _to_response(ctx, known.entry, *await token_scope.entity_of(ctx.scope, tree, known.entry))
+            authenticated = await _token_from_request(ctx, view)
+        return _to_response(
+            ctx, authenticated.entry, *await token_scope.entity_of(ctx.scope, tree, authenticated.entry)
+        )
 
 
 def _update_path(
@@ -333,12 +335,12 @@ def _update_path(
     *,
     sudo: bool = False,
     tree: bool = False,
-    asks_outside: bool = False,
+    calls_external: bool = False,
 ) -> PathSpec:
     """Declare an update path that takes no object lock. The token is not in the path, so all requests would share one
     lock.
     """
-    operation = OperationSpec(handler, help_, fields, in_turn=False, asks_outside=asks_outside)
+    operation = OperationSpec(handler, help_, fields, serialize=False, calls_external=calls_external)
     return PathSpec(name, {Operation.UPDATE: operation}, help_, sudo=sudo, tree=tree)
 
 
@@ -347,8 +349,8 @@ async def lookup_self(ctx: HandlerContext, tree: StorageView) -> Response:
     may be stored."""
     if is_batch(ctx):
         return _to_response(ctx, ctx.caller.token, ctx.caller.entity_id, ctx.caller.identity_policies)
-    known = await _calling_token(ctx, token_scope.caller_store(ctx, tree))
-    entry = known.entry
+    token = await _calling_token(ctx, token_scope.caller_store(ctx, tree))
+    entry = token.entry
     if entry.num_uses and ctx.vault_api:  # Vault counts this request first, and reports the last use as -1
         entry = msgspec.structs.replace(entry, num_uses=entry.num_uses - 1 or -1)
     return _to_response(ctx, entry, ctx.caller.entity_id, ctx.caller.identity_policies)
@@ -360,11 +362,11 @@ async def _lookup_accessor(ctx: HandlerContext, tree: StorageView) -> Response:
 
 
 def _apply_renewal(
-    ctx: HandlerContext, view: StorageView, known: AuthenticatedToken, identity_policies: Sequence[str]
+    ctx: HandlerContext, view: StorageView, token: AuthenticatedToken, identity_policies: Sequence[str]
 ) -> Response:
     increment_s = ctx.data["increment"]
-    renewed = known.entry.renewed_at(ctx.now, increment_s or (known.entry.ttl_s if ctx.like_vault else 0))
-    store.store(view, known, renewed)
+    renewed = token.entry.renewed_at(ctx.now, increment_s or (token.entry.ttl_s if ctx.like_vault else 0))
+    store.store(view, token, renewed)
     warnings: tuple[str, ...] = ()
     if increment_s > renewed.ttl_s:
         warnings = (f"the increment was capped at the maximum of {renewed.ttl_s} s",)
@@ -423,27 +425,27 @@ def is_batch(ctx: HandlerContext) -> bool:
 async def _calling_token(ctx: HandlerContext, view: StorageView) -> AuthenticatedToken:
     if is_batch(ctx):
         raise FailedPrecondition(_BATCH)
-    known = await store.by_hash(view, ctx.caller.token_hash, now=ctx.now, mounted=ctx.auth_mounts)
-    if known is None:
+    token = await store.by_hash(view, ctx.caller.token_hash, now=ctx.now, mounted=ctx.auth_mounts)
+    if token is None:
         raise Unauthenticated("the token is no longer valid: log in again and send the new token")
-    return known
+    return token
 
 
 async def _token_from_request(ctx: HandlerContext, view: StorageView) -> AuthenticatedToken:
     token = ctx.data["token"]
     if token.startswith(BATCH_PREFIX):
         raise FailedPrecondition(_BATCH)
-    known = await store.by_token(view, token, now=ctx.now, mounted=ctx.auth_mounts)
-    if known is None:
+    authenticated = await store.by_token(view, token, now=ctx.now, mounted=ctx.auth_mounts)
+    if authenticated is None:
         raise NotFound("no such token: it does not exist, has expired or was revoked")
-    return known
+    return authenticated
 
 
 async def _token_from_accessor(ctx: HandlerContext, view: StorageView) -> AuthenticatedToken:
-    known = await store.by_accessor(view, ctx.data["accessor"], now=ctx.now, mounted=ctx.auth_mounts)
-    if known is None:
+    token = await store.by_accessor(view, ctx.data["accessor"], now=ctx.now, mounted=ctx.auth_mounts)
+    if token is None:
         raise NotFound("no token with this accessor: it does not exist, has expired or was revoked")
-    return known
+    return token
 
 
 def _to_response(ctx: HandlerContext, entry: TokenEntry, entity_id: str, identity_policies: Sequence[str]) -> Response:

@@ -51,7 +51,7 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True):
     entity_id: str = ""
     display_name: str = ""
     metadata: dict[str, str] = {}
-    known: dict[str, str] = {}
+    renewal_data: dict[str, str] = msgspec.field(default_factory=dict, name="known")
     path: str = ""
     mount: str = ""
     max_ttl_s: int = 0

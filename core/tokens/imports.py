@@ -96,9 +96,9 @@ def import_paths() -> Sequence[PathSpec]:
     """Return the paths below `auth/token/import`."""
     operations = {
         "key": OperationSpec(_import_key, "Import the key that verifies Vault's tokens.", _KEY, imports=True),
-        "tokens": OperationSpec(_import_tokens, "Import service tokens.", _TOKENS, in_turn=False, imports=True),
+        "tokens": OperationSpec(_import_tokens, "Import service tokens.", _TOKENS, serialize=False, imports=True),
         "cubbyholes": OperationSpec(
-            _import_cubbyholes, "Import cubbyhole secrets.", _CUBBYHOLES, in_turn=False, imports=True
+            _import_cubbyholes, "Import cubbyhole secrets.", _CUBBYHOLES, serialize=False, imports=True
         ),
     }
     reads = {"tokens": {Operation.READ: OperationSpec(_read_tokens, "Describe all tokens.", _AFTER, imports=True)}}
@@ -196,7 +196,7 @@ def _entry(item: Mapping[str, Any], parent_hash: str, mount_uuid: str) -> TokenE
         entity_id=item["entity_id"],
         display_name=item["display_name"],
         metadata=item["meta"] or {},
-        known={**(item["login"] or {}), IMPORTED: "true"} if mount_uuid else {},
+        renewal_data={**(item["login"] or {}), IMPORTED: "true"} if mount_uuid else {},
         path=item["path"],
         mount=mount_uuid,
     )

@@ -185,15 +185,15 @@ async def lookup(
     return check(await authenticate(view, token, mounted=mounted, scope=scope), now=now, remote_address=remote_address)
 
 
-def check(known: AuthenticatedToken | None, *, now: datetime, remote_address: str) -> AuthenticatedToken:
+def check(token: AuthenticatedToken | None, *, now: datetime, remote_address: str) -> AuthenticatedToken:
     """Return the token if it is valid now and from the address. Otherwise raise Unauthenticated, with one message for
     all causes.
 
     remote_address: "host:port", or "" if unknown, which matches no bound CIDR.
     """
-    if known is None or known.expires_at <= now or not address_allowed(known.entry, remote_address):
+    if token is None or token.expires_at <= now or not address_allowed(token.entry, remote_address):
         raise Unauthenticated(INVALID_TOKEN_MESSAGE)
-    return known
+    return token
 
 
 async def authenticate(
@@ -250,26 +250,26 @@ async def depth(view: StorageView, entry: TokenEntry) -> int:
     return count
 
 
-async def revoke(view: StorageView, known: AuthenticatedToken) -> None:
+async def revoke(view: StorageView, token: AuthenticatedToken) -> None:
     """Revoke a token, which also invalidates all its descendants."""
-    view.delete(f"id/{known.hash}")
-    view.delete(f"accessor/{(await _hashes(view)).accessor(known.entry.accessor)}")
-    if not known.entry.orphan:
-        view.delete(f"child/{known.entry.parent}/{known.hash}")
-    if known.entry.path.startswith(ACCESS_KEY_PATH):
-        view.delete(f"access-key/{access_key_name(known)}")
-    view.put(f"ended/{known.hash}", b"")
+    view.delete(f"id/{token.hash}")
+    view.delete(f"accessor/{(await _hashes(view)).accessor(token.entry.accessor)}")
+    if not token.entry.orphan:
+        view.delete(f"child/{token.entry.parent}/{token.hash}")
+    if token.entry.path.startswith(ACCESS_KEY_PATH):
+        view.delete(f"access-key/{access_key_name(token)}")
+    view.put(f"ended/{token.hash}", b"")
 
 
-def access_key_name(known: AuthenticatedToken) -> str:
+def access_key_name(token: AuthenticatedToken) -> str:
     """Return the name of a token's access key, in uppercase letters and digits. It reveals nothing about the token."""
-    return base64.b32encode(bytes.fromhex(known.hash)[: ACCESS_KEY_NAME_CHARS * 5 // 8]).decode()
+    return base64.b32encode(bytes.fromhex(token.hash)[: ACCESS_KEY_NAME_CHARS * 5 // 8]).decode()
 
 
-async def revoke_orphaning(view: StorageView, known: AuthenticatedToken, *, children_max: int = 500) -> None:
+async def revoke_orphaning(view: StorageView, token: AuthenticatedToken, *, children_max: int = 500) -> None:
     """Revoke a token and make its children orphans. Raises FailedPrecondition if it has too many children."""
-    await legacy_markers.watch_child_tokens(view, known.hash)
-    children = await view.list(f"child/{known.hash}", limit=children_max + 1)
+    await legacy_markers.watch_child_tokens(view, token.hash)
+    children = await view.list(f"child/{token.hash}", limit=children_max + 1)
     if len(children) > children_max:
         raise FailedPrecondition(
             f"the token has over {children_max} children, too many to orphan in one request: revoke it"
@@ -279,8 +279,8 @@ async def revoke_orphaning(view: StorageView, known: AuthenticatedToken, *, chil
         record = await view.get(f"id/{child}")
         if record is not None:
             view.put(f"id/{child}", encode(msgspec.structs.replace(decode(record), parent="", orphan=True)))
-        view.delete(f"child/{known.hash}/{child}")
-    await revoke(view, known)
+        view.delete(f"child/{token.hash}/{child}")
+    await revoke(view, token)
 
 
 async def entry_at(view: StorageView, token_hash: str) -> TokenEntry | None:
@@ -297,25 +297,25 @@ async def accessors(view: StorageView, after: str) -> AsyncGenerator[str, None]:
             yield entry.accessor
 
 
-async def use(view: StorageView, known: AuthenticatedToken) -> None:
+async def use(view: StorageView, token: AuthenticatedToken) -> None:
     """Consume one use of a use-limited token. The last use revokes it.
 
     Reads the entry again, because the request itself may have renewed or revoked the token.
     """
-    record = await view.get(f"id/{known.hash}")
+    record = await view.get(f"id/{token.hash}")
     if record is None:
         return
     entry = decode(record)
     assert entry.num_uses > 0
     if entry.num_uses == 1:
-        await revoke(view, AuthenticatedToken(known.hash, entry))
+        await revoke(view, AuthenticatedToken(token.hash, entry))
     else:
-        store(view, known, msgspec.structs.replace(entry, num_uses=entry.num_uses - 1, pending_use=msgspec.UNSET))
+        store(view, token, msgspec.structs.replace(entry, num_uses=entry.num_uses - 1, pending_use=msgspec.UNSET))
 
 
-def store(view: StorageView, known: AuthenticatedToken, entry: TokenEntry) -> None:
+def store(view: StorageView, token: AuthenticatedToken, entry: TokenEntry) -> None:
     """Replace the entry of a token."""
-    view.put(f"id/{known.hash}", encode(entry))
+    view.put(f"id/{token.hash}", encode(entry))
 
 
 def new_accessor(random_bytes: Callable[[int], bytes]) -> str:
@@ -333,15 +333,15 @@ async def effective_expiration(view: StorageView, entry: TokenEntry, mounted: Co
 
     The reads become preconditions, so a write conflicts with the revocation of any ancestor.
     """
-    ends = NEVER
+    expires_at = NEVER
     for _ in range(DEPTH_MAX + 1):
         if entry.mount and entry.mount not in mounted:
             return LONG_AGO
         if revoked_prefixes.is_revocable(entry) and (await revoked_prefixes.load(view)).covers(entry):
             return LONG_AGO
-        ends = min(ends, entry.expires or NEVER)
+        expires_at = min(expires_at, entry.expires or NEVER)
         if entry.orphan:
-            return ends
+            return expires_at
         record = await view.get(f"id/{entry.parent}")
         if record is None:
             return LONG_AGO

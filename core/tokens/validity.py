@@ -29,5 +29,5 @@ async def load_valid_token(
     entry = await store.entry_at(view, token_hash)
     if entry is None:
         return None
-    ends = await store.effective_expiration(view, entry, mounted)
-    return ValidToken(entry, None if ends == store.NEVER else ends) if ends > now else None
+    expires_at = await store.effective_expiration(view, entry, mounted)
+    return ValidToken(entry, None if expires_at == store.NEVER else expires_at) if expires_at > now else None

@@ -220,8 +220,8 @@ class Watches:
             watch.put(Resynchronize(revision))
         elif [access.decided_by for access in accesses] != [access.decided_by for access in watch.accesses]:
             watch.may_have_lost_access = True
-        ends = [access.expires_at.timestamp() for access in accesses]
-        watch.accesses, watch.review_at = accesses, min([self._runtime.wall_clock() + REVIEW_S, *ends])
+        expirations = [access.expires_at.timestamp() for access in accesses]
+        watch.accesses, watch.review_at = accesses, min([self._runtime.wall_clock() + REVIEW_S, *expirations])
 
     async def _still_valid(self, accesses: Sequence[Access]) -> bool:
         """Return whether all records that the authorizations depend on are unchanged."""

@@ -33,23 +33,26 @@ class WrappingEngine:
 
     def paths(self) -> Sequence[PathSpec]:
         lookup = OperationSpec(
-            _lookup, "Look up a wrapping token's creation path, creation time and TTL.", _REQUIRED_TOKEN, in_turn=False
+            _lookup,
+            "Look up a wrapping token's creation path, creation time and TTL.",
+            _REQUIRED_TOKEN,
+            serialize=False,
         )
         return (
             _path(
                 "wrap",
-                OperationSpec(_wrap, "Wrap the request data in a wrapping token.", free_form=True, in_turn=False),
+                OperationSpec(_wrap, "Wrap the request data in a wrapping token.", free_form=True, serialize=False),
             ),
             _path(
                 "unwrap",
                 OperationSpec(
-                    _unwrap, "Return the wrapped response. A wrapping token can be used once.", _TOKEN, in_turn=False
+                    _unwrap, "Return the wrapped response. A wrapping token can be used once.", _TOKEN, serialize=False
                 ),
             ),
             _path(
                 "rewrap",
                 OperationSpec(
-                    _rewrap, "Move a wrapped response to a new wrapping token.", _REQUIRED_TOKEN, in_turn=False
+                    _rewrap, "Move a wrapped response to a new wrapping token.", _REQUIRED_TOKEN, serialize=False
                 ),
             ),
             PathSpec(

@@ -142,9 +142,9 @@ async def store_under_new_token(
         path=wrapped.path,
     )
     token = await tokens.create(view, entry, random_bytes, scope)
-    known = await by_token(view, token, now=now)
-    assert known is not None, "the token was created in this transaction"
-    put(txn, AuthenticatedToken(known.hash, known.entry, scope), wrapped)
+    authenticated = await by_token(view, token, now=now)
+    assert authenticated is not None, "the token was created in this transaction"
+    put(txn, AuthenticatedToken(authenticated.hash, authenticated.entry, scope), wrapped)
     info: dict[str, Any] = {
         "token": token,
         "accessor": entry.accessor,

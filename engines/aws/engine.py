@@ -72,7 +72,7 @@ _TOKEN_S_MIN = 900
 _TOKEN_S_MAX = {ASSUMED: 12 * 3600, FEDERATED: 36 * 3600, SESSION: 36 * 3600}
 """The default, minimum and maximum TTLs of STS credentials."""
 
-_SETTLED_S = 600
+_CONSISTENT_AFTER_S = 600
 """The age in seconds after which a user that IAM does not find is assumed not to exist."""
 
 _LEASE: Mapping[str, Field] = {
@@ -125,10 +125,10 @@ class AwsEngine:
         role = self._roles.captures
         creds = {
             Operation.READ: OperationSpec(
-                self.creds, "Generate AWS credentials for the role.", _CREDS, writes=True, in_turn=False
+                self.creds, "Generate AWS credentials for the role.", _CREDS, writes=True, serialize=False
             ),
             Operation.UPDATE: OperationSpec(
-                self.creds, "Generate AWS credentials for the role.", _CREDS, writes=True, in_turn=False
+                self.creds, "Generate AWS credentials for the role.", _CREDS, writes=True, serialize=False
             ),
         }
         paths = (
@@ -327,9 +327,9 @@ class AwsEngine:
             return
         root = await load_root(view, vault_mode=context.vault_mode)
         found = await self._threads.undo(self._cloud.remove_user, root, name)
-        now, settled = context.now.timestamp(), context.issued.timestamp() + _SETTLED_S
-        if not found and now < settled and compatibility.retries_aws_user_removal(await view.feature_level()):
-            for moment in (now + AGAIN_S, settled):
+        now, consistent_at = context.now.timestamp(), context.issued.timestamp() + _CONSISTENT_AFTER_S
+        if not found and now < consistent_at and compatibility.retries_aws_user_removal(await view.feature_level()):
+            for moment in (now + AGAIN_S, consistent_at):
                 view.put(due_at(moment, USERS, name), b"")
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:

@@ -53,7 +53,10 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
         return (
             *self.record_paths(
                 OperationSpec(
-                    self.write, "Create the static role, or update its rotation period.", _PARAMETERS, asks_outside=True
+                    self.write,
+                    "Create the static role, or update its rotation period.",
+                    _PARAMETERS,
+                    calls_external=True,
                 ),
                 "A static role: an existing IAM user whose access key is rotated periodically.",
                 several="Static roles: existing IAM users whose access keys the engine rotates.",

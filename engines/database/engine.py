@@ -325,7 +325,7 @@ class DatabaseEngine:
             ),
             PathSpec(
                 "creds/{name}",
-                {Operation.READ: OperationSpec(self.creds, "Create a dynamic user.", writes=True, in_turn=False)},
+                {Operation.READ: OperationSpec(self.creds, "Create a dynamic user.", writes=True, serialize=False)},
                 "Generates dynamic database credentials.",
                 captures=_ROLES.captures,
             ),
@@ -472,7 +472,7 @@ class DatabaseEngine:
             user = NewUser(
                 name=name,
                 password=password,
-                expires=_expiration(context.lease_ends or ctx.now),
+                expires=_expiration(context.lease_expires_at or ctx.now),
                 statements=role.creation_statements,
                 rollback_statements=role.rollback_statements,
             )
@@ -558,7 +558,7 @@ class DatabaseEngine:
                 " config/<name>"
             )
         terms = limit_renewal(context, role.default_ttl, role.max_ttl)
-        expires = context.ends or context.now
+        expires = context.expires_at or context.now
         if terms.ttl_s:
             expires = min(expires, context.now + timedelta(seconds=terms.ttl_s))
         if terms.max_ttl_s:
@@ -588,5 +588,5 @@ def _lease_statements(statements: Sequence[str]) -> dict[str, Any]:
     return {"revocation_statements": (), "has_long_statements": True}
 
 
-def _expiration(ends: datetime) -> datetime:
-    return ends + timedelta(seconds=_EXPIRATION_MARGIN_S)
+def _expiration(expires_at: datetime) -> datetime:
+    return expires_at + timedelta(seconds=_EXPIRATION_MARGIN_S)

@@ -39,10 +39,10 @@ from holdfast.engines.gcp.client import DEFAULT_SCOPES, ApiContext, GoogleClient
 from holdfast.engines.gcp.credential_issuer import KEY_PARAMETERS, CredentialIssuer
 from holdfast.engines.gcp.keys import certificate, email_of, fingerprint, is_rsa_key, project_of
 from holdfast.engines.gcp.records import (
+    CONSISTENT_AFTER_S,
     DOOMED,
     KEY,
     ROLESETS,
-    SETTLED_S,
     STATIC,
     TOKEN,
     Account,
@@ -136,7 +136,7 @@ class Accounts(Folder[Account]):
 
     def _token(self, path: str) -> PathSpec:
         operation = OperationSpec(
-            self.token, "Generate an OAuth access token for the service account.", writes=True, in_turn=False
+            self.token, "Generate an OAuth access token for the service account.", writes=True, serialize=False
         )
         return PathSpec(
             path,
@@ -147,7 +147,7 @@ class Accounts(Folder[Account]):
 
     def _key(self, path: str) -> PathSpec:
         operation = OperationSpec(
-            self.key, "Generate a leased key for the service account.", KEY_PARAMETERS, writes=True, in_turn=False
+            self.key, "Generate a leased key for the service account.", KEY_PARAMETERS, writes=True, serialize=False
         )
         return PathSpec(
             path,
@@ -252,7 +252,7 @@ class Accounts(Folder[Account]):
             key_id=account.private_key_id,
             bindings="" if key_only else account.bindings,
             whole=self.path == ROLESETS and not key_only,
-            search_until=ctx.now.timestamp() + SETTLED_S,
+            search_until=ctx.now.timestamp() + CONSISTENT_AFTER_S,
         )
 
     async def _build_account(
@@ -262,7 +262,7 @@ class Accounts(Folder[Account]):
         replace.
 
         With `key_only`, only the key is replaced. If a roleset's new service account does not propagate in time, it is
-        retained for SETTLED_S, and the same request continues with it.
+        retained for CONSISTENT_AFTER_S, and the same request continues with it.
         """
         auth, now = (await load_config(view, allows_node=ctx.vault_mode)).api_context(ctx.now), ctx.now.timestamp()
         needs_account, unfinished = self.path == ROLESETS and not key_only, _unfinished_name(ctx, after)
@@ -305,7 +305,7 @@ class Accounts(Folder[Account]):
             if is_propagating or resumed:
                 if await view.get(f"{DOOMED}/{unfinished}") is not None:
                     return  # another request's account is already retained, so this account is deleted
-                retained = msgspec.structs.replace(deletion, writing_until=now + SETTLED_S)
+                retained = msgspec.structs.replace(deletion, writing_until=now + CONSISTENT_AFTER_S)
                 schedule_deletion(view, unfinished, retained, retained.writing_until)
             cancel_deletion(view, intent, due)
 

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
-from holdfast.common.hcl import Body, HclError, parse, plain, refuse
+from holdfast.common.hcl import Body, HclError, parse, plain, reject
 from holdfast.core.plugin import Text
 from holdfast.core.plugin.helpers.http_json import quoted
 from holdfast.proto.errors import InvalidArgument
@@ -75,9 +75,9 @@ def read(text: str) -> Bindings:
     for item in parse(text).items:
         body = item.value.value
         if item.key != "resource" or len(item.labels) != 1 or not isinstance(body, Body):
-            refuse(item.at, 'expected resource "..." { roles = [...] }')
+            reject(item.at, 'expected resource "..." { roles = [...] }')
         if policy_endpoint(item.labels[0]) is None:
-            refuse(item.at, "this type of resource is not supported: see the documentation of the GCP engine")
+            reject(item.at, "this type of resource is not supported: see the documentation of the GCP engine")
         lists = [member.value.value for member in body.items if member.key == "roles"]
         roles = (
             [role.value for role_list in lists for role in role_list]
@@ -85,9 +85,9 @@ def read(text: str) -> Bindings:
             else []
         )
         if not roles or not all(isinstance(role, str) and "roles/" in role for role in roles):
-            refuse(item.at, 'a resource must have roles, such as ["roles/viewer"]')
+            reject(item.at, 'a resource must have roles, such as ["roles/viewer"]')
         if any("*" in name for name in (item.labels[0], *roles)):
-            refuse(item.at, "* is not a wildcard here: name each resource and each role")
+            reject(item.at, "* is not a wildcard here: name each resource and each role")
         bindings.setdefault(item.labels[0], []).extend(roles)
     return bindings
 

@@ -37,10 +37,10 @@ from holdfast.engines.gcp.keys import (
     project_of,
 )
 from holdfast.engines.gcp.records import (
+    CONSISTENT_AFTER_S,
     KEY,
     KEY_IDS,
     ROLESETS,
-    SETTLED_S,
     STATIC,
     TOKEN,
     Account,
@@ -182,9 +182,9 @@ class CredentialIssuer:
         key_id = (await view.get(f"{KEY_IDS}/{public}") or b"").decode()
         found = await self._threads.undo(self._google.remove_key, auth, email, public, key_id)
         view.delete(f"{KEY_IDS}/{public}")
-        now, settled = context.now.timestamp(), context.issued.timestamp() + SETTLED_S
-        if not found and now < settled:
-            deletion = PendingDeletion(email=email, key=public, key_id=key_id, search_until=settled)
+        now, consistent_at = context.now.timestamp(), context.issued.timestamp() + CONSISTENT_AFTER_S
+        if not found and now < consistent_at:
+            deletion = PendingDeletion(email=email, key=public, key_id=key_id, search_until=consistent_at)
             schedule_deletion(view, f"key-{public}", deletion, now)
 
 

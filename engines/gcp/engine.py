@@ -44,12 +44,12 @@ from holdfast.engines.gcp.credential_issuer import IMPORTED_LEASE, CredentialIss
 from holdfast.engines.gcp.keys import certificate, fingerprint, is_rsa_key, new_key, read_credentials
 from holdfast.engines.gcp.records import (
     CONFIG,
+    CONSISTENT_AFTER_S,
     DOOMED,
     IMPERSONATED,
     PENDING_CONFIG,
     PROPAGATION_S,
     ROLESETS,
-    SETTLED_S,
     STATIC,
     Config,
     Impersonated,
@@ -131,7 +131,7 @@ class GcpEngine:
         ]
 
     def paths(self) -> Sequence[PathSpec]:
-        token = OperationSpec(self.impersonated_token, "Generate an access token.", writes=True, in_turn=False)
+        token = OperationSpec(self.impersonated_token, "Generate an access token.", writes=True, serialize=False)
         paths = (
             PathSpec(
                 "config",
@@ -218,7 +218,7 @@ class GcpEngine:
         due = schedule_deletion(
             view,
             intent,
-            PendingDeletion(email=email, key=fingerprint(private_key), search_until=now + SETTLED_S),
+            PendingDeletion(email=email, key=fingerprint(private_key), search_until=now + CONSISTENT_AFTER_S),
             now + LATE_S,
         )
         key_id = ""
@@ -235,13 +235,13 @@ class GcpEngine:
             save(
                 view,
                 CONFIG,
-                msgspec.structs.replace(stored, credentials=changed, previous=old, known=now + PROPAGATION_S),
+                msgspec.structs.replace(stored, credentials=changed, previous=old, propagated_at=now + PROPAGATION_S),
             )
             cancel_deletion(view, intent, due)
             schedule_deletion(
                 view,
                 before,
-                PendingDeletion(email=email, key=fingerprint(old.private_key), search_until=now + SETTLED_S),
+                PendingDeletion(email=email, key=fingerprint(old.private_key), search_until=now + CONSISTENT_AFTER_S),
                 now + 2 * PROPAGATION_S,
             )
 

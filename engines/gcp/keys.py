@@ -110,7 +110,7 @@ def certificate_fingerprint(pem: bytes) -> str:
     return fingerprint(public.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode())
 
 
-def certificate(private_key: str, now: datetime, ends: datetime) -> x509.Certificate:
+def certificate(private_key: str, now: datetime, not_after: datetime) -> x509.Certificate:
     """Build the self-signed certificate to upload. The key expires with it, even if it is never revoked."""
     key = _load_private_key(private_key)
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "holdfast")])
@@ -121,7 +121,7 @@ def certificate(private_key: str, now: datetime, ends: datetime) -> x509.Certifi
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - timedelta(minutes=5))
-        .not_valid_after(ends)
+        .not_valid_after(not_after)
         .sign(key, hashes.SHA256())
     )
 

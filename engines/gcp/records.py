@@ -39,7 +39,7 @@ TOKEN, KEY = "access_token", "service_account_key"
 PROPAGATION_S = 60
 """The time allowed for a new key to propagate within Google Cloud, in seconds."""
 
-SETTLED_S = 600
+CONSISTENT_AFTER_S = 600
 """The age in seconds after which a resource that Google does not find is assumed not to exist. Google documents
 propagation delays of a minute or more."""
 
@@ -66,16 +66,18 @@ class Config(PendingConfig, frozen=True, kw_only=True):
     """The configuration, with Vault's fields.
 
     previous: the credentials before the last rotation.
-    known: the Unix time until which `previous` is used, while the new key propagates.
+    propagated_at: the Unix time until which `previous` is used, while the new key propagates.
     """
 
     credentials: Credentials
     previous: Credentials | None = None
-    known: float = 0
+    propagated_at: float = msgspec.field(default=0, name="known")
 
     def api_context(self, now: datetime) -> ApiContext:
         """Return the credentials and endpoint to use at this time."""
-        credentials = self.previous if self.previous is not None and now.timestamp() < self.known else self.credentials
+        credentials = (
+            self.previous if self.previous is not None and now.timestamp() < self.propagated_at else self.credentials
+        )
         return ApiContext(credentials=credentials, endpoint=self.endpoint, now=now)
 
 

@@ -178,7 +178,11 @@ class KubernetesEngine:
                 "creds/{name}",
                 {
                     Operation.UPDATE: OperationSpec(
-                        self.creds, "Generate a service account token for the role.", _CREDS, writes=True, in_turn=False
+                        self.creds,
+                        "Generate a service account token for the role.",
+                        _CREDS,
+                        writes=True,
+                        serialize=False,
                     )
                 },
                 "Generates service account tokens.",
@@ -298,7 +302,7 @@ class KubernetesEngine:
         selector = "" if by_name else role.allowed_kubernetes_namespace_selector
 
         async def make(context: SideEffectContext) -> Mapping[str, str]:
-            remaining_s = int(((context.lease_ends or ctx.now) - ctx.now).total_seconds())
+            remaining_s = int(((context.lease_expires_at or ctx.now) - ctx.now).total_seconds())
             token_ttl_s = max(_TOKEN_S_MIN, remaining_s)
             token = await self._threads(
                 self._cluster.token, config, account, audiences, token_ttl_s, selector, context.until

@@ -357,7 +357,7 @@ _PATHS: tuple[PathSpec, ...] = (
         "import",
         {
             Operation.UPDATE: OperationSpec(
-                import_secrets, "Import versions of several secrets in one request.", IMPORT_ALL, in_turn=False
+                import_secrets, "Import versions of several secrets in one request.", IMPORT_ALL, serialize=False
             )
         },
         "Imports several secrets from another store. Access to this path allows writing any history for any secret.",
@@ -434,7 +434,7 @@ _PATHS: tuple[PathSpec, ...] = (
         "random-password",
         {
             Operation.UPDATE: OperationSpec(
-                random_password, "Generate a random password.", RULES, in_turn=False, reads=True
+                random_password, "Generate a random password.", RULES, serialize=False, reads=True
             )
         },
         "Generates random passwords without storing them.",

@@ -36,11 +36,11 @@ class _Erasure(msgspec.Struct, frozen=True, array_like=True):
 
 
 class _Bucket(msgspec.Struct, frozen=True, kw_only=True):
-    """erasures: by the hash of the path, oldest first. forgotten: the time of the latest erasure that was dropped."""
+    """erasures: by the hash of the path, oldest first. pruned_until: the time of the latest pruned erasure."""
 
     format: int = 1
     erasures: dict[str, _Erasure] = {}
-    forgotten: datetime | None = None
+    pruned_until: datetime | None = msgspec.field(default=None, name="forgotten")
 
 
 class _Successors(msgspec.Struct, frozen=True, kw_only=True):
@@ -54,13 +54,13 @@ async def record_erasure(view: StorageView, path: str, written: datetime, now: d
     """Record that values of a secret were permanently removed. written: when the newest of them had been written."""
     key, name = _locate(path)
     bucket = await find(view, key, _Bucket) or _Bucket()
-    erasures, forgotten = dict(bucket.erasures), bucket.forgotten
+    erasures, pruned_until = dict(bucket.erasures), bucket.pruned_until
     earlier = erasures.pop(name, _Erasure(now, written))
     erasures[name] = _Erasure(max(now, earlier.time), max(written, earlier.written))
     if len(erasures) > ENTRIES_MAX:
         dropped = erasures.pop(next(iter(erasures))).time
-        forgotten = max(dropped, forgotten or dropped)
-    save(view, key, _Bucket(erasures=erasures, forgotten=forgotten))
+        pruned_until = max(dropped, pruned_until or dropped)
+    save(view, key, _Bucket(erasures=erasures, pruned_until=pruned_until))
 
 
 async def copy_erasure(read: Callable[[str], bytes | None], view: StorageView, path: str) -> None:
@@ -81,7 +81,7 @@ async def may_be_erased(
     key, name = _locate(path)
     for view in views:
         bucket = await find(view, key, _Bucket) or _Bucket()
-        if bucket.forgotten is not None and bucket.forgotten >= existed:
+        if bucket.pruned_until is not None and bucket.pruned_until >= existed:
             return True
         erasure = bucket.erasures.get(name)
         if erasure is not None and (erasure.time >= existed if written is None else erasure.written >= written):

@@ -122,9 +122,9 @@ def _check(statement: Mapping[str, Any]) -> None:
         "NotAction" in statement
     ):
         raise _malformed("must name principals and actions in each statement")
-    for member in ("Action", "NotAction", "Resource"):
-        if member in statement and not _as_string_list(statement[member]):
-            raise _malformed(f"must have a string or a list of strings as {member}")
+    for field in ("Action", "NotAction", "Resource"):
+        if field in statement and not _as_string_list(statement[field]):
+            raise _malformed(f"must have a string or a list of strings as {field}")
     principal = statement.get("Principal", statement.get("NotPrincipal"))
     named = principal == "*" or (
         isinstance(principal, dict) and principal.keys() == {"AWS"} and _as_string_list(principal["AWS"])

@@ -123,7 +123,7 @@ RESOURCE_POLICY_PATHS: tuple[PathSpec, ...] = (
         "validate-resource-policy",
         {
             Operation.UPDATE: OperationSpec(
-                validate_policy, "Validate a resource policy.", POLICY, in_turn=False, reads=True
+                validate_policy, "Validate a resource policy.", POLICY, serialize=False, reads=True
             )
         },
         "Validates a resource policy without storing it.",

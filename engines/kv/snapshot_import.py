@@ -114,9 +114,9 @@ async def _entries(ctx: HandlerContext) -> AsyncIterator[Mapping[str, Any]]:
             await asyncio.sleep(0)
 
 
-def _declare(handler: Handler, members: Mapping[str, Field], **more: Field) -> OperationSpec:
-    fields = {"secrets": Objects("The secrets.", required=not more, members=members, count_max=SECRETS_MAX), **more}
-    return OperationSpec(handler, _HELP, fields, in_turn=False, imports=True)
+def _declare(handler: Handler, parameters: Mapping[str, Field], **more: Field) -> OperationSpec:
+    fields = {"secrets": Objects("The secrets.", required=not more, members=parameters, count_max=SECRETS_MAX), **more}
+    return OperationSpec(handler, _HELP, fields, serialize=False, imports=True)
 
 
 _HELP = "Import secrets from a Vault snapshot."

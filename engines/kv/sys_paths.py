@@ -49,5 +49,5 @@ def kv_mounts(snapshots: Snapshots, check_replication: CheckReplication) -> Sequ
 
 
 def _path(pattern: str, handler: Handler, fields: Mapping[str, Field], operation: str, description: str) -> PathSpec:
-    spec = OperationSpec(handler, operation, fields, in_turn=False, delegates=True)
+    spec = OperationSpec(handler, operation, fields, serialize=False, delegates=True)
     return PathSpec(pattern, {Operation.UPDATE: spec}, description)

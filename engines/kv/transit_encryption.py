@@ -24,12 +24,12 @@ async def transit_decrypt(ctx: HandlerContext, key: str, record: bytes) -> bytes
     return await _call_transit(ctx, "decrypt", key, "ciphertext", record) if key else record
 
 
-async def _call_transit(ctx: HandlerContext, what: str, key: str, member: str, data: bytes) -> bytes:
+async def _call_transit(ctx: HandlerContext, what: str, key: str, field: str, data: bytes) -> bytes:
     mount, _, name = key.rpartition("/")
     encrypts = what == "encrypt"
     payload = base64.b64encode(data).decode() if encrypts else data.decode()
     try:
-        response = await ctx.elsewhere(Operation.UPDATE, f"{mount}/{what}/{name}", {member: payload})
+        response = await ctx.subrequest(Operation.UPDATE, f"{mount}/{what}/{name}", {field: payload})
     except _KEY_ERRORS as error:
         if type(error) not in _KEY_ERRORS:
             raise

@@ -133,7 +133,7 @@ class LdapEngine:
             ),
             PathSpec(
                 "creds/{name...}",
-                {Operation.READ: OperationSpec(self.creds, "Create a dynamic account.", writes=True, in_turn=False)},
+                {Operation.READ: OperationSpec(self.creds, "Create a dynamic account.", writes=True, serialize=False)},
                 "Generates dynamic LDAP credentials.",
                 captures=self._roles.captures,
             ),
@@ -226,13 +226,15 @@ class LdapEngine:
         name = usernames.generate(role.username_template or TEMPLATE, template_data)
         password = await new_password(ctx, config)
 
-        def steps(text: str, member: str, ends: datetime) -> tuple[ldif.Step, ...]:
-            return ldif.render(ldif.parse(text, member), _template_data(ctx, role_name, name, password, ends), member)
+        def steps(text: str, field: str, expires_at: datetime) -> tuple[ldif.Step, ...]:
+            return ldif.render(
+                ldif.parse(text, field), _template_data(ctx, role_name, name, password, expires_at), field
+            )
 
         async def make(context: SideEffectContext) -> None:
-            ends = context.lease_ends or ctx.now
-            creation = steps(role.creation_ldif, "creation_ldif", ends)
-            rollback = steps(role.rollback_ldif, "rollback_ldif", ends) if role.rollback_ldif else ()
+            expires_at = context.lease_expires_at or ctx.now
+            creation = steps(role.creation_ldif, "creation_ldif", expires_at)
+            rollback = steps(role.rollback_ldif, "rollback_ldif", expires_at) if role.rollback_ldif else ()
             await self._threads(_create_account, self._directory, config, creation, rollback, context.until)
 
         removal = [msgspec.to_builtins(step) for step in steps(role.deletion_ldif, "deletion_ldif", ctx.now)]
@@ -294,15 +296,17 @@ def _delete_account(directory: LdapClient, config: Config, steps: Sequence[ldif.
     directory.run(config, steps, until, undoing=True)
 
 
-def _template_data(ctx: HandlerContext, role: str, name: str, password: str, ends: datetime) -> usernames.TemplateData:
+def _template_data(
+    ctx: HandlerContext, role: str, name: str, password: str, expires_at: datetime
+) -> usernames.TemplateData:
     """Return the template data for an LDIF. Every value except the password is safe to use in a DN without escaping."""
     variables = {
         "Username": name,
         ldif.PASSWORD: password,
         "IssueTime": ctx.now.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
         "IssueTimeSeconds": str(int(ctx.now.timestamp())),
-        "ExpirationTime": ends.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
-        "ExpirationTimeSeconds": str(int(ends.timestamp())),
+        "ExpirationTime": expires_at.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
+        "ExpirationTimeSeconds": str(int(expires_at.timestamp())),
     }
     display_name = usernames.plain(ctx.caller.display_name or "token")
     return usernames.TemplateData(display_name, usernames.plain(role), ctx.now, ctx.random_bytes, variables)

@@ -61,11 +61,11 @@ class Step(msgspec.Struct, frozen=True):
         return f"<Step {self.how}>"
 
 
-def parse(text: str, member: str) -> tuple[Entry, ...]:
-    """Parse an LDIF template. Raises InvalidArgument that names the parameter `member`."""
-    entries = tuple(_entry(lines, member) for lines in _blocks(text, member))
+def parse(text: str, field: str) -> tuple[Entry, ...]:
+    """Parse an LDIF template. Raises InvalidArgument that names the parameter `field`."""
+    entries = tuple(_entry(lines, field) for lines in _blocks(text, field))
     if not entries:
-        _reject(member, "contains no entry")
+        _reject(field, "contains no entry")
     return entries
 
 
@@ -79,26 +79,26 @@ def decode_if_base64(text: str) -> str:
         return text
 
 
-def render(entries: Sequence[Entry], facts: usernames.TemplateData, member: str) -> tuple[Step, ...]:
+def render(entries: Sequence[Entry], facts: usernames.TemplateData, field: str) -> tuple[Step, ...]:
     """Render LDIF entries into operations. Raises InvalidArgument.
 
     A DN must not contain the password, which would need escaping and be publicly visible. It must not contain a random
     or changing value either, because the entry could not be found again.
-    facts: the values for the templates. member: the name of the LDIF parameter, for error messages.
+    facts: the values for the templates. field: the name of the LDIF parameter, for error messages.
     """
 
-    def refuse_random(_: int) -> NoReturn:
-        _reject(member, "has a random value in a dn, so the entry could not be found again: use {{.Username}}")
+    def reject_random(_: int) -> NoReturn:
+        _reject(field, "has a random value in a dn, so the entry could not be found again: use {{.Username}}")
 
     stable = {name: fact for name, fact in facts.more.items() if name != PASSWORD and not name.startswith(EXPIRATION)}
-    for_dn = replace(facts, more=stable, random_bytes=refuse_random)
+    for_dn = replace(facts, more=stable, random_bytes=reject_random)
 
     def value(of: Value, facts: usernames.TemplateData = facts) -> bytes:
         text = usernames.filled(of.template, facts)
         try:
             return base64.b64decode(text, validate=True) if of.encoded else text.encode()
         except (binascii.Error, ValueError):
-            _reject(member, "has a base64 value that is not valid base64")
+            _reject(field, "has a base64 value that is not valid base64")
 
     return tuple(
         Step(
@@ -115,7 +115,7 @@ def normalize_dn(dn: str) -> str:
     return re.sub(r"(?:(?<!\s)\s+)?([,=+])\s*", r"\1", dn).casefold()  # each run of spaces is scanned once
 
 
-def _blocks(text: str, member: str) -> Iterator[list[tuple[str, Value]]]:
+def _blocks(text: str, field: str) -> Iterator[list[tuple[str, Value]]]:
     """Yield the lines of each entry as (name, value) pairs. The separator "-" is a name with an empty value."""
     text = text.removeprefix("\ufeff").replace("\r\n", "\n")
     unfolded = re.sub(r"\n (?=\S)", "", re.sub(r"(?m)^#.*(?:\n .*)*\n?", "", text + "\n"))
@@ -126,17 +126,17 @@ def _blocks(text: str, member: str) -> Iterator[list[tuple[str, Value]]]:
             if line.strip() == "-":
                 lines.append(("-", Value("", encoded=False)))
             elif parsed is None or parsed["kind"] == "<":
-                _reject(member, "has a line that is not of the form `attribute: value`")
+                _reject(field, "has a line that is not of the form `attribute: value`")
             elif parsed["name"].lower() != "version":
                 lines.append((parsed["name"], Value(parsed["value"], parsed["kind"] == ":")))
         if lines:
             yield lines
 
 
-def _entry(lines: list[tuple[str, Value]], member: str) -> Entry:
+def _entry(lines: list[tuple[str, Value]], field: str) -> Entry:
     (name, dn), *rest = lines
     if name.lower() != "dn":
-        _reject(member, "has an entry that does not begin with its dn")
+        _reject(field, "has an entry that does not begin with its dn")
     changetype = "add"
     if rest and rest[0][0].lower() == "changetype":
         changetype = rest.pop(0)[1].template.strip().lower()
@@ -152,11 +152,11 @@ def _entry(lines: list[tuple[str, Value]], member: str) -> Entry:
             tuple(Change("add", name, tuple(attribute_values)) for name, attribute_values in values.items()),
         )
     if changetype == "modify" and rest:
-        return Entry(dn, changetype, tuple(_changes(deque(rest), member)))
-    return _reject(member, "has an entry that is empty, or whose changetype is not add, modify or delete")
+        return Entry(dn, changetype, tuple(_changes(deque(rest), field)))
+    return _reject(field, "has an entry that is empty, or whose changetype is not add, modify or delete")
 
 
-def _changes(lines: deque[tuple[str, Value]], member: str) -> Iterator[Change]:
+def _changes(lines: deque[tuple[str, Value]], field: str) -> Iterator[Change]:
     while lines:
         operation, attribute = lines.popleft()
         expected = attribute.template.strip().lower()
@@ -164,14 +164,14 @@ def _changes(lines: deque[tuple[str, Value]], member: str) -> Iterator[Change]:
         while lines and lines[0][0] != "-":
             name, value = lines.popleft()
             if name.lower() != expected:
-                _reject(member, "changes an attribute other than the one that its operation line names")
+                _reject(field, "changes an attribute other than the one that its operation line names")
             values.append(value)
         if lines:
             lines.popleft()
         if operation.lower() not in _MODIFY_OPERATIONS:
-            _reject(member, f"has a modify operation other than {', '.join(_MODIFY_OPERATIONS)}")
+            _reject(field, f"has a modify operation other than {', '.join(_MODIFY_OPERATIONS)}")
         yield Change(operation.lower(), attribute.template.strip(), tuple(values))
 
 
-def _reject(member: str, what: str) -> NoReturn:
-    raise InvalidArgument(f"{member} {what}", field=member)
+def _reject(field: str, what: str) -> NoReturn:
+    raise InvalidArgument(f"{field} {what}", field=field)

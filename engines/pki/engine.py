@@ -200,17 +200,17 @@ def _default_issuer(pattern: str, handler: Handler, help_: str) -> PathSpec:
     return _public(pattern, reading.empty_without_issuer(handler), help_)
 
 
-def _update(handler: Handler, help_: str, members: Mapping[str, Field] | None = None) -> OperationSpec:
-    return OperationSpec(handler, help_, members or {})
+def _update(handler: Handler, help_: str, fields: Mapping[str, Field] | None = None) -> OperationSpec:
+    return OperationSpec(handler, help_, fields or {})
 
 
-def _signing(handler: Handler, help_: str, members: Mapping[str, Field]) -> OperationSpec:
-    return OperationSpec(handler, help_, members, in_turn=False)
+def _signing(handler: Handler, help_: str, fields: Mapping[str, Field]) -> OperationSpec:
+    return OperationSpec(handler, help_, fields, serialize=False)
 
 
-def _stateless_signing(handler: Handler, help_: str, members: Mapping[str, Field]) -> OperationSpec:
+def _stateless_signing(handler: Handler, help_: str, fields: Mapping[str, Field]) -> OperationSpec:
     """Define a signing operation that stores nothing, so that any node can serve it."""
-    return OperationSpec(handler, help_, members, in_turn=False, reads=True)
+    return OperationSpec(handler, help_, fields, serialize=False, reads=True)
 
 
 async def _write_role(ctx: HandlerContext, view: StorageView) -> Response:
@@ -300,7 +300,7 @@ _PUBLIC = (
             ocsp.handle_request,
             "Query the revocation status of a certificate.",
             ocsp.REQUEST,
-            in_turn=False,
+            serialize=False,
             reads=True,
         ),
     ),

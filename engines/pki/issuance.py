@@ -133,14 +133,14 @@ def expiry(ctx: HandlerContext, issuer: Issuer, role: Role, warnings: list[str])
     return limit_to_issuer_expiry(issuer, expires)
 
 
-def limit_to_issuer_expiry(issuer: Issuer, ends: int) -> int:
-    """Apply the issuer's leaf_not_after_behavior to the expiry `ends` and return the result.
+def limit_to_issuer_expiry(issuer: Issuer, not_after: int) -> int:
+    """Apply the issuer's leaf_not_after_behavior to the expiry `not_after` and return the result.
 
     Raise InvalidArgument if the certificate would expire after the issuer and the behavior is "err".
     """
     issuer_not_after = parse_ca(issuer.certificate).not_after
-    if ends <= issuer_not_after or issuer.beyond == "permit":
-        return ends
+    if not_after <= issuer_not_after or issuer.beyond == "permit":
+        return not_after
     if issuer.beyond == "truncate":
         return issuer_not_after
     raise InvalidArgument(

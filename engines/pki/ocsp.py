@@ -79,7 +79,7 @@ async def _find_issuer(view: StorageView, request: ocsp.OCSPRequest, requested: 
 
 
 def _sign_response(
-    requested: bytes, issuer: bytes, private: bytes, algorithm: str, revoked: int, now: int, ends: int
+    requested: bytes, issuer: bytes, private: bytes, algorithm: str, revoked: int, now: int, not_after: int
 ) -> bytes:
     request, ca_cert = ocsp.load_der_ocsp_request(requested), x509.load_der_x509_certificate(issuer)
     builder = (
@@ -91,7 +91,7 @@ def _sign_response(
             request.hash_algorithm,
             ocsp.OCSPCertStatus.REVOKED if revoked else ocsp.OCSPCertStatus.GOOD,
             _time(now),
-            _time(ends) if ends else None,
+            _time(not_after) if not_after else None,
             _time(revoked) if revoked else None,
             None,
         )

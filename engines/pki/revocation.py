@@ -190,8 +190,8 @@ async def crl(ctx: HandlerContext, view: StorageView, *, delta: bool = False) ->
 
 def _build_crl(
     taken: Iterable[tuple[bytes, int, int]],
-    begins: int,
-    ends: int,
+    not_before: int,
+    not_after: int,
     number: int,
     base: int,
     issuer: bytes,
@@ -201,14 +201,14 @@ def _build_crl(
     """Build and sign a CRL.
 
     taken: the revoked certificates, as (serial number, revocation time, expiry).
-    begins, ends: the CRL's validity period, as Unix times. number: the CRL number.
+    not_before, not_after: the CRL's validity period, as Unix times. number: the CRL number.
     base: the base CRL number for a delta CRL, or -1 for a complete CRL.
     issuer, private: the CA's certificate and private key.
     """
     template = CrlTemplate(
         entries=tuple(CrlEntry(int.from_bytes(serial), revoked_at) for serial, revoked_at, _ in taken),
-        this_update=begins - CLOCK_SKEW_S,
-        next_update=ends,
+        this_update=not_before - CLOCK_SKEW_S,
+        next_update=not_after,
         number=number,
         base_number=base,
     )

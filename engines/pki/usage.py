@@ -33,9 +33,9 @@ async def report_usage(context: UsageContext, view: StorageView) -> AsyncIterato
         if managed is None or current is None or not current.enabled:
             continue
         yield Measure.FAILING_ROTATIONS, bool(managed.failed)
-        will_renew = managed.due is not None and not managed.failed and now < current.ends
-        if current.ends <= now + EXPIRY_WARNING and not will_renew:
-            yield _expiry_measure(current.ends, now), 1
+        will_renew = managed.due is not None and not managed.failed and now < current.not_after
+        if current.not_after <= now + EXPIRY_WARNING and not will_renew:
+            yield _expiry_measure(current.not_after, now), 1
 
 
 def _expiry_measure(expires: datetime, now: datetime) -> Measure:

@@ -157,7 +157,7 @@ class RabbitmqEngine:
             ),
             PathSpec(
                 "creds/{name}",
-                {Operation.READ: OperationSpec(self.creds, "Create a dynamic user.", writes=True, in_turn=False)},
+                {Operation.READ: OperationSpec(self.creds, "Create a dynamic user.", writes=True, serialize=False)},
                 "Generates dynamic RabbitMQ credentials.",
                 captures=_ROLES.captures,
             ),

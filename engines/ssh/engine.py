@@ -196,7 +196,7 @@ class SshEngine:
             ),
             PathSpec(
                 "sign/{role}",
-                {Operation.UPDATE: OperationSpec(self.sign, "Sign a public key.", _SIGN, in_turn=False, reads=True)},
+                {Operation.UPDATE: OperationSpec(self.sign, "Sign a public key.", _SIGN, serialize=False, reads=True)},
                 "Signs SSH public keys.",
                 captures=_ROLES.captures,
             ),
@@ -204,7 +204,7 @@ class SshEngine:
                 "issue/{role}",
                 {
                     Operation.UPDATE: OperationSpec(
-                        self.issue, "Generate a key pair and sign its public key.", _ISSUE, in_turn=False, reads=True
+                        self.issue, "Generate a key pair and sign its public key.", _ISSUE, serialize=False, reads=True
                     )
                 },
                 "Issues SSH certificates with new key pairs.",
@@ -214,7 +214,11 @@ class SshEngine:
                 "creds/{role}",
                 {
                     Operation.UPDATE: OperationSpec(
-                        self.password, "Generate a one-time password.", passwords.CREDENTIAL, in_turn=False, writes=True
+                        self.password,
+                        "Generate a one-time password.",
+                        passwords.CREDENTIAL,
+                        serialize=False,
+                        writes=True,
                     )
                 },
                 "One-time passwords for a server.",

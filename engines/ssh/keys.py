@@ -157,15 +157,15 @@ def certificate(
     serial: int,
     key_id: str,
     principals: tuple[str, ...],
-    begins: int,
-    ends: int,
+    not_before: int,
+    not_after: int,
     critical: tuple[tuple[str, str], ...],
     extensions: tuple[tuple[str, str], ...],
     algorithm: str,
 ) -> str:
     """Sign a certificate and return it in OpenSSH format.
 
-    begins, ends: the validity period, as Unix times.
+    not_before, not_after: the validity period, as Unix times.
     algorithm: the signature algorithm, if the CA has an RSA key.
     """
     subject = read_public(public)
@@ -175,8 +175,8 @@ def certificate(
         .type(SSHCertificateType.HOST if for_host else SSHCertificateType.USER)
         .serial(serial)
         .key_id(key_id.encode())
-        .valid_after(begins)
-        .valid_before(ends)
+        .valid_after(not_before)
+        .valid_before(not_after)
     )
     if principals:
         builder = builder.valid_principals([name.encode() for name in principals])

@@ -83,16 +83,16 @@ REMOVE: Mapping[str, Field] = {
 class _BatchContext:
     """The state of one request. Caches transformations and ciphers across the items of a batch.
 
-    refusal: an error to return after the writes are committed.
+    rejection: an error to return after the writes are committed.
     """
 
     ctx: HandlerContext
     view: StorageView
     role: Role
-    known: dict[str, tuple[Transformation, Key]]
+    loaded: dict[str, tuple[Transformation, Key]]
     ciphers: dict[str, Ff1]
     count: int = 0
-    refusal: str = ""
+    rejection: str = ""
 
     async def by(self, item: Mapping[str, Any], kind: str = "") -> tuple[str, Transformation, Key]:
         """Return the name, configuration and key of an item's transformation.
@@ -109,9 +109,9 @@ class _BatchContext:
                     "transformation is required, because the role has several", field="transformation"
                 )
             [name] = self.role.transformations
-        if name not in self.known:
-            self.known[name] = await self._allowed(name)
-        transformation, key = self.known[name]
+        if name not in self.loaded:
+            self.loaded[name] = await self._allowed(name)
+        transformation, key = self.loaded[name]
         if kind and transformation.type != kind:
             raise InvalidArgument(f"this operation requires a transformation of type {kind}", field="transformation")
         return name, transformation, key
@@ -139,21 +139,21 @@ ItemHandler = Callable[[_BatchContext, Mapping[str, Any]], Awaitable[dict[str, A
 
 
 def _batch_handler(
-    members: Mapping[str, Field], serve: ItemHandler
+    fields: Mapping[str, Field], serve: ItemHandler
 ) -> Callable[[HandlerContext, StorageView], Awaitable[Response]]:
     async def handler(ctx: HandlerContext, view: StorageView) -> Response:
         role = await find(view, f"role/{ctx.fields['role']}", Role) if "/" not in ctx.fields["role"] else None
         if role is None:
             raise InvalidArgument("the role does not exist: create it at role/<name>", field="role")
-        work, about = _BatchContext(ctx, view, role, {}, {}), next(iter(members))
+        work, about = _BatchContext(ctx, view, role, {}, {}), next(iter(fields))
 
         async def one(item: Mapping[str, Any]) -> dict[str, Any]:
             if not item[about]:
                 raise InvalidArgument(f"{about} is missing", field=about)
             return await serve(work, item)
 
-        response = await answer(ctx.data, members, one)
-        return Response(refusal=work.refusal, status=HTTPStatus.BAD_REQUEST.value) if work.refusal else response
+        response = await answer(ctx.data, fields, one)
+        return Response(refusal=work.rejection, status=HTTPStatus.BAD_REQUEST.value) if work.rejection else response
 
     return handler
 
@@ -307,10 +307,10 @@ async def _find_tokens(work: _BatchContext, item: Mapping[str, Any]) -> tuple[To
     elif expiration != "any":
         wanted = _parse_timestamp(expiration, "expiration") if expiration else 0
         if more:
-            token = store.known(item["value"], wanted)
+            token = store.convergent_token(item["value"], wanted)
             return store, [] if await store.find(token) is None else [token], False
         expirations = [end for end in expirations if end == wanted]
-    return store, [store.known(item["value"], end) for end in expirations], more
+    return store, [store.convergent_token(item["value"], end) for end in expirations], more
 
 
 async def _lookup(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any]:
@@ -322,7 +322,7 @@ async def _remove_by_value(work: _BatchContext, item: Mapping[str, Any]) -> dict
     for token in matching:
         await store.remove(token)
     if more:
-        work.refusal = (
+        work.rejection = (
             f"a request examines at most {tokens.TOKENS_OF_VALUE_MAX:,} tokens of a value: the matching ones were"
             " deleted, but others may remain. To delete all tokens of the value, repeat the request with"
             " expiration=any until it succeeds. To delete only some, name one expiration time per request"

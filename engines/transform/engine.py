@@ -107,7 +107,7 @@ _PARAMETERS: Mapping[str, Mapping[str, Field]] = {
 }
 _ANY: Mapping[str, Field] = {
     "type": Text("The transformation type: fpe, masking or tokenization.", choices=KINDS, default=None),
-    **{name: member for members in _PARAMETERS.values() for name, member in members.items()},
+    **{name: field for fields in _PARAMETERS.values() for name, field in fields.items()},
 }
 
 _EFFECTS = (
@@ -178,7 +178,7 @@ class TransformEngine:
                 coding.tokenized,
                 coding.TOKEN,
                 OperationSpec(
-                    coding.remove_by_value, "Delete the tokens of a value.", with_batch(coding.FIND), in_turn=False
+                    coding.remove_by_value, "Delete the tokens of a value.", with_batch(coding.FIND), serialize=False
                 ),
             ),
             _role_endpoint(
@@ -190,7 +190,7 @@ class TransformEngine:
                     coding.remove,
                     "Delete a tokenized value, so that its token can no longer be decoded.",
                     with_batch(coding.REMOVE),
-                    in_turn=False,
+                    serialize=False,
                 ),
             ),
         )
@@ -226,11 +226,11 @@ def _path(pattern: str, help_: str, operations: Mapping[Operation, OperationSpec
     return PathSpec(pattern, operations, help_, captures=captures)
 
 
-def _folder(folder: str, help_: str, write: Any, members: Mapping[str, Field]) -> tuple[PathSpec, PathSpec]:
+def _folder(folder: str, help_: str, write: Any, fields: Mapping[str, Field]) -> tuple[PathSpec, PathSpec]:
     entry_operations = {
         Operation.READ: OperationSpec(_read, f"Read the {folder}."),
         Operation.UPDATE: OperationSpec(
-            write, f"Create or update the {folder}. Omitted parameters keep their values.", members
+            write, f"Create or update the {folder}. Omitted parameters keep their values.", fields
         ),
         Operation.DELETE: OperationSpec(_delete, f"Delete the {folder}."),
     }
@@ -249,9 +249,9 @@ def _transformation_type_path(kind: str) -> PathSpec:
 
 
 def _role_endpoint(
-    pattern: str, help_: str, serve: Any, members: Mapping[str, Field], delete: OperationSpec | None = None
+    pattern: str, help_: str, serve: Any, fields: Mapping[str, Field], delete: OperationSpec | None = None
 ) -> PathSpec:
-    update = OperationSpec(serve, help_, with_batch(members), in_turn=False, reads=True)
+    update = OperationSpec(serve, help_, with_batch(fields), serialize=False, reads=True)
     operations = {Operation.UPDATE: update, **({} if delete is None else {Operation.DELETE: delete})}
     return _path(pattern, help_, operations)
 
@@ -281,8 +281,8 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     response = msgspec.structs.asdict(record)
     del response["format"]
     if isinstance(record, Transformation):
-        members = {*_PARAMETERS[record.type], "type"}
-        response = {name: value for name, value in response.items() if name in members}
+        fields = {*_PARAMETERS[record.type], "type"}
+        response = {name: value for name, value in response.items() if name in fields}
         if record.type != TOKENIZATION:
             response["templates"] = [response.pop("template")]
     return Response(data={name: list(item) if isinstance(item, tuple) else item for name, item in response.items()})
@@ -372,7 +372,7 @@ async def _write_transformation(ctx: HandlerContext, view: StorageView) -> Respo
         if len(listed) > 1 or sent.get("template", listed[0]) != listed[0]:
             raise InvalidArgument("a transformation must have exactly one template", field="templates")
         sent["template"] = listed[0]
-    sent = {member: value for member, value in sent.items() if member in _PARAMETERS[kind] and member != "stores"}
+    sent = {field: value for field, value in sent.items() if field in _PARAMETERS[kind] and field != "stores"}
     after = Transformation(type=kind, **sent) if before is None else msgspec.structs.replace(before, **sent)
     if kind != TOKENIZATION:
         await template_of(view, after.template)

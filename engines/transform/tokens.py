@@ -98,7 +98,7 @@ class TokenStore:
         expirations = sorted({int(end) for end in stored if end is not None and not self._ended(int(end))})
         return expirations, len(marks) > TOKENS_OF_VALUE_MAX
 
-    def known(self, value: str, expires: int) -> str:
+    def convergent_token(self, value: str, expires: int) -> str:
         """Derive the convergent token of a value and expiration. Raise InvalidArgument for other transformations."""
         if not self.transformation.convergent:
             raise InvalidArgument("only a convergent transformation can look up the tokens of a value", field="value")

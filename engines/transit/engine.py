@@ -67,17 +67,17 @@ _ALGORITHM = {**_NAME, "algorithm": "The hash function."}
 
 
 def _write_operation(
-    handler: Handler, text: str, members: Mapping[str, Field], vault_fields: Mapping[str, Field] | None = None
+    handler: Handler, text: str, fields: Mapping[str, Field], vault_fields: Mapping[str, Field] | None = None
 ) -> Mapping[Operation, OperationSpec]:
-    return {Operation.UPDATE: OperationSpec(handler, text, members, vault_fields=vault_fields)}
+    return {Operation.UPDATE: OperationSpec(handler, text, fields, vault_fields=vault_fields)}
 
 
 def _read_only_operation(
-    handler: Handler, text: str, members: Mapping[str, Field], vault_fields: Mapping[str, Field] | None = None
+    handler: Handler, text: str, fields: Mapping[str, Field], vault_fields: Mapping[str, Field] | None = None
 ) -> Mapping[Operation, OperationSpec]:
     """Define an operation that does not modify an existing key."""
     return {
-        Operation.UPDATE: OperationSpec(handler, text, members, in_turn=False, reads=True, vault_fields=vault_fields)
+        Operation.UPDATE: OperationSpec(handler, text, fields, serialize=False, reads=True, vault_fields=vault_fields)
     }
 
 

@@ -241,10 +241,10 @@ def _signature_options(ctx: HandlerContext, key: Key) -> SignatureOptions:
     return form
 
 
-def _algorithm(ctx: HandlerContext, member: str, choices: tuple[str, ...]) -> str:
+def _algorithm(ctx: HandlerContext, field: str, choices: tuple[str, ...]) -> str:
     """Return the requested hash function. The path takes precedence over the parameters."""
-    requested = ctx.fields.get("algorithm") or ctx.data[member] or ctx.data["algorithm"] or "sha2-256"
-    algorithm: str = HashName("", choices=choices).read(requested, member)
+    requested = ctx.fields.get("algorithm") or ctx.data[field] or ctx.data["algorithm"] or "sha2-256"
+    algorithm: str = HashName("", choices=choices).read(requested, field)
     return algorithm
 
 

@@ -50,7 +50,7 @@ class Account:
         """The path of the secrets mount, including its namespace."""
         return f"{self._call.namespace.strip('/')}/{self.places.secrets}".strip("/")
 
-    def members(self, form: type[T]) -> T:
+    def parameters(self, form: type[T]) -> T:
         """Decode and validate the request's body. Errors never quote it."""
         check_value_count(self._body)
         try:

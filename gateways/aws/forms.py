@@ -68,9 +68,9 @@ class Value(Form, frozen=True, kw_only=True):
             raise too_long("secretBinary" if self.secret_binary else "secretString", VALUE_BYTES_MAX)
 
 
-def reject_unsupported(**members: object) -> None:
+def reject_unsupported(**fields: object) -> None:
     """Raise InvalidArgument if one of these request members, named as in AWS, has a value."""
-    for name, value in members.items():
+    for name, value in fields.items():
         if value:
             raise aws_error(INVALID_PARAMETER, f"{name} is not supported: omit it")
 

@@ -59,7 +59,7 @@ class _Batch(Form, frozen=True, kw_only=True):
 
 async def list_secrets(account: Account) -> dict[str, Any]:
     """Serve ListSecrets: return one page of the secrets that match the filters."""
-    page, more = await _select_page(account, account.members(_List))
+    page, more = await _select_page(account, account.parameters(_List))
     shown = [
         entry(account, secret["name"], secret) | without_none(SecretVersionsToStages=stages_by_version(secret) or None)
         for secret in page
@@ -87,7 +87,7 @@ async def _select_page(account: Account, params: _List) -> tuple[list[dict[str, 
 
 async def batch_get(account: Account) -> dict[str, Any]:
     """Serve BatchGetSecretValue: return the values of several secrets."""
-    params = account.members(_Batch)
+    params = account.parameters(_Batch)
     if bool(params.filters) == (params.secret_id_list is not None):
         raise aws_error(INVALID_PARAMETER, "Either 'SecretIdList' or 'Filters' must be provided, but not both.")
     if params.max_results is not None and not params.filters:

@@ -24,7 +24,7 @@ class _Rules(Form, frozen=True, kw_only=True):
 
 async def get_random(account: Account) -> dict[str, Any]:
     """Generate a password without storing it."""
-    rules = msgspec.structs.asdict(account.members(_Rules))
+    rules = msgspec.structs.asdict(account.parameters(_Rules))
     rules["length"] = rules.pop("password_length")
     response = await account.send(Operation.UPDATE, "random-password", rules)
     return {"RandomPassword": response["password"]}

@@ -39,7 +39,7 @@ class _Validate(Form, frozen=True, kw_only=True):
 
 async def put(account: Account) -> dict[str, Any]:
     """Serve PutResourcePolicy: attach a resource policy to a secret."""
-    params = account.members(_Put)
+    params = account.parameters(_Put)
     path, shown = await _resolve(account, params)
     data = {"policy": params.resource_policy, "block_public": params.block_public_policy}
     await account.send(Operation.UPDATE, f"resource-policy/{path}", data)
@@ -48,28 +48,28 @@ async def put(account: Account) -> dict[str, Any]:
 
 async def get(account: Account) -> dict[str, Any]:
     """Serve GetResourcePolicy: return a secret's resource policy."""
-    path, shown = await _resolve(account, account.members(_Named))
+    path, shown = await _resolve(account, account.parameters(_Named))
     response = await account.send(Operation.READ, f"resource-policy/{path}")
     return shown | without_none(ResourcePolicy=response["policy"])
 
 
 async def delete(account: Account) -> dict[str, Any]:
     """Serve DeleteResourcePolicy: remove a secret's resource policy."""
-    path, shown = await _resolve(account, account.members(_Named))
+    path, shown = await _resolve(account, account.parameters(_Named))
     await account.send(Operation.DELETE, f"resource-policy/{path}")
     return shown
 
 
 async def list_names(account: Account) -> dict[str, Any]:
     """Serve ListResourcePolicies: list the name of a secret's resource policy, if it has one."""
-    path, _ = await _resolve(account, account.members(_List))
+    path, _ = await _resolve(account, account.parameters(_List))
     response = await account.send(Operation.READ, f"resource-policy/{path}")
     return {"ResourcePolicies": [{"PolicyName": DEFAULT}] if response["policy"] else []}
 
 
 async def validate(account: Account) -> dict[str, Any]:
     """Serve ValidateResourcePolicy: check a resource policy without storing it."""
-    params = account.members(_Validate)
+    params = account.parameters(_Validate)
     response = await account.send(Operation.UPDATE, "validate-resource-policy", {"policy": params.resource_policy})
     errors = [{"CheckName": error["check"], "ErrorMessage": error["message"]} for error in response["errors"]]
     return {"PolicyValidationPassed": not errors, "ValidationErrors": errors}

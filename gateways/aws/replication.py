@@ -38,7 +38,7 @@ class _Remove(ById, frozen=True, kw_only=True):
 
 async def add(account: Account) -> dict[str, Any]:
     """Serve ReplicateSecretToRegions: add replica regions to a secret."""
-    request = account.members(_Add)
+    request = account.parameters(_Add)
     path, found = await account.found(request.secret_id, account.described)
     regions = dict.fromkeys([*found["replicas"], *regions_of(account, request.add_replica_regions)])
     return await _changed(account, path, list(regions))
@@ -46,7 +46,7 @@ async def add(account: Account) -> dict[str, Any]:
 
 async def remove(account: Account) -> dict[str, Any]:
     """Serve RemoveRegionsFromReplication: remove replica regions from a secret."""
-    request = account.members(_Remove)
+    request = account.parameters(_Remove)
     path, found = await account.found(request.secret_id, account.described)
     gone = set(request.remove_replica_regions)
     if not gone <= set(found["replicas"]):
@@ -60,7 +60,7 @@ async def stop(account: Account) -> dict[str, Any]:
     Clients send this request to the replica's region. It fails while this cluster is a secondary: a single secret
     cannot be detached from the primary, so the whole cluster must be promoted first.
     """
-    path, found = await account.found(account.members(ById).secret_id, account.described)
+    path, found = await account.found(account.parameters(ById).secret_id, account.described)
     here = account.places.region
     if any(one.get("mode") == "secondary" for one in await _replication_status(account)):
         raise aws_error(INVALID_REQUEST, "the cluster of this region is a secondary: promote the cluster first")

@@ -19,6 +19,6 @@ def unix_time(text: str) -> float | None:
     return round(datetime.fromisoformat(text).timestamp(), 3) if text else None
 
 
-def without_none(**members: Any) -> dict[str, Any]:
+def without_none(**fields: Any) -> dict[str, Any]:
     """Return the fields that are not None, because AWS omits those."""
-    return {name: value for name, value in members.items() if value is not None}
+    return {name: value for name, value in fields.items() if value is not None}

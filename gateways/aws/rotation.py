@@ -32,7 +32,7 @@ class _Rotate(ById, frozen=True, kw_only=True):
 
 async def rotate(account: Account) -> dict[str, Any]:
     """Serve RotateSecret: configure a secret's rotation and, unless the request defers it, start one."""
-    params = account.members(_Rotate)
+    params = account.parameters(_Rotate)
     reject_unsupported(
         ExternalSecretRotationMetadata=params.external_secret_rotation_metadata,
         ExternalSecretRotationRoleArn=params.external_secret_rotation_role_arn,
@@ -56,7 +56,7 @@ async def rotate(account: Account) -> dict[str, Any]:
 
 async def cancel(account: Account) -> dict[str, Any]:
     """Serve CancelRotateSecret: disable a secret's rotation."""
-    path, secret = await account.found(account.members(ById).secret_id, account.described)
+    path, secret = await account.found(account.parameters(ById).secret_id, account.described)
     stopped = await account.send(Operation.DELETE, f"rotation/{path}")
     return account.identity_fields(path, secret) | without_none(VersionId=stopped.get("version_id") or None)
 

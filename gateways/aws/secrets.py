@@ -105,7 +105,7 @@ class _UntagResource(ById, frozen=True, kw_only=True):
 
 async def create(account: Account) -> dict[str, Any]:
     """Serve CreateSecret: create a secret, with a first version if the request has a value."""
-    params = account.members(_Create)
+    params = account.parameters(_Create)
     reject_unsupported(Type=params.type, CrossAccountPrimaryARN=params.cross_account_primary_arn)
     path, tags = path_of(check_name(params.name)), tags_of(params.tags)
     regions = regions_of(account, params.add_replica_regions or ())
@@ -132,7 +132,7 @@ async def create(account: Account) -> dict[str, Any]:
 
 async def get_value(account: Account) -> dict[str, Any]:
     """Serve GetSecretValue: return the value of one version of a secret."""
-    params = account.members(_Get)
+    params = account.parameters(_Get)
     return await value_of(account, params.secret_id, version_id=params.version_id, stage=params.version_stage)
 
 
@@ -162,7 +162,7 @@ async def value_of(account: Account, secret_id: str, **version: str | None) -> d
 
 async def put_value(account: Account) -> dict[str, Any]:
     """Serve PutSecretValue: write a new version of a secret."""
-    params = account.members(_Put)
+    params = account.parameters(_Put)
     if not params.has_value:
         raise aws_error(INVALID_REQUEST, "You must provide either SecretString or SecretBinary.")
     path = await account.path(params.secret_id)
@@ -175,7 +175,7 @@ async def put_value(account: Account) -> dict[str, Any]:
 
 async def update(account: Account) -> dict[str, Any]:
     """Serve UpdateSecret: change a secret's settings or value."""
-    params = account.members(_Update)
+    params = account.parameters(_Update)
     reject_unsupported(Type=params.type)
     path = await account.path(params.secret_id)
     settings = {"description": params.description, **_key_settings(account, params.kms_key_id)}
@@ -234,7 +234,7 @@ async def _write(account: Account, path: str, value: Value, **members: Any) -> d
 
 async def describe(account: Account) -> dict[str, Any]:
     """Serve DescribeSecret: return a secret's metadata without its value."""
-    path, secret = await account.found(account.members(ById).secret_id, account.described)
+    path, secret = await account.found(account.parameters(ById).secret_id, account.described)
     replicas = await statuses(account, secret)
     return entry(account, path, secret) | without_none(
         VersionIdsToStages=stages_by_version(secret) or None,
@@ -266,7 +266,7 @@ def stages_by_version(secret: dict[str, Any]) -> dict[str, list[str]]:
 
 async def delete(account: Account) -> dict[str, Any]:
     """Serve DeleteSecret: delete a secret, with or without a recovery window."""
-    params = account.members(_Delete)
+    params = account.parameters(_Delete)
     days, force = params.recovery_window_in_days, params.force_delete_without_recovery
     if force and days is not None:
         raise aws_error(
@@ -305,13 +305,13 @@ async def _purge(account: Account, secret_id: str) -> dict[str, Any]:
 
 async def restore(account: Account) -> dict[str, Any]:
     """Serve RestoreSecret: recover a secret that is scheduled for deletion."""
-    path = await account.path(account.members(ById).secret_id)
+    path = await account.path(account.parameters(ById).secret_id)
     return account.identity_fields(path, await account.send(Operation.UPDATE, f"recover/{path}"))
 
 
 async def move_stage(account: Account) -> dict[str, Any]:
     """Serve UpdateSecretVersionStage: attach, move or remove a version's stage label."""
-    params = account.members(_MoveStage)
+    params = account.parameters(_MoveStage)
     path = await account.path(params.secret_id)
     data = {
         "stage": params.version_stage,
@@ -323,7 +323,7 @@ async def move_stage(account: Account) -> dict[str, Any]:
 
 async def list_versions(account: Account) -> dict[str, Any]:
     """Serve ListSecretVersionIds: return one page of a secret's versions."""
-    params = account.members(_ListVersions)
+    params = account.parameters(_ListVersions)
     path, secret = await account.found(params.secret_id, account.described)
     after = page_after(params.next_token) or "0"
     if not (after.isascii() and after.isdecimal()):
@@ -360,7 +360,7 @@ def page_after(token: str | None) -> str:
 
 async def tag(account: Account) -> dict[str, Any]:
     """Serve TagResource: add tags to a secret."""
-    params = account.members(_TagResource)
+    params = account.parameters(_TagResource)
     path = await account.path(params.secret_id)
     await account.send(Operation.PATCH, f"metadata/{path}", {"tags": tags_of(params.tags)})
     return {}
@@ -368,7 +368,7 @@ async def tag(account: Account) -> dict[str, Any]:
 
 async def untag(account: Account) -> dict[str, Any]:
     """Serve UntagResource: remove tags from a secret."""
-    params = account.members(_UntagResource)
+    params = account.parameters(_UntagResource)
     path = await account.path(params.secret_id)
     await account.send(Operation.PATCH, f"metadata/{path}", {"tags": dict.fromkeys(params.tag_keys)})
     return {}

@@ -77,10 +77,10 @@ async def serve(vault: Vault) -> AzureResponse:
         case _, ["issuers", *_]:
             return await issuers.serve_issuers(vault)
         case "POST", ["restore"]:
-            backup = to_base64(vault.asked.members(Backup).value, "value")
+            backup = to_base64(vault.asked.parameters(Backup).value, "value")
             return _bundle(vault, await vault.send(Operation.UPDATE, f"{mount}/restore", {"backup": backup}))
         case "POST", [name, "create"]:
-            new = vault.asked.members(ChangedCertificate)
+            new = vault.asked.parameters(ChangedCertificate)
             await _check_free(vault, name)
             data = {**policies.to_engine(new.policy), **new.to_parameters()}
             response = await vault.send(Operation.UPDATE, f"{mount}/certificates/{name}", data)
@@ -103,7 +103,7 @@ async def serve(vault: Vault) -> AzureResponse:
             path = f"{mount}/certificates/{name}/{(rest[1] if len(rest) > 1 else '') or LATEST}"
             return _bundle(vault, await vault.send(Operation.READ, path))
         case "PATCH", [name] | [name, _]:
-            said = vault.asked.members(ChangedCertificate).to_parameters()
+            said = vault.asked.parameters(ChangedCertificate).to_parameters()
             path = f"{mount}/certificates/{name}/{(rest[1] if len(rest) > 1 else '') or LATEST}"
             return _bundle(vault, await vault.send(Operation.UPDATE, path, said))
         case _:
@@ -169,7 +169,7 @@ async def _exists(vault: Vault, path: str) -> bool:
 
 
 async def _import(vault: Vault, name: str) -> AzureResponse:
-    new = vault.asked.members(ImportedCertificate)
+    new = vault.asked.parameters(ImportedCertificate)
     await _check_free(vault, name)
     data = {**policies.to_engine(new.policy), **new.to_parameters(), "bundle": new.value, "password": new.pwd}
     return _bundle(
@@ -183,7 +183,7 @@ async def _policy(vault: Vault, name: str) -> AzureResponse:
         return AzureResponse(200, policies.from_engine(await vault.send(Operation.READ, path), url))
     if vault.asked.method != "PATCH":
         raise unsupported_path()
-    data = policies.to_engine(vault.asked.members(Policy))
+    data = policies.to_engine(vault.asked.parameters(Policy))
     return AzureResponse(200, policies.from_engine(await vault.send(Operation.UPDATE, path, data), url))
 
 
@@ -192,14 +192,14 @@ async def _pending(vault: Vault, name: str, *, merges: bool) -> AzureResponse:
     if merges:
         if method != "POST":
             raise unsupported_path()
-        body = vault.asked.members(MergedCertificate)
+        body = vault.asked.parameters(MergedCertificate)
         pem = "\n".join(f"-----BEGIN CERTIFICATE-----\n{encoded}\n-----END CERTIFICATE-----" for encoded in body.x5c)
         data = {"certificates": pem, **body.to_parameters()}
         return _bundle(vault, await vault.send(Operation.UPDATE, f"{mount}/merge/{name}", data))._replace(status=201)
     operations = {"GET": Operation.READ, "PATCH": Operation.UPDATE, "DELETE": Operation.DELETE}
     if method not in operations:
         raise unsupported_path()
-    if method == "PATCH" and not vault.asked.members(Cancellation).cancellation_requested:
+    if method == "PATCH" and not vault.asked.parameters(Cancellation).cancellation_requested:
         raise InvalidArgument(
             "cancellation_requested must be true: a canceled certificate operation cannot be resumed",
             field="cancellation_requested",
@@ -266,7 +266,7 @@ def _item(vault: Vault, found: dict[str, Any], *, version: bool) -> dict[str, An
     if "deleted_time" in found:
         shown["recoveryId"] = vault.url("deletedcertificates", found["name"])
         times = {"deletedDate": "deleted_time", "scheduledPurgeDate": "purge_time"}
-        shown |= {member: to_unix(found[ours]) for member, ours in times.items()}
+        shown |= {field: to_unix(found[ours]) for field, ours in times.items()}
     return shown
 
 

@@ -58,7 +58,7 @@ async def serve_contacts(vault: Vault) -> AzureResponse:
         raise unsupported_path()
     data = None
     if method == "PUT":
-        people = [msgspec.to_builtins(contact) for contact in vault.asked.members(Contacts).contacts]
+        people = [msgspec.to_builtins(contact) for contact in vault.asked.parameters(Contacts).contacts]
         data = {"contacts": [{name: text for name, text in contact.items() if text is not None} for contact in people]}
     path = f"{vault.places.certificates}/managed/contacts"
     response = await vault.send(_OPERATIONS[method], path, data)
@@ -77,7 +77,7 @@ async def serve_issuers(vault: Vault) -> AzureResponse:
         return vault.page(items, "" if is_last(len(names), limit) else names[-1])
     if len(rest) != 1 or method not in _OPERATIONS:
         raise unsupported_path()
-    data = _issuer_parameters(vault.asked.members(Issuer)) if method in ("PUT", "PATCH") else None
+    data = _issuer_parameters(vault.asked.parameters(Issuer)) if method in ("PUT", "PATCH") else None
     return AzureResponse(
         200, _issuer_response(vault, await vault.send(_OPERATIONS[method], f"{folder}/{rest[0]}", data))
     )

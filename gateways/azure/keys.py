@@ -119,7 +119,7 @@ async def serve(vault: Vault) -> AzureResponse:
         case "GET", []:
             return await _list(vault, "versions")
         case "POST", ["restore"]:
-            backup = to_base64(vault.asked.members(Backup).value, "value")
+            backup = to_base64(vault.asked.parameters(Backup).value, "value")
             return _bundle(vault, await vault.send(Operation.UPDATE, f"{mount}/sealed-restore", {"backup": backup}))
         case "POST", [name, "create"]:
             return await _create(vault, name)
@@ -170,7 +170,7 @@ async def serve_deleted(vault: Vault) -> AzureResponse:
 
 async def serve_random_bytes(vault: Vault) -> AzureResponse:
     """Serve `/rng`."""
-    count = vault.asked.members(RandomBytes).count
+    count = vault.asked.parameters(RandomBytes).count
     if vault.asked.method != "POST" or not 1 <= count <= 128:
         raise InvalidArgument("to get random bytes, send a POST request with a count of 1 to 128", field="count")
     response = await vault.send(Operation.UPDATE, f"{vault.places.keys}/random/{count}", {"format": "base64"})
@@ -178,7 +178,7 @@ async def serve_random_bytes(vault: Vault) -> AzureResponse:
 
 
 async def _create(vault: Vault, name: str) -> AzureResponse:
-    new = vault.asked.members(NewKey)
+    new = vault.asked.parameters(NewKey)
     if new.public_exponent not in (None, 65537):
         raise InvalidArgument("public_exponent must be 65537", field="public_exponent")
     data = _attributes(new.attributes, new.tags, new.key_ops, new.release_policy)
@@ -190,7 +190,7 @@ async def _create(vault: Vault, name: str) -> AzureResponse:
 
 
 async def _import(vault: Vault, name: str) -> AzureResponse:
-    new = vault.asked.members(ImportedKey)
+    new = vault.asked.parameters(ImportedKey)
     data = _attributes(new.attributes, new.tags, new.key.key_ops, new.release_policy)
     kind, key = jwk.private(new.key)
     in_hsm = new.key.kty.endswith(jwk.HSM) or new.hsm
@@ -199,31 +199,31 @@ async def _import(vault: Vault, name: str) -> AzureResponse:
 
 
 async def _update(vault: Vault, name: str, version: str) -> AzureResponse:
-    new = vault.asked.members(ChangedKey)
+    new = vault.asked.parameters(ChangedKey)
     data = _attributes(new.attributes, new.tags, new.key_ops, new.release_policy)
     return _bundle(vault, await vault.send(Operation.UPDATE, f"{vault.places.keys}/versions/{name}/{version}", data))
 
 
 async def _use(vault: Vault, name: str, version: str, use: str) -> AzureResponse:
-    params = vault.asked.members(Use)
+    params = vault.asked.parameters(Use)
     data = {"algorithm": params.alg, "version": version, "value": to_base64(params.value, "value")}
     if use == "verify":
         data |= {"signature": data["value"], "value": to_base64(params.digest or "", "digest")}
-    for member in ("iv", "tag", "aad"):
-        if text := getattr(params, member):
-            data[member] = to_base64(text, member)
+    for field in ("iv", "tag", "aad"):
+        if text := getattr(params, field):
+            data[field] = to_base64(text, field)
     response = await call_key_engine(vault, Operation.UPDATE, f"jose/{use}/{name}", data)
     if use == "verify":
         return AzureResponse(200, {"value": response["valid"]})
     answer = {"kid": vault.url("keys", name, response["id"])}
-    answer |= {member: from_base64(response[member]) for member in ("value", "iv", "tag") if member in response}
+    answer |= {field: from_base64(response[field]) for field in ("value", "iv", "tag") if field in response}
     return AzureResponse(200, answer | ({"aad": params.aad} if params.aad else {}))
 
 
 async def _rotation(vault: Vault, name: str) -> AzureResponse:
     path = f"{vault.places.keys}/keys/{name}"
     if vault.asked.method == "PUT":
-        await vault.send(Operation.UPDATE, f"{path}/config", _rotation_config(vault.asked.members(Rotation)))
+        await vault.send(Operation.UPDATE, f"{path}/config", _rotation_config(vault.asked.parameters(Rotation)))
     key = await vault.send(Operation.READ, path)
     after, ttl = key["auto_rotate_period"], key.get("version_ttl", 0)
     actions = [{"trigger": {"timeAfterCreate": period_of(after)}, "action": {"type": "Rotate"}}] if after else []

@@ -50,7 +50,7 @@ class AzureRequest(msgspec.Struct, frozen=True, kw_only=True):
     def __repr__(self) -> str:
         return f"<AzureRequest {self.method}>"
 
-    def members(self, form: type[T]) -> T:
+    def parameters(self, form: type[T]) -> T:
         """Decode and validate the JSON body. Raises InvalidArgument, which never quotes the body."""
         check_value_count(self.body)
         try:

@@ -75,11 +75,11 @@ async def _serve(vault: Vault) -> AzureResponse:
         case "GET", []:
             return await _list(vault, deleted=False)
         case "POST", ["restore"]:
-            backup = to_base64(vault.asked.members(Backup).value, "value")
+            backup = to_base64(vault.asked.parameters(Backup).value, "value")
             response = await vault.send(Operation.UPDATE, f"{mount}/restore", {"backup": backup})
             return AzureResponse(200, _bundle(vault, response["path"], _current(response)))
         case "PUT", [name]:
-            new = vault.asked.members(NewSecret)
+            new = vault.asked.parameters(NewSecret)
             data = {"text": new.value, "details": True, **new.to_parameters()}
             response = await vault.send(Operation.UPDATE, f"{mount}/data/{name}", data)
             return AzureResponse(200, {"value": new.value, **_bundle(vault, name, response)})
@@ -97,7 +97,7 @@ async def _serve(vault: Vault) -> AzureResponse:
             return await _read(vault, name, rest[1] if len(rest) > 1 else "")
         case "PATCH", [name] | [name, _]:
             data = {
-                **vault.asked.members(ChangedSecret).to_parameters(),
+                **vault.asked.parameters(ChangedSecret).to_parameters(),
                 "version_id": (rest[1] if len(rest) > 1 else ""),
             }
             response = await vault.send(Operation.UPDATE, f"{mount}/attributes/{name}", data)
@@ -224,7 +224,7 @@ def _bundle(vault: Vault, name: str, version: dict[str, Any]) -> dict[str, Any]:
     }
     bundle = {
         "id": vault.url("secrets", name, version["hex_id"]),
-        "attributes": {member: value for member, value in attributes.items() if value is not None},
+        "attributes": {field: value for field, value in attributes.items() if value is not None},
         "tags": version["tags"],
     }
     return bundle | ({"contentType": version["content_type"]} if version["content_type"] else {})

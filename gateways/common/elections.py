@@ -9,7 +9,7 @@ import msgspec
 
 from holdfast.core.pipeline.idempotency import RETRY_AGE_MS_MAX
 from holdfast.core.request import Request, Response
-from holdfast.proto.errors import SETTLING, Fatal, HoldfastError, NoLeader, OutcomeUnknown
+from holdfast.proto.errors import CONCLUSIVE, Fatal, HoldfastError, NoLeader, OutcomeUnknown
 
 ELECTION_S = 10.0
 """How long requests wait for a leader, counted from the first failure. Later requests fail immediately: the outage is
@@ -45,8 +45,8 @@ class Elections:
         began, unknown = clock(), error if isinstance(error, OutcomeUnknown) else None
         if self._over_at is None:
             self._over_at = began + ELECTION_S
-        ends_at, pause_s = min(self._over_at, began + request.timeout_s), PAUSE_S
-        while clock() < ends_at and (unknown is None or request.request_id is not None):
+        expires_at, pause_s = min(self._over_at, began + request.timeout_s), PAUSE_S
+        while clock() < expires_at and (unknown is None or request.request_id is not None):
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, PAUSE_S_MAX)
             try:
@@ -56,7 +56,7 @@ class Elections:
             except NoLeader as again:
                 error = again
             except HoldfastError as again:
-                if unknown is None or isinstance(again, (Fatal, *SETTLING)):
+                if unknown is None or isinstance(again, (Fatal, *CONCLUSIVE)):
                     raise
                 raise unknown from None  # a rejected retry says nothing about the earlier attempt
             else:

@@ -222,8 +222,8 @@ class Interceptor:
                 raise _not_wrapped()
             if call.timeout_s > LISTENER_TIMEOUT_S.get():
                 call = msgspec.structs.replace(call, timeout_s=LISTENER_TIMEOUT_S.get())
-            ends_at = started + (call.timeout_s if entry.stream_s is None else entry.stream_s)
-            self._running[task] = ends_at, started, entry, call
+            expires_at = started + (call.timeout_s if entry.stream_s is None else entry.stream_s)
+            self._running[task] = expires_at, started, entry, call
             if not self._sweeping:
                 self._sweep()
             return await handle(message, call)
@@ -261,8 +261,8 @@ class Interceptor:
 
     async def drain(self, timeout_s: float) -> None:
         """Wait up to `timeout_s` for calls in progress, then cancel them. Endless streams are cancelled immediately."""
-        for task, (ends_at, *_) in list(self._running.items()):
-            if ends_at == math.inf:
+        for task, (expires_at, *_) in list(self._running.items()):
+            if expires_at == math.inf:
                 self._end(task, Unavailable("this node is shutting down; use another node"))
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):

@@ -129,16 +129,16 @@ def _text(data: Any) -> bytes:
 
 def _without_data(fields: Mapping[str, Any], derived: dict[Any, Any] | None) -> bytes:
     """Return an encoded GetResponse without its first field, `data`."""
-    known: bytes | None = None if derived is None else derived.get(pb.GetResponse)
-    if known is None:
+    cached: bytes | None = None if derived is None else derived.get(pb.GetResponse)
+    if cached is None:
         message = pb.GetResponse(
             metadata=version_metadata(fields["metadata"]),
             custom_metadata=fields["metadata"].get("custom_metadata") or {},
         )
-        known = message.SerializeToString()
+        cached = message.SerializeToString()
         if derived is not None:
-            derived[pb.GetResponse] = known
-    return known
+            derived[pb.GetResponse] = cached
+    return cached
 
 
 @lru_cache(maxsize=1024)

@@ -58,7 +58,7 @@ class PathFilters:
         index: MountIndex | None = None,
     ) -> None:
         self._index = index
-        self._settled: tuple[Tables, int] | None = None
+        self._last_checked: tuple[Tables, int] | None = None
         """The mount and namespace tables, and the replication state's revision, for which all paths filters are up to
         date.
         """
@@ -125,8 +125,8 @@ class PathFilters:
         for chosen in state_tracker.filters.values():
             if destination.is_local or not sends(chosen, destination.path, physical(destination.prefix)):
                 continue
-            may_be_forgotten = source.is_disabled and chosen.removed_overflowed
-            if may_be_forgotten or not sends(chosen, source.path, physical(source.prefix)):
+            may_be_pruned = source.is_disabled and chosen.removed_overflowed
+            if may_be_pruned or not sends(chosen, source.path, physical(source.prefix)):
                 raise FailedPrecondition(_DISABLED_SOURCE_WITHHELD if source.is_disabled else _SOURCE_WITHHELD)
 
     async def step(self) -> float:
@@ -138,7 +138,7 @@ class PathFilters:
         revision, filters = state_tracker.revision, state_tracker.filters
         if filters and self._consensus.leads():
             subject = None if self._index is None else (await self._index.tables(), revision)
-            if subject is not None and subject == self._settled:
+            if subject is not None and subject == self._last_checked:
                 return EVERY_S
             layout, pruned = await self._layout(), True
             for name, old in filters.items():
@@ -148,11 +148,11 @@ class PathFilters:
                 if new != old and state_tracker.revision == revision:
                     await self._replication.transitions.filter(name, new)
                     return 0.0  # the other filters may have changed meanwhile
-            self._settled = subject if pruned else None
+            self._last_checked = subject if pruned else None
         return EVERY_S
 
     def _clear(self) -> None:
-        self._settled = None
+        self._last_checked = None
 
     async def amend(self, batch: Batch, secondary: str = "") -> tuple[Batch, Mapping[str, Filter]]:
         """Add the adapted filters to a batch that changes a mount table or the namespace table. Return the batch and

@@ -234,7 +234,7 @@ class NodeReplication(Replication):
         state_tracker, proposing = self.state_tracker, self._proposing
         proposing.check = None if state_tracker.current is None else self.check
         proposing.check_read = self.check_read if state_tracker.secondary else None
-        check_serving = self.refuse if state_tracker.closed else self.check_serving if state_tracker.secondary else None
+        check_serving = self.reject if state_tracker.closed else self.check_serving if state_tracker.secondary else None
         before, self.role = (
             self.role,
             ClusterRole(

@@ -21,7 +21,7 @@ from holdfast.cluster.seal.generate_root import GenerateRoot
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
 from holdfast.core.plugin import OperationSpec, PathSpec, Response, Text
-from holdfast.core.plugin.contract import act
+from holdfast.core.plugin.contract import node_operation
 from holdfast.core.plugin.fields import Field
 from holdfast.core.plugin.node_actions import OPERATION_TOKEN, ActionContext, Guard, Run
 from holdfast.core.tokens import TOKEN_CHARS
@@ -101,7 +101,7 @@ class OperationTokens:
             "Generates an operation token from a quorum of unseal keys, on any cluster.", under, guard=Guard.RECOVERY
         )
 
-    def act(
+    def node_operation(
         self,
         run: Run,
         help: str,  # noqa: A002
@@ -115,8 +115,8 @@ class OperationTokens:
             return await self._run_recorded(run, ctx)
 
         if guard is Guard.TOKEN:
-            return act(run, help, {**(fields or {}), OPERATION_TOKEN: _OPTIONAL}, recover=recover)
-        return act(recover, help, {OPERATION_TOKEN: _REQUIRED, **(fields or {})}, guard=Guard.RECOVERY)
+            return node_operation(run, help, {**(fields or {}), OPERATION_TOKEN: _OPTIONAL}, recover=recover)
+        return node_operation(recover, help, {OPERATION_TOKEN: _REQUIRED, **(fields or {})}, guard=Guard.RECOVERY)
 
     def revoke(self, txn: Transaction) -> None:
         """Revoke the current token in the transaction."""

@@ -104,7 +104,9 @@ async def _carry_lease(namespace: Area, jobs: list[Job], lease_id: str) -> None:
     snapshot, data = namespace.run.snapshot, {"lease_id": lease_id}
     now, txn = snapshot.runtime.now(), snapshot.transaction()
     ours = await leases.load(txn.view(leases.LEASES_PREFIX), namespace.path + lease_id)
-    is_valid = ours is not None and _is_held(ours, jobs, now) and not (await Holders(txn, now).ends(ours))[0]
+    is_valid = (
+        ours is not None and _is_held(ours, jobs, now) and not (await Holders(txn, now).token_expiration(ours))[0]
+    )
     with namespace.carrying("lease", lease_id):
         is_imported = namespace.was_imported(_LEASES + lease_id)
         current = await namespace.query_vault(_LEASES[:-1], data) if is_imported else None

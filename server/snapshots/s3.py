@@ -116,10 +116,10 @@ class S3Target:
     def remove(self, name: str) -> None:
         self._translated("remove", lambda: self._client.delete_object(Bucket=self._bucket, Key=self._prefix + name))
 
-    def _translated(self, what: str, act: Callable[[], T]) -> T:
-        """Call `act`, and convert its errors to Unavailable without quoting their messages."""
+    def _translated(self, what: str, action: Callable[[], T]) -> T:
+        """Call `action`, and convert its errors to Unavailable without quoting their messages."""
         try:
-            return act()
+            return action()
         except (self._errors.ClientError, self._upload_failed) as error:
             cause = error if isinstance(error, self._errors.ClientError) else error.__context__
             response = getattr(cause, "response", {})

@@ -38,7 +38,7 @@ from holdfast.storage.keys import successor
 from holdfast.storage.rocksdb import RocksStore
 
 LOOK_S = 1.0
-SETTLE_S = 10.0
+INITIAL_DELAY_S = 10.0
 """How long a new leader waits before its first snapshot, in case leadership changes again. At most one interval."""
 
 BACKOFF_S_MIN = 30.0
@@ -137,8 +137,8 @@ class SnapshotSchedule:
         if not self._leads:
             return LOOK_S
         if not led:
-            settle_s = min(SETTLE_S, self.settings.interval_s)
-            self._newest_s, self._backoff_s, self._not_before_s = None, 0.0, self._runtime.monotonic() + settle_s
+            initial_delay_s = min(INITIAL_DELAY_S, self.settings.interval_s)
+            self._newest_s, self._backoff_s, self._not_before_s = None, 0.0, self._runtime.monotonic() + initial_delay_s
         if self._runtime.monotonic() < self._not_before_s:
             return LOOK_S
         try:

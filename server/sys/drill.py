@@ -12,7 +12,7 @@ from holdfast.cluster.drill import DRILL_KEY, in_drill, read_drill
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, Response
-from holdfast.core.plugin.contract import ActionContext, Guard, act
+from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
 from holdfast.server.sys import sys_mount
 from holdfast.storage.batch import Batch
 
@@ -34,8 +34,10 @@ class DrillPaths(Collector):
 
     def mounts(self) -> Sequence[SystemMount]:
         """Return the `sys/drill` mount."""
-        read = act(self._read, "Read whether this cluster is in a drill.", guard=Guard.NOTHING, on_leader=True)
-        end = act(self._end, "End the drill, so that this cluster acts as production.")
+        read = node_operation(
+            self._read, "Read whether this cluster is in a drill.", guard=Guard.NOTHING, on_leader=True
+        )
+        end = node_operation(self._end, "End the drill, so that this cluster acts as production.")
         return [
             sys_mount(
                 "drill",

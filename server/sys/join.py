@@ -15,7 +15,7 @@ from holdfast.cluster.raft.consensus import Consensus, Member
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, Response
-from holdfast.core.plugin.contract import ActionContext, Guard, act
+from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
 from holdfast.core.request import Request
 from holdfast.proto.errors import (
     AlreadyExists,
@@ -86,7 +86,7 @@ class Redemption:
 
     def mounts(self) -> Sequence[SystemMount]:
         """Return the system mounts for redeeming a join token."""
-        redeem = act(self._redeem, "Redeem a join token and add the node.", REDEEMED, guard=Guard.NOTHING)
+        redeem = node_operation(self._redeem, "Redeem a join token and add the node.", REDEEMED, guard=Guard.NOTHING)
         return [
             sys_mount(
                 "join/redeem",

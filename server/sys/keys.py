@@ -36,7 +36,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.contract import ActionContext, Guard, act
+from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.times import go_duration
 from holdfast.core.tokens import TOKEN_CHARS
@@ -136,14 +136,16 @@ class KeyPaths:
         """Return the system mounts for rekey, root token generation and key rotation."""
         read, update, delete, shares = Operation.READ, Operation.UPDATE, Operation.DELETE, Guard.SHARES
         verification = {
-            read: act(self._verification, "Read the progress of the rekey.", guard=shares),
-            update: act(self._rekey_verify, "Submit a new key share for verification.", GIVEN, guard=shares),
-            delete: act(
+            read: node_operation(self._verification, "Read the progress of the rekey.", guard=shares),
+            update: node_operation(self._rekey_verify, "Submit a new key share for verification.", GIVEN, guard=shares),
+            delete: node_operation(
                 self._verification_restart, "Restart the verification of the new key shares.", allowed_as=_REKEY_POLICY
             ),
         }
-        give = act(self._rekey_update, "Submit a current key share.", GIVEN, guard=shares, must_arrive=_may_be_active)
-        recover = act(
+        give = node_operation(
+            self._rekey_update, "Submit a current key share.", GIVEN, guard=shares, must_arrive=_may_be_active
+        )
+        recover = node_operation(
             self._rekey_recover,
             "Rekey with an auto-unseal provider instead of the key shares.",
             _RECOVER,
@@ -151,19 +153,21 @@ class KeyPaths:
         )
 
         backup = {
-            read: act(self._backup, "Read the encrypted key shares."),
-            delete: act(self._delete_backup, "Delete the encrypted key shares."),
+            read: node_operation(self._backup, "Read the encrypted key shares."),
+            delete: node_operation(self._delete_backup, "Delete the encrypted key shares."),
         }
         recovery_backup = {
-            read: act(_no_recovery_keys, "Report that there are no recovery keys."),
-            delete: act(_nothing_to_delete, "Do nothing, because there are no recovery keys."),
+            read: node_operation(_no_recovery_keys, "Report that there are no recovery keys."),
+            delete: node_operation(_nothing_to_delete, "Do nothing, because there are no recovery keys."),
         }
         root = TokenCeremony(self._root, lambda: self._event("root_token_generated"), self._like_vault)
 
         def rotation_policy(alias_of: str = "") -> dict[Operation, OperationSpec]:
             return {
-                read: act(self._policy, "Read the automatic rotation settings of the data key.", alias_of=alias_of),
-                update: act(
+                read: node_operation(
+                    self._policy, "Read the automatic rotation settings of the data key.", alias_of=alias_of
+                ),
+                update: node_operation(
                     self._set_policy,
                     "Change the automatic rotation settings of the data key.",
                     _POLICY,
@@ -172,13 +176,13 @@ class KeyPaths:
             }
 
         def new_key(alias_of: str = "") -> dict[Operation, OperationSpec]:
-            return {update: act(self._rotate, "Rotate the data key.", alias_of=alias_of)}
+            return {update: node_operation(self._rotate, "Rotate the data key.", alias_of=alias_of)}
 
         def rekeying(under: str, alias_of: str = "") -> tuple[PathSpec, ...]:
             rekey = {
-                read: act(self._rekey_status, "Read the progress of the rekey.", guard=shares),
-                update: act(self._rekey_init, "Start a rekey.", _REKEY, alias_of=alias_of),
-                delete: act(self._rekey_cancel, "Cancel the rekey.", _CANCEL, allowed_as=_REKEY_POLICY),
+                read: node_operation(self._rekey_status, "Read the progress of the rekey.", guard=shares),
+                update: node_operation(self._rekey_init, "Start a rekey.", _REKEY, alias_of=alias_of),
+                delete: node_operation(self._rekey_cancel, "Cancel the rekey.", _CANCEL, allowed_as=_REKEY_POLICY),
             }
             return (
                 PathSpec(f"{under}init", rekey, "Starts, cancels or reports on a rekey.", sudo=True),
@@ -225,7 +229,11 @@ class KeyPaths:
                 "The data encryption key.",
                 PathSpec(
                     "",
-                    {read: act(self._key_status, "Read the data key's term, age and number of encryptions.")},
+                    {
+                        read: node_operation(
+                            self._key_status, "Read the data key's term, age and number of encryptions."
+                        )
+                    },
                     "The active data key.",
                     sudo=True,
                 ),

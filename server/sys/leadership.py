@@ -14,7 +14,7 @@ from holdfast.cluster.raft.consensus import Consensus, ConsensusStatus, PeerProg
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, Response
-from holdfast.core.plugin.contract import ActionContext, Guard, act
+from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.server.member_status import MemberStatus
 from holdfast.server.sys import LikeVault, never_like_vault, sys_mount
@@ -56,9 +56,9 @@ class LeadershipPaths:
     def mounts(self) -> Sequence[SystemMount]:
         """Return the system mounts for the leader, HA status, step-down and host information paths."""
         read = Operation.READ
-        leader = act(self._leader, "Read which node is the leader.", guard=Guard.NOTHING, on_leader=False)
-        step_down = act(self._step_down, "Transfer leadership to another node.")
-        host = act(self._host, "Read information about this node's host.", on_leader=False)
+        leader = node_operation(self._leader, "Read which node is the leader.", guard=Guard.NOTHING, on_leader=False)
+        step_down = node_operation(self._step_down, "Transfer leadership to another node.")
+        host = node_operation(self._host, "Read information about this node's host.", on_leader=False)
         return [
             sys_mount(
                 "leader", "The cluster's leader.", PathSpec("", {read: leader}, "The leader, as this node knows it.")
@@ -68,7 +68,7 @@ class LeadershipPaths:
                 "The members that the leader knows.",
                 PathSpec(
                     "",
-                    {read: act(self._members, "List the members and their high availability status.")},
+                    {read: node_operation(self._members, "List the members and their high availability status.")},
                     "The members' high availability status.",
                 ),
             ),

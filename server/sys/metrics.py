@@ -12,7 +12,7 @@ import msgspec
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, RawBody, Response, Text
-from holdfast.core.plugin.contract import ActionContext, act
+from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.proto.errors import InvalidArgument, NotFound
@@ -127,18 +127,20 @@ class ObservingPaths:
                 choices=("prometheus", "json"),
             )
         }
-        metrics = act(self._read_metrics, "Read this node's metrics.", form, on_leader=False, alone=True)
+        metrics = node_operation(self._read_metrics, "Read this node's metrics.", form, on_leader=False, alone=True)
         level = {
             "level": _Level("The log level: trace, debug, info, warn or error.", required=True, choices=tuple(_LEVELS))
         }
         every = {
-            read: act(self._read_loggers, "Read the log levels.", on_leader=False),
-            update: act(self._set_loggers, "Set the log level until the node restarts.", level, on_leader=False),
-            delete: act(self._set_loggers, "Reset the log level to the configured one.", on_leader=False),
+            read: node_operation(self._read_loggers, "Read the log levels.", on_leader=False),
+            update: node_operation(
+                self._set_loggers, "Set the log level until the node restarts.", level, on_leader=False
+            ),
+            delete: node_operation(self._set_loggers, "Reset the log level to the configured one.", on_leader=False),
         }
         captures = {"name": "The logger's name, such as holdfast.core.audit, or Vault's name for it, such as audit."}
-        calls = act(self._read_calls, "Read the in-flight requests.", on_leader=False, alone=True)
-        state = act(self._read_config, "Read this node's configuration, without secrets.", on_leader=False)
+        calls = node_operation(self._read_calls, "Read the in-flight requests.", on_leader=False, alone=True)
+        state = node_operation(self._read_config, "Read this node's configuration, without secrets.", on_leader=False)
         return [
             LogMonitor(self._config.node_id, _LEVELS, self._follow_workers).mount(),
             sys_mount("metrics", "Telemetry.", PathSpec("", {read: metrics}, "This node's metrics.")),

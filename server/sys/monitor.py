@@ -10,7 +10,7 @@ from contextlib import suppress
 
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Integer, Operation, PathSpec, Response, Text
-from holdfast.core.plugin.contract import ActionContext, act
+from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.server.sys import sys_mount
 from holdfast.server.telemetry.log_lines import FORMATS, LineHandler, LineSink
 
@@ -53,7 +53,9 @@ class LogMonitor:
             "log_format": Text("The format of the lines.", choices=tuple(FORMATS)),
             "after": Integer("The cursor from the previous response. If omitted, only the cursor is returned."),
         }
-        read = act(self._read, "Read new log lines. Over HTTP, they are streamed.", parameters, on_leader=False)
+        read = node_operation(
+            self._read, "Read new log lines. Over HTTP, they are streamed.", parameters, on_leader=False
+        )
         return sys_mount("monitor", "This node's log.", PathSpec("", {Operation.READ: read}, "This node's log."))
 
     def _add(self, level: int, texts: Mapping[str, str]) -> None:

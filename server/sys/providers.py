@@ -18,7 +18,7 @@ from holdfast.cluster.seal.providers.records import ProviderRecord
 from holdfast.cluster.seal.providers.wraps import ProviderWraps, Spec
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Integer, Object, Operation, PathSpec, Response, Text
-from holdfast.core.plugin.contract import ActionContext, act
+from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import HoldfastError, InvalidArgument
 from holdfast.server.forwarding import call_member
@@ -68,11 +68,13 @@ class SealProviderPaths:
     def mounts(self) -> Sequence[SystemMount]:
         """Return the system mounts for managing auto-unseal providers."""
         name = {"name": "The name of the provider."}
-        look = act(self._list, "List the auto-unseal providers and their health on each member.", on_leader=False)
-        test = act(self._test, "Test the auto-unseal provider from this node.", on_leader=False)
+        look = node_operation(
+            self._list, "List the auto-unseal providers and their health on each member.", on_leader=False
+        )
+        test = node_operation(self._test, "Test the auto-unseal provider from this node.", on_leader=False)
         provider_operations = {
-            Operation.UPDATE: act(self._add, "Add an auto-unseal provider.", _ADD),
-            Operation.DELETE: act(self._remove, "Remove an auto-unseal provider."),
+            Operation.UPDATE: node_operation(self._add, "Add an auto-unseal provider.", _ADD),
+            Operation.DELETE: node_operation(self._remove, "Remove an auto-unseal provider."),
         }
         return [
             sys_mount(

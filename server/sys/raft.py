@@ -13,7 +13,7 @@ from holdfast.cluster.raft.consensus import Consensus, Member, PeerProgress
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Boolean, Duration, Integer, Operation, PathSpec, Response, Text
-from holdfast.core.plugin.contract import ActionContext, act
+from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.core.plugin.fields import nulls_as_empty
 from holdfast.core.plugin.times import go_duration, rfc3339_of
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
@@ -101,50 +101,50 @@ class RaftPaths:
     def mounts(self) -> Sequence[SystemMount]:
         """Return the system mounts for cluster membership and autopilot."""
         read, update = Operation.READ, Operation.UPDATE
-        change = act(self._set_autopilot, "Change the autopilot configuration.", _AUTOPILOT)
+        change = node_operation(self._set_autopilot, "Change the autopilot configuration.", _AUTOPILOT)
         return [
             sys_mount(
                 "storage/raft",
                 "The members of the cluster.",
                 PathSpec(
                     "configuration",
-                    {read: act(self._list, "List the Raft members.")},
+                    {read: node_operation(self._list, "List the Raft members.")},
                     "The Raft configuration.",
                     sudo=True,
                 ),
                 PathSpec(
                     "join",
-                    {update: act(self._join, "Add a member.", _JOIN)},
+                    {update: node_operation(self._join, "Add a member.", _JOIN)},
                     "Adds a member to the cluster.",
                     sudo=True,
                 ),
                 PathSpec(
                     "remove-peer",
-                    {update: act(self._remove, "Remove a member.", _REMOVE)},
+                    {update: node_operation(self._remove, "Remove a member.", _REMOVE)},
                     "Removes a member from the cluster.",
                     sudo=True,
                 ),
                 PathSpec(
                     "promote",
-                    {update: act(self._promote, "Promote a non-voter to a voter.", _SERVER)},
+                    {update: node_operation(self._promote, "Promote a non-voter to a voter.", _SERVER)},
                     "Promotes a non-voter.",
                     sudo=True,
                 ),
                 PathSpec(
                     "demote",
-                    {update: act(self._demote, "Demote a voter to a non-voter.", _SERVER)},
+                    {update: node_operation(self._demote, "Demote a voter to a non-voter.", _SERVER)},
                     "Demotes a voter.",
                     sudo=True,
                 ),
                 PathSpec(
                     "autopilot/state",
-                    {read: act(self._autopilot_state, "Read the autopilot state.")},
+                    {read: node_operation(self._autopilot_state, "Read the autopilot state.")},
                     "The members' health, as the leader sees it.",
                     sudo=True,
                 ),
                 PathSpec(
                     "autopilot/configuration",
-                    {read: act(self._autopilot_config, "Read the autopilot configuration."), update: change},
+                    {read: node_operation(self._autopilot_config, "Read the autopilot configuration."), update: change},
                     "The autopilot configuration.",
                     sudo=True,
                 ),

@@ -54,8 +54,8 @@ class RecoveryPaths:
 
     def mounts(self) -> Sequence[SystemMount]:
         """Return the `sys/recovery` mount."""
-        replace = self._tokens.act(self._replace_device, "Replace an audit device.", DEVICE_FIELDS)
-        revoke = self._tokens.act(partial(self._commit, self._revoke_token), "Revoke the operation token.")
+        replace = self._tokens.node_operation(self._replace_device, "Replace an audit device.", DEVICE_FIELDS)
+        revoke = self._tokens.node_operation(partial(self._commit, self._revoke_token), "Revoke the operation token.")
         return [
             sys_mount(
                 "recovery",

@@ -29,7 +29,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.contract import ActionContext, Guard, act
+from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
 from holdfast.core.plugin.node_actions import OPERATION_TOKEN
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -176,13 +176,13 @@ class ReplicationPaths:
         """Return the `sys/replication` mount."""
         read, update, delete = Operation.READ, Operation.UPDATE, Operation.DELETE
         nothing = Guard.NOTHING
-        status = {read: act(self._status, "Read the replication status.", guard=nothing, on_leader=True)}
+        status = {read: node_operation(self._status, "Read the replication status.", guard=nothing, on_leader=True)}
 
         def change(run: Any, help: str, fields: Any = None, **how: Any) -> dict[Operation, Any]:  # noqa: A002
-            return {update: act(run, help, fields, **how)}
+            return {update: node_operation(run, help, fields, **how)}
 
         def recovery(run: Any, help: str, fields: Any = None, guard: Guard = Guard.TOKEN) -> dict[Operation, Any]:  # noqa: A002
-            return {update: self._tokens.act(run, help, fields, guard=guard)}
+            return {update: self._tokens.node_operation(run, help, fields, guard=guard)}
 
         def of_both(mode: str) -> list[PathSpec]:
             """Return the paths that DR and performance replication have in common."""
@@ -278,9 +278,13 @@ class ReplicationPaths:
             ]
 
         paths_filter = {
-            read: act(self._filter, "Read the filter that selects the mounts replicated to a secondary."),
-            update: act(self._set_filter, "Set the filter that selects the mounts replicated to a secondary.", _FILTER),
-            delete: act(self._no_filter, "Delete a secondary's paths filter, so that all mounts are replicated to it."),
+            read: node_operation(self._filter, "Read the filter that selects the mounts replicated to a secondary."),
+            update: node_operation(
+                self._set_filter, "Set the filter that selects the mounts replicated to a secondary.", _FILTER
+            ),
+            delete: node_operation(
+                self._no_filter, "Delete a secondary's paths filter, so that all mounts are replicated to it."
+            ),
         }
         return [
             sys_mount(

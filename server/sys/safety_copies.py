@@ -9,7 +9,7 @@ import msgspec
 from holdfast.cluster.snapshot.safety_copies import SafetyCopies
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Boolean, Operation, PathSpec, Response
-from holdfast.core.plugin.contract import ActionContext, act
+from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.server.sys import sys_mount
 
@@ -40,13 +40,13 @@ def safety_copy_mounts(copies: SafetyCopies) -> Sequence[SystemMount]:
             "Snapshots that commands saved before they replaced the cluster's data.",
             PathSpec(
                 "",
-                {Operation.READ: act(list_copies, "List the safety copies on all nodes.")},
+                {Operation.READ: node_operation(list_copies, "List the safety copies on all nodes.")},
                 "The safety copies, oldest first.",
                 sudo=True,
             ),
             PathSpec(
                 "{id}",
-                {Operation.DELETE: act(delete_copy, "Permanently delete a safety copy.")},
+                {Operation.DELETE: node_operation(delete_copy, "Permanently delete a safety copy.")},
                 "A safety copy.",
                 captures={"id": "The ID of the safety copy."},
                 sudo=True,

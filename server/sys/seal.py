@@ -20,7 +20,7 @@ from holdfast.cluster.seal.state import SealStatus
 from holdfast.core.imports.state import Phase
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Boolean, Operation, PathSpec, Response
-from holdfast.core.plugin.contract import ActionContext, Guard, act
+from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.gateways.common.health import HealthReport
 from holdfast.proto.errors import InvalidArgument
@@ -176,8 +176,10 @@ class SealPaths:
         """Return the system mounts for initialization, sealing, unsealing and health."""
         read, update, public = Operation.READ, Operation.UPDATE, Guard.NOTHING
         init = {
-            read: act(self._initialized, "Read whether the cluster is initialized.", guard=public, on_leader=False),
-            update: act(
+            read: node_operation(
+                self._initialized, "Read whether the cluster is initialized.", guard=public, on_leader=False
+            ),
+            update: node_operation(
                 partial(initialize_cluster, self._seal, self._bootstrap),
                 "Initialize the cluster and return the key shares and the root token.",
                 INIT_FIELDS,
@@ -185,11 +187,15 @@ class SealPaths:
                 without_cluster=self._found_cluster,
             ),
         }
-        status = act(self._status, "Read this node's seal status.", guard=public, on_leader=False)
-        unseal = act(self._unseal, "Submit an unseal key share.", _UNSEAL, guard=public, on_leader=False)
-        seal = act(self._do_seal, "Seal this node, which drops its keys from memory.", on_leader=False, alone=True)
-        health = act(self._read_health, "Read this node's health.", guard=public, on_leader=False)
-        backends = act(self._backends, "Read the health of the seal providers.", guard=public, on_leader=False)
+        status = node_operation(self._status, "Read this node's seal status.", guard=public, on_leader=False)
+        unseal = node_operation(self._unseal, "Submit an unseal key share.", _UNSEAL, guard=public, on_leader=False)
+        seal = node_operation(
+            self._do_seal, "Seal this node, which drops its keys from memory.", on_leader=False, alone=True
+        )
+        health = node_operation(self._read_health, "Read this node's health.", guard=public, on_leader=False)
+        backends = node_operation(
+            self._backends, "Read the health of the seal providers.", guard=public, on_leader=False
+        )
         return [
             sys_mount(
                 "seal-backend-status",

@@ -12,7 +12,7 @@ import msgspec
 from holdfast.cluster.snapshot.restore import Restorer
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Boolean, Operation, PathSpec, Response, Text
-from holdfast.core.plugin.contract import ActionContext, act
+from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import FailedPrecondition, NotFound, Unimplemented
 from holdfast.server.snapshots.schedule import SnapshotSchedule
@@ -49,7 +49,7 @@ class SnapshotPaths:
         read, update = Operation.READ, Operation.UPDATE
         name = {"name": f'The schedule\'s name, which is always "{SCHEDULE}".'}
         may_save = read, SNAPSHOT_PATH
-        status = act(self._status, "Read the status of the scheduled snapshots.", allowed_as=may_save)
+        status = node_operation(self._status, "Read the status of the scheduled snapshots.", allowed_as=may_save)
         return [
             sys_mount(
                 "storage/raft/snapshot",
@@ -57,8 +57,8 @@ class SnapshotPaths:
                 PathSpec(
                     "",
                     {
-                        read: act(self._save, "Download a snapshot as a stream.", on_leader=False),
-                        update: act(self._restore, "Restore a snapshot.", _RESTORE),
+                        read: node_operation(self._save, "Download a snapshot as a stream.", on_leader=False),
+                        update: node_operation(self._restore, "Restore a snapshot.", _RESTORE),
                     },
                     "Downloads a snapshot of the cluster's state, or restores an uploaded one.",
                     sudo=True,
@@ -69,7 +69,7 @@ class SnapshotPaths:
                 "Restores a snapshot of another cluster, or one with other keys.",
                 PathSpec(
                     "",
-                    {update: act(self._force, "Force the restore of a snapshot.", _RESTORE)},
+                    {update: node_operation(self._force, "Force the restore of a snapshot.", _RESTORE)},
                     "Restores an uploaded snapshot even if it is from another cluster or has other keys.",
                     sudo=True,
                 ),
@@ -79,7 +79,7 @@ class SnapshotPaths:
                 "Uploads a snapshot for sys/kv/restore.",
                 PathSpec(
                     "",
-                    {update: act(self._load, "Upload a snapshot as a stream.", on_leader=False)},
+                    {update: node_operation(self._load, "Upload a snapshot as a stream.", on_leader=False)},
                     "Stores a snapshot for an hour, without restoring it. sys/kv/restore can read secrets from it.",
                     sudo=True,
                 ),
@@ -89,13 +89,13 @@ class SnapshotPaths:
                 "Scheduled snapshots, which the leader saves.",
                 PathSpec(
                     "config",
-                    {Operation.LIST: act(self._schedules, "List the snapshot schedules.")},
+                    {Operation.LIST: node_operation(self._schedules, "List the snapshot schedules.")},
                     "The snapshot schedules.",
                     sudo=True,
                 ),
                 PathSpec(
                     "config/{name}",
-                    {read: act(self._config, "Read the snapshot schedule.")},
+                    {read: node_operation(self._config, "Read the snapshot schedule.")},
                     "A snapshot schedule, as configured in the leader's node.yaml.",
                     captures=name,
                     sudo=True,

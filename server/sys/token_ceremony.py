@@ -14,7 +14,7 @@ import msgspec
 from holdfast.cluster.seal.generate_root import GenerateRoot
 from holdfast.cluster.seal.recipients import KEY_CHARS_MAX, validate_recipients
 from holdfast.core.plugin import Operation, PathSpec, Response, Text
-from holdfast.core.plugin.contract import ActionContext, Guard, act
+from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
 from holdfast.gateways.common.limits import SHARE_CHARS_MAX
 from holdfast.server.sys.key_answers import encode_token, generate_root_response
 
@@ -65,11 +65,11 @@ class TokenCeremony:
         """
         sudo = guard is Guard.TOKEN
         attempt = {
-            Operation.READ: act(self._status, "Read the progress of the token generation.", guard=guard),
-            Operation.UPDATE: act(self._begin, "Start generating a token.", _BEGIN, guard=guard),
-            Operation.DELETE: act(partial(self._cancel, guard), "Cancel the token generation.", guard=guard),
+            Operation.READ: node_operation(self._status, "Read the progress of the token generation.", guard=guard),
+            Operation.UPDATE: node_operation(self._begin, "Start generating a token.", _BEGIN, guard=guard),
+            Operation.DELETE: node_operation(partial(self._cancel, guard), "Cancel the token generation.", guard=guard),
         }
-        give = act(self._submit_share, "Submit a key share.", GIVEN, guard=guard)
+        give = node_operation(self._submit_share, "Submit a key share.", GIVEN, guard=guard)
         return [
             PathSpec(f"{under}attempt", attempt, about, sudo=sudo),
             PathSpec(

@@ -7,7 +7,7 @@ from dataclasses import asdict
 
 from holdfast.cluster.replication.replication import Replication
 from holdfast.core.plugin import Boolean, Field, Integer, Operation, PathSpec, Response, Text
-from holdfast.core.plugin.contract import ActionContext, act
+from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.proto.errors import InvalidArgument, Unavailable
 from holdfast.server.replication.unsent.service import LISTED_MAX, UnsentChanges
 
@@ -45,13 +45,13 @@ class UnsentPaths:
     def paths(self) -> Sequence[PathSpec]:
         """Return the paths below `sys/replication`."""
         operations = {
-            Operation.READ: act(
+            Operation.READ: node_operation(
                 self._list,
                 "List the changes that this former primary had not replicated before the failover.",
                 _PATH | _PAGE,
             ),
-            Operation.UPDATE: act(self._apply, "Re-apply unsent changes at the primary.", _PATH | _FORCE),
-            Operation.DELETE: act(self._discard, "Permanently discard all unsent changes."),
+            Operation.UPDATE: node_operation(self._apply, "Re-apply unsent changes at the primary.", _PATH | _FORCE),
+            Operation.DELETE: node_operation(self._discard, "Permanently discard all unsent changes."),
         }
         return [
             PathSpec(
@@ -62,7 +62,7 @@ class UnsentPaths:
             ),
             PathSpec(
                 "dr/unsent/{path...}",
-                {Operation.READ: act(self._read, "Read the newest unsent version of a KV secret.")},
+                {Operation.READ: node_operation(self._read, "Read the newest unsent version of a KV secret.")},
                 "A KV secret that this former primary had not replicated when another cluster was promoted.",
                 captures={"path": "The path of the secret, starting with its namespace and mount."},
                 sudo=True,

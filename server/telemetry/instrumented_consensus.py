@@ -37,14 +37,14 @@ class InstrumentedConsensus(Consensus):
         self.find_duplicate: Callable[[bytes], Coroutine[Any, Any, bytes | None]] | None = None
         """If set, replaces the lookup of a retried request's recorded response while this cluster replicates."""
 
-    async def propose(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
+    async def propose(self, batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Outcome:
         if self.check is not None:
             self.check(batch)
         started = self._runtime.monotonic()
         label = "ERROR"
         try:
             propose = self.propose_remotely or self._inner.propose
-            outcome = await propose(batch, timeout_s=timeout_s, settled_at=settled_at)
+            outcome = await propose(batch, timeout_s=timeout_s, stable_at=stable_at)
             label = type(outcome).__name__.upper()
             return outcome
         except HoldfastError as error:
@@ -53,8 +53,8 @@ class InstrumentedConsensus(Consensus):
         finally:
             self._metrics.proposal_done(label, self._runtime.monotonic() - started)
 
-    def settled(self, keys: Iterable[bytes]) -> int | None:
-        return None if self.propose_remotely is not None else self._inner.settled(keys)
+    def stable_position(self, keys: Iterable[bytes]) -> int | None:
+        return None if self.propose_remotely is not None else self._inner.stable_position(keys)
 
     def current(self) -> bool:
         return self._inner.current()

@@ -96,7 +96,7 @@ class ConsensusProxy:
         The requests of one event loop iteration share a barrier, which is sent after all of them have arrived.
         """
         loop = asyncio.get_running_loop()
-        ends_at = loop.time() + timeout_s
+        expires_at = loop.time() + timeout_s
         while True:
             if not self._next_barrier:
                 self._next_timeout_s = timeout_s
@@ -107,7 +107,7 @@ class ConsensusProxy:
             self._next_barrier.append(passed)
             if (error := await passed) is None:
                 return
-            timeout_s = ends_at - loop.time()
+            timeout_s = expires_at - loop.time()
             if not isinstance(error, NoLeader) or timeout_s <= 0:  # otherwise another request's timeout has passed
                 raise type(error)(error.message, retry_after_ms=error.retry_after_ms, details=error.details)
 

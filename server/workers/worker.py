@@ -42,7 +42,7 @@ from holdfast.server.config import ConfigError, cache_bytes, core_settings
 from holdfast.server.exits import EXIT_ERROR
 from holdfast.server.garbage_collector import GarbageCollector
 from holdfast.server.memory import lock_memory
-from holdfast.server.process import harden, settle_garbage_collector
+from holdfast.server.process import harden, tune_garbage_collector
 from holdfast.server.telemetry.log_lines import LineHandler
 from holdfast.server.telemetry.logging import configure
 from holdfast.server.telemetry.metrics import Metrics
@@ -190,7 +190,7 @@ class Worker:
         """Get the keys and accept connections. When dismissed, finish the calls in progress and the audit chains."""
         await self._link.call("connect")
         await self._ports.start(self._assignment.sockets)
-        settle_garbage_collector()
+        tune_garbage_collector()
         GarbageCollector(cache_bytes(self._assignment.config)).start()
         clients = self._core.clients
         counting = LeaderLoop(

@@ -17,7 +17,7 @@ from support.mounted_rig import MountedRig
 from holdfast.common import insecure
 from holdfast.engines.gcp import GcpEngine, credential_issuer
 from holdfast.engines.gcp import client as google
-from holdfast.engines.gcp.records import PROPAGATION_S, SETTLED_S
+from holdfast.engines.gcp.records import CONSISTENT_AFTER_S, PROPAGATION_S
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 from holdfast.storage.feature_level import FeatureLevel
 
@@ -116,7 +116,7 @@ async def test_an_account_that_is_made_halfway_is_removed(cloud: GoogleCloud) ->
         await rig.ask("update", "gcp/roleset/ci", ROLESET)
     with pytest.raises(FailedPrecondition, match="check the roles"):
         await rig.ask("update", "gcp/roleset/ci", {**ROLESET, "bindings": BINDINGS.replace("viewer", "mistyped")})
-    rig.advance(SETTLED_S + 10)
+    rig.advance(CONSISTENT_AFTER_S + 10)
     await rig.work()
     assert cloud.everything()["accounts"] == before["accounts"]
     await rig.ask("update", "gcp/config", {**cloud.config(), "endpoint": "http://127.0.0.1:1/{service}"})

@@ -94,7 +94,7 @@ async def test_a_ticket_for_this_service_counts_once(realm: Kerberos) -> None:
 async def test_of_two_logins_at_once_with_a_ticket_one_counts(realm: Kerberos) -> None:
     node, ticket = await node_with(realm), token_for(SERVICE)
     found = await asyncio.gather(*(login(node, one) for one in (ticket, unwrapped(ticket))), return_exceptions=True)
-    assert sorted(type(one).__name__ for one in found) == ["LoginRefused", "dict"]
+    assert sorted(type(one).__name__ for one in found) == ["LoginDenied", "dict"]
 
 
 async def test_somebodys_instances_are_others_unless_the_configuration_says_so(realm: Kerberos) -> None:

@@ -334,7 +334,7 @@ async def test_disabled_mount_revokes_its_leases_and_then_stops(rig):
         node.time += 1
         await node.housekeeper().step()
         await manager.turn()
-        await manager.settle()
+        await manager.wait_for_revocations()
         return counts.revocations
 
     await until(is_revoked)

@@ -96,7 +96,7 @@ MUTANTS = (
         "promotion_during_another_change",
         "a promotion and a change that is not committed make majorities that do not overlap",
         raft("membership_changes"),
-        "        if not current.promoting or not self._settled(leadership):",
+        "        if not current.promoting or not self._may_append_change(leadership):",
         "        if not current.promoting:",
         (safety("no_learner_is_promoted_while_another_change_is_not_committed"),),
     ),

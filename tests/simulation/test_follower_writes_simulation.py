@@ -63,7 +63,7 @@ async def _order_unchecked(receiver: BatchReceiver, _sender: str, payload: bytes
 
 BUGS: dict[str, tuple[tuple[type, str, Any], tuple[str, ...]]] = {
     "cached_records_are_no_preconditions": (
-        (RemoteCommitter, "_settled_at", lambda *_: 0),
+        (RemoteCommitter, "_stable_at", lambda *_: 0),
         ("revocation wrote", "policy change wrote"),
     ),
     "worker_skips_the_barrier": (

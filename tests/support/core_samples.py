@@ -36,15 +36,15 @@ MOUNTS = Conformance(
     lambda: MountsEngine({"kv": KvEngine()}, {"userpass": UserpassMethod()}),
     [
         Sample("update", "mounts/kv", {"options": {"version": "2"}, "config": {"max_lease_ttl": 60}}),
-        Sample("update", "mounts/kv", {"type": "kv"}, refused=AlreadyExists),
-        Sample("update", "mounts/other", {"type": "none"}, refused=InvalidArgument),
+        Sample("update", "mounts/kv", {"type": "kv"}, rejected=AlreadyExists),
+        Sample("update", "mounts/other", {"type": "none"}, rejected=InvalidArgument),
         Sample("read", "mounts"),
         Sample("read", "mounts/kv"),
         Sample("update", "mounts/kv/tune", {"default_lease_ttl": "30s", "listing_visibility": "unauth"}),
         Sample("read", "mounts/kv/tune", answers={"default_lease_ttl": 30}),
         Sample("update", "remount", {"from": "kv", "to": "moved"}),
-        Sample("update", "remount", {"from": "kv", "to": "moved"}, refused=NotFound),
-        Sample("read", "remount/status/unknown", refused=NotFound),
+        Sample("update", "remount", {"from": "kv", "to": "moved"}, rejected=NotFound),
+        Sample("read", "remount/status/unknown", rejected=NotFound),
         Sample("update", "auth/userpass", {"config": {"token_type": "batch"}}),
         Sample("read", "auth"),
         Sample("read", "auth/userpass"),
@@ -62,18 +62,18 @@ async def _three_live(_scope: Scope, _name: str) -> int:
 QUOTAS = Conformance(
     lambda: QuotasEngine(_three_live),
     [
-        Sample("list", "rate-limit", refused=NotFound),
+        Sample("list", "rate-limit", rejected=NotFound),
         Sample("update", "rate-limit/all", {"rate": "2.5", "interval": "1m", "path": "secret/*"}),
-        Sample("update", "rate-limit/other", {"rate": 5, "path": "secret/*"}, refused=AlreadyExists),
-        Sample("update", "rate-limit/other", {"rate": 0}, refused=InvalidArgument),
+        Sample("update", "rate-limit/other", {"rate": 5, "path": "secret/*"}, rejected=AlreadyExists),
+        Sample("update", "rate-limit/other", {"rate": 0}, rejected=InvalidArgument),
         Sample("read", "rate-limit/all", answers={"rate": 2.5, "interval": 60}),
         Sample("list", "rate-limit", answers={"keys": ["all"]}),
         Sample("update", "config", {"rate_limit_exempt_paths": "sys/health"}),
         Sample("read", "config", answers={"rate_limit_exempt_paths": ["sys/health"]}),
         Sample("delete", "rate-limit/all"),
-        Sample("read", "rate-limit/all", refused=NotFound),
+        Sample("read", "rate-limit/all", rejected=NotFound),
         Sample("update", "lease-count/all", {"max_leases": 5}),
-        Sample("update", "lease-count/all", {"path": "secret/"}, refused=InvalidArgument),
+        Sample("update", "lease-count/all", {"path": "secret/"}, rejected=InvalidArgument),
         Sample("read", "lease-count/all", answers={"path": "", "max_leases": 5, "counter": 3}),
         Sample("list", "lease-count", answers={"keys": ["all"]}),
         Sample("delete", "lease-count/all"),
@@ -88,15 +88,15 @@ def _no_barrier() -> None:
 POLICIES = Conformance(
     lambda: policy_mounts(StoredPolicies(), BatchTokens(_no_barrier))[0].engine,  # type: ignore[arg-type]
     [
-        Sample("read", "web", refused=NotFound),
+        Sample("read", "web", rejected=NotFound),
         Sample("update", "web", {"policy": 'path "a/*" { capabilities = ["read"] }'}),
-        Sample("update", "web", {"policy": 'path "a/*" { capabilities = ["fly"] }'}, refused=InvalidArgument),
-        Sample("update", "root", {"policy": "{}"}, refused=InvalidArgument),
+        Sample("update", "web", {"policy": 'path "a/*" { capabilities = ["fly"] }'}, rejected=InvalidArgument),
+        Sample("update", "root", {"policy": "{}"}, rejected=InvalidArgument),
         Sample("read", "web"),
         Sample("read", ""),
         Sample("list", "", answers={"keys": ["default", "root", "web"]}),
         Sample("delete", "web"),
-        Sample("read", "web", refused=NotFound),
+        Sample("read", "web", rejected=NotFound),
     ],
 )
 
@@ -109,15 +109,15 @@ NETWORK = Conformance(
     lambda: NetworkEngine(NetworkGuard(runtime=Runtime(wall_clock=START.timestamp)), "node-1", _no_problem),
     [
         Sample("update", "rule/office", {"path": "secret/", "cidrs": "10.0.0.0/8"}),
-        Sample("update", "rule/other", {"path": "secret/", "cidrs": "10.0.0.0/8"}, refused=AlreadyExists),
-        Sample("update", "rule/other", {"cidrs": "here"}, refused=InvalidArgument),
-        Sample("update", "rule/all", {"cidrs": "10.0.0.0/8", "mode": "enforced"}, refused=FailedPrecondition),
+        Sample("update", "rule/other", {"path": "secret/", "cidrs": "10.0.0.0/8"}, rejected=AlreadyExists),
+        Sample("update", "rule/other", {"cidrs": "here"}, rejected=InvalidArgument),
+        Sample("update", "rule/all", {"cidrs": "10.0.0.0/8", "mode": "enforced"}, rejected=FailedPrecondition),
         Sample("update", "rule/office/promote", {"force": True}),
         Sample("read", "rule/office"),
         Sample("read", ""),
         Sample("read", "report"),
         Sample("delete", "rule/office"),
-        Sample("read", "rule/office", refused=NotFound),
+        Sample("read", "rule/office", rejected=NotFound),
     ],
     unused=["update break-glass", "delete break-glass"],  # they need the whole tree
 )
@@ -129,7 +129,7 @@ CATALOG = Conformance(
         Sample("read", "secret"),
         Sample("list", "secret", answers={"keys": ["kv"]}),
         Sample("read", "secret/kv"),
-        Sample("read", "secret/other", refused=NotFound),
+        Sample("read", "secret/other", rejected=NotFound),
     ],
     unused=["update {kind}/{name}", "delete {kind}/{name}"],  # they need sudo and a plugin directory
 )
@@ -160,7 +160,7 @@ IDENTITY = Conformance(
     IdentityEngine,
     [
         Sample("update", "entity", {"name": "alice", "metadata": {"team": "web"}, "policies": "web"}),
-        Sample("update", "entity", {"name": "bob", "policies": "root"}, refused=InvalidArgument),
+        Sample("update", "entity", {"name": "bob", "policies": "root"}, rejected=InvalidArgument),
         Sample("update", "entity/name/bob", {"metadata": "team=db"}),
         Sample("read", "entity/name/alice"),
         Sample("read", f"entity/id/{_id(0)}"),
@@ -212,15 +212,15 @@ IDENTITY = Conformance(
         Sample("read", "oidc/provider/mine"),
         Sample("read", "oidc/provider/mine/.well-known/openid-configuration"),
         Sample("read", "oidc/provider/mine/.well-known/keys"),
-        Sample("read", "oidc/provider/none/.well-known/keys", refused=NotFound),
+        Sample("read", "oidc/provider/none/.well-known/keys", rejected=NotFound),
         Sample("update", "oidc/role/ci", {"key": "fast", "client_id": "deploy", "ttl": "10m"}),
         Sample("read", "oidc/role/ci"),
-        Sample("read", "oidc/token/ci", refused=FailedPrecondition),
+        Sample("read", "oidc/token/ci", rejected=FailedPrecondition),
         Sample("read", "oidc/.well-known/openid-configuration"),
         Sample("read", "oidc/.well-known/keys"),
         Sample("update", "oidc/introspect", {"token": "x"}),
         *(Sample("list", f"oidc/{kind}") for kind in ("key", "scope", "assignment", "client", "provider", "role")),
-        Sample("delete", "oidc/key/fast", refused=FailedPrecondition),
+        Sample("delete", "oidc/key/fast", rejected=FailedPrecondition),
         *(
             Sample("delete", f"oidc/{name}")
             for name in ("role/ci", "provider/mine", "client/shop", "assignment/staff", "scope/profile", "key/fast")
@@ -229,12 +229,12 @@ IDENTITY = Conformance(
         Sample("update", "alias", {**_ALIAS, "name": "dave"}),
         *(Sample("list", f"{name}/id") for name in ("alias", "persona")),
         *(
-            Sample(operation, f"{name}/id/{_id(8)}", refused=None if operation == "delete" else NotFound)
+            Sample(operation, f"{name}/id/{_id(8)}", rejected=None if operation == "delete" else NotFound)
             for name in ("alias", "persona")
             for operation in ("read", "update", "delete")
         ),
         *(
-            Sample("read", f"oidc/child/.well-known/{name}", refused=InvalidArgument)
+            Sample("read", f"oidc/child/.well-known/{name}", rejected=InvalidArgument)
             for name in ("keys", "openid-configuration")
         ),
     ],

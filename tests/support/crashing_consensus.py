@@ -19,12 +19,12 @@ class CrashingConsensus(LocalConsensus):
     crash_in: int | None = None
     crash_after = False
 
-    async def propose(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
+    async def propose(self, batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Outcome:
         if self.crash_in is None:
-            return await super().propose(batch, timeout_s=timeout_s, settled_at=settled_at)
+            return await super().propose(batch, timeout_s=timeout_s, stable_at=stable_at)
         self.crash_in -= 1
         if self.crash_in >= 0:
-            return await super().propose(batch, timeout_s=timeout_s, settled_at=settled_at)
+            return await super().propose(batch, timeout_s=timeout_s, stable_at=stable_at)
         if self.crash_after:
             self.apply(batch)
         self.stopped = True

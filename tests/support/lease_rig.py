@@ -103,7 +103,7 @@ class LeaseRig:
         for _ in range(1000):
             self.monotonic += TICK_S
             pause_s = await self.keeper.turn()
-            await self.keeper.settle()
+            await self.keeper.wait_for_revocations()
             if pause_s > BUSY_S and not self.keeper._wake.is_set():
                 return
         raise AssertionError("the keeper never rests")

@@ -185,10 +185,10 @@ class LocalConsensus:
 
     # --- the protocol
 
-    async def propose(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
+    async def propose(self, batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Outcome:
         assert timeout_s > 0
         self._check_running()
-        if settled_at is not None and settled_at != self._moment:
+        if stable_at is not None and stable_at != self._moment:
             return Conflicted(b"")
         touched = written(batch)
         assert len(set(touched)) == len(touched), "a key is put or deleted twice in one batch"
@@ -246,7 +246,7 @@ class LocalConsensus:
     def _moment(self) -> int:
         return self.applied_index + len(self.proposed)
 
-    def settled(self, keys: Iterable[bytes]) -> int | None:
+    def stable_position(self, keys: Iterable[bytes]) -> int | None:
         writing = {key for batch in [*self._on_their_way, *self._late] for key in written(batch)}
         leads = self._role is Role.LEADER and self._ready
         return self._moment if leads and writing.isdisjoint(keys) else None

@@ -237,7 +237,7 @@ class Alone:
             appends = self.take(Append, peer)
         last = self.machine.log.last_index if index is None else index
         self.hear(
-            peer, AppendReply(self.machine.term, True, last, 0, appends[-1].stamp, True, votes_held_ms=votes_held_ms)
+            peer, AppendReply(self.machine.term, True, last, 0, appends[-1].round, True, votes_held_ms=votes_held_ms)
         )
 
     def append(
@@ -252,7 +252,7 @@ class Alone:
                 prev_term=previous.term,
                 prev_digest=previous.digest,
                 commit=commit,
-                stamp=1,
+                round=1,
                 trim=0,
                 quorum_age_ms=0,
                 entries=tuple(entries),

@@ -147,7 +147,7 @@ class Clients:
 
         def no_answer() -> None:
             error = Unavailable("no answer in time")
-            self._failed(write, number, Failure(error, may_have_acted=True, timed_out=True))
+            self._failed(write, number, Failure(error, may_have_applied=True, timed_out=True))
 
         if self._at(slot.address, lambda front: self._enter(front, write, number, slot.age_ms, failed), failed):
             write.machine.after(slot.timeout_s / PACE, no_answer)
@@ -248,7 +248,7 @@ class Clients:
     def _failed(self, write: Write, number: int, failure: Failure) -> None:
         if write.sendings != number or write.acknowledged is not None or write.given_up:
             return
-        if failure.may_have_acted:
+        if failure.may_have_applied:
             self._world.trace.count("outcome unknown")
         try:
             delay_s = write.session.failed(write.machine.clock(), failure)

@@ -62,7 +62,7 @@ def _told(payload: bytes | None) -> str:
         told = f"{entries[0].index}..{entries[-1].index}" if entries else "-"
         return (
             f"Append term={message.term} prev={message.prev_index}/{message.prev_term} entries={told} "
-            f"commit={message.commit} stamp={message.stamp} age_ms={message.quorum_age_ms}"
+            f"commit={message.commit} stamp={message.round} age_ms={message.quorum_age_ms}"
         )
     fields = []
     for name in type(message).__struct_fields__:

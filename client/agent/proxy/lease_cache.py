@@ -63,11 +63,11 @@ class _CachedLease:
     lease_id: str = ""
     duration_s: float = 0
     due_s: float = 0
-    ends_s: float = 0
+    expires_at_s: float = 0
 
     def last(self, now_s: float, duration_s: float) -> None:
         """Set the renewal and expiry times for a TTL that starts now."""
-        self.due_s, self.ends_s = now_s + duration_s * RENEW_AT, now_s + duration_s
+        self.due_s, self.expires_at_s = now_s + duration_s * RENEW_AT, now_s + duration_s
 
 
 class CachedResponse(NamedTuple):
@@ -181,7 +181,7 @@ class LeaseCache:
 
     def _lookup(self, key: bytes) -> CachedResponse | None:
         entry, now = self._entries.get(key), self._clock()
-        return None if entry is None or now >= entry.ends_s else CachedResponse(entry.response, now - entry.at_s)
+        return None if entry is None or now >= entry.expires_at_s else CachedResponse(entry.response, now - entry.at_s)
 
     def _consider(self, key: bytes, request: Request, response: ProxyResponse) -> None:
         """Cache the response if it is cacheable, or evict what the request revoked."""
@@ -285,7 +285,7 @@ class LeaseCache:
         except Unreachable:
             response = ProxyResponse(503)
         now = self._clock()
-        if (response.status >= 500 or response.status == 429) and now + RETRY_S < lease.ends_s:
+        if (response.status >= 500 or response.status == 429) and now + RETRY_S < lease.expires_at_s:
             lease.due_s = now + RETRY_S  # still valid: retry when the cluster is back
             return True
         body = _object(response.body) if response.status == 200 else {}
@@ -309,7 +309,7 @@ def _exported(key: bytes, lease: _CachedLease, offset_s: float) -> dict[str, Any
         "request": [request.method, request.target, request.namespace, request.token],
         "response": [response.status, [list(pair) for pair in response.headers], response.body.decode("latin-1")],
         "at_s": lease.at_s + offset_s,
-        "ends_s": lease.ends_s + offset_s,
+        "ends_s": lease.expires_at_s + offset_s,
     }
 
 
@@ -319,7 +319,7 @@ def _restored(entry: Mapping[str, Any], offset_s: float) -> _CachedLease:
         Request(method, target, (("X-Vault-Namespace", namespace),), token=token),
         ProxyResponse(status, tuple(map(tuple, headers)), body.encode("latin-1")),
         at_s=entry["at_s"] - offset_s,
-        ends_s=entry["ends_s"] - offset_s,
+        expires_at_s=entry["ends_s"] - offset_s,
         **{name: entry[name] for name in _EXPORTED},
     )
 

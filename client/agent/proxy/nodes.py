@@ -108,7 +108,7 @@ class Nodes:
 
     def send(self, request: Request) -> ProxyResponse:
         """Return the response of the first available node. Raises Unreachable."""
-        ends_s = self._clock() + self._patience_s
+        deadline_s = self._clock() + self._patience_s
         pinned = request.path in _OF_ONE_NODE
         once = request.path.startswith("/v1/sys/") and request.method not in ("GET", "HEAD", "LIST")
         attempts = _Attempts(request, "" if once or header(request.headers, _REQUEST_ID) else self._ids.next())
@@ -119,7 +119,7 @@ class Nodes:
             busy, lasts = None, True
             for target in targets:
                 try:
-                    response = self._ask(target, attempts, max(0.1, min(silence_s, ends_s - self._clock())))
+                    response = self._ask(target, attempts, max(0.1, min(silence_s, deadline_s - self._clock())))
                 except _Failed as failure:
                     why, lasts = f"{target} {failure}", lasts and failure.lasts
                     if failure.sent and not attempts.id:
@@ -130,9 +130,9 @@ class Nodes:
                     return response
                 busy, lasts = response, lasts and _is_sealed(response)
             pause_s = min(PAUSE_S_MAX, 0.1 * 2**attempt) * (0.5 + secrets.randbelow(500) / 1000)
-            if not lasts and self._clock() + pause_s < ends_s:
+            if not lasts and self._clock() + pause_s < deadline_s:
                 self._sleep(pause_s)
-                if self._clock() < ends_s:  # the machine may have slept much longer
+                if self._clock() < deadline_s:  # the machine may have slept much longer
                     continue
             if busy is not None:
                 return busy

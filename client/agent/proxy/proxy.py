@@ -15,7 +15,7 @@ from holdfast.client.agent.proxy.lease_cache import CachedResponse, LeaseCache
 from holdfast.client.agent.proxy.messages import ProxyResponse, Request, Unreachable, header
 from holdfast.client.agent.proxy.metrics import Metrics
 from holdfast.client.agent.proxy.nodes import Nodes
-from holdfast.client.agent.proxy.server import Listener, refusal
+from holdfast.client.agent.proxy.server import Listener, rejection
 from holdfast.client.agent.proxy.settings import AutoAuthTokenMode, ListenerSettings, ProxySettings, is_loopback
 from holdfast.client.config import ClientConfig
 from holdfast.common.clock import elapsed_s
@@ -84,11 +84,11 @@ class Proxy:
         if at.needs_header and [value for name, value in request.headers if name.lower() == "x-vault-request"] != [
             "true"
         ]:
-            return refusal(412, 'missing "X-Vault-Request" header')
+            return rejection(412, 'missing "X-Vault-Request" header')
         if any(
             name.lower() == "content-type" and value.startswith("application/grpc") for name, value in request.headers
         ):
-            return refusal(421, "the agent does not proxy gRPC: connect to a node")  # it would bypass the token rules
+            return rejection(421, "the agent does not proxy gRPC: connect to a node")  # it would bypass the token rules
         return self._forward(self._with_token(self._prefix_namespace(request)))
 
     def reload(self) -> None:
@@ -177,7 +177,7 @@ class Proxy:
 
     def _serve_metrics(self, request: Request) -> ProxyResponse:
         if request.method != "GET":
-            return refusal(405)
+            return rejection(405)
         form = dict(parse_qsl(request.target.partition("?")[2])).get("format", "")
         scrapes = header(request.headers, "accept").startswith(("application/openmetrics", "text/plain"))
         logged_in = bool(self._agents())
@@ -185,7 +185,7 @@ class Proxy:
             kind = "text/plain; version=0.0.4; charset=utf-8"
             return ProxyResponse(200, (("Content-Type", kind),), self.metrics.as_text(authenticated=logged_in))
         if form:
-            return refusal(400, 'format must be "prometheus", or omitted for JSON')
+            return rejection(400, 'format must be "prometheus", or omitted for JSON')
         return ProxyResponse(200, _JSON, self.metrics.as_json(datetime.now(UTC), authenticated=logged_in))
 
     def _clear(self, request: Request) -> ProxyResponse:
@@ -197,9 +197,9 @@ class Proxy:
         if kind == "all":
             self.cache.evict_all()
         elif kind not in _CLEARED:
-            return refusal(400, f"type must be all, {', '.join(_CLEARED)}")
+            return rejection(400, f"type must be all, {', '.join(_CLEARED)}")
         elif not value:
-            return refusal(500, f"value is required: the {kind} whose cache entries to evict")
+            return rejection(500, f"value is required: the {kind} whose cache entries to evict")
         elif kind == "request_path":
             self.cache.evict(path=value, namespace=str(body.get("namespace", "")).strip("/").removesuffix("root"))
         else:

@@ -186,9 +186,9 @@ class _Handler(BaseHTTPRequestHandler):
         try:
             response = self.server.serves(self._parse_request(), self.server.listener.at)
         except _BadRequest as problem:
-            response, self.close_connection = refusal(problem.status, str(problem)), True
+            response, self.close_connection = rejection(problem.status, str(problem)), True
         except Unreachable as problem:
-            response = refusal(500, str(problem))
+            response = rejection(500, str(problem))
         try:
             self._send(response)
             self.wfile.flush()
@@ -272,7 +272,7 @@ class _Handler(BaseHTTPRequestHandler):
     def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:  # noqa: ARG002
         """Send the base class's errors as JSON."""
         self.close_connection = True
-        self._send(refusal(405 if code == 501 else code, message or "malformed HTTP request"))
+        self._send(rejection(405 if code == 501 else code, message or "malformed HTTP request"))
 
     def log_message(self, *_: object) -> None:
         """Log nothing, because paths and headers may be sensitive."""
@@ -284,7 +284,7 @@ class _BadRequest(Exception):
         self.status = status
 
 
-def refusal(status: int, *why: str) -> ProxyResponse:
+def rejection(status: int, *why: str) -> ProxyResponse:
     """Return an error response in Vault's format."""
     return ProxyResponse(status, (("Content-Type", "application/json"),), json.dumps({"errors": why}).encode() + b"\n")
 

@@ -127,7 +127,7 @@ def proxying(top: Block) -> ProxySettings:
         values |= {"keeps": True} | block.settings({"use_auto_auth_token": ("token_mode", parse_token_mode)})
         for persist in block.blocks("persist", most=1):
             values["persist"] = _persist(persist)
-        block.ends(*_CONSISTENCY_SETTINGS)
+        block.reject_unread(*_CONSISTENCY_SETTINGS)
     for block in top.blocks("api_proxy", most=1):
         values |= block.settings(
             {
@@ -135,7 +135,7 @@ def proxying(top: Block) -> ProxySettings:
                 "prepend_configured_namespace": ("prepends", boolean),
             }
         )
-        block.ends(*_CONSISTENCY_SETTINGS)
+        block.reject_unread(*_CONSISTENCY_SETTINGS)
     listeners = [listener for block in top.blocks("listener") if (listener := _listener(block)) is not None]
     return ProxySettings(listeners, **values)
 
@@ -154,7 +154,7 @@ def _persist(block: Block) -> PersistSettings | None:
             "exit_on_err": ("exits", boolean),
         }
     )
-    block.ends()
+    block.reject_unread()
     if (values.pop("type", "") or block.label) != "kubernetes" or not values.get("path"):
         block.warn('ignored, because it needs the type "kubernetes" and a path')
         return None
@@ -166,27 +166,27 @@ def _listener(block: Block) -> ListenerSettings | None:
     more = {"metrics_only": values.get("role") == "metrics_only", "needs_header": values.get("needs_header", False)}
     for api_block in (*block.blocks("agent_api", most=1), *block.blocks("proxy_api", most=1)):
         more |= api_block.settings({"enable_quit": ("quits", boolean)})
-        api_block.ends()
-    block.ends("tls_disable_client_certs")  # client certificates are requested only if they are verified
+        api_block.reject_unread()
+    block.reject_unread("tls_disable_client_certs")  # client certificates are requested only if they are verified
     if values.get("role", "default") not in ("default", "metrics_only"):
-        block.refuse('role must be "default" or "metrics_only"')
+        block.reject('role must be "default" or "metrics_only"')
     tls = _tls(block, values)
     kind = (block.label or values.get("type", "")).lower()
     if kind == "unix":
         if not values.get("address"):
-            block.refuse("address is missing: the path of the socket")
+            block.reject("address is missing: the path of the socket")
         owner = {name: values[name] for name in ("mode", "user", "group") if name in values}
         return ListenerSettings(path=values.get("address", ""), tls=tls, **owner, **more)
     if kind != "tcp":
-        block.refuse('type must be "tcp" or "unix"')
+        block.reject('type must be "tcp" or "unix"')
         return None
     match = _ADDRESS.fullmatch(values.get("address", "127.0.0.1:8200"))
     if match is None or not 0 < int(match[2]) < 65536:
-        block.refuse('address must be a host and a port, such as "127.0.0.1:8100"')
+        block.reject('address must be a host and a port, such as "127.0.0.1:8100"')
         return None
     host = match[1].strip("[]") or "0.0.0.0"  # noqa: S104  (what Vault takes it for)
     if tls is None and not values.get("plain"):
-        block.refuse("set tls_cert_file and tls_key_file, or tls_disable = true")
+        block.reject("set tls_cert_file and tls_key_file, or tls_disable = true")
     elif tls is None and not is_loopback(host):
         block.warn(
             "other machines can reach this address, so tokens and secrets cross the network unencrypted: listen on"
@@ -200,15 +200,15 @@ def _tls(block: Block, values: Mapping[str, Any]) -> ServerTls | None:
     if values.get("plain") or not tls_values.keys() & {"cert_file", "key_file"}:
         return None
     if not tls_values.keys() >= {"cert_file", "key_file"}:
-        block.refuse("tls_cert_file and tls_key_file must be set together")
+        block.reject("tls_cert_file and tls_key_file must be set together")
         return None
     if values.get("verifies") and "client_ca_file" not in tls_values:
-        block.refuse("tls_require_and_verify_client_cert needs tls_client_ca_file")
+        block.reject("tls_require_and_verify_client_cert needs tls_client_ca_file")
     if not values.get("verifies"):
         tls_values.pop("client_ca_file", None)
     for name in ("minimum", "maximum"):
         if tls_values.get(name, "tls13") not in _VERSIONS:
-            block.refuse('tls_min_version and tls_max_version must be "tls12" or "tls13"')
+            block.reject('tls_min_version and tls_max_version must be "tls12" or "tls13"')
             return None
     return ServerTls(**tls_values)
 

@@ -37,17 +37,17 @@ class Typed:
     words: the complete words, unquoted.
     word: the word being completed, possibly empty.
     quote: the open quote character, if any.
-    settled: the number of characters of `word` that bash keeps when it inserts a completion.
+    prefix_length: the number of characters of `word` that bash keeps when it inserts a completion.
     """
 
     words: tuple[str, ...]
     word: str = ""
     quote: str = ""
-    settled: int = 0
+    prefix_length: int = 0
 
     def in_bash(self, name: str) -> str:
         """Return the part of `name` that bash must insert, in the quoting style that the user started."""
-        rest = name[self.settled :]
+        rest = name[self.prefix_length :]
         if self.quote == "'":
             return rest.replace("'", "'\\''")
         if self.quote:
@@ -197,8 +197,8 @@ def _text(path: Path) -> str:
 
 def set_up(app: App, *, installing: bool) -> None:
     """Install or uninstall completion and print the changed files. Raises LocalError if no shell is found."""
-    act, done = (install, "Written") if installing else (uninstall, "Removed from")
-    changed = act(app.environment, app.home)
+    action, done = (install, "Written") if installing else (uninstall, "Removed from")
+    changed = action(app.environment, app.home)
     if not changed and installing:
         raise LocalError("found no bash, zsh or fish configuration. See `holdfast completion -h`.")
     for path in changed:

@@ -96,13 +96,13 @@ def put(app: App, path: str, data: tuple[str, ...], cas: int | None, mount: str,
     mount_and_path(mount, path)
     if not data:
         raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
-    members = app.data(data).members
+    fields = app.data(data).fields
     with app.client() as client:
         location = locate(app, client, mount, path) if cas is None else locate_versioned(app, client, mount, path)
         if not location.versioned:
-            put_plain(app, client, location, members)
+            put_plain(app, client, location, fields)
             return
-        written = client.kv.put(location.name, members, cas=cas, mount=location.mount)
+        written = client.kv.put(location.name, fields, cas=cas, mount=location.mount)
     _show_version(app, written, field)
 
 
@@ -137,15 +137,15 @@ def patch(
       holdfast kv patch -remove-data=old_password secret/myapp/db
     """
     mount_and_path(mount, path)
-    members = app.data(data).members
-    if both := sorted(set(members) & set(remove_data)):
+    fields = app.data(data).fields
+    if both := sorted(set(fields) & set(remove_data)):
         raise LocalError(f"the key {both[0]!r} is both set and removed.", field="data")
-    members.update(dict.fromkeys(remove_data))
-    if not members:
+    fields.update(dict.fromkeys(remove_data))
+    if not fields:
         raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
     with app.client() as client:
         location = locate_versioned(app, client, mount, path)
-        written = patch_secret(app, client, location, members, cas=cas, method=method)
+        written = patch_secret(app, client, location, fields, cas=cas, method=method)
     _show_version(app, written, field)
 
 

@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 _PAGE = 1000
 
 
-def put_plain(app: App, client: Client, location: SecretLocation, members: Mapping[str, Any]) -> None:
+def put_plain(app: App, client: Client, location: SecretLocation, fields: Mapping[str, Any]) -> None:
     """Write a secret to a KV version 1 mount."""
-    client.logical.write(location.path, members)
+    client.logical.write(location.path, fields)
     app.print_message(f"Written. {location.mount}/ is not versioned, so any previous value was replaced.")
 
 

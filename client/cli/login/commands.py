@@ -198,9 +198,9 @@ def _by_ticket(app: App, arguments: tuple[str, ...], path: str) -> LogicalRespon
     return _send_login(app, path, {"authorization": f"Negotiate {b64encode(ticket).decode()}"})
 
 
-def _send_login(app: App, path: str, members: dict[str, str]) -> LogicalResponse:
+def _send_login(app: App, path: str, fields: dict[str, str]) -> LogicalResponse:
     with app.client(token="", wrap_ttl_s=0) as client:
-        return client.logical.write(f"auth/{path.strip('/')}/login", members)
+        return client.logical.write(f"auth/{path.strip('/')}/login", fields)
 
 
 def _by_browser(app: App, arguments: tuple[str, ...], path: str) -> LogicalResponse:
@@ -226,7 +226,7 @@ _LOGIN_BY_METHOD = {
 
 
 def _parse_parameters(app: App, arguments: tuple[str, ...], known: tuple[str, ...]) -> dict[str, str]:
-    parameters = app.data(arguments).members
+    parameters = app.data(arguments).fields
     if not parameters.keys() <= set(known) or not all(isinstance(value, str) for value in parameters.values()):
         raise LocalError(f"this auth method accepts only {', '.join(known)}, as NAME=VALUE.", field="data")
     return {name: value.rstrip("\n") for name, value in parameters.items()}

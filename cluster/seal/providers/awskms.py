@@ -127,7 +127,7 @@ def _error_of(code: str) -> ProviderError:
         )
     if code in _REJECTED:
         return ProviderError(
-            Health.REFUSED, f"KMS rejected this node's credentials ({safe_code}); check its IAM policy"
+            Health.REJECTED, f"KMS rejected this node's credentials ({safe_code}); check its IAM policy"
         )
     if code in _MISCONFIGURED:
         return ProviderError(

@@ -94,7 +94,7 @@ class AzureKeyVaultProvider:
                     Health.UNREACHABLE, f"Azure's login service cannot be reached (TLS: {reason}); check ca_file"
                 ) from None
             raise ProviderError(
-                Health.REFUSED, "Azure rejected this node's identity; check tenant_id, client_id and the client secret"
+                Health.REJECTED, "Azure rejected this node's identity; check tenant_id, client_id and the client secret"
             ) from None
         except exceptions.HttpResponseError as error:
             raise _error_of(error.status_code or 0, unwraps=operation == "unwrap_key") from None
@@ -141,7 +141,7 @@ def _error_of(status: int, *, unwraps: bool) -> ProviderError:
         )
     if status in (401, 403):
         return ProviderError(
-            Health.REFUSED,
+            Health.REJECTED,
             f"the vault denied the request ({status}); check the identity's permissions and the key's state",
         )
     if status in (400, 404, 405, 501):

@@ -46,7 +46,7 @@ class Health(enum.Enum):
     HEALTHY = "healthy"
     UNREACHABLE = "unreachable"
     TIMEOUT = "timeout"
-    REFUSED = "refused"
+    REJECTED = "refused"
     WRONG_KEY = "wrong_key"
     NOT_CONFIGURED = "not_configured"
     MISCONFIGURED = "misconfigured"

@@ -26,8 +26,8 @@ from holdfast.common.tls import describe_failure
 
 _PART = re.compile(r"[0-9A-Za-z_.:-]{1,63}")
 _HEALTH = {
-    "UNAUTHENTICATED": Health.REFUSED,
-    "PERMISSION_DENIED": Health.REFUSED,
+    "UNAUTHENTICATED": Health.REJECTED,
+    "PERMISSION_DENIED": Health.REJECTED,
     "NOT_FOUND": Health.MISCONFIGURED,
     "INVALID_ARGUMENT": Health.MISCONFIGURED,
 }
@@ -42,7 +42,7 @@ _CREDENTIAL_TYPES = {
 """The module and constructor for each type of credentials. The SDK's general loader is deprecated."""
 
 _ADVICE = {
-    Health.REFUSED: "rejected this node's credentials; check its role on the key"
+    Health.REJECTED: "rejected this node's credentials; check its role on the key"
     " (cloudkms.cryptoKeyVersions.useToEncrypt and useToDecrypt)",
     Health.MISCONFIGURED: "cannot use the key for this operation; check project, region, key_ring and crypto_key",
     Health.WRONG_KEY: "reports that the wrapped key does not match this key and cluster",

@@ -1,7 +1,7 @@
 """Finding a PKCS#11 token and logging in without locking it.
 
 Tokens lock after a few wrong PINs. A node therefore never resends a rejected PIN, even after a restart
-(`RefusedCredentials`), and sends no PIN if the token reports one remaining attempt, which is left for an operator.
+(`RejectedCredentials`), and sends no PIN if the token reports one remaining attempt, which is left for an operator.
 Error messages include only the names of PKCS#11 return codes from the library.
 """
 
@@ -52,7 +52,7 @@ class Pkcs11Token:
         token = self._find_token(library)
         if library.TokenFlag.USER_PIN_FINAL_TRY in token.flags:
             raise ProviderError(
-                Health.REFUSED,
+                Health.REJECTED,
                 "the token locks at the next wrong PIN, so nodes do not log in: check that each node has the"
                 " correct PIN, then log in once with the token's own tools",
             )
@@ -61,7 +61,7 @@ class Pkcs11Token:
         except library.PKCS11Error as error:
             if type(error).__name__ in _PIN:
                 raise ProviderError(
-                    Health.REFUSED, f"the token refused the PIN ({type(error).__name__})", spent=self._digest(pin)
+                    Health.REJECTED, f"the token refused the PIN ({type(error).__name__})", spent=self._digest(pin)
                 ) from None
             raise error_of(error, "log in") from None
 
@@ -76,7 +76,7 @@ class Pkcs11Token:
                 "the token refused this PIN earlier, so it is not sent again, to avoid locking the token; correct"
                 " the PIN"
             )
-            raise ProviderError(Health.REFUSED, message, spent=self._spent)
+            raise ProviderError(Health.REJECTED, message, spent=self._spent)
         return pin
 
     def _digest(self, pin: str) -> str:
@@ -114,7 +114,7 @@ def error_of(error: Exception, doing: str) -> ProviderError:
     """Map a PKCS#11 return code to a ProviderError."""
     name = type(error).__name__
     if name in _REJECTED or name in _PIN:
-        return ProviderError(Health.REFUSED, f"the token refused to {doing} ({name})")
+        return ProviderError(Health.REJECTED, f"the token refused to {doing} ({name})")
     if name in _CIPHERTEXT and doing == "unwrap":
         return ProviderError(Health.WRONG_KEY, f"the key in the token does not decrypt the wrapped key ({name})")
     if name in _KEY:

@@ -21,7 +21,7 @@ from pathlib import Path
 import msgspec
 
 from holdfast.cluster.seal.providers.contract import CALL_TIMEOUT_S, Health, ProviderError
-from holdfast.cluster.seal.providers.refused_credentials import RefusedCredentials
+from holdfast.cluster.seal.providers.rejected_credentials import RejectedCredentials
 from holdfast.cluster.seal.providers.requests import ProviderRequest, ProviderResponse
 from holdfast.storage.decoding import MALFORMED
 
@@ -42,7 +42,7 @@ class ProviderProcesses:
         self._timeout_s = timeout_s
         self._worker = worker
         self._turns: dict[str, asyncio.Lock] = {}
-        self._spent = RefusedCredentials(memory)
+        self._spent = RejectedCredentials(memory)
 
     async def run(self, order: ProviderRequest) -> bytes:
         name = order.name

@@ -156,7 +156,7 @@ def _error_of(status: int, operation: str) -> ProviderError:
         return ProviderError(Health.WRONG_KEY, message)
     if status in (401, 403):
         return ProviderError(
-            Health.REFUSED,
+            Health.REJECTED,
             f"the transit server rejected the token ({status}); renew it and check that it may encrypt and decrypt",
         )
     if status in (400, 404, 405):

@@ -281,7 +281,7 @@ async def _is_enrolled(
 
 def enrolment_path() -> PathSpec:
     """Return `identity/mfa/method/totp/self-enroll`, for users with a pending login who are not yet enrolled."""
-    enrol = OperationSpec(_enrol, "Enroll in a TOTP method during a pending login.", _ENROL, in_turn=False)
+    enrol = OperationSpec(_enrol, "Enroll in a TOTP method during a pending login.", _ENROL, serialize=False)
     return PathSpec(
         "mfa/method/totp/self-enroll", {Operation.UPDATE: enrol}, enrol.help, tree=True, unauthenticated=True
     )
@@ -307,7 +307,7 @@ async def _enrol(ctx: HandlerContext, tree: StorageView) -> Response:
 def mfa_mounts() -> Sequence[SystemMount]:
     """Return the system mounts for validating the MFA codes of a login."""
     validate = OperationSpec(
-        _validate, "Complete a pending login by validating its MFA codes.", _VALIDATE, in_turn=False
+        _validate, "Complete a pending login by validating its MFA codes.", _VALIDATE, serialize=False
     )
     path = PathSpec("validate", {Operation.UPDATE: validate}, validate.help, tree=True, unauthenticated=True)
     return [SystemMount("sys/mfa/", Paths("mfa", "Login MFA validation.", (path,)), Scope.shared)]

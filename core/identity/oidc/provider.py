@@ -101,10 +101,10 @@ class ProviderPaths:
             "Request an authorization code for a client application.",
             _AUTHORIZE,
             writes=True,
-            in_turn=False,
+            serialize=False,
         )
         redeem = OperationSpec(
-            self._token, "Exchange an authorization code for an ID token and an access token.", _REDEEM, in_turn=False
+            self._token, "Exchange an authorization code for an ID token and an access token.", _REDEEM, serialize=False
         )
         userinfo = OperationSpec(_userinfo, "Return the claims about the user of an access token.", reads=True)
         reading = {

@@ -14,7 +14,15 @@ from typing import Any
 
 from holdfast.common import json_codec
 from holdfast.core.plugin.conformance.memory import MemoryView, NothingElse
-from holdfast.core.plugin.conformance.trial import LATER, START, NotConforming, Randomness, Sample, Trial, act
+from holdfast.core.plugin.conformance.trial import (
+    LATER,
+    START,
+    NotConforming,
+    Randomness,
+    Sample,
+    Trial,
+    run_side_effect,
+)
 from holdfast.core.plugin.contract import Engine
 from holdfast.core.plugin.fields import DURATION_S_MAX
 from holdfast.core.plugin.leasing import PRIVATE_BYTES_MAX, LeaseContext
@@ -44,7 +52,7 @@ class _IssuedLease:
             random_bytes=Randomness(f"lease {self.number}"),
             options=options,
             increment_s=increment_s,
-            ends=LATER,
+            expires_at=LATER,
             path=self.sample.path,
         )
 
@@ -131,12 +139,12 @@ class Hooks:
         """Check that a revocation whose commit was lost gives the same result when another node repeats it."""
         failures: list[str] = []
         for issued in self._issued_leases():
-            forgotten, kept = issued.view.copy(), issued.view.copy()
-            failures += self._revoke(issued, forgotten, "revocation")
+            discarded, kept = issued.view.copy(), issued.view.copy()
+            failures += self._revoke(issued, discarded, "revocation")
             failures += self._revoke(issued, kept, "revocation after a crash")
-            forgotten.commit()
+            discarded.commit()
             kept.commit()
-            if kept.records != forgotten.records:
+            if kept.records != discarded.records:
                 failures.append(f"{issued.sample}: revocation after a crash leaves different records")
         _raise(failures)
 
@@ -205,7 +213,7 @@ class Hooks:
                         failures += self._revoke(again, view, f"revocation in the sequence {', '.join(steps)}")
                         view.commit()
                     else:
-                        asyncio.run(act(response, view, record=False))
+                        asyncio.run(run_side_effect(response, view, record=False))
                 if self.trial.outside() != before:
                     failures.append(f"{issued.sample}: {', '.join(steps)} leaves something in the external system")
         _raise(failures)

@@ -208,10 +208,10 @@ class Conformance:
         """Check that every sample has its expected result, and that responses are JSON."""
         failures: list[str] = []
         for sample, outcome in zip(self._samples, self._trial.plain.outcomes, strict=True):
-            expected = "a response" if sample.refused is None else sample.refused.__name__
-            if sample.refused is None and outcome.error is not None:
+            expected = "a response" if sample.rejected is None else sample.rejected.__name__
+            if sample.rejected is None and outcome.error is not None:
                 failures.append(f"{sample}: expected {expected}, but it raised {outcome.error!r}")
-            elif sample.refused is not None and not isinstance(outcome.error, sample.refused):
+            elif sample.rejected is not None and not isinstance(outcome.error, sample.rejected):
                 failures.append(f"{sample}: expected {expected}, but got {outcome.error or 'a response'!r}")
             elif outcome.response is not None:
                 data = outcome.response.data

@@ -68,7 +68,7 @@ class LeaseEngine:
             ),
             PathSpec(
                 "creds/{role}",
-                {Operation.READ: OperationSpec(self._issue, "Generate a credential.", writes=True, in_turn=False)},
+                {Operation.READ: OperationSpec(self._issue, "Generate a credential.", writes=True, serialize=False)},
                 "Credentials of a role.",
                 captures=_ROLE,
             ),

@@ -16,6 +16,7 @@ import msgspec
 from holdfast.common import json_codec
 from holdfast.core.mounts.paths import Pattern, split
 from holdfast.core.pipeline.deadline import Deadline
+from holdfast.core.plugin.aliases import field_aliases
 from holdfast.core.plugin.conformance.memory import MemoryView
 from holdfast.core.plugin.contract import Engine, HandlerContext, OperationSpec, PathSpec
 from holdfast.core.plugin.fields import parse
@@ -33,12 +34,13 @@ class NotConforming(AssertionError):
     """An engine violates the plug-in contract. The message lists the violations."""
 
 
+@field_aliases(refused="rejected")
 @dataclass(frozen=True)
 class Sample:
     """A sample request. A kit's samples run in order on the same storage.
 
     path: relative to the mount.
-    refused: the expected error class, if any.
+    rejected: the expected error class, if any.
     answers: fields that the response data must contain.
     after_s: the time since the previous sample, in seconds.
     """
@@ -46,7 +48,7 @@ class Sample:
     operation: str
     path: str
     data: Mapping[str, Any] = field(default_factory=dict)
-    refused: type[HoldfastError] | None = None
+    rejected: type[HoldfastError] | None = None
     answers: Mapping[str, Any] | None = None
     after_s: float = 1.0
 
@@ -153,7 +155,7 @@ class Trial:
                 view.commit()
                 if response is not None and response.act is not None:
                     try:
-                        response = await act(response, view)
+                        response = await run_side_effect(response, view)
                     except (NothingDone, HoldfastError) as rejected:
                         error = rejected.error if isinstance(rejected, NothingDone) else rejected
                         response = None
@@ -192,7 +194,7 @@ class Trial:
         return self._declared[0].match(sample)
 
 
-async def act(response: Response, view: MemoryView, *, record: bool = True) -> Response:
+async def run_side_effect(response: Response, view: MemoryView, *, record: bool = True) -> Response:
     """Run and record a response's side effect, and return the response that the client would see."""
     assert response.act is not None, "the response has no side effect"
     try:

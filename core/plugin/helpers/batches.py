@@ -27,19 +27,19 @@ Serve = Callable[[Mapping[str, Any]], Awaitable[dict[str, Any]]]
 class Batch(Field):
     """A list of objects; None if omitted.
 
-    members: the parameters of an item. Items are parsed one at a time, so an invalid item fails alone.
+    fields: the parameters of an item. Items are parsed one at a time, so an invalid item fails alone.
     """
 
     help: str = field(
         default="List of items to process in one batch. Replaces the parameters of a single item.", kw_only=False
     )
-    members: Mapping[str, Field]
+    fields: Mapping[str, Field]
     kind: ClassVar[str] = "list of objects"
 
     @property
     def item_fields(self) -> Mapping[str, Field]:
         """All parameters that an item may have."""
-        return {**self.members, "reference": _REFERENCE}
+        return {**self.fields, "reference": _REFERENCE}
 
     def read(self, value: Any, name: str) -> Any:
         if not isinstance(value, list | tuple) or not all(isinstance(item, dict) for item in value):
@@ -53,11 +53,11 @@ class Batch(Field):
         return {"type": "array", "items": items, "minItems": 1, "maxItems": ITEMS_MAX}
 
 
-def with_batch(members: Mapping[str, Field]) -> dict[str, Field]:
+def with_batch(fields: Mapping[str, Field]) -> dict[str, Field]:
     """Return the parameters of an operation that accepts either one item or a batch."""
     return {
-        **members,
-        "batch_input": Batch(members=members, secret=any(parameter.secret for parameter in members.values())),
+        **fields,
+        "batch_input": Batch(fields=fields, secret=any(parameter.secret for parameter in fields.values())),
     }
 
 
@@ -67,28 +67,28 @@ PARTIAL_FAILURE = Integer(
 
 
 async def answer(
-    data: Mapping[str, Any], members: Mapping[str, Field], serve: Serve, *, blank: Mapping[str, Any] | None = None
+    data: Mapping[str, Any], fields: Mapping[str, Field], serve: Serve, *, blank: Mapping[str, Any] | None = None
 ) -> Response:
     """Serve a single or batch request.
 
-    members: the parameters of one item. serve: processes one item.
+    fields: the parameters of one item. serve: processes one item.
     blank: the fields of a failed item's result, besides its error.
     """
-    return Response(data=(await _serve_items(data, members, serve, blank or {}))[0])
+    return Response(data=(await _serve_items(data, fields, serve, blank or {}))[0])
 
 
 async def answer_with_status(
-    data: Mapping[str, Any], members: Mapping[str, Field], serve: Serve, *, blank: Mapping[str, Any] | None = None
+    data: Mapping[str, Any], fields: Mapping[str, Field], serve: Serve, *, blank: Mapping[str, Any] | None = None
 ) -> Response:
     """Return the response to a batch, with an HTTP status that reports failed items."""
-    result, failed, succeeded = await _serve_items(data, members, serve, blank or {})
+    result, failed, succeeded = await _serve_items(data, fields, serve, blank or {})
     if not failed:
         return Response(data=result)
     return Response(data=result, status=data["partial_failure_response_code"] or 400 if succeeded else 400)
 
 
 async def _serve_items(
-    data: Mapping[str, Any], members: Mapping[str, Field], serve: Serve, blank: Mapping[str, Any]
+    data: Mapping[str, Any], fields: Mapping[str, Field], serve: Serve, blank: Mapping[str, Any]
 ) -> tuple[dict[str, Any], bool, bool]:
     """Return the response data, whether any item failed, and whether any succeeded."""
     items = data["batch_input"]
@@ -104,7 +104,7 @@ async def _serve_items(
             if not isinstance(reference, str):
                 reference = ""
                 raise InvalidArgument("reference must be a string", field="reference")
-            result = await serve(parse({k: v for k, v in item.items() if k != "reference"}, members))
+            result = await serve(parse({k: v for k, v in item.items() if k != "reference"}, fields))
         except (InvalidArgument, FailedPrecondition) as error:
             result = {**blank, "error": error.message}
             failures += 1

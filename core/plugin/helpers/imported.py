@@ -23,9 +23,9 @@ The names are inferred, because Vault does not record a login's groups. They mus
 _RECORD_BYTES_MAX = 256 * 1024
 
 
-def imported_groups(known: Mapping[str, str]) -> tuple[str, ...] | None:
+def imported_groups(renewal_data: Mapping[str, str]) -> tuple[str, ...] | None:
     """Return the inferred groups of a token that Vault issued, or None for a token that Holdfast issued."""
-    return tuple(json.loads(known[IMPORTED_GROUPS])) if IMPORTED_GROUPS in known else None
+    return tuple(json.loads(renewal_data[IMPORTED_GROUPS])) if IMPORTED_GROUPS in renewal_data else None
 
 
 @dataclass(frozen=True, kw_only=True)

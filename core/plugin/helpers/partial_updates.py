@@ -15,22 +15,22 @@ from holdfast.core.plugin.context import HandlerContext
 from holdfast.core.plugin.fields import Field, missing
 
 
-def changes(members: Mapping[str, Field]) -> Mapping[str, Field]:
+def changes(fields: Mapping[str, Field]) -> Mapping[str, Field]:
     """Return the parameters for a partial update: all optional and without defaults. The handler calls `completed`."""
-    return {name: dataclasses.replace(field, required=False, default=None) for name, field in members.items()}
+    return {name: dataclasses.replace(field, required=False, default=None) for name, field in fields.items()}
 
 
 def completed(
-    ctx: HandlerContext, members: Mapping[str, Field], known: Mapping[str, Any] | msgspec.Struct | None
+    ctx: HandlerContext, fields: Mapping[str, Field], existing: Mapping[str, Any] | msgspec.Struct | None
 ) -> HandlerContext:
     """Return the context with omitted parameters filled in from the stored values, or else from the defaults.
 
-    members: the declarations before `changes`. known: the stored values by parameter name, if any. Raises
+    fields: the declarations before `changes`. existing: the stored values by parameter name, if any. Raises
         InvalidArgument if a required parameter is neither sent nor stored.
     """
-    stored = msgspec.structs.asdict(known) if isinstance(known, msgspec.Struct) else known or {}
+    stored = msgspec.structs.asdict(existing) if isinstance(existing, msgspec.Struct) else existing or {}
     data = dict(ctx.data)
-    for name, field in members.items():
+    for name, field in fields.items():
         if data[name] is None:
             data[name] = stored.get(name, field.default)
         if field.required and data[name] in (None, "", b"", (), {}):

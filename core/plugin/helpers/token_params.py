@@ -110,7 +110,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
         metadata: Mapping[str, str] | None = None,
         bound_cidrs: Sequence[str] | None = None,
         alias_metadata: Mapping[str, str] | None = None,
-        known: Mapping[str, str] | None = None,
+        renewal_data: Mapping[str, str] | None = None,
         case_insensitive: bool = False,
     ) -> Login:
         """Return the Login for an authenticated client. bound_cidrs: overrides the stored CIDRs. For the rest, see
@@ -126,7 +126,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
             metadata=dict(metadata or {}),
             alias_metadata=None if alias_metadata is None else dict(alias_metadata),
             alias_custom_metadata=dict(self.alias_metadata),
-            known=dict(known or {}),
+            known=dict(renewal_data or {}),
             ttl_s=self.token_ttl,
             max_ttl_s=self.token_max_ttl,
             explicit_max_ttl_s=self.token_explicit_max_ttl,

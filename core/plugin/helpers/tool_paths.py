@@ -67,7 +67,7 @@ def _encode(value: bytes, form: str) -> str:
     return value.hex() if form == "hex" else base64.b64encode(value).decode()
 
 
-_DRAW = {Operation.UPDATE: OperationSpec(_random, "Generate random bytes.", _RANDOM, in_turn=False, reads=True)}
+_DRAW = {Operation.UPDATE: OperationSpec(_random, "Generate random bytes.", _RANDOM, serialize=False, reads=True)}
 _COUNT = {"count": "Number of bytes to generate."}
 _COUNT_OR_SOURCE = {"count": "Number of bytes to generate, or an entropy source."}
 
@@ -76,7 +76,7 @@ def tool_paths(*, requires_input: bool = False) -> tuple[PathSpec, ...]:
     """Return the paths. requires_input: in Vault mode, `hash` rejects a request without `input`."""
     digest = {
         Operation.UPDATE: OperationSpec(
-            partial(_hash, requires_input=requires_input), "Hash the input data.", _HASH, in_turn=False, reads=True
+            partial(_hash, requires_input=requires_input), "Hash the input data.", _HASH, serialize=False, reads=True
         )
     }
     return (

@@ -25,7 +25,7 @@ _SECRET_START = jws.decode_base64url("holdfast-eab", "")
 
 async def new_account(request: AcmeRequest) -> AcmeResponse:
     """Create an account, or return the existing account of the signing key."""
-    payload, directory = request.message.members(), request.directory
+    payload, directory = request.message.fields(), request.directory
     path = f"acme/keys/{jws.thumbprint(request.key)}/{store.directory_hash(directory.name)}"
     existing_id = await request.view.get(path)
     if existing_id is not None:
@@ -56,8 +56,8 @@ async def new_account(request: AcmeRequest) -> AcmeResponse:
 
 def record_account_use(request: AcmeRequest) -> None:
     """Update the account's last-used time, at most once a day."""
-    if request.known.used <= request.now - store.DAY_S:
-        account = msgspec.structs.replace(request.known, used=request.now)
+    if request.signer_account.used <= request.now - store.DAY_S:
+        account = msgspec.structs.replace(request.signer_account, used=request.now)
         records.save(request.view, f"acme/accounts/{request.account_id}", account)
 
 
@@ -84,9 +84,9 @@ async def update_account(request: AcmeRequest) -> AcmeResponse:
     """Read an account, update its contacts or deactivate it."""
     if request.ctx.fields["account"] != request.account_id:
         raise Problem("unauthorized", "the account belongs to another client")
-    account = request.known
+    account = request.signer_account
     if request.message.payload:
-        payload = request.message.members()
+        payload = request.message.fields()
         if payload.get("status") == store.DEACTIVATED:
             account = msgspec.structs.replace(account, status=store.DEACTIVATED)
         if "contact" in payload:
@@ -97,10 +97,10 @@ async def update_account(request: AcmeRequest) -> AcmeResponse:
 
 async def change_key(request: AcmeRequest) -> AcmeResponse:
     """Roll over an account's key. The new key must sign the inner JWS (RFC 8555, 7.3.5)."""
-    inner = jws.read(request.message.members())
+    inner = jws.read(request.message.fields())
     key = jws.public_key(inner.header.get("jwk"))
     jws.check(inner, key)
-    payload = inner.members()
+    payload = inner.fields()
     if (
         inner.header.get("url") != request.message.header["url"]
         or payload.get("account") != request.message.header["kid"]
@@ -110,7 +110,7 @@ async def change_key(request: AcmeRequest) -> AcmeResponse:
         raise malformed("oldKey is not the account's key")
     directory_hash, account = (
         store.directory_hash(request.directory.name),
-        msgspec.structs.replace(request.known, key=key),
+        msgspec.structs.replace(request.signer_account, key=key),
     )
     path = f"acme/keys/{jws.thumbprint(key)}/{directory_hash}"
     if (other := await request.view.get(path)) is not None:
@@ -171,7 +171,7 @@ async def _verify_eab(request: AcmeRequest, value: Any) -> str:
         raise Problem("unauthorized", "the EAB key is unknown or was already used: create a new one")
     jws.check_mac(message, binding.secret)
     same = message.header.get("url") == request.message.header["url"]
-    if not same or jws.public_key(message.members()) != request.key:
+    if not same or jws.public_key(message.fields()) != request.key:
         raise Problem("unauthorized", "the external account binding was signed for another key or URL")
     return name
 

@@ -38,7 +38,7 @@ async def read(request: AcmeRequest) -> AcmeResponse:
     """Read or deactivate an authorization."""
     name, authorization = await _load_own_authorization(request)
     if request.message.payload:
-        if request.message.members().get("status") != store.DEACTIVATED:
+        if request.message.fields().get("status") != store.DEACTIVATED:
             raise malformed("the only allowed update of an authorization is deactivation")
         authorization = msgspec.structs.replace(authorization, status=store.DEACTIVATED)
         records.save(request.view, store.storage_path("authz", name), authorization)
@@ -63,7 +63,7 @@ async def respond(request: AcmeRequest) -> AcmeResponse:
     if kind not in authorization.tokens:
         raise malformed("the authorization has no challenge of this type")
     abandoned = authorization.status == store.PROCESSING and authorization.since < request.now - ABANDONED_AFTER_S
-    act = None
+    side_effect = None
     if request.message.payload and (authorization.status == store.PENDING or abandoned):
         if authorization.expires <= request.now:
             raise malformed("the authorization has expired: create a new order")
@@ -75,9 +75,11 @@ async def respond(request: AcmeRequest) -> AcmeResponse:
         )
         records.save(request.view, store.storage_path("authz", name), authorization)
         request.view.put(f"acme/checks/{name}", b"1")
-        act = _validation_action(name, _challenge(authorization, request.key, request.directory.config))
+        side_effect = _validation_action(name, _challenge(authorization, request.key, request.directory.config))
     up = f'<{request.url("authorization", name)}>;rel="up"'
-    return AcmeResponse(_challenge_to_response(request, name, authorization, kind), headers=(("Link", up),), act=act)
+    return AcmeResponse(
+        _challenge_to_response(request, name, authorization, kind), headers=(("Link", up),), side_effect=side_effect
+    )
 
 
 def _validation_action(name: str, challenge: Challenge) -> SideEffect:

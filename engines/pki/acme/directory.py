@@ -60,7 +60,7 @@ class AcmeRequest:
         return int(self.ctx.now.timestamp())
 
     @property
-    def known(self) -> Account:
+    def signer_account(self) -> Account:
         """The signer's account, for endpoints that require a kid."""
         assert self.account is not None, "the operation takes accounts only"
         return self.account
@@ -74,7 +74,7 @@ class AcmeResponse:
     status: int = 200
     headers: tuple[tuple[str, str], ...] = ()
     content_type: str = "application/json"
-    act: SideEffect | None = None
+    side_effect: SideEffect | None = None
     certified: tuple[tuple[str, str], ...] = ()
     """The identifiers for which the request issued a certificate."""
 
@@ -176,7 +176,7 @@ async def to_http_response(
         headers.append(("Link", f'<{directory.url}/directory>;rel="index"'))
     body = response.body if isinstance(response.body, bytes) else json.dumps(response.body).encode()
     raw = RawBody(content_type=response.content_type, body=body, status=response.status, headers=tuple(headers))
-    return Response(raw=raw, act=response.act, acme_identifiers=response.certified)
+    return Response(raw=raw, act=response.side_effect, acme_identifiers=response.certified)
 
 
 async def _verify_request(

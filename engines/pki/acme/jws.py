@@ -34,7 +34,7 @@ class Jws:
     signature: bytes = field(repr=False)
     signed: bytes = field(repr=False)
 
-    def members(self) -> dict[str, Any]:
+    def fields(self) -> dict[str, Any]:
         """Parse the payload. Raise Problem unless it is a JSON object."""
         return _object(self.payload, "payload")
 
@@ -111,8 +111,8 @@ def check_mac(message: Jws, secret: bytes) -> None:
 
 
 def _algorithm(key: str) -> str:
-    members = json.loads(key)
-    return _ALGORITHMS.get(members.get("crv", members["kty"]), "")
+    fields = json.loads(key)
+    return _ALGORITHMS.get(fields.get("crv", fields["kty"]), "")
 
 
 def _load_jwk(key: str) -> Any:

@@ -44,7 +44,7 @@ _PEM_CHAIN = "application/pem-certificate-chain"
 
 async def new_order(request: AcmeRequest) -> AcmeResponse:
     """Create an order, with a pending authorization for each identifier."""
-    payload = request.message.members()
+    payload = request.message.fields()
     if payload.get("notBefore"):
         raise malformed("notBefore is not supported: certificates are valid immediately")
     identifiers = _identifiers(payload.get("identifiers"))
@@ -104,7 +104,7 @@ async def finalize(asked: AcmeRequest) -> AcmeResponse:
         raise Problem("orderNotReady", f"the order is {status}: all its authorizations must be valid first")
     role = asked.directory.role
     check_names(role, order.identifiers)  # the role may have changed since the order was created
-    request = _parse_csr(jws.decode_base64url(asked.message.members().get("csr"), "csr"))
+    request = _parse_csr(jws.decode_base64url(asked.message.fields().get("csr"), "csr"))
     subject = _check_csr_names(request, order)
     public = request.public_key()
     try:

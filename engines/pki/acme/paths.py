@@ -138,7 +138,7 @@ def paths() -> Iterator[PathSpec]:
             create_eab,
         )
         for pattern, (handler, help_) in _SIGNED.items():
-            operations = {Operation.UPDATE: OperationSpec(handler, help_, _MESSAGE, in_turn=False)}
+            operations = {Operation.UPDATE: OperationSpec(handler, help_, _MESSAGE, serialize=False)}
             yield _path(f"{base}/{pattern}", f"ACME: {help_}", operations, public=True)
 
 

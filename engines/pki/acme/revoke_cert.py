@@ -18,7 +18,7 @@ _REASONS = (0, 1, 2, 3, 4, 5, 6, 8, 9, 10)
 
 async def revoke(request: AcmeRequest) -> AcmeResponse:
     """Revoke a certificate for the account that ordered it, or for the holder of its private key."""
-    payload = request.message.members()
+    payload = request.message.fields()
     der = jws.decode_base64url(payload.get("certificate"), "certificate")
     if payload.get("reason", 0) not in _REASONS:
         raise Problem("badRevocationReason", "reason is not a revocation reason of RFC 5280")

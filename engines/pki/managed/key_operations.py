@@ -105,8 +105,8 @@ def _key_to_response(name: str, managed: ManagedCertificate, number: int, held: 
         "created": unix_s(version.created),
         "updated": unix_s(version.updated or version.created),
         "enabled": version.enabled,
-        "not_before": unix_s(version.begins),
-        "expires": unix_s(version.ends),
+        "not_before": unix_s(version.not_before),
+        "expires": unix_s(version.not_after),
         "operations": _operations(certificate),
         "tags": version.tags,
         "exportable": managed.policy.exportable and version.exportable,
@@ -118,7 +118,7 @@ def _key_to_response(name: str, managed: ManagedCertificate, number: int, held: 
 
 def _attributes(version: Version) -> Attributes:
     """Return the attributes that determine whether and when the key may be used."""
-    return Attributes(enabled=version.enabled, not_before=version.begins, expires=version.ends)
+    return Attributes(enabled=version.enabled, not_before=version.not_before, expires=version.not_after)
 
 
 def _operations(certificate: x509.Certificate) -> list[str]:

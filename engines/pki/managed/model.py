@@ -63,15 +63,15 @@ class Version(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A version of a managed certificate.
 
     certificate, chain: DER. The chain excludes the certificate itself.
-    begins, ends: the certificate's notBefore and notAfter.
+    not_before, not_after: the certificate's notBefore and notAfter.
     exportable: False if the key was ever non-exportable, regardless of the current policy.
     hsm: the id of the key in the HSM, or b"" if the key is in storage.
     """
 
     created: datetime
     certificate: bytes
-    begins: datetime
-    ends: datetime
+    not_before: datetime = msgspec.field(name="begins")
+    not_after: datetime = msgspec.field(name="ends")
     chain: tuple[bytes, ...] = ()
     enabled: bool = True
     exportable: bool = True
@@ -145,9 +145,9 @@ class ManagedCertificate(Record, frozen=True, kw_only=True, omit_defaults=True):
         if self.again_at is not None:
             return self.again_at
         if policy.renewed_days_before:
-            return current.ends - timedelta(days=policy.renewed_days_before)
+            return current.not_after - timedelta(days=policy.renewed_days_before)
         if policy.renewed_at_percent:
-            return current.begins + (current.ends - current.begins) * policy.renewed_at_percent / 100
+            return current.not_before + (current.not_after - current.not_before) * policy.renewed_at_percent / 100
         return None
 
 

@@ -93,7 +93,7 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
                 partial(key_use.use, hsm),
                 "Perform an operation, such as sign or decrypt, that the certificate's key usage allows.",
                 USE,
-                in_turn=False,
+                serialize=False,
                 reads=True,
             ),
         ),

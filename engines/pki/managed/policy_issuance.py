@@ -215,8 +215,8 @@ def version_of(ctx: HandlerContext, certificate: bytes, chain: tuple[bytes, ...]
         certificate=certificate,
         chain=chain,
         tags=tags,
-        begins=parsed.not_valid_before_utc,
-        ends=parsed.not_valid_after_utc,
+        not_before=parsed.not_valid_before_utc,
+        not_after=parsed.not_valid_after_utc,
     )
 
 

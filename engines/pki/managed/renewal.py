@@ -68,7 +68,7 @@ async def _renew(
             reused = await store.key_of(view, before, before.latest) if policy.reuse_key else None
             private, exportable = reused or await new_key(ctx, policy), reused is None or current.exportable
             version = await issue_version(ctx, view, before, private, current.tags)
-        if version.ends <= current.ends:
+        if version.not_after <= current.not_after:
             raise FailedPrecondition(
                 "a renewed certificate would not expire later than the current one: renew the issuer"
             )

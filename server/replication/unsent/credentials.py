@@ -73,9 +73,9 @@ async def plan_token(
     renewed = present is not None and retained.since_promotion(present.renewed)
     if ours is None:
         assert present is not None
-        known = tokens.AuthenticatedToken(token_hash, present)
+        token = tokens.AuthenticatedToken(token_hash, present)
         conflict = "it was renewed at the primary, and may only have expired here" if renewed else ""
-        return Plan("revoke", conflict, edit=lambda txn: tokens.revoke(txn.view(store), known))
+        return Plan("revoke", conflict, edit=lambda txn: tokens.revoke(txn.view(store), token))
     writes = {index: retained.value(index) for index in indexes}
     plan = Plan("write", writes=writes | {path: token_entries.encode(ours)})
     if present is None:

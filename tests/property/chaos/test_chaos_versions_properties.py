@@ -42,10 +42,10 @@ def searched(steps: Sequence[Step]) -> bool:
     one of each version that it may have made."""
     operations: list[Operation] = []
     for step in steps:
-        if step.act is OperationKind.READ:
+        if step.kind is OperationKind.READ:
             seen = (step.version, step.value)
             operations.append(Operation(Kind.READ, step.called, step.returned, seen=seen))
-    return _searched([step for step in steps if step.act is not OperationKind.READ], operations)
+    return _searched([step for step in steps if step.kind is not OperationKind.READ], operations)
 
 
 def _searched(writes: Sequence[Step], operations: list[Operation]) -> bool:
@@ -53,10 +53,10 @@ def _searched(writes: Sequence[Step], operations: list[Operation]) -> bool:
     if not writes:
         return linearizable(operations, initial=(0, None))
     step, *others = writes
-    if step.known is OperationOutcome.DONE:
-        versions = [step.version] if step.act is OperationKind.WRITE or step.version == step.expected + 1 else []
+    if step.outcome is OperationOutcome.DONE:
+        versions = [step.version] if step.kind is OperationKind.WRITE or step.version == step.expected + 1 else []
     else:
-        versions = [step.expected + 1] if step.act is OperationKind.CAS else list(range(1, 8))
+        versions = [step.expected + 1] if step.kind is OperationKind.CAS else list(range(1, 8))
     values = [None, *(f"w{n}" for n in range(6))]
     for version in versions:
         for before in values:
@@ -67,14 +67,14 @@ def _searched(writes: Sequence[Step], operations: list[Operation]) -> bool:
             )
             if _searched(others, [*operations, update]):
                 return True
-    return step.known is OperationOutcome.UNKNOWN and _searched(others, operations)
+    return step.outcome is OperationOutcome.UNKNOWN and _searched(others, operations)
 
 
 @settings(max_examples=examples(400))
 @given(histories())
 def test_both_checks_give_one_verdict(steps: list[Step]) -> None:
-    small = [step for step in steps if step.act is not OperationKind.READ][:3]
-    chosen = [step for step in steps if step.act is OperationKind.READ or step in small]
+    small = [step for step in steps if step.kind is not OperationKind.READ][:3]
+    chosen = [step for step in steps if step.kind is OperationKind.READ or step in small]
     assert (refute(chosen) is None) == searched(chosen)
 
 

@@ -37,13 +37,13 @@ def test_key_value_arguments_give_back_every_value(members: dict[str, str]) -> N
         for key, value in members.items()
     ]
     escaped = {key: value for key, value in members.items() if not value.startswith(("\\@", "\\-"))}
-    parsed = parse_data(arguments, read_input=no_input).members
+    parsed = parse_data(arguments, read_input=no_input).fields
     assert {key: parsed[key] for key in escaped} == escaped
 
 
 @given(st.dictionaries(keys, values, max_size=5))
 def test_a_whole_object_from_standard_input_is_taken_as_it_is(members: dict[str, Any]) -> None:
-    assert parse_data(["-"], read_input=lambda _key: json.dumps(members)).members == members
+    assert parse_data(["-"], read_input=lambda _key: json.dumps(members)).fields == members
 
 
 @given(st.text(max_size=30))

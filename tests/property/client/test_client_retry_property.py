@@ -20,7 +20,7 @@ def failures(draw: st.DrawFn, *, retryable: bool = False) -> Failure:
     """Any failure; with `retryable`, one that a session goes on after."""
     classes = [cls for cls in CLASSES if cls.retryable] if retryable else CLASSES
     error = draw(st.sampled_from(classes))("it failed", retry_after_ms=draw(st.none() | st.integers(0, 3000)))
-    return Failure(error, may_have_acted=draw(st.booleans()), timed_out=draw(st.booleans()))
+    return Failure(error, may_have_applied=draw(st.booleans()), timed_out=draw(st.booleans()))
 
 
 policies = st.builds(
@@ -96,7 +96,7 @@ def test_what_is_not_retryable_is_never_repeated_at_the_same_node(failure: Failu
 
 @given(failures())
 def test_what_could_happen_twice_is_not_repeated_when_it_may_have_happened(failure: Failure) -> None:
-    if failure.may_have_acted and not isinstance(failure.error, TlsFailed):
+    if failure.may_have_applied and not isinstance(failure.error, TlsFailed):
         assert verdict(failure, Effect.ONCE) is Verdict.FINAL
 
 
@@ -108,15 +108,15 @@ def test_a_write_that_may_have_happened_never_ends_as_one_that_did_not(
     for index, failure in enumerate(sequence):
         _, error = outcome(calls, 0.0, failure)
         if error is not None:
-            may_have_acted = any(earlier.may_have_acted for earlier in sequence[: index + 1])
-            assert isinstance(error, errors.OutcomeUnknown) or not may_have_acted
+            may_have_applied = any(earlier.may_have_applied for earlier in sequence[: index + 1])
+            assert isinstance(error, errors.OutcomeUnknown) or not may_have_applied
             return
 
 
 @given(st.floats(1, 500), st.integers(1, 3))
 def test_a_write_is_not_repeated_when_its_record_may_have_been_forgotten(step_s: float, addresses: int) -> None:
     calls = session(RetryPolicy(max_retries=1000), addresses, Effect.WRITE, 1e9)
-    failure = Failure(errors.OutcomeUnknown("?"), may_have_acted=True)
+    failure = Failure(errors.OutcomeUnknown("?"), may_have_applied=True)
     now, error = 0.0, None
     while error is None:
         assert calls.slot(now).age_ms <= REQUEST_AGE_S_MAX * 1000
@@ -128,7 +128,7 @@ def test_a_write_is_not_repeated_when_its_record_may_have_been_forgotten(step_s:
 
 def test_one_nodes_fault_sends_the_call_on_at_once_and_back_only_after_a_wait() -> None:
     calls = session(RetryPolicy(), 3, Effect.READ, 30.0)
-    down = Failure(errors.Unavailable("down"), may_have_acted=False)
+    down = Failure(errors.Unavailable("down"), may_have_applied=False)
     visited = [calls.slot(0.0).address]
     delays = []
     for _ in range(5):
@@ -140,9 +140,9 @@ def test_one_nodes_fault_sends_the_call_on_at_once_and_back_only_after_a_wait() 
 
 def test_a_sealed_node_is_left_for_the_others_and_when_all_are_sealed_nobody_waits() -> None:
     calls = session(RetryPolicy(), 3, Effect.READ, 30.0)
-    sealed = Failure(errors.Sealed("sealed"), may_have_acted=False)
+    sealed = Failure(errors.Sealed("sealed"), may_have_applied=False)
     assert calls.failed(0.0, sealed) == 0
-    assert calls.failed(0.0, Failure(errors.NoLeader("none"), may_have_acted=False)) > 0
+    assert calls.failed(0.0, Failure(errors.NoLeader("none"), may_have_applied=False)) > 0
     assert calls.slot(0.0).address == "c:1"
     assert calls.failed(0.0, sealed) == 0
     assert calls.slot(0.0).address == "b:1"
@@ -152,7 +152,7 @@ def test_a_sealed_node_is_left_for_the_others_and_when_all_are_sealed_nobody_wai
 
 def test_a_silent_node_is_left_soon_and_a_slow_cluster_is_given_more_time() -> None:
     calls = session(RetryPolicy(attempt_timeout_s=1.0), 2, Effect.READ, 30.0)
-    silent = Failure(errors.Unavailable("silent"), may_have_acted=True, timed_out=True)
+    silent = Failure(errors.Unavailable("silent"), may_have_applied=True, timed_out=True)
     timeouts = []
     for _ in range(4):
         timeouts.append(calls.slot(0.0).timeout_s)

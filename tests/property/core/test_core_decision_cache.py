@@ -39,18 +39,18 @@ class Log(LocalConsensus):
         self.waiting: deque[tuple[str, Batch, asyncio.Future[Outcome]]] = deque()
         self.took_effect: list[str] = []
 
-    async def propose(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
+    async def propose(self, batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Outcome:
         if not self.holds:
-            return await super().propose(batch, timeout_s=timeout_s, settled_at=settled_at)
+            return await super().propose(batch, timeout_s=timeout_s, stable_at=stable_at)
         task = asyncio.current_task()
         assert task is not None
         future: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
         self.waiting.append((task.get_name(), batch, future))
         return await future
 
-    def settled(self, keys: Iterable[bytes]) -> int | None:
+    def stable_position(self, keys: Iterable[bytes]) -> int | None:
         if not self.holds:
-            return super().settled(keys)
+            return super().stable_position(keys)
         return 0 if {key for _, batch, _ in self.waiting for key in written(batch)}.isdisjoint(keys) else None
 
     def apply_next(self) -> None:

@@ -91,14 +91,14 @@ def _vote(m: Vote) -> str:
 
 
 def _append(m: Append) -> str:
-    return f"term={m.term} prev={m.prev_index}@{m.prev_term} commit={m.commit} round={round_of(m.stamp)}" + entries(
+    return f"term={m.term} prev={m.prev_index}@{m.prev_term} commit={m.commit} round={round_of(m.round)}" + entries(
         m.entries
     )
 
 
 def _append_reply(m: AppendReply) -> str:
     where = f"holds={m.index}" if m.accepted else f"at={m.rejected} try={m.index}"
-    return f"{_yes(m.accepted)} term={m.term} {where} round={round_of(m.stamp)}"
+    return f"{_yes(m.accepted)} term={m.term} {where} round={round_of(m.round)}"
 
 
 def _offer(m: SnapshotOffer) -> str:

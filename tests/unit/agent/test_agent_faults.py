@@ -118,7 +118,7 @@ def test_what_a_shells_line_has_started_ends_with_it(tmp_path: Path) -> None:
         if other.exists() and other.read_text():
             break
     eventually(lambda: not _runs(int(other.read_text())), "the command's programs have ended")
-    child.ends(signal.SIGTERM)
+    child.begin_shutdown(signal.SIGTERM)
     child._process = None
     child.have({"A": "1"})
     assert child.exit_code is None
@@ -246,7 +246,7 @@ def test_a_program_that_the_terminal_has_told_to_end_is_not_told_twice(
     child = Child(Program(["x"], grouped=grouped), {}, lambda: None)
     child._process = mock.Mock()
     monkeypatch.setattr(child, "signal", told := mock.Mock())
-    child.ends(number)
+    child.begin_shutdown(number)
     child.stop()
     assert told.called is sent
 

@@ -19,7 +19,7 @@ def group(*installed_at_s: float | None) -> Any:
     leader, away = mock.Mock(), mock.Mock(started_at_s=0.0)
     leader.ask.return_value = {"samples": [(WRITTEN_AT_S, 0.001)], "failures": 0, "wall_s": 1.0}
     away.ask.side_effect = [{"events": [] if at is None else [(at, "snapshot_installed")]} for at in installed_at_s]
-    return mock.Mock(**{"settled.return_value": leader, "others.return_value": [away]})
+    return mock.Mock(**{"wait_for_leader.return_value": leader, "others.return_value": [away]})
 
 
 @pytest.mark.parametrize("missed", [[1.0], [None, 1.0]], ids=["before the load", "before the first write"])

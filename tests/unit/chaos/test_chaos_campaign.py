@@ -61,7 +61,7 @@ def test_there_is_a_self_check_and_a_control_for_every_bug_whose_checkers_judge_
         assert tuple(check.caught_by) == known.caught_by
         assert [*control.setup] == [*check.setup][:-1], "the last step gives the bug"
         assert not control.caught_by
-        assert not control.ends
+        assert not control.expected_exit_codes
         assert (control.workload, control.timeline, control.invariants) == (
             check.workload,
             check.timeline,

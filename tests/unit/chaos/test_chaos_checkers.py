@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from holdfast.chaos.checkers.availability import RefusesWrites, ServesThrough
+from holdfast.chaos.checkers.availability import RejectsWrites, ServesThrough
 from holdfast.chaos.checkers.contract import Checker, Evidence, NodeEvidence, Verdict
 from holdfast.chaos.checkers.final_state import (
     EverythingAudited,
@@ -334,9 +334,9 @@ def test_a_pause_in_the_middle_of_a_fault_is_found(again: float, pause_s: float 
 )
 def test_a_write_that_is_not_refused_as_it_must_be_is_found(outcome: str, error: str, expected: bool) -> None:
     told = Told().fault(5, "full").op("write", 6, 7, value="x", version=1)  # the node need not know yet
-    assert told.judged(RefusesWrites("full", "NoSpace", after_s=4)) is None
+    assert told.judged(RejectsWrites("full", "NoSpace", after_s=4)) is None
     told.op("write", 10, 11, outcome=outcome, value="y", version=2, error=error).healing(20, "full")
-    assert told.judged(RefusesWrites("full", "NoSpace", after_s=4)) is expected
+    assert told.judged(RejectsWrites("full", "NoSpace", after_s=4)) is expected
 
 
 def test_without_markers_nothing_is_said_of_what_is_readable(tmp_path: Path) -> None:

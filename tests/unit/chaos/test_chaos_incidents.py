@@ -11,7 +11,7 @@ from holdfast.chaos.incident_timeline import (
     Incident,
     TimelineEntry,
     compare_timelines,
-    first_refused,
+    first_rejected,
     first_served,
     healed,
     remark,
@@ -88,7 +88,7 @@ def test_what_happened_stands_beside_what_happened_there_in_scaled_time() -> Non
             TimelineEntry("23:59", "it begins", step("cut", "cut")),
             TimelineEntry("00:01", "it seals", sealed(1, "one has")),
             TimelineEntry("", "", sealed(2, "both have")),
-            TimelineEntry("00:02", "applications fail", first_refused("cut", "with {error}")),
+            TimelineEntry("00:02", "applications fail", first_rejected("cut", "with {error}")),
             TimelineEntry("00:03", "somebody comes", step("holder 1 gives a share")),
             TimelineEntry("00:04", "it is unsealed", unsealed_again("both are")),
             TimelineEntry("00:05", "it serves", first_served(back, "the first write")),
@@ -204,7 +204,7 @@ def test_services_that_start_are_counted_with_what_refused_them() -> None:
     assert incident_throttling.failed_to_start(entries) == 2
     assert incident_throttling.all_run_s(entries) == 5.0
     assert incident_throttling.service_errors(entries) == "Overloaded 8, Unavailable 1"
-    assert incident_throttling.bystanders_refused(entries) == "Overloaded 1"
+    assert incident_throttling.bystanders_rejected(entries) == "Overloaded 1"
     none = Evidence(SimpleNamespace(), {})
     assert incident_throttling.EverythingStarts(at_once=False).check(entries, none).ok
     assert not incident_throttling.EverythingStarts(at_once=True).check(entries, none).ok

@@ -16,7 +16,7 @@ def test_every_form_of_a_value(tmp_path: Path) -> None:
     (tmp_path / "key.pem").write_text("-----BEGIN\nline\n")
     (tmp_path / "more.json").write_text('{"port": 5432, "tags": ["a"]}')
     arguments = ["user=admin", "empty=", "url=a=b", f"key=@{tmp_path}/key.pem", "pw=-", r"at=\@x", r"dash=\-", "-"]
-    assert parse_data([*arguments, f"@{tmp_path}/more.json"], read_input=reader).members == {
+    assert parse_data([*arguments, f"@{tmp_path}/more.json"], read_input=reader).fields == {
         "user": "admin",
         "empty": "",
         "url": "a=b",
@@ -76,15 +76,15 @@ def test_arguments_that_are_no_data_are_refused(arguments: list[str]) -> None:
 
 
 def test_a_key_that_is_given_more_than_once_has_a_list() -> None:
-    assert parse_data(["a=1", "b=x", "a=2", "a=3"], read_input=reader).members == {"a": ["1", "2", "3"], "b": "x"}
+    assert parse_data(["a=1", "b=x", "a=2", "a=3"], read_input=reader).fields == {"a": ["1", "2", "3"], "b": "x"}
 
 
 def test_json_saved_by_notepad_is_read_and_a_value_keeps_its_mark_with_a_warning(tmp_path: Path) -> None:
     (tmp_path / "notepad.json").write_text('{"port": 5432}', encoding="utf-8-sig")
-    assert parse_data([f"@{tmp_path}/notepad.json"], read_input=reader).members == {"port": 5432}
+    assert parse_data([f"@{tmp_path}/notepad.json"], read_input=reader).fields == {"port": 5432}
     (tmp_path / "notepad.txt").write_text("text", encoding="utf-8-sig")
     given = parse_data([f"a=@{tmp_path}/notepad.txt"], read_input=reader)
-    assert (given.members, given.marked) == ({"a": "\ufefftext"}, ("a",))
+    assert (given.fields, given.marked) == ({"a": "\ufefftext"}, ("a",))
 
 
 def test_parsed_data_is_not_shown_by_repr() -> None:
@@ -105,7 +105,7 @@ def test_parsed_data_is_not_shown_by_repr() -> None:
 )
 def test_a_whole_dotenv_or_yaml_file_is_read(tmp_path: Path, name: str, text: str, data: dict[str, object]) -> None:
     (tmp_path / name).write_text(text)
-    assert parse_data([f"@{tmp_path / name}"], read_input=reader).members == data
+    assert parse_data([f"@{tmp_path / name}"], read_input=reader).fields == data
 
 
 @pytest.mark.parametrize(

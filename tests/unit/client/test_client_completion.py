@@ -142,7 +142,7 @@ def test_bash_reads_odd_names_as_they_are() -> None:
 )
 def test_bash_replaces_what_follows_the_last_break(line: str, word: str, settled: int) -> None:
     typed = read_typed(line)
-    assert (typed.word, typed.settled) == (word, settled)
+    assert (typed.word, typed.prefix_length) == (word, settled)
 
 
 def test_without_a_shell_to_set_up_nothing_is_claimed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

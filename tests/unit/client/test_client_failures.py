@@ -50,7 +50,7 @@ def test_a_nodes_refusal_means_that_nothing_happened_except_where_it_says_it_doe
     for cls in BY_REASON.values():
         failure = translate(told(cls("x")), "a:1")
         unsure = issubclass(cls, errors.OutcomeUnknown | errors.Fatal) or cls is HoldfastError
-        assert failure.may_have_acted == unsure
+        assert failure.may_have_applied == unsure
 
 
 def test_a_reason_from_the_future_keeps_its_text() -> None:
@@ -90,7 +90,7 @@ def test_a_call_that_never_left_names_the_address_and_may_be_repeated(text: str,
     failure = translate(Rpc(grpc.StatusCode.UNAVAILABLE, text), "a:1")
     assert type(failure.error) is errors.Unavailable
     assert words in failure.error.message
-    assert not failure.may_have_acted
+    assert not failure.may_have_applied
     assert failure.error.details["address"] == "a:1"
     assert verdict(failure, Effect.ONCE) is Verdict.NEXT
 
@@ -101,14 +101,14 @@ def test_a_tls_failure_says_so_and_what_to_look_at(text: str, words: str) -> Non
     assert type(failure.error) is TlsFailed
     assert words in failure.error.message
     assert "a:1" in failure.error.message
-    assert verdict(failure, Effect.ONCE) is Verdict.ELSEWHERE
+    assert verdict(failure, Effect.ONCE) is Verdict.OTHER_NODE
 
 
 @pytest.mark.parametrize("code", [grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.INTERNAL, grpc.StatusCode.CANCELLED])
 def test_a_call_that_broke_off_may_have_happened(code: grpc.StatusCode) -> None:
     failure = translate(Rpc(code, "Socket closed"), "a:1")
     assert type(failure.error) is errors.Unavailable
-    assert failure.may_have_acted
+    assert failure.may_have_applied
     assert verdict(failure, Effect.ONCE) is Verdict.FINAL
     assert verdict(failure, Effect.WRITE) is Verdict.NEXT
 
@@ -116,7 +116,7 @@ def test_a_call_that_broke_off_may_have_happened(code: grpc.StatusCode) -> None:
 def test_a_silent_node_is_unavailable_and_may_have_acted() -> None:
     failure = translate(Rpc(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded"), "a:1")
     assert type(failure.error) is errors.Unavailable
-    assert failure.may_have_acted
+    assert failure.may_have_applied
     assert failure.timed_out
 
 
@@ -149,4 +149,4 @@ def test_a_message_that_is_too_large_is_not_sent_again() -> None:
 def test_a_load_balancer_without_http2_is_named_as_the_cause(code: grpc.StatusCode, text: str) -> None:
     failure = translate(Rpc(code, text), "a:1")
     assert "must use HTTP/2" in failure.error.message
-    assert failure.may_have_acted is ("failed to connect" not in text)
+    assert failure.may_have_applied is ("failed to connect" not in text)

@@ -62,7 +62,7 @@ def test_all_secrets_are_watched_however_many_of_a_mount() -> None:
 
 
 @pytest.mark.parametrize(
-    ("error", "again_s"), [(Unavailable("away"), run.AGAIN_S), (PermissionDenied("no"), run.REFUSED_S)]
+    ("error", "again_s"), [(Unavailable("away"), run.AGAIN_S), (PermissionDenied("no"), run.REJECTED_S)]
 )
 def test_a_change_that_could_not_be_read_is_looked_at_again(
     kept: run._Supervisor, monkeypatch: pytest.MonkeyPatch, error: Exception, again_s: float

@@ -26,7 +26,7 @@ SAMPLES = [
     Sample("update", "counters/a", {"by": 2, "note": "confidential"}),
     Sample("update", "counters/a", {"by": 1}, answers={"value": 3}),
     Sample("read", "counters/a", answers={"value": 3}),
-    Sample("read", "counters/b", refused=NotFound),
+    Sample("read", "counters/b", rejected=NotFound),
 ]
 
 

@@ -17,7 +17,7 @@ from holdfast.core.mounts.router import Router, SystemMount
 from holdfast.core.pipeline import node_operations as actions
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import Operation, PathSpec, Response, Text
-from holdfast.core.plugin.contract import ActionContext, Guard, act
+from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
 from holdfast.core.request import Request
 from holdfast.proto.errors import (
     AuditFailed,
@@ -49,18 +49,31 @@ class Levers:
         self.second = asyncio.Event()
 
     def paths(self) -> Sequence[PathSpec]:
-        look = act(self._pull, "Look.", guard=Guard.NOTHING, on_leader=False)
+        look = node_operation(self._pull, "Look.", guard=Guard.NOTHING, on_leader=False)
         pull, members = self._pull, {"name": Text("Its name."), "share": Text("A share.", secret=True)}
         return [
-            PathSpec("cluster", {Operation.UPDATE: act(pull, "Pull it.", members)}, "Of the leader.", sudo=True),
-            PathSpec("plain", {Operation.READ: act(pull, "Look at it.")}, "One that needs no sudo."),
             PathSpec(
-                "node", {Operation.UPDATE: act(pull, "Pull it.", on_leader=False, alone=True)}, "Of a node.", sudo=True
+                "cluster", {Operation.UPDATE: node_operation(pull, "Pull it.", members)}, "Of the leader.", sudo=True
             ),
-            PathSpec("shares", {Operation.UPDATE: act(pull, "Pull it.", members, guard=Guard.SHARES)}, "Of holders."),
+            PathSpec("plain", {Operation.READ: node_operation(pull, "Look at it.")}, "One that needs no sudo."),
+            PathSpec(
+                "node",
+                {Operation.UPDATE: node_operation(pull, "Pull it.", on_leader=False, alone=True)},
+                "Of a node.",
+                sudo=True,
+            ),
+            PathSpec(
+                "shares",
+                {Operation.UPDATE: node_operation(pull, "Pull it.", members, guard=Guard.SHARES)},
+                "Of holders.",
+            ),
             PathSpec(
                 "kept",
-                {Operation.UPDATE: act(pull, "Pull it.", must_arrive=lambda response: response.data is not None)},
+                {
+                    Operation.UPDATE: node_operation(
+                        pull, "Pull it.", must_arrive=lambda response: response.data is not None
+                    )
+                },
                 "One whose answer is nowhere else.",
             ),
             PathSpec("open", {Operation.READ: look, Operation.UPDATE: look}, "Of all."),

@@ -25,7 +25,7 @@ from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.pipeline.shield import Shield
 from holdfast.core.plugin import Operation, PathSpec, Response
 from holdfast.core.plugin.audit_device import Chain, chain_mac
-from holdfast.core.plugin.contract import ActionContext, act
+from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.proto.errors import Corruption, HoldfastError, NotFound
 from holdfast.server import audit_search as peers_module
 
@@ -85,7 +85,7 @@ async def test_node_operation_that_is_cancelled_at_any_step_has_its_true_outcome
             await asyncio.sleep(0)
         return Response()
 
-    spec = PathSpec("{name}", {Operation.UPDATE: act(run, "Run.")})
+    spec = PathSpec("{name}", {Operation.UPDATE: node_operation(run, "Run.")})
     mount = SystemMount("sys/run/", Paths("run", "Runs.", (spec,)), "local/run")
     node = await CoreNode(audit=AuditBroker([device]), system=[mount]).bootstrap()
     await cancel_at_every_step(lambda number: node.ask("update", f"sys/run/{number}"))

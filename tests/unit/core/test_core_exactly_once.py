@@ -10,7 +10,7 @@ from support.lagging import lag_behind
 from support.local_consensus import Fault
 from support.suspension import Suspension
 
-from holdfast.core.background.suspension import SETTLED_S, STOOD_S_MIN, SuspensionDetector
+from holdfast.core.background.suspension import DRAIN_S, STOOD_S_MIN, SuspensionDetector
 from holdfast.core.pipeline.idempotency import RETRY_AGE_MS_MAX
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.request import RequestId
@@ -190,10 +190,10 @@ def test_a_standstill_is_noticed_whoever_looks_first_and_for_as_long_as_sockets_
     assert standstill.waited_s() == 0.0, "a busy process"
     now_s[0] += 3600.0
     assert standstill.waited_s() == 3600.0
-    now_s[0] += SETTLED_S / 2
+    now_s[0] += DRAIN_S / 2
     standstill.poll()
     assert standstill.waited_s() == 3600.0
-    now_s[0] += SETTLED_S / 2
+    now_s[0] += DRAIN_S / 2
     assert standstill.waited_s() == 0.0
 
 

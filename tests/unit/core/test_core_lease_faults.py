@@ -170,7 +170,7 @@ async def test_a_node_that_leads_no_more_begins_no_revocation_that_it_had_found(
     await rig.keeper.step()  # begins to lead
     rig.advance(60)
     await rig.keeper.step()
-    await rig.keeper.settle()
+    await rig.keeper.wait_for_revocations()
     assert rig.observer.revocations == {"revoked": 25}
     rig.node.consensus.set_role(Role.FOLLOWER)
     rig.monotonic += 1
@@ -179,7 +179,7 @@ async def test_a_node_that_leads_no_more_begins_no_revocation_that_it_had_found(
     rig.node.consensus.set_role(Role.LEADER)
     rig.keeper._begin()
     assert rig.keeper._running
-    await rig.keeper.settle()
+    await rig.keeper.wait_for_revocations()
 
 
 async def test_a_renewal_that_hangs_keeps_no_other_from_being_renewed() -> None:
@@ -299,7 +299,7 @@ async def test_while_nothing_can_be_proposed_an_engine_is_not_asked_again_and_ag
     rig.node.consensus.propose = refuse  # type: ignore[method-assign]
     for _ in range(50):
         await rig.keeper.step()
-        await rig.keeper.settle()
+        await rig.keeper.wait_for_revocations()
     assert engine.asked == 1
     rig.node.consensus.propose = propose  # type: ignore[method-assign]
     rig.advance(5)
@@ -325,7 +325,7 @@ async def test_slow_steps_of_a_leader_are_no_absence_that_puts_off_the_end_of_le
         rig.node.consensus.propose = slow  # type: ignore[method-assign]
         await rig.keeper.step()
         rig.node.consensus.propose = propose  # type: ignore[method-assign]
-    await rig.keeper.settle()
+    await rig.keeper.wait_for_revocations()
     await rig.keep()
     assert await rig.live() == set()
 

@@ -469,7 +469,7 @@ async def test_an_engine_that_acts_outside_takes_back_many_in_one_call_and_each_
     rig.advance(20)
     for _ in range(5):
         await rig.keeper.step()
-        await rig.keeper.settle()
+        await rig.keeper.wait_for_revocations()
     assert await rig.live() == {*engine.failing, *engine.rest}
     assert rig.observer.revocations == {"failed": 123, "revoked": 115}
     assert max(engine.calls) > 20

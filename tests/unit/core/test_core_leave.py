@@ -12,7 +12,7 @@ from holdfast.cluster.raft.consensus import Role
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import PathSpec
-from holdfast.core.plugin.contract import ActionContext, act
+from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.core.plugin.helpers.crypto.totp import Key
 from holdfast.core.request import Operation, Request, Response
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated
@@ -25,8 +25,11 @@ class Lever:
 
     def __init__(self) -> None:
         self.pulled: list[ActionContext] = []
-        pull, of_node = act(self._pull, "Pull it."), act(self._pull, "Pull it.", on_leader=False, alone=True)
-        usual = act(self._pull, "Pull it.", allowed_as=(Operation.UPDATE, "sys/lever"))
+        pull, of_node = (
+            node_operation(self._pull, "Pull it."),
+            node_operation(self._pull, "Pull it.", on_leader=False, alone=True),
+        )
+        usual = node_operation(self._pull, "Pull it.", allowed_as=(Operation.UPDATE, "sys/lever"))
         levers = [("", pull), ("node", of_node), ("other", usual)]
         paths = [PathSpec(name, {Operation.UPDATE: one}, "A lever.") for name, one in levers]
         self.mount = SystemMount("sys/lever/", Paths("lever", "A lever.", paths), Scope.shared)

@@ -118,7 +118,7 @@ async def test_leases_that_end_together_are_all_revoked_at_the_rate_and_make_way
     for _ in range(30):
         rig.advance(BEGIN_S)
         await rig.keeper.step()
-        await rig.keeper.settle()
+        await rig.keeper.wait_for_revocations()
     watching = False
     await asker
     assert rig.observer.revocations["revoked"] >= 250
@@ -132,7 +132,7 @@ async def test_leases_that_end_together_are_all_revoked_at_the_rate_and_make_way
     while len(driver.users) > 2:
         rig.advance(BEGIN_S)
         await rig.keeper.step()
-        await rig.keeper.settle()
+        await rig.keeper.wait_for_revocations()
         assert rig.monotonic < began_s + 2 * count / RATE_PER_S + 60
     assert rig.monotonic > began_s + count / RATE_PER_S - 1
     assert await rig.lease_records() == 0

@@ -152,9 +152,9 @@ async def test_a_read_that_writes_is_not_proposed_after_the_time_of_its_id() -> 
     allowed_s: list[float] = []
     propose = node.consensus.propose
 
-    async def noted(batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Outcome:
+    async def noted(batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Outcome:
         allowed_s.append(timeout_s)
-        return await propose(batch, timeout_s=timeout_s, settled_at=settled_at)
+        return await propose(batch, timeout_s=timeout_s, stable_at=stable_at)
 
     node.consensus.propose = noted  # type: ignore[method-assign]
     asked = node.request("read", "c/next", request_id=request_id(1, age_ms=50_000), timeout_s=90.0)

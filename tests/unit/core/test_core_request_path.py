@@ -145,7 +145,7 @@ async def test_a_leader_that_loses_leadership_at_the_proposal_forwards_to_the_ne
     leader.core.leader_link._forwarder = back
 
     class Deposed:
-        async def propose(self, batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Any:
+        async def propose(self, batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Any:
             leader.consensus.set_role(Role.FOLLOWER, leader_id="node-2")
             follower.consensus.set_role(Role.LEADER)
             raise NotLeader("lost leadership")
@@ -422,7 +422,7 @@ async def test_a_deadline_that_passes_shows_whether_the_write_may_have_happened(
         await node.ask("update", "probe/x", timeout_s=0.01)
     Probe.action = staticmethod(nothing)
 
-    async def propose(batch: Batch, *, timeout_s: float, settled_at: int | None = None) -> Any:
+    async def propose(batch: Batch, *, timeout_s: float, stable_at: int | None = None) -> Any:
         await asyncio.Event().wait()
 
     node.consensus.propose = propose  # type: ignore[method-assign]

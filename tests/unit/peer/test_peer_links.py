@@ -172,7 +172,7 @@ def test_a_copy_of_a_node_does_not_take_its_session(certs: Certs) -> None:
                 await copy.ended()
             assert two.network.send("node-1", b"still heard")
             await eventually(lambda: one.messages == [("node-2", b"still heard")])
-            assert one.network.stats().refusals == {"runs_twice": 1}
+            assert one.network.stats().rejections == {"runs_twice": 1}
 
             await two.network.stop()
             await eventually(lambda: not one.connected("node-2"))
@@ -195,7 +195,7 @@ async def test_an_older_connection_that_finishes_tls_later_does_not_displace_the
                 await old.ended()
                 new.send(b"still here")
                 await eventually(lambda: one.messages)
-                assert one.network.stats().refusals == {"superseded": 1}
+                assert one.network.stats().rejections == {"superseded": 1}
 
 
 async def test_a_message_that_consensus_calls_malformed_costs_the_peer_both_sessions(certs: Certs) -> None:

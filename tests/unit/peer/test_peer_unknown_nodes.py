@@ -33,7 +33,7 @@ async def turned_away(member: Node, context: ssl.SSLContext | None, payload: byt
 async def test_a_certificate_of_another_ca_gets_no_session(certs: Certs, kind: Kind, loop: str) -> None:
     async with cluster(certs, "node-1", "node-3") as (one, _):
         await turned_away(one, certs.context("node-2", kind, certs.foreign))
-        await eventually(lambda: one.network.stats().refusals == {"certificate": 1})
+        await eventually(lambda: one.network.stats().rejections == {"certificate": 1})
         assert one.messages == []
         assert one.connected("node-3")
 
@@ -41,7 +41,7 @@ async def test_a_certificate_of_another_ca_gets_no_session(certs: Certs, kind: K
 async def test_a_certificate_that_has_expired_gets_no_session(certs: Certs) -> None:
     async with node(certs, "node-1", allow=lambda *_: True) as one:
         await turned_away(one, certs.context("node-2", Kind.RAFT, certs.expired))
-        await eventually(lambda: one.network.stats().refusals == {"certificate": 1})
+        await eventually(lambda: one.network.stats().rejections == {"certificate": 1})
         assert one.messages == []
 
 
@@ -52,7 +52,7 @@ async def test_no_certificate_gets_no_session(certs: Certs) -> None:
         context.verify_mode = ssl.CERT_NONE
         context.set_alpn_protocols([Kind.RAFT.value])
         await turned_away(one, context)
-        await eventually(lambda: sum(one.network.stats().refusals.values()) == 1)
+        await eventually(lambda: sum(one.network.stats().rejections.values()) == 1)
         assert one.messages == []
 
 
@@ -64,7 +64,7 @@ async def test_a_node_of_the_ca_that_is_no_member_is_refused_with_the_reason(cer
             assert await visitor.frame() == Opening.NOT_A_MEMBER.value
             await visitor.ended()
         await eventually(lambda: one.network.stats().closed)
-        assert one.network.stats().refusals == {"not_a_member": 1}
+        assert one.network.stats().rejections == {"not_a_member": 1}
         assert one.messages == []
 
 
@@ -129,7 +129,7 @@ async def test_another_protocol_is_refused(certs: Certs, alpn: str | None) -> No
         if alpn is not None:
             context.set_alpn_protocols([alpn])
         await turned_away(one, context)
-        await eventually(lambda: one.network.stats().refusals == {"protocol": 1})
+        await eventually(lambda: one.network.stats().rejections == {"protocol": 1})
 
 
 def test_a_plain_tcp_unknown_client_is_closed_whatever_it_sends(certs: Certs, loop: str) -> None:
@@ -155,7 +155,7 @@ def test_a_plain_tcp_unknown_client_is_closed_whatever_it_sends(certs: Certs, lo
                     with contextlib.suppress(ConnectionError):
                         received = await visitor.reader.read()
                     assert len(received) < 16, "at most a TLS alert"
-            await eventually(lambda: sum(one.network.stats().refusals.values()) == len(garbage))
+            await eventually(lambda: sum(one.network.stats().rejections.values()) == len(garbage))
             assert one.messages == []
 
     run(main, loop)
@@ -180,7 +180,7 @@ async def test_an_unknown_client_who_says_nothing_is_closed_after_a_while(certs:
         async with stranger(one.network.address) as visitor:
             await visitor.ended()
         await eventually(lambda: one.network.stats().handshakes == 0)
-        assert sum(one.network.stats().refusals.values()) == 1
+        assert sum(one.network.stats().rejections.values()) == 1
 
 
 async def test_half_open_unknown_clients_do_not_keep_members_out(certs: Certs, loop: str) -> None:
@@ -188,7 +188,7 @@ async def test_half_open_unknown_clients_do_not_keep_members_out(certs: Certs, l
     async with node(certs, "node-1", limits=limits) as one, contextlib.AsyncExitStack() as stack:
         for _ in range(40):
             await stack.enter_async_context(stranger(one.network.address))
-        await eventually(lambda: one.network.stats().refusals.get("too_many_handshakes") == 32)
+        await eventually(lambda: one.network.stats().rejections.get("too_many_handshakes") == 32)
         assert one.network.stats().handshakes == 8
         async with node(certs, "node-2") as two:
             one.network.set_peers({"node-2": two.network.address})
@@ -292,7 +292,7 @@ def test_unknown_clients_do_not_flood_the_log(certs: Certs) -> None:
             for _ in range(20):
                 await turned_away(one, None, b"x" * 100)
                 await turned_away(one, certs.context("node-2", Kind.RAFT))
-            await eventually(lambda: sum(one.network.stats().refusals.values()) == 40)
+            await eventually(lambda: sum(one.network.stats().rejections.values()) == 40)
 
     with capture_logs() as lines:
         run(main)
@@ -309,7 +309,7 @@ def test_a_certificate_without_exactly_one_common_name_is_nobody(certs: Certs, t
             context.load_cert_chain(tls.cert_file, tls.key_file)
             context.set_alpn_protocols([Kind.RAFT.value])
             await turned_away(one, context)
-            await eventually(lambda: one.network.stats().refusals == {"no_identity": 1})
+            await eventually(lambda: one.network.stats().rejections == {"no_identity": 1})
 
     tls = two_names(certs, tmp_path)
     run(main)

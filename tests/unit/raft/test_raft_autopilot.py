@@ -144,7 +144,7 @@ def live(node: Alone, seconds: float) -> None:
         latest = {to: sent for to, sent in node.links.sent if isinstance(sent, Append)}
         node.links.sent.clear()
         for peer, append in latest.items():
-            node.hear(peer, AppendReply(node.machine.term, True, node.machine.log.last_index, 0, append.stamp, True))
+            node.hear(peer, AppendReply(node.machine.term, True, node.machine.log.last_index, 0, append.round, True))
 
 
 def configure(node: Alone, config: AutopilotConfig) -> None:

@@ -51,7 +51,7 @@ def test_heartbeats_without_news_need_no_tick() -> None:
     for _ in range(5):
         node.now_s += 0.04
         last = node.machine.log.last
-        heartbeat = Append(1, last.index, last.term, last.digest, commit=0, stamp=1, trim=0, quorum_age_ms=0)
+        heartbeat = Append(1, last.index, last.term, last.digest, commit=0, round=1, trim=0, quorum_age_ms=0)
         node.transport.receive("b", encode(heartbeat))
     assert woken == []
 
@@ -91,7 +91,7 @@ def test_a_leader_at_rest_looks_after_the_rest_with_every_second_heartbeat(monke
             node.now_s = leadership.heartbeat_due_s
             node.machine.doTick()
             for peer in "bc":
-                last, stamp = node.machine.log.last_index, node.take(Append, peer)[-1].stamp
+                last, stamp = node.machine.log.last_index, node.take(Append, peer)[-1].round
                 reply = AppendReply(node.machine.term, True, last, 0, stamp, True, votes_held_ms=300)
                 node.transport.receive(peer, encode(reply))
         return len(cared)

@@ -104,7 +104,7 @@ def test_a_follower_reports_its_state_and_stops_only_when_a_majority_has_another
                 prev_term=1,
                 prev_digest=last.digest,
                 commit=last.index,
-                stamp=2,
+                round=2,
                 trim=0,
                 quorum_age_ms=0,
                 sample=sample,
@@ -162,7 +162,7 @@ def test_a_leader_takes_samples_and_shows_what_is_agreed() -> None:
     node.propose(put(b"k", b"v"))
     node.acknowledge("b")
     latest = go_on(node)
-    sample, stamp = latest.sample, latest.stamp
+    sample, stamp = latest.sample, latest.round
     assert sample == mark(node.machine.applied, node.machine.machine.state_digest)
     last = node.machine.log.last_index
     node.hear("b", AppendReply(node.machine.term, True, last, 0, stamp, True, sample))
@@ -180,7 +180,7 @@ def test_a_leader_stops_when_both_others_have_another_state() -> None:
     latest = go_on(node)
     last = node.machine.log.last_index
     contrary = mark(latest.sample.index, WRONG)
-    reply = AppendReply(node.machine.term, True, last, 0, latest.stamp, True, contrary)
+    reply = AppendReply(node.machine.term, True, last, 0, latest.round, True, contrary)
     node.hear("b", reply)
     assert isinstance(raises(lambda: node.hear("c", reply)), Diverged)
 

@@ -59,7 +59,7 @@ def test_entries_term_and_vote_survive_when_synced_and_only_then() -> None:
     journal = filled(store, 3)
     journal.append(noop(journal.last, term=3))
     journal.setCurrentTerm(3, "c")
-    assert (journal.synced, journal.settled, journal.dirty) == (4, False, True)
+    assert (journal.synced, journal.is_vote_durable, journal.dirty) == (4, False, True)
     job = journal.begin_sync()
     lost = Journal(store.crash(), initial=INITIAL)
     assert (lost.last_index, lost.getCurrentTerm(), lost.getVotedForNodeId()) == (4, 2, "b")
@@ -68,10 +68,10 @@ def test_entries_term_and_vote_survive_when_synced_and_only_then() -> None:
     journal.append(noop(journal.last, term=3))
     journal.setCurrentTerm(3, "c")
     job = journal.begin_sync()
-    assert not journal.settled
+    assert not journal.is_vote_durable
     job()
     journal.end_sync()
-    assert (journal.synced, journal.settled, journal.dirty) == (5, True, False)
+    assert (journal.synced, journal.is_vote_durable, journal.dirty) == (5, True, False)
     kept = Journal(store.crash(), initial=INITIAL)
     assert (kept.last_index, kept.getCurrentTerm(), kept.getVotedForNodeId()) == (5, 3, "c")
 

@@ -125,7 +125,7 @@ def test_a_read_under_the_lease_waits_until_what_is_committed_by_now_is_applied_
     append = node.take(Append)[-1]
     written = node.machine.log.last_index
     for peer in "bc":
-        node.hear(peer, AppendReply(node.machine.term, True, written, 0, append.stamp, True, votes_held_ms=HELD_MS))
+        node.hear(peer, AppendReply(node.machine.term, True, written, 0, append.round, True, votes_held_ms=HELD_MS))
     assert (node.machine.commit, node.machine.applied) == (written, written - 1)
     assert not node.machine.current()
     read = node.read()
@@ -143,7 +143,7 @@ def test_a_leader_that_does_not_vote_has_no_lease() -> None:
     node.machine.change_members(lambda configuration: configuration.without("a"), lambda _: None)
     node.advance(0.04)
     append = node.take(Append, "b")[-1]
-    held = AppendReply(node.machine.term, True, append.prev_index, 0, append.stamp, True, votes_held_ms=HELD_MS)
+    held = AppendReply(node.machine.term, True, append.prev_index, 0, append.round, True, votes_held_ms=HELD_MS)
     for peer in "bc":
         node.hear(peer, held)
     assert node.machine.leadership is not None

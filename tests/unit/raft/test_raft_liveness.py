@@ -105,7 +105,7 @@ def test_a_leader_whose_no_op_does_not_commit_does_not_collect_questions() -> No
     node.read()
     for _ in range(30):
         node.now_s += 0.1
-        stamp = node.take(Append, "b")[-1].stamp
+        stamp = node.take(Append, "b")[-1].round
         node.hear("b", AppendReply(node.machine.term, True, 1, 0, stamp, True))
     answers: list[int | None] = []
     node.machine.leadership.rounds.ask(("z", 1), answers.append)
@@ -229,7 +229,7 @@ def test_a_disk_that_hangs_for_long_does_not_fill_the_memory_with_answers() -> N
     node.sync()
     node.sync()
     answers = [answer for answer in node.take(AppendReply, "b") if answer.accepted]
-    assert answers[-1].stamp == 999
+    assert answers[-1].round == 999
     assert max(answer.index for answer in answers) == last.index
 
 
@@ -296,7 +296,7 @@ def test_a_learner_that_is_always_a_little_behind_is_promoted() -> None:
         node.propose(put(b"k%d" % n, b"v"))
         node.acknowledge("b")
         node.now_s += 0.02
-        stamp = node.take(Append, "d")[-1].stamp
+        stamp = node.take(Append, "d")[-1].round
         node.hear("d", AppendReply(node.machine.term, True, behind, 0, stamp, True))
         assert node.machine.log.configurations.current.promoting == () or behind < node.machine.commit
         behind = node.machine.commit
@@ -327,7 +327,7 @@ def test_a_leader_that_removes_itself_reports_it_when_its_own_disk_is_the_slow_o
     node.tick()
     index = node.machine.log.last_index
     for peer in "bc":
-        stamp = node.take(Append, peer)[-1].stamp
+        stamp = node.take(Append, peer)[-1].round
         node.hear(peer, AppendReply(node.machine.term, True, index, 0, stamp, True))
     assert node.machine.commit == index
     assert (results, node.machine.role) == ([], Role.LEADER)

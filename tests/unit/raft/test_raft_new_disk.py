@@ -70,7 +70,7 @@ def test_a_new_disk_learns_from_a_leader_that_something_was_committed_before_it_
     node = fresh()
     first = node.machine.log.entry(1)
     heartbeat = Append(
-        term=3, prev_index=9, prev_term=3, prev_digest=bytes(16), commit=1, stamp=1, trim=0, quorum_age_ms=0
+        term=3, prev_index=9, prev_term=3, prev_digest=bytes(16), commit=1, round=1, trim=0, quorum_age_ms=0
     )
     node.hear("b", heartbeat)
     assert not node.machine.log.founded, "the founding entry alone says nothing"
@@ -129,7 +129,9 @@ def test_a_disk_that_went_back_gives_no_vote_until_it_has_all_that_it_had_acknow
     node.append([own], previous=first, term=3, commit=2)
     node.take(AppendReply)
     last = lost[-1]
-    node.hear("b", Append(3, last.index, last.term, last.digest, last.index, 2, 0, 0, owed=last.index))
+    node.hear(
+        "b", Append(3, last.index, last.term, last.digest, last.index, 2, 0, 0, acknowledged_before_loss=last.index)
+    )
     reply = node.only(AppendReply, "b")
     assert (reply.accepted, reply.owes) == (False, last.index)
 
@@ -154,7 +156,7 @@ def test_a_disk_that_went_back_votes_when_it_has_an_entry_of_a_later_leader() ->
     """Who holds all that was committed; what else the disk had acknowledged may be gone for good."""
     node = Alone()
     first = node.machine.log.last
-    node.hear("b", Append(3, 9, 3, first.digest, 1, 2, 0, 0, owed=9))
+    node.hear("b", Append(3, 9, 3, first.digest, 1, 2, 0, 0, acknowledged_before_loss=9))
     assert not node.machine.log.log_complete
     node.append([noop(first, term=4)], previous=first, term=4, sender="c")
     assert node.machine.log.log_complete

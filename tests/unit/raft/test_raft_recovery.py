@@ -275,9 +275,9 @@ def test_lineages_are_compared_by_what_they_begin_with(own: bytes, other: bytes,
         (b"", FIRST, False, False, PeerDecision.FOUNDED),
         (b"", FIRST, False, True, PeerDecision.FOUNDED),
         (b"", FIRST, True, False, PeerDecision.LEFT_BEHIND),
-        (b"", FIRST, True, True, PeerDecision.REFUSE),
-        (FIRST, SECOND, True, False, PeerDecision.REFUSE),
-        (FIRST, SECOND, False, False, PeerDecision.REFUSE),
+        (b"", FIRST, True, True, PeerDecision.REJECT),
+        (FIRST, SECOND, True, False, PeerDecision.REJECT),
+        (FIRST, SECOND, False, False, PeerDecision.REJECT),
     ],
 )
 def test_a_node_that_was_given_up_stops_unless_it_belongs_to_something_alive(

@@ -230,7 +230,7 @@ def test_a_leader_counts_itself_only_as_far_as_it_has_synced() -> None:
     results = node.propose(BATCHES[0])
     append = node.take(Append, "b")[-1]
     index = node.machine.log.last_index
-    node.hear("b", AppendReply(node.machine.term, True, index, 0, append.stamp, True))
+    node.hear("b", AppendReply(node.machine.term, True, index, 0, append.round, True))
     assert node.machine.commit == index - 1
     assert results == []
     node.sync()
@@ -278,7 +278,7 @@ def test_a_member_that_lost_acknowledged_entries_is_not_answered_in_a_loop() -> 
     node.transport.connected("b")
     node.advance(0.05)
     append = node.take(Append, "b")[-1]
-    node.hear("b", AppendReply(node.machine.term, False, 1, append.prev_index, append.stamp, True))
+    node.hear("b", AppendReply(node.machine.term, False, 1, append.prev_index, append.round, True))
     assert node.machine.leadership.progress["b"].lost_entries
     assert node.take(Append, "b") == []
     assert "b" not in node.machine.leadership.successors()
@@ -294,25 +294,25 @@ def test_a_member_that_forgot_is_filled_again_once_it_knows_that_it_may_not_vote
     before = node.take(Append, "b")[-1]
     node.advance(0.05)
     append = node.take(Append, "b")[-1]
-    node.hear("b", AppendReply(term, False, 2, append.prev_index, append.stamp, True))
+    node.hear("b", AppendReply(term, False, 2, append.prev_index, append.round, True))
     node.advance(0.05)
     told = node.take(Append, "b")[-1]
-    assert (told.owed, told.entries) == (had, ())
-    node.hear("b", AppendReply(term, False, 2, told.prev_index, told.stamp, True, owes=had))
-    assert (progress.match, progress.is_whole) == (0, False)
-    node.hear("b", AppendReply(term, True, had, 0, before.stamp, True))
+    assert (told.acknowledged_before_loss, told.entries) == (had, ())
+    node.hear("b", AppendReply(term, False, 2, told.prev_index, told.round, True, owes=had))
+    assert (progress.match, progress.has_acknowledged_entries) == (0, False)
+    node.hear("b", AppendReply(term, True, had, 0, before.round, True))
     assert progress.match == 0, "it said so before its disk forgot"
     node.advance(0.05)
     probe = node.take(Append, "b")[-1]
     assert probe.prev_index == 1
-    node.hear("b", AppendReply(term, True, 1, 0, probe.stamp, True, owes=had))
+    node.hear("b", AppendReply(term, True, 1, 0, probe.round, True, owes=had))
     sent = node.take(Append, "b")[-1]
     assert [entry.index for entry in sent.entries] == list(range(2, had + 1))
-    assert sent.owed == had
+    assert sent.acknowledged_before_loss == had
     assert "b" not in node.machine.leadership.successors()
     node.advance(0.05)
-    node.hear("b", AppendReply(term, True, had, 0, node.take(Append, "b")[-1].stamp, True))
-    assert progress.is_whole
+    node.hear("b", AppendReply(term, True, had, 0, node.take(Append, "b")[-1].round, True))
+    assert progress.has_acknowledged_entries
     assert "b" in node.machine.leadership.successors()
 
 
@@ -329,16 +329,16 @@ def test_a_heartbeat_that_overtook_its_entries_does_not_look_like_a_lost_disk() 
     overtaking = node.take(Append, "b")[-1]
     last = overtaking.prev_index
     assert last == sent.entries[-1].index
-    node.hear("b", AppendReply(node.machine.term, True, last, 0, sent.stamp, True))
-    node.hear("b", AppendReply(node.machine.term, False, last - 1, last, overtaking.stamp, True))
+    node.hear("b", AppendReply(node.machine.term, True, last, 0, sent.round, True))
+    node.hear("b", AppendReply(node.machine.term, False, last - 1, last, overtaking.round, True))
     assert (progress.match, progress.lost_entries) == (last, False)
     node.advance(0.05)
     later = node.take(Append, "b")[-1]
-    node.hear("b", AppendReply(node.machine.term, False, last - 1, last, later.stamp, True))
+    node.hear("b", AppendReply(node.machine.term, False, last - 1, last, later.round, True))
     assert progress.lost_entries
     node.advance(0.05)
-    node.hear("b", AppendReply(node.machine.term, True, last, 0, node.take(Append, "b")[-1].stamp, True))
-    assert progress.is_whole, "it has them after all"
+    node.hear("b", AppendReply(node.machine.term, True, last, 0, node.take(Append, "b")[-1].round, True))
+    assert progress.has_acknowledged_entries, "it has them after all"
 
 
 def test_any_reply_with_a_higher_term_ends_leadership() -> None:
@@ -628,7 +628,7 @@ def test_a_leader_that_was_stopped_serves_nothing_before_it_has_looked_at_its_co
     node = Alone()
     node.lead()
     results = node.read()
-    stamp = node.take(Append, "b")[-1].stamp
+    stamp = node.take(Append, "b")[-1].round
     node.now_s += 30.0
     # The acknowledgement had waited in the socket while the process was stopped.
     node.hear("b", AppendReply(node.machine.term, True, node.machine.log.last_index, 0, stamp, True))
@@ -658,7 +658,7 @@ def test_a_leader_whose_disk_hangs_steps_down_and_does_not_campaign() -> None:
     for _ in range(60):
         node.now_s += 0.05
         for append in node.take(Append, "b")[-1:]:
-            node.hear("b", AppendReply(node.machine.term, True, 2, 0, append.stamp, True))
+            node.hear("b", AppendReply(node.machine.term, True, 2, 0, append.round, True))
         node.tick()
     assert node.machine.role is Role.FOLLOWER
     assert isinstance(results[0], OutcomeUnknown)
@@ -689,7 +689,7 @@ def test_no_read_before_the_terms_no_op_is_committed() -> None:
     node.become_leader()
     results = node.read()
     append = node.take(Append, "b")[-1]
-    node.hear("b", AppendReply(node.machine.term, True, 3, 0, append.stamp, True))
+    node.hear("b", AppendReply(node.machine.term, True, 3, 0, append.round, True))
     assert results == []
     node.acknowledge("b")
     node.acknowledge("b")
@@ -704,9 +704,9 @@ def test_a_read_needs_a_round_that_began_after_it() -> None:
     results = node.read()
     during = node.take(Append, "b")[-1]
     last = node.machine.log.last_index
-    node.hear("b", AppendReply(node.machine.term, True, last, 0, before.stamp, True))
+    node.hear("b", AppendReply(node.machine.term, True, last, 0, before.round, True))
     assert results == []
-    node.hear("b", AppendReply(node.machine.term, True, last, 0, during.stamp, True))
+    node.hear("b", AppendReply(node.machine.term, True, last, 0, during.round, True))
     assert results == [last]
 
 
@@ -719,7 +719,7 @@ def test_many_reads_share_one_round() -> None:
         node.machine.read(results.append)
     node.tick()
     append = node.only(Append, "b")
-    node.hear("b", AppendReply(node.machine.term, True, node.machine.log.last_index, 0, append.stamp, True))
+    node.hear("b", AppendReply(node.machine.term, True, node.machine.log.last_index, 0, append.round, True))
     assert len(results) == 50
 
 
@@ -848,7 +848,7 @@ def test_no_voter_goes_when_the_rest_would_need_one_that_was_not_reached() -> No
     node.acknowledge("b")  # and not c, whose disk may be a new one: it answers that it has nothing
     node.advance(0.05)
     asked = node.take(Append, "c")[-1]
-    node.hear("c", AppendReply(node.machine.term, False, 1, asked.prev_index, asked.stamp, True))
+    node.hear("c", AppendReply(node.machine.term, False, 1, asked.prev_index, asked.round, True))
     for gone in ("a", "b"):
         remove = lambda c, gone=gone: c.without(gone)  # noqa: E731
         error = raises(lambda remove=remove: node.machine.change_members(remove, lambda _: None, force=True))

@@ -57,11 +57,11 @@ def test_a_batch_that_was_given_up_in_the_queue_counts_no_more() -> None:
 
 def test_nothing_is_settled_before_a_leader_has_applied_the_noop_of_its_term() -> None:
     node = Alone()
-    assert node.machine.settled([OTHER]) is None
+    assert node.machine.stable_position([OTHER]) is None
     node.become_leader()
-    assert node.machine.settled([OTHER]) is None  # an entry of another leader may be on its way
+    assert node.machine.stable_position([OTHER]) is None  # an entry of another leader may be on its way
     node.acknowledge("b")
-    assert node.machine.settled([OTHER]) is not None
+    assert node.machine.stable_position([OTHER]) is not None
 
 
 def test_what_a_leader_left_behind_in_the_log_counts_when_it_leads_again() -> None:
@@ -69,12 +69,12 @@ def test_what_a_leader_left_behind_in_the_log_counts_when_it_leads_again() -> No
     node.lead()
     node.machine.propose(admit(put(KEY, b"v")), lambda _: None, [KEY])
     node.tick()
-    assert node.machine.settled([KEY]) is None
-    assert node.machine.settled([OTHER]) is not None
+    assert node.machine.stable_position([KEY]) is None
+    assert node.machine.stable_position([OTHER]) is not None
     node.hear("b", AppendReply(node.machine.term + 1, False, 0, 0, 0, True))
-    assert node.machine.settled([KEY]) is None
+    assert node.machine.stable_position([KEY]) is None
     node.become_leader()
-    assert node.machine.settled([KEY]) is None
+    assert node.machine.stable_position([KEY]) is None
     node.acknowledge("b")
     assert node.machine.machine.revision(KEY)
-    assert node.machine.settled([KEY]) is not None
+    assert node.machine.stable_position([KEY]) is not None

@@ -415,7 +415,7 @@ def need(node: Alone) -> None:
     """c answers that its log is empty but for its first entry."""
     leadership = node.machine.leadership
     assert leadership is not None
-    node.hear("c", AppendReply(node.machine.term, False, 2, node.machine.log.last_index, leadership._stamp, True))
+    node.hear("c", AppendReply(node.machine.term, False, 2, node.machine.log.last_index, leadership._round, True))
     node.tick()
 
 
@@ -553,7 +553,7 @@ class Taking:
         """Say that a snapshot is needed, answer offers, and take so many chunks."""
         node = self.node
         for message in node.take(Append, self.name)[-1:]:
-            node.hear(self.name, AppendReply(message.term, False, 2, message.prev_index, message.stamp, True))
+            node.hear(self.name, AppendReply(message.term, False, 2, message.prev_index, message.round, True))
         for offer in node.take(SnapshotOffer, self.name):
             if not self.offers or self.offers[-1].id != offer.id:
                 self.have = 0

@@ -103,7 +103,7 @@ async def test_a_fenced_primary_neither_creates_nor_revokes_credentials() -> Non
             for _ in range(3):
                 served.time += 3
                 await leases.step()
-                await leases.settle()
+                await leases.wait_for_revocations()
 
         london.disconnect(paris)
         await asyncio.sleep(6)

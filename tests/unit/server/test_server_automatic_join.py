@@ -233,7 +233,7 @@ async def test_a_node_does_not_join_without_the_secret_or_under_another_cluster_
 async def test_a_node_that_trusts_the_cluster_but_is_not_trusted_does_not_join(nodes: Nodes) -> None:
     leader = await nodes.start_alone(0)
     await nodes.start(1, f"{OTHER_SECRET}\n{SECRET}\n")
-    await until(lambda: leader._network.stats().refusals.get("certificate"))
+    await until(lambda: leader._network.stats().rejections.get("certificate"))
     assert nodes.members(0) == ["vault-0"]
     await nodes.stop(0)
     await nodes.start(0, f"{SECRET}\n{OTHER_SECRET}\n")  # as during a rotation of the secret

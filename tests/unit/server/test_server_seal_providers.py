@@ -108,5 +108,5 @@ async def test_what_cannot_be_is_refused_by_name() -> None:
         assert await refused(leader.call(service.RemoveSealProvider, remove(name="shamir"))) == "INVALID_ARGUMENT"
         assert await refused(leader.call(service.RemoveSealProvider, remove(name="c"))) == "NOT_FOUND"
         assert await refused(leader.call(service.TestSealProvider, test(name="c"))) == "NOT_FOUND"
-        vaults["a"].failing = ProviderError(Health.REFUSED, "no")
+        vaults["a"].failing = ProviderError(Health.REJECTED, "no")
         assert await refused(leader.call(service.AddSealProvider, adding())) == "FAILED_PRECONDITION"

@@ -13,7 +13,7 @@ from support.local_consensus import LocalConsensus
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import NoSpace
-from holdfast.server.snapshots.schedule import BACKOFF_S_MIN, SETTLE_S, SnapshotSchedule
+from holdfast.server.snapshots.schedule import BACKOFF_S_MIN, INITIAL_DELAY_S, SnapshotSchedule
 from holdfast.server.snapshots.snapshot_config import SnapshotSettings
 from holdfast.server.snapshots.targets import FolderTarget
 from holdfast.server.telemetry.metrics import Metrics
@@ -56,7 +56,7 @@ async def test_a_snapshot_is_put_off_while_there_is_no_room_and_an_unforeseen_er
         runtime=Runtime(wall_clock=lambda: now_s, monotonic=lambda: now_s),
     )
     await schedule.step()
-    now_s += SETTLE_S
+    now_s += INITIAL_DELAY_S
     for attempt in range(1, 6):
         await schedule.step()
         assert failures() == attempt

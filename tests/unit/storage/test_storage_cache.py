@@ -208,7 +208,7 @@ async def test_records_that_are_settled_are_left_out_of_the_batch_and_those_read
     keys = [world.barrier.physical(path) for path in ("shared/a", "shared/b")]
     assert list(txn.relied_on or ()) == keys[:1]
     assert {wanted.key for wanted in txn.batch().preconditions} == {*keys}
-    batch = txn.batch(settled=True)
+    batch = txn.batch(omit_cached=True)
     assert [wanted.key for wanted in batch.preconditions] == keys[1:]
     assert isinstance(await world.consensus.propose(batch, timeout_s=1), Applied)
 

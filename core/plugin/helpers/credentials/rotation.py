@@ -43,7 +43,7 @@ class Rotated(msgspec.Struct, frozen=True, kw_only=True):
 
     password, rotated: the current password and when it was set.
     next_password, intended: the password being set and when that began.
-    settles: when to set the password once more, because a suspended node may still set an older one.
+    reapply_at: when to set the password once more, because a suspended node may still set an older one.
     due: when the periodic task next processes this record.
     tries, problem: the number of consecutive failures and the last error.
     """
@@ -56,7 +56,7 @@ class Rotated(msgspec.Struct, frozen=True, kw_only=True):
     rotated: float = 0
     next_password: str = ""
     intended: float = 0
-    settles: float = 0
+    reapply_at: float = msgspec.field(default=0, name="settles")
     due: float = 0
     tries: int = 0
     problem: str = ""
@@ -142,7 +142,7 @@ class Rotation(Generic[R, S]):
         """Store a record and schedule its next rotation. before: the stored record, if any."""
         if not role.next_password:
             at = schedule.change_at(role, now)
-            role = msgspec.structs.replace(role, due=min(at, role.settles) if role.settles else at)
+            role = msgspec.structs.replace(role, due=min(at, role.reapply_at) if role.reapply_at else at)
         self._store(view, name, before, role)
 
     def adopt(self, view: StorageView, name: str, before: R | None, role: R, now: float) -> None:
@@ -170,10 +170,10 @@ class Rotation(Generic[R, S]):
         role, now = await find(view, f"{self.folder}/{name}", self.kind), context.now.timestamp()
         if role is None or role.due > now:
             return
-        settling = bool(role.settles) and role.settles <= now
+        reapplying = bool(role.reapply_at) and role.reapply_at <= now
         try:
             system = self.adapt(context, await self.system(view, role))
-            if not role.next_password and not settling:
+            if not role.next_password and not reapplying:
                 if schedule.change_at(role, now) > now:  # the rotation window was missed
                     self.schedule(view, name, role, role, now)
                     return
@@ -202,8 +202,8 @@ class Rotation(Generic[R, S]):
         )
         if role.next_password:
             context.audit(Effect("static_role.rotate", f"update {self.folder}/{{name}}"), {"name": name})
-        settles = role.intended + LATE_S if role.next_password else 0
-        self.schedule(view, name, role, msgspec.structs.replace(after, settles=settles), now)
+        reapply_at = role.intended + LATE_S if role.next_password else 0
+        self.schedule(view, name, role, msgspec.structs.replace(after, reapply_at=reapply_at), now)
 
 
 @dataclass(frozen=True)

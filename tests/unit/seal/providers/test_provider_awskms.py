@@ -98,8 +98,8 @@ def test_a_node_without_credentials_or_region_is_reported(kms: MotoKms, monkeypa
 @pytest.mark.parametrize(
     ("code", "health"),
     [
-        ("AccessDeniedException", Health.REFUSED),
-        ("ExpiredTokenException", Health.REFUSED),
+        ("AccessDeniedException", Health.REJECTED),
+        ("ExpiredTokenException", Health.REJECTED),
         ("IncorrectKeyException", Health.WRONG_KEY),
         ("InvalidKeyUsageException", Health.MISCONFIGURED),
         ("DisabledException", Health.UNREACHABLE),

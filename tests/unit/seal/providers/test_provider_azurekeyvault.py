@@ -24,7 +24,7 @@ PLACE = {"vault": "https://127.0.0.1:1", "key": "seal"}
         (400, True, Health.WRONG_KEY),
         (404, True, Health.WRONG_KEY),
         (404, False, Health.MISCONFIGURED),
-        (403, True, Health.REFUSED),
+        (403, True, Health.REJECTED),
         (429, False, Health.UNREACHABLE),
         (503, True, Health.UNREACHABLE),
     ],

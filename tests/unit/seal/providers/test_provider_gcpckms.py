@@ -106,7 +106,7 @@ def test_a_file_that_is_no_key_file_is_reported_and_not_quoted(kms: CloudKms, tm
     ("code", "unwraps", "health"),
     [
         ("NOT_FOUND", False, Health.MISCONFIGURED),
-        ("UNAUTHENTICATED", True, Health.REFUSED),
+        ("UNAUTHENTICATED", True, Health.REJECTED),
         ("FAILED_PRECONDITION", True, Health.UNREACHABLE),
         ("INVALID_ARGUMENT", False, Health.MISCONFIGURED),
         ("RESOURCE_EXHAUSTED", False, Health.UNREACHABLE),

@@ -86,8 +86,8 @@ async def test_an_unsealed_node_checks_again_and_again_and_shows_only_what_chang
         await rig.until("a", Health.HEALTHY)
         with capture_logs() as logs:
             rig.wall.now_s = 2000.0
-            rig.vaults["a"].failing = ProviderError(Health.REFUSED, "the token was revoked")
-            await rig.until("a", Health.REFUSED)
+            rig.vaults["a"].failing = ProviderError(Health.REJECTED, "the token was revoked")
+            await rig.until("a", Health.REJECTED)
             asked = len(rig.vaults["a"].calls)
             await eventually(lambda: len(rig.vaults["a"].calls) >= asked + 5)
             rig.vaults["a"].failing = None
@@ -233,7 +233,7 @@ async def test_the_table_drops_what_is_reported_of_a_provider_that_was_replaced(
         await rig.wraps.remove("a", timeout_s=5)
         await rig.wraps.add(spec("a", 7), timeout_s=5)
         table.keep(await rig.wraps.stored())
-        assert not table.report(record, Health.REFUSED, "late", began_s=2.9, now_s=3.0, duration_s=0.1)
+        assert not table.report(record, Health.REJECTED, "late", began_s=2.9, now_s=3.0, duration_s=0.1)
         status = table.find("a")
         assert status is not None
         assert (status.health, status.priority) == (Health.UNCHECKED, 7)
@@ -247,11 +247,11 @@ async def test_a_check_that_was_overtaken_by_a_later_one_is_not_reported() -> No
         asked = len(vault.calls)
         overtaken = asyncio.create_task(rig.keeper.test("a"))
         await eventually(lambda: len(vault.calls) > asked)
-        vault.gate, vault.failing = None, ProviderError(Health.REFUSED, "the token was revoked")
-        assert (await rig.keeper.test("a")).health is Health.REFUSED
+        vault.gate, vault.failing = None, ProviderError(Health.REJECTED, "the token was revoked")
+        assert (await rig.keeper.test("a")).health is Health.REJECTED
         vault.failing = None
         gate.set()
-        assert (await overtaken).health is Health.REFUSED
+        assert (await overtaken).health is Health.REJECTED
 
 
 async def test_checks_under_way_end_at_once_when_the_node_is_sealed() -> None:

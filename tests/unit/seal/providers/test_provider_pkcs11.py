@@ -81,10 +81,10 @@ def test_a_pin_that_was_refused_is_given_once_and_again_only_when_it_changed(
     pin.chmod(0o600)
     one = provider(hsm, pin_file=str(pin), pin_env="")
     first = failed(one)
-    assert first.health is Health.REFUSED
+    assert first.health is Health.REJECTED
     assert "PinIncorrect" in first.message
     again = failed(one)
-    assert again.health is Health.REFUSED
+    assert again.health is Health.REJECTED
     assert "not sent again" in again.message
     pin.write_text(PIN + "\n")
     assert one.wrap(KEY, BINDING)
@@ -110,7 +110,7 @@ def test_no_node_takes_the_last_try_before_the_token_locks_itself(monkeypatch: p
     credentials = Pkcs11Credentials(module="", pin_env="HSM_PIN")
     one = pkcs11.Pkcs11Provider(token="t", key="k", credentials=credentials, spent="")
     error = failure_of(one, BINDING, secret=PIN)
-    assert error.health is Health.REFUSED
+    assert error.health is Health.REJECTED
     assert "next wrong PIN" in error.message
 
 

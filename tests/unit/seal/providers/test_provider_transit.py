@@ -83,7 +83,7 @@ def test_a_wrap_of_another_key_or_binding_and_a_tampered_one_are_a_wrong_key(
 @pytest.mark.parametrize(
     ("status", "body", "health"),
     [
-        (403, b'{"errors":["permission denied"]}', Health.REFUSED),
+        (403, b'{"errors":["permission denied"]}', Health.REJECTED),
         (404, b'{"errors":[]}', Health.MISCONFIGURED),
         (307, b"", Health.MISCONFIGURED),
         (500, b'{"errors":["internal error"]}', Health.UNREACHABLE),
@@ -110,7 +110,7 @@ def test_a_sealed_server_a_revoked_token_and_a_missing_key_or_namespace_are_dist
     server.sealed = True
     assert health_of(one) is Health.UNREACHABLE
     server.sealed, server.token = False, "s.another"
-    assert health_of(one) is Health.REFUSED
+    assert health_of(one) is Health.REJECTED
     (tmp_path / "token").write_text("s.another")  # renewed under the running node
     assert one.wrap(KEY, BINDING)
     assert health_of(provider(server, tmp_path, key="missing")) is Health.MISCONFIGURED

@@ -111,7 +111,7 @@ async def test_the_provider_is_never_given_the_root_key() -> None:
 async def test_a_provider_that_fails_or_does_not_give_back_is_not_stored() -> None:
     async with loaded() as rig:
         vault = rig.vaults["a"]
-        vault.failing = ProviderError(Health.REFUSED, "the token was revoked")
+        vault.failing = ProviderError(Health.REJECTED, "the token was revoked")
         error = await rig.refused(rig.add("a"), FailedPrecondition)
         assert error.details == {"health": "refused"}
         assert "the token was revoked" in error.message

@@ -13,7 +13,7 @@ from holdfast.storage.decoding import MALFORMED
 _log = structlog.stdlib.get_logger(__name__)
 
 
-class RefusedCredentials:
+class RejectedCredentials:
     """The digest of each provider's rejected credential. `memory` is a file that persists them across restarts."""
 
     def __init__(self, memory: Path | None = None) -> None:
