@@ -231,7 +231,7 @@ class SealSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 LOG_TAIL_MIN, LOG_TAIL_MAX = 100, 1_000_000
-"""The bounds of `raft.log_tail`. The log's entries are held in memory too."""
+"""The bounds of `raft.log_tail`. A starting node reads the whole log."""
 
 
 ELECTION_TIMEOUT_S_MIN, ELECTION_TIMEOUT_S_DEFAULT, ELECTION_TIMEOUT_S_MAX = Timing.election_min_s, 2.0, 10.0

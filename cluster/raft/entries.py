@@ -93,7 +93,7 @@ def follows(previous: Entry | Position, entry: Entry) -> bool:
     )
 
 
-def position(entry: Entry) -> Position:
+def position(entry: Entry | Position) -> Position:
     """Return the position of an entry."""
     return Position(entry.index, entry.term, entry.cluster_time_ms, entry.digest)
 

@@ -6,7 +6,7 @@
     "i"                             -> during a snapshot installation: the new start of the log (`Restart`)
     "w"                             -> present if the state was found corrupt; the node then refuses to start
 
-All entries above the base are also held in memory (`log_entries.py`).
+Entries are also held in memory (`log_entries.py`) until `unload`. After that, they are read again for lagging members.
 
 Truncations, appends, term, vote and compaction accumulate in memory until `begin_sync` writes them as one batch. The
 job that it returns makes the batch durable and may run in another thread; `end_sync` records completion. `synced` is
@@ -15,7 +15,7 @@ the highest index that may be acknowledged, and `is_vote_durable` is whether ter
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 import msgspec
 from pysyncobj.journal import Journal as JournalInterface
@@ -59,6 +59,18 @@ class Restart(msgspec.Struct, frozen=True, array_like=True):
 
 def _key(index: int) -> bytes:
     return _LOG + index.to_bytes(8, "big")
+
+
+def _decode_after(previous: Entry | Position, stored: bytes) -> Entry:
+    """Decode the stored entry that follows `previous`. Raises Corruption."""
+    index = previous.index + 1
+    try:
+        entry = decode_entry(stored)
+    except MALFORMED as error:
+        raise Corruption(f"log entry {index} cannot be decoded; rebuild this node from its peers") from error
+    if not follows(previous, entry):
+        raise Corruption(f"log entry {index} has a wrong digest; rebuild this node from its peers")
+    return entry
 
 
 class Journal(LogEntries, JournalInterface):
@@ -145,14 +157,21 @@ class Journal(LogEntries, JournalInterface):
         expected = self.last_index + 1
         if key != _key(expected):
             raise Corruption(f"the log has a gap at index {expected}; rebuild this node from its peers")
-        try:
-            entry = decode_entry(value)
-        except MALFORMED as error:
-            raise Corruption(f"log entry {expected} cannot be decoded; rebuild this node from its peers") from error
-        if not follows(self.last, entry):
-            raise Corruption(f"log entry {expected} has a wrong digest; rebuild this node from its peers")
+        entry = _decode_after(self.last, value)
         self._hold(entry)
         self._note_configuration(entry)
+
+    def _reload(self, at: Position) -> Entry:
+        previous, stored = self.at(at.index - 1), self._store.get(_key(at.index))
+        assert previous is not None, "an entry follows another entry or the base"
+        if stored is None or (entry := _decode_after(previous, stored)).digest != at.digest:
+            raise Corruption(f"log entry {at.index} was removed or replaced on disk; rebuild this node from its peers")
+        return entry
+
+    def unload(self, applied: int, *, retained_bytes: int) -> None:
+        """Free the payloads of the durable entries up to `applied`, except for the last `retained_bytes` of them."""
+        end = min(applied, self.synced)
+        self._unload(self.before_tail(end, count=end, bytes_max=retained_bytes))
 
     def _note_configuration(self, entry: Entry) -> None:
         if entry.kind is Kind.MEMBERSHIP:
@@ -338,11 +357,11 @@ class Journal(LogEntries, JournalInterface):
         return len(self._entries) + 1
 
     def __getitem__(self, item: int) -> tuple[bytes, int, int]:
-        entries: Sequence[Entry | Position] = (self._base, *self._entries) if item not in (0, -1) else ()
-        chosen = entries[item] if entries else (self.last if item == -1 else self._base)
-        if isinstance(chosen, Entry):
-            return bytes([chosen.kind]) + chosen.payload, chosen.index, chosen.term
-        return bytes([Kind.NOOP]), chosen.index, chosen.term
+        index = range(self._base.index, self.last_index + 1)[item]
+        if index == self._base.index:
+            return bytes([Kind.NOOP]), index, self._base.term
+        entry = self.entry(index)
+        return bytes([entry.kind]) + entry.payload, index, entry.term
 
     def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:  # noqa: N802, N803
         """Adopt a term and a vote; durable after the next sync."""

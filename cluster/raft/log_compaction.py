@@ -45,6 +45,7 @@ class LogCompactor:
         self._run_job = run_job
         self._on_failure = on_failure
         self._held_by_all = 0
+        self._applied = 0
         self._running = False
 
     def held_by_all(self, index: int) -> None:
@@ -57,7 +58,10 @@ class LogCompactor:
         return self._held_by_all
 
     def step(self) -> None:
-        """Start a compaction if enough entries can be removed."""
+        """Unload old entries from memory, and start a compaction if enough entries can be removed."""
+        if (applied := self._machine.applied.index) != self._applied:
+            self._applied = applied
+            self._journal.unload(applied, retained_bytes=self._limits.log_memory_bytes)
         if self._running:
             return
         base = self._journal.base.index

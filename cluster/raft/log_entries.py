@@ -1,4 +1,4 @@
-"""The in-memory log.
+"""The part of the log that is in memory: the position and size of every entry, and the payloads of recent ones.
 
 The *base* is the position before the first entry: index 0 in a new log, and later the last entry that was compacted or
 covered by a snapshot.
@@ -6,17 +6,20 @@ covered by a snapshot.
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from abc import ABC, abstractmethod
+from bisect import bisect_left, bisect_right
 
-from holdfast.cluster.raft.entries import Entry, Position, position
+from holdfast.cluster.raft.entries import Entry, Kind, Position, position
 
 
-class LogEntries:
-    """The Raft log entries that have not been compacted, in memory. `Journal` adds persistence."""
+class LogEntries(ABC):
+    """The Raft log entries that have not been compacted. `Journal` adds persistence."""
 
     def __init__(self) -> None:
         self._base = Position()
-        self._entries: list[Entry] = []
+        self._entries: list[Entry | Position] = []
+        """Only the position remains of an entry that was unloaded."""
+        self._unloaded_index = 0
         # For each entry, the cumulative payload size up to and including it, since this object was created.
         self._ends: list[int] = []
         self._trimmed_bytes = 0
@@ -30,17 +33,26 @@ class LogEntries:
 
     @property
     def last(self) -> Entry | Position:
-        """The last log entry, or the position of the last compacted entry if the log is empty."""
+        """The position of the last log entry, or of the last compacted entry if the log is empty."""
         return self._entries[-1] if self._entries else self._base
 
     def entry(self, index: int) -> Entry:
         """Return the log entry at an index that has not been compacted."""
         offset = index - self._base.index - 1
         assert 0 <= offset < len(self._entries), f"no entry {index} in the log"
-        return self._entries[offset]
+        held = self._entries[offset]
+        return held if isinstance(held, Entry) else self._reload(held)
+
+    @abstractmethod
+    def _reload(self, at: Position) -> Entry:
+        """Read an unloaded entry from the disk. Raises Corruption."""
+
+    def restore_entries(self) -> list[Entry]:
+        """Return the RESTORE entries, without reading the disk."""
+        return [held for held in self._entries if isinstance(held, Entry) and held.kind is Kind.RESTORE]
 
     def at(self, index: int) -> Entry | Position | None:
-        """Return the log entry at an index, only the position for the last compacted entry, or None outside the log."""
+        """Return the position of an entry or of the base, or None outside the log. This never reads the disk."""
         offset = index - self._base.index - 1
         if offset == -1:
             return self._base
@@ -50,13 +62,10 @@ class LogEntries:
         """Return entries starting at `first`, limited to `count` and to `bytes_max` of payload, but at least one."""
         offset = first - self._base.index - 1
         assert offset >= 0, f"entry {first} was trimmed"
-        taken, size = 0, 0
-        for at in range(offset, min(offset + count, len(self._entries))):
-            size += len(self._entries[at].payload)
-            if taken and size > bytes_max:
-                break
-            taken += 1
-        return tuple(self._entries[offset : offset + taken])
+        if offset >= len(self._entries):
+            return ()
+        fitting = bisect_right(self._ends, self._payload_until(first - 1) + bytes_max, offset) - offset
+        return tuple(map(self.entry, range(first, first + min(count, max(fitting, 1)))))
 
     def _payload_until(self, index: int) -> int:
         offset = index - self._base.index - 1
@@ -90,6 +99,14 @@ class LogEntries:
         self.last_index = entry.index
         self._ends.append((self._ends[-1] if self._ends else self._trimmed_bytes) + len(entry.payload))
 
+    def _unload(self, to_index: int) -> None:
+        """Drop the payloads of the BATCHES entries up to and including `to_index`."""
+        for offset in range(max(self._unloaded_index - self._base.index, 0), to_index - self._base.index):
+            held = self._entries[offset]
+            if isinstance(held, Entry) and held.kind is Kind.BATCHES:
+                self._entries[offset] = position(held)
+            self._unloaded_index = held.index
+
     def _cut(self, from_index: int) -> None:
         """Drop the entries from `from_index` on."""
         offset = from_index - self._base.index - 1
@@ -97,10 +114,12 @@ class LogEntries:
         del self._entries[offset:]
         del self._ends[offset:]
         self.last_index = from_index - 1
+        self._unloaded_index = min(self._unloaded_index, self.last_index)
 
     def _trim(self, to_index: int) -> None:
         """Compact the log: drop the entries up to and including `to_index`."""
-        base, count = position(self.entry(to_index)), to_index - self._base.index
+        count = to_index - self._base.index
+        base = position(self._entries[count - 1])
         self._trimmed_bytes = self._ends[count - 1]
         del self._entries[:count]
         del self._ends[:count]
@@ -111,4 +130,4 @@ class LogEntries:
         self._entries.clear()
         self._ends.clear()
         self._base = base
-        self.last_index = base.index
+        self.last_index = self._unloaded_index = base.index

@@ -31,7 +31,7 @@ from holdfast.cluster.raft.consensus import (
     Role,
     RoleListener,
 )
-from holdfast.cluster.raft.entries import Kind, Position
+from holdfast.cluster.raft.entries import Position
 from holdfast.cluster.raft.exclusive import Exclusion
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.leader import Leadership
@@ -496,9 +496,7 @@ class RaftNode:
 
     def content_in_log(self, sha256: bytes) -> bool:
         """Return whether the log holds a restore of this snapshot file, which a member may still have to apply."""
-        log = self._running().log
-        entries = log.between(log.base.index + 1, count=log.last_index, bytes_max=1 << 62)
-        return any(entry.kind is Kind.RESTORE and decode(entry).sha256 == sha256 for entry in entries)
+        return any(decode(entry).sha256 == sha256 for entry in self._running().log.restore_entries())
 
     async def restore(self, restoration: Restoration, *, timeout_s: float) -> int:
         """Replace the cluster's state with a snapshot file that was already unpacked, and return the restore's log

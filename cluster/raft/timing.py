@@ -90,7 +90,8 @@ class Limits:
     apply_*: entries in one write of the state machine.
     tick_bytes: payload appended per tick, so that acknowledgements are processed between ticks.
     log_tail, log_tail_bytes: the tail retained below the index that every member has, for members that restart. Both
-        limits apply, because the log is also held in memory.
+        limits apply, because a starting node reads the whole log.
+    log_memory_bytes: the payload of applied entries that stays in memory. Older entries are read from the disk.
     trim_step, trim_step_bytes: compaction waits until it can remove this many entries or this much payload.
     trim_max: the maximum number of entries removed by one compaction.
     log_lag, log_lag_bytes: a member, or a snapshot in transfer, that lags further no longer holds back compaction. The
@@ -114,6 +115,7 @@ class Limits:
     tick_bytes: int = 4 * MIB
     log_tail: int = 5000
     log_tail_bytes: int = 64 * MIB
+    log_memory_bytes: int = 4 * MIB
     log_lag: int = 100_000
     log_lag_bytes: int = 256 * MIB
     snapshot_chunk_bytes: int = 256 * KIB

@@ -38,6 +38,7 @@ RUNS_S = 0.3
 SMALL = Limits(
     log_tail=8,
     log_tail_bytes=2000,
+    log_memory_bytes=100,
     log_lag=20,
     log_lag_bytes=5000,
     uncommitted_bytes=10_000,

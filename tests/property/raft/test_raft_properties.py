@@ -80,7 +80,8 @@ def test_the_outcomes_do_not_depend_on_chunks_or_crashes(batches: list[Batch], c
 
 
 STEP = st.tuples(
-    st.sampled_from(["append", "truncate", "compact", "sync", "begin", "end", "crash", "term"]), st.integers(0, 9)
+    st.sampled_from(["append", "truncate", "compact", "sync", "begin", "end", "crash", "term", "unload"]),
+    st.integers(0, 9),
 )
 
 
@@ -96,7 +97,8 @@ def test_the_journal_behaves_as_a_list_of_which_a_crash_keeps_what_was_synced(st
     for step, number in steps:
         base, last = model[0].index, model[-1].index
         if step == "append":
-            entry = noop(model[-1], term=term)
+            (entry,) = entries_of(model[-1], put(b"k", bytes(number)), term=term)
+            entry = entry if number else noop(model[-1], term=term)
             journal.append(entry)
             model.append(entry)
         elif step == "truncate" and last > base:
@@ -111,6 +113,8 @@ def test_the_journal_behaves_as_a_list_of_which_a_crash_keeps_what_was_synced(st
                 Position(trimmed.index, trimmed.term, trimmed.cluster_time_ms, trimmed.digest),
                 *model[to - base + 1 :],
             ]
+        elif step == "unload":
+            journal.unload(last, retained_bytes=5 * number)
         elif step == "term":
             term += 1
             journal.setCurrentTerm(term, None)

@@ -5,12 +5,13 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 from support.memory_store import MemoryStore
-from support.raft_rig import entries_of, members, noop, put
+from support.raft_rig import Alone, entries_of, members, noop, put
 
 from holdfast.cluster.raft import membership
-from holdfast.cluster.raft.entries import Position, encode_entry
+from holdfast.cluster.raft.entries import Entry, Position, encode_entry
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.membership import Configuration
+from holdfast.cluster.raft.timing import Limits
 from holdfast.proto.errors import Corruption
 
 INITIAL = membership.initial(members("abc"))
@@ -168,3 +169,43 @@ def test_entries_are_handed_out_by_count_and_bytes() -> None:
     assert journal.between(7, count=9, bytes_max=0) == ()
     assert journal.at(7) is None
     assert journal.at(0) == Position()
+
+
+def test_old_payloads_leave_memory_and_are_read_from_disk() -> None:
+    node = Alone("a", limits=Limits(log_memory_bytes=1000))
+    node.tick()
+    for number in range(40):
+        node.propose(put(b"k", bytes(180), request=b"%d" % number))
+    node.tick()
+    log = node.machine.log
+    held = [log.at(index) for index in range(2, log.last_index + 1)]
+    assert 0 < sum(len(entry.payload) for entry in held if isinstance(entry, Entry)) <= 1000
+    loaded = Journal(node.journal_store, initial=None).between(1, count=99, bytes_max=1 << 20)
+    assert len(loaded) > 40
+    assert log.between(1, count=99, bytes_max=1 << 20) == loaded
+
+
+def test_entries_are_not_unloaded_before_they_are_durable() -> None:
+    journal = filled(MemoryStore(), 3)
+    (entry,) = entries_of(journal.last, put(b"k", b"v"), term=2)
+    journal.append(entry)
+    journal.unload(entry.index, retained_bytes=0)
+    assert journal.entry(entry.index) == entry
+
+
+@pytest.mark.parametrize("damage", ["removed", "malformed", "altered", "replaced"])
+def test_damaged_unloaded_entry_is_corruption(damage: str) -> None:
+    store = MemoryStore()
+    journal = filled(store, 3)
+    stored = {
+        "malformed": b"\xc1",
+        "altered": encode_entry(msgspec.structs.replace(journal.entry(3), payload=b"other")),
+        "replaced": encode_entry(noop(journal.entry(2), term=2)),
+    }
+    journal.unload(4, retained_bytes=0)
+    if damage == "removed":
+        store.write([], [key(3)])
+    else:
+        store.write([(key(3), stored[damage])])
+    with pytest.raises(Corruption, match="log entry 3"):
+        journal.between(2, count=3, bytes_max=1000)
