@@ -15,7 +15,7 @@ PYTEST := $(BIN)/pytest -q $(TEST_FLAGS)
 SIMULATE := env PYTHONPATH=tests $(BIN)/python tests/simulation/simulate.py
 SIMULATE_REPLICATION := env PYTHONPATH=tests $(BIN)/python tests/simulation/simulate_replication.py
 INSTALL := PYTHON=$(PYTHON) packaging/install-locked
-NODE_EXTRAS := server,aws,azure,gcp,databases,pkcs11,ldap,radius,age,pgp
+NODE_EXTRAS := server,aws,azure,gcp,databases,mongodb,redis,pkcs11,ldap,radius,age,pgp
 COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-trusted-host --strip-extras \
   --no-emit-find-links --allow-unsafe --no-header
 

@@ -166,7 +166,9 @@ def test_the_newest_python_runs_a_node_and_verifies_certificates_the_same_way(
     wheels: dict[str, Path], tmp_path: Path
 ) -> None:
     newest = Environment(tmp_path / "newest", require("python3.14"))
-    newest.install("full", wheels["holdfast-secrets"], "server,aws,azure,gcp,databases,pkcs11,ldap,radius,age,pgp")
+    newest.install(
+        "full", wheels["holdfast-secrets"], "server,aws,azure,gcp,databases,mongodb,redis,pkcs11,ldap,radius,age,pgp"
+    )
     with newest.development_node() as variables:
         assert newest.puts_and_gets(variables)
     done = newest.run("python", "-m", "support.tls_clients", variables={"PYTHONPATH": str(ROOT / "tests")})
