@@ -51,7 +51,8 @@ class Revocation(NamedTuple):
     """How to revoke one dynamic user.
 
     statements: the role's revocation statements; empty for the driver's default.
-    hosts: the hosts of the user's MySQL accounts, as far as the creation statements reveal them.
+    hosts: the hosts of the user's MySQL accounts, as far as the creation statements reveal them, or the
+        authentication database of a MongoDB user.
     """
 
     statements: Sequence[str] = ()

@@ -33,7 +33,11 @@ DRIVERS: Mapping[str, tuple[str, str]] = {
 libraries are slow to load and use a lot of memory.
 """
 
-USER_DRIVERS: Mapping[str, tuple[str, str, str]] = {}
+USER_DRIVERS: Mapping[str, tuple[str, str, str]] = {
+    "mongodb-database-plugin": ("mongodb", "DRIVER", "mongodb"),
+    "redis-database-plugin": ("redis", "DRIVER", "redis"),
+    "valkey-database-plugin": ("redis", "DRIVER", "redis"),
+}
 """For each `plugin_name` of a database without SQL: the module, the name of its `UserDriver`, and the extra."""
 
 CONNECTIONS_MAX = 4

@@ -48,6 +48,7 @@ from holdfast.engines.database import unused_details
 from holdfast.engines.database.credential_types import CREDENTIAL_CONFIG, CREDENTIAL_TYPE, check_issuable, key_config
 from holdfast.engines.database.diagnostics import diagnose_mount
 from holdfast.engines.database.driver import Revocation, Tls, redact_url
+from holdfast.engines.database.driver_parameters import DRIVER_PARAMETERS, pop_driver_parameters
 from holdfast.engines.database.drivers import USER_DRIVERS, Connections, check_allowed, is_allowed
 from holdfast.engines.database.passwords import new_password
 from holdfast.engines.database.records import (
@@ -154,6 +155,7 @@ _CONFIG: Mapping[str, Field] = {
     "tls_skip_verify": Boolean("For MySQL: do not verify the server's certificate against tls_ca.", default=None),
     "disable_escaping": Boolean(no_effect("the username and the password are never inserted into the URL")),
     "use_private_ip": Boolean(no_effect("it applies only to cloud IAM authentication")),
+    **DRIVER_PARAMETERS,
     "other_details": OtherParameters(
         no_effect("it holds the unknown parameters of a request, except those that look like credentials")
     ),
@@ -362,6 +364,7 @@ class DatabaseEngine:
         other = sent.pop("other_details", {})
         if other.keys() & _CONFIG.keys():
             raise InvalidArgument("other_details has a known parameter: send it by itself", field="other_details")
+        other = other | pop_driver_parameters(sent)
         plugin_name = sent.get("plugin_name", before.plugin_name if before else "")
         if not plugin_name:
             raise InvalidArgument("plugin_name is missing", field="plugin_name")

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from holdfast.engines.database.mongodb_statements import find_user_databases
 from holdfast.proto.errors import InvalidArgument
 
 SQL_QUOTE_CHARACTERS = "'\"`\\"
@@ -79,7 +80,12 @@ def split_statements(texts: Sequence[str], quoted: str) -> list[str]:
 
 
 def find_account_hosts(creation_statements: Sequence[str]) -> list[str]:
-    """Return the hosts of the MySQL accounts that creation statements name, such as % in '{{name}}'@'%'."""
+    """Return the hosts of the MySQL accounts that creation statements name, such as % in '{{name}}'@'%'.
+
+    MongoDB qualifies a user by a database instead of a host (name@admin), so that is returned for its statements.
+    """
+    if databases := find_user_databases(creation_statements):
+        return databases
     text = "\n".join(decode_statements(creation_statements))
     hosts = {"".join(groups) for groups in _ACCOUNT.findall(text)}
     return sorted(hosts | {"%"} if _ACCOUNT_WITHOUT_HOST.search(text) else hosts)

@@ -30,7 +30,7 @@ def risks(details: Mapping[str, Any]) -> list[Risk]:
     if not any(_requests_tls(name, value) for name, value in details.items()):
         return []
     problem = "an unknown parameter looks like a TLS setting, but has no effect"  # its name may be a secret
-    remedy = "set it to null, and use tls_ca, tls_certificate_key or an option in connection_url"
+    remedy = "set it to an empty string, and use tls_ca, tls_certificate_key or an option in connection_url"
     return [Risk("other_details", problem, remedy)]
 
 
@@ -48,7 +48,7 @@ def check_size(details: Mapping[str, Any]) -> None:
     """Raise InvalidArgument if the details that a connection has accumulated are too large."""
     if len(msgspec.msgpack.encode(details)) > _BYTES_MAX:
         raise InvalidArgument(
-            f"the connection's unknown parameters are over {_BYTES_MAX} bytes long: remove them, or set them to null",
+            f"the connection's unknown parameters are over {_BYTES_MAX} bytes long: set them to empty strings",
             field="other_details",
         )
 

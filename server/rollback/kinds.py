@@ -50,6 +50,8 @@ def _role(path: str = "roles/", **options: Any) -> Kind:
 
 def _flatten_connection(read: Data) -> Data:
     settings = {name: read.get(name) for name in ("plugin_name", "allowed_roles", "password_policy")}
+    if settings["plugin_name"] == "valkey-database-plugin":  # Vault lacks OpenBao's name
+        settings["plugin_name"] = "redis-database-plugin"
     details = dict(read.get("connection_details") or {})
     details.pop("connection_url", None)  # a read masks a password in it
     return {**details, **settings, "root_rotation_statements": read.get("root_credentials_rotate_statements")}
@@ -115,7 +117,8 @@ _USERS, _GROUPS = Kind("users/", "user"), Kind("groups/", "group mapping")
 _JWT = (_config(credentials=_stored("provider_config", oidc_client_secret="client_secret")), _role("role/"))  # noqa: S106
 _UNVERIFIED = {"verify_connection": False}
 _DATABASE_PLUGINS = frozenset(
-    f"{name}-database-plugin" for name in ("postgresql", "mysql", "mysql-aurora", "mysql-rds", "mysql-legacy")
+    f"{name}-database-plugin"
+    for name in ("postgresql", "mysql", "mysql-aurora", "mysql-rds", "mysql-legacy", "mongodb", "redis", "valkey")
 )
 _DATABASE_OBJECTS = {
     "config": ("database connection", ""),

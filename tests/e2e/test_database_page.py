@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from support.mysql import mysql_server
+from support.nosql import mongodb_server, valkey_server
 from support.postgres import postgres
 from support.running import running_cluster
 
@@ -16,12 +17,18 @@ PAGE = Path(__file__).resolve().parents[2] / "docs/secrets-engines/database.md"
 
 @pytest.mark.slow
 def test_the_examples_of_the_database_page_work_as_typed(tmp_path: Path) -> None:
-    with postgres(tls=True) as postgresql, mysql_server("mysql") as mysql, running_cluster(1) as running:
+    with (
+        postgres(tls=True) as postgresql,
+        mysql_server("mysql") as mysql,
+        mongodb_server() as mongodb,
+        valkey_server() as valkey,
+        running_cluster(1) as running,
+    ):
         postgresql.sql("CREATE DATABASE mydb")
         with postgresql.connect(database="mydb") as session:
             session.execute("CREATE TABLE things (name text)")
-        (tmp_path / "postgres-ca.pem").write_text(postgresql.certificates.read("ca.crt"))
-        (tmp_path / "mysql-ca.pem").write_text(mysql.certificates.read("ca.crt"))
+        for name, server in (("postgres", postgresql), ("mysql", mysql), ("mongodb", mongodb), ("valkey", valkey)):
+            (tmp_path / f"{name}-ca.pem").write_text(server.certificates.read("ca.crt"))
         environment = os.environ | {
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
             "HOME": str(tmp_path),
@@ -33,6 +40,10 @@ def test_the_examples_of_the_database_page_work_as_typed(tmp_path: Path) -> None
             PAGE.read_text()
             .replace("postgres.company.com:5432", f"127.0.0.1:{postgresql.port}")
             .replace("mysql.company.com:3306", f"127.0.0.1:{mysql.port}")
+            .replace("mongodb.company.com:27017", f"127.0.0.1:{mongodb.port}")
+            .replace("valkey.company.com port=6379", f"127.0.0.1 port={valkey.tls_port}")
+            .replace("mongodb-admin", mongodb.add_user())
+            .replace("valkey-admin", valkey.add_user())
             .replace("vault-admin", "page-admin")  # the test server's superuser has that name
         )
         assert "company.com" not in page
@@ -55,4 +66,6 @@ def test_the_examples_of_the_database_page_work_as_typed(tmp_path: Path) -> None
         [user] = postgresql.users()
         assert user in output
         assert "v-root-shop-" in output
+        assert "v-root-orders-" in output
+        assert "V_ROOT_CACHE_" in output
         assert not mysql.users()

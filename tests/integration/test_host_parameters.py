@@ -55,7 +55,7 @@ REVIEWED = {
     """,
     "a host and a port on the network": """
         auth/kerberos:url auth/ldap:url ldap:url auth/radius:host sys/join:api_address sys/join:cluster_address
-        sys/storage:api_address sys/storage:cluster_address auth/ldap:rotation_url
+        sys/storage:api_address sys/storage:cluster_address auth/ldap:rotation_url database:host
     """,
     "a database URL": "database:connection_url secret:connection_url",
     "checked against the node's destinations": """

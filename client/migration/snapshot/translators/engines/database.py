@@ -14,7 +14,8 @@ from holdfast.client.migration.snapshot.translators.engines.objects import repor
 _CONNECTION, _STATIC_ROLE = "database connection", "database static role"
 
 _PLUGINS = frozenset(
-    f"{name}-database-plugin" for name in ("postgresql", "mysql", "mysql-aurora", "mysql-rds", "mysql-legacy")
+    f"{name}-database-plugin"
+    for name in ("postgresql", "mysql", "mysql-aurora", "mysql-rds", "mysql-legacy", "mongodb", "redis", "valkey")
 )
 
 _DETAILS = """

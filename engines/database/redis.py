@@ -1,0 +1,239 @@
+"""The Redis and Valkey driver. It manages ACL users with redis-py in threads, on one connection for each operation."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import socket
+import ssl
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
+from typing import Any, NamedTuple
+
+import msgspec
+import redis
+
+from holdfast.common.insecure import Risk
+from holdfast.common.tls import client_context, tls_reason
+from holdfast.core.plugin.side_effects import Deadline, NothingDone, Threads
+from holdfast.engines.database.driver import Revocation
+from holdfast.engines.database.driver_parameters import REDIS, parse_settings
+from holdfast.engines.database.records import Config
+from holdfast.engines.database.tls import load_client_certificate
+from holdfast.engines.database.users import NewUser
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
+
+_DEFAULT_RULES = ("~*", "+@read")
+
+_FAILURES = (redis.RedisError, OSError, ValueError)
+"""ValueError is raised for a malformed host name or response."""
+
+
+class RedisDriver:
+    """Implements `UserDriver`, which documents the methods. As in Vault, only creation statements are used."""
+
+    username_template = (
+        '{{ printf "v_%s_%s_%s_%s" (.DisplayName | truncate 64) (.RoleName | truncate 64) (random 20) (unix_time)'
+        " | truncate_sha256 100 | uppercase }}"
+    )
+    """Vault cuts a long name off, which can remove its random part. Here the name then ends with a hash."""
+
+    parameters = REDIS
+
+    def __init__(self) -> None:
+        self._threads = Threads("redis")
+
+    def check(self, config: Config) -> None:
+        _tls_context(_parse_server(config), config)
+
+    def check_root_rotation(self, config: Config) -> None:
+        """Every connection logs in with its username and password."""
+
+    def check_creation(self, statements: Sequence[str]) -> None:
+        _parse_rules(statements)
+
+    def risks(self, config: Config) -> list[Risk]:
+        server = _parse_server(config)
+        if server.tls and not server.insecure_tls:
+            return []
+        problem = "the database server's certificate is not verified, so a man-in-the-middle could read passwords"
+        return [Risk("insecure_tls" if server.tls else "tls", problem, "set tls=true, insecure_tls=false and ca_cert")]
+
+    def sets_expiration(self, statements: Sequence[str]) -> bool:  # noqa: ARG002
+        return False
+
+    async def verify(self, config: Config, until: Deadline) -> None:
+        await self._threads(_verify, config, until)
+
+    async def create(self, config: Config, user: NewUser, until: Deadline) -> None:
+        await self._threads(_create, config, user, until)
+
+    async def set_password(
+        self,
+        config: Config,
+        username: str,
+        password: str,
+        statements: Sequence[str],  # noqa: ARG002
+        until: Deadline,
+    ) -> None:
+        await self._threads(_set_password, config, username, password, until)
+
+    async def set_expiration(
+        self, config: Config, username: str, expires: datetime, statements: Sequence[str], until: Deadline
+    ) -> None:
+        """ACL users do not expire."""
+
+    async def delete(
+        self, config: Config, users: Mapping[str, Revocation], until: Deadline
+    ) -> Mapping[str, HoldfastError | None]:
+        return await self._threads(_delete, config, list(users), until)
+
+
+DRIVER = RedisDriver()
+
+
+class _Server(NamedTuple):
+    host: str
+    port: int
+    tls: bool = False
+    insecure_tls: bool = False
+    ca_cert: str = ""
+
+
+class _Connection(redis.Connection):
+    """A connection with Holdfast's TLS context. redis-py's own would trust the system's CAs in addition to ca_cert."""
+
+    context: ssl.SSLContext | None = None
+
+    def _connect(self) -> socket.socket:
+        stream = socket.create_connection((self.host, self.port), self.socket_timeout)
+        stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return self.context.wrap_socket(stream, server_hostname=self.host) if self.context else stream
+
+
+def _parse_server(config: Config) -> _Server:
+    settings = parse_settings(REDIS, config.settings)
+    values = {**settings, "username": config.username, "password": config.password}
+    for name in ("host", "port", "username", "password", *(["ca_cert"] if settings.get("tls") else [])):
+        if not values.get(name):
+            raise InvalidArgument(f"{name} cannot be empty: send it to config/<name>", field=name)
+    return _Server(**settings)
+
+
+def _tls_context(server: _Server, config: Config) -> ssl.SSLContext | None:
+    if not server.tls:
+        return None
+    try:
+        context = client_context(cadata=server.ca_cert.encode("ascii", "ignore").decode() or " ")
+    except (ssl.SSLError, ValueError):
+        raise InvalidArgument("ca_cert contains no PEM-encoded certificate", field="ca_cert") from None
+    if server.insecure_tls:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    load_client_certificate(context, config.target.tls)
+    return context
+
+
+def _parse_rules(statements: Sequence[str]) -> Sequence[str]:
+    if not statements:
+        return _DEFAULT_RULES
+    try:
+        rules: list[str] | None = msgspec.json.decode(statements[0], type=list[str] | None)
+    except msgspec.MsgspecError:
+        raise InvalidArgument(
+            'creation_statements must be the text of a JSON array of ACL rules, such as ["~*", "+@read"]',
+            field="creation_statements",
+        ) from None
+    return rules or ()
+
+
+def _verify(config: Config, until: Deadline) -> None:
+    with _connect(config, until):
+        pass
+
+
+def _create(config: Config, user: NewUser, until: Deadline) -> None:
+    with _connect(config, until) as connection:
+        # SETUSER would add to an existing user, whom the revocation would then delete.
+        if config.username_template and _exists(connection, user.name, until):
+            raise NothingDone(FailedPrecondition("the user already exists: add {{random 20}} to username_template"))
+        _acl(connection, until, "SETUSER", user.name, "ON", _hash_rule(user.password), *_parse_rules(user.statements))
+
+
+def _set_password(config: Config, username: str, password: str, until: Deadline) -> None:
+    with _connect(config, until) as connection:
+        if not _exists(connection, username, until):
+            raise NothingDone(FailedPrecondition("the database has no user with this name: create the user first"))
+        _acl(connection, until, "SETUSER", username, "RESETPASS", _hash_rule(password))
+
+
+def _delete(config: Config, names: Sequence[str], until: Deadline) -> dict[str, HoldfastError | None]:
+    outcomes: dict[str, HoldfastError | None] = {}
+    with _connect(config, until) as connection:
+        for name in names:
+            try:
+                _acl(connection, until, "DELUSER", name)  # the server also closes the user's connections
+                outcomes[name] = None
+            except NothingDone as nothing:
+                outcomes[name] = nothing.error
+            except Unavailable as error:
+                outcomes[name] = error
+                break
+    return outcomes
+
+
+def _exists(connection: _Connection, name: str, until: Deadline) -> bool:
+    try:
+        return _acl(connection, until, "GETUSER", name) is not None
+    except Unavailable as error:
+        raise NothingDone(error) from None
+
+
+def _hash_rule(password: str) -> str:
+    """Return the ACL rule that adds a password without sending it."""
+    return f"#{hashlib.sha256(password.encode()).hexdigest()}"
+
+
+def _acl(connection: Any, until: Deadline, subcommand: str, *arguments: str) -> Any:
+    """Run an ACL command, which is atomic. Raises NothingDone if it is rejected, or Unavailable."""
+    until.remaining_s()
+    try:
+        connection.send_command("ACL", subcommand, *arguments)
+        return connection.read_response()
+    except redis.exceptions.NoPermissionError:
+        remedy = f"grant +acl|{subcommand.lower()} to the connection's user"
+    except redis.ResponseError:
+        remedy = "check the role's ACL rules, and that the server offers the ACL command"
+    except _FAILURES:
+        raise Unavailable("the connection to the database was lost: check that the server is healthy") from None
+    raise NothingDone(FailedPrecondition(f"the database rejected ACL {subcommand}: {remedy}"))
+
+
+@contextlib.contextmanager
+def _connect(config: Config, until: Deadline) -> Iterator[_Connection]:
+    """Log in, trying each password. Raises NothingDone."""
+    server = _parse_server(config)
+    for password in config.target.passwords:
+        login = {"username": config.username, "password": password, "socket_timeout": until.remaining_s() / 2}
+        connection: Any = _Connection(server.host, server.port, protocol=2, driver_info=None, **login)  # type: ignore[no-untyped-call]
+        connection.context = _tls_context(server, config)
+        try:
+            if _log_in(connection):
+                yield connection
+                return
+        finally:
+            connection.disconnect()
+    raise NothingDone(FailedPrecondition("the database rejected the username or password"))
+
+
+def _log_in(connection: Any) -> bool:
+    try:
+        connection.connect()
+    except redis.AuthenticationError:
+        return False
+    except _FAILURES as error:
+        if reason := tls_reason(error):
+            problem = f"the TLS handshake with the database failed ({reason}): check ca_cert and tls_certificate_key"
+            raise NothingDone(FailedPrecondition(problem)) from None
+        problem = f"the database cannot be reached ({type(error).__name__}): check host, port and tls"
+        raise NothingDone(Unavailable(problem)) from None
+    return True

@@ -1,0 +1,231 @@
+"""The database engine with real MongoDB and Valkey servers."""
+
+from collections.abc import Iterator
+from typing import Any
+
+import dns.resolver
+import dns.rrset
+import pytest
+from pymongo.common import URI_OPTIONS_VALIDATOR_MAP
+from pymongo.errors import OperationFailure
+from structlog.testing import capture_logs
+from support.database_rig import DatabaseRig
+from support.nosql import ADMIN, PASSWORD, Mongodb, Valkey, mongodb_server, valkey_server
+
+from holdfast.core.plugin.side_effects import Deadline, NothingDone
+from holdfast.engines.database.driver import Revocation, Target
+from holdfast.engines.database.driver_parameters import pop_driver_parameters
+from holdfast.engines.database.drivers import Connections
+from holdfast.engines.database.mongodb_connections import parse_url
+from holdfast.engines.database.records import Config
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument
+
+pytestmark = pytest.mark.slow
+
+Server = Mongodb | Valkey
+
+
+@pytest.fixture(scope="module")
+def mongodb() -> Iterator[Mongodb]:
+    with mongodb_server() as server:
+        yield server
+
+
+@pytest.fixture(scope="module")
+def valkey() -> Iterator[Valkey]:
+    with valkey_server() as server:
+        yield server
+
+
+@pytest.fixture(params=["mongodb", "valkey"])
+def server(request: pytest.FixtureRequest) -> Any:
+    return request.getfixturevalue(request.param)
+
+
+async def start(server: Server, creation: str = "", **config: Any) -> DatabaseRig:
+    rig = await DatabaseRig().start(db=server.config | config)
+    await rig.ask("update", "database/roles/app", {"db_name": "db", "creation_statements": creation or server.creation})
+    return rig
+
+
+async def issue(rig: DatabaseRig) -> tuple[str, str, str]:
+    issued = await rig.whole("read", "database/creds/app")
+    return issued.data["username"], issued.data["password"], issued.lease_id
+
+
+async def revoke(rig: DatabaseRig, lease_id: str) -> None:
+    await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id})
+    await rig.keep()
+    assert await rig.lease_records() == 0
+
+
+def record(server: Server, **changes: Any) -> Config:
+    parameters = server.config | changes
+    settings = pop_driver_parameters(parameters)
+    return Config(settings=settings, **parameters)
+
+
+async def test_dynamic_user_over_tls(server: Server) -> None:
+    rig = await start(server, **server.tls())
+    assert not (await rig.whole("read", "database/config/db")).warnings
+    name, password, lease_id = await issue(rig)
+    await rig.ask("update", "sys/leases/renew", {"lease_id": lease_id})
+    assert server.logs_in(name, password)
+    await revoke(rig, lease_id)
+    assert server.privileges(name) is None
+
+
+async def test_plaintext_connection_is_reported(server: Server) -> None:
+    [risk] = await Connections().risks(record(server))
+    assert risk.field in server.tls()
+
+
+async def test_configured_ca_replaces_system_cas(
+    server: Server, tmp_path: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "system.pem").write_text(server.certificates.read("ca.crt"))
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "system.pem"))
+    with pytest.raises(NothingDone):
+        await Connections().verify(record(server, **server.tls("other-ca.crt")), Deadline(2))
+
+
+async def test_trust_anchor_need_not_be_a_root(server: Server) -> None:
+    await start(server, **server.tls("server.crt"))
+
+
+async def test_static_role_after_root_rotation(server: Server) -> None:
+    root, user = server.add_user("p@ss/%ff:word"), server.add_user()
+    privileges = server.privileges(user)
+    rig = await start(server, username=root, password="p@ss/%ff:word")
+    await rig.ask("update", "database/rotate-root/db")
+    assert not server.logs_in(root, "p@ss/%ff:word")
+    await rig.ask("update", "database/static-roles/s", {"db_name": "db", "username": user, "rotation_period": "1h"})
+    assert server.logs_in(user, (await rig.whole("read", "database/static-creds/s")).data["password"])
+    assert not server.logs_in(user, PASSWORD)
+    assert server.privileges(user) == privileges
+
+
+async def test_interrupted_root_rotation_uses_pending_password(server: Server) -> None:
+    await Connections().verify(record(server, password="outdated", next_password=PASSWORD), Deadline(15))
+    with pytest.raises(FailedPrecondition, match="rejected the username"):
+        await start(server, password="outdated")
+
+
+async def test_rotation_does_not_create_a_user(server: Server) -> None:
+    with pytest.raises(NothingDone):
+        await Connections().set_password(record(server), "absent", "new", (), Deadline(15))
+    assert server.privileges("absent") is None
+
+
+async def test_missing_user_counts_as_deleted(server: Server) -> None:
+    assert await Connections().delete(record(server), {"absent": Revocation()}, Deadline(15)) == {"absent": None}
+
+
+async def test_revocation_without_privileges_fails(server: Server) -> None:
+    name, password, _ = await issue(await start(server))
+    reader = record(server, username=name, password=password)
+    outcomes = await Connections().delete(reader, {name: Revocation(hosts=["admin"])}, Deadline(15))
+    assert isinstance(outcomes[name], FailedPrecondition)
+
+
+async def test_name_collision_leaves_existing_user_unchanged(server: Server) -> None:
+    user = server.add_user()
+    privileges, rig = server.privileges(user), await start(server, username_template=user)
+    with pytest.raises(FailedPrecondition, match="already exists"):
+        await issue(rig)
+    assert await rig.lease_records() == 0
+    assert server.privileges(user) == privileges
+
+
+async def test_valkey_revocation_closes_connections(valkey: Valkey) -> None:
+    rig = await start(valkey, plugin_name="valkey-database-plugin")
+    name, password, lease_id = await issue(rig)
+    with valkey.connect(name, password) as client:
+        client.get("shop:1")
+        assert name in {session["user"] for session in valkey.admin.client_list()}
+        await revoke(rig, lease_id)
+        assert name not in {session["user"] for session in valkey.admin.client_list()}
+
+
+async def test_valkey_client_certificate(valkey: Valkey) -> None:
+    valkey.admin.config_set("tls-auth-clients", "yes")
+    try:
+        await start(valkey, **valkey.tls(), tls_certificate_key=valkey.certificates.read("client.crt", "client.key"))
+        with pytest.raises(HoldfastError):
+            await start(valkey, **valkey.tls())
+    finally:
+        valkey.admin.config_set("tls-auth-clients", "optional")
+
+
+async def test_mongodb_revocation_ends_sessions_in_the_creation_database(mongodb: Mongodb) -> None:
+    def count_cursors() -> int:
+        stages = [{"$currentOp": {"allUsers": True, "idleCursors": True}}, {"$match": {"ns": "shop.things"}}]
+        return len(list(mongodb.admin.admin.aggregate(stages)))
+
+    mongodb.admin.shop.things.insert_many([{}, {}, {}])
+    rig = await start(mongodb, '{"db": "shop", "roles": [{"role": "read"}]}')
+    name, password, lease_id = await issue(rig)
+    await rig.ask("delete", "database/roles/app")
+    with mongodb.connect(name, password, "shop") as client, client.shop.things.find(batch_size=2) as cursor:
+        next(cursor)
+        assert count_cursors() == 1
+        await revoke(rig, lease_id)
+        assert count_cursors() == 0
+        with pytest.raises(OperationFailure):
+            client.shop.things.find_one()
+
+
+async def test_mongodb_revocation_logs_missing_session_privilege(mongodb: Mongodb) -> None:
+    rig = await start(mongodb, username=mongodb.add_user())
+    name, _, lease_id = await issue(rig)
+    with capture_logs() as logs:
+        await revoke(rig, lease_id)
+    assert mongodb.privileges(name) is None
+    assert "database_sessions_not_terminated" in {entry["event"] for entry in logs}
+
+
+async def test_mongodb_unmet_write_concern_keeps_lease_for_cleanup(mongodb: Mongodb) -> None:
+    rig = await start(mongodb, write_concern='{"w": 2, "wtimeout": 100}')
+    with pytest.raises(HoldfastError, match="write_concern"):
+        await issue(rig)
+    assert await rig.lease_records() > 0
+
+
+async def test_mongodb_client_certificate_login(mongodb: Mongodb) -> None:
+    mongodb.admin["$external"].command("createUser", "CN=client", roles=[{"role": "root", "db": "admin"}])
+    identity = mongodb.certificates.read("client.crt", "client.key")
+    rig = await start(mongodb, **mongodb.tls(), tls_certificate_key=identity, username="")
+    assert mongodb.logs_in(*(await issue(rig))[:2])
+    with pytest.raises(FailedPrecondition):
+        await rig.ask("update", "database/rotate-root/db")
+
+
+async def test_mongodb_root_rotation_uses_auth_source(mongodb: Mongodb) -> None:
+    root = mongodb.add_user(database="staff")
+    rig = await start(mongodb, username=root, connection_url=f"{mongodb.url}/shop?authSource=staff")
+    await rig.ask("update", "database/rotate-root/db")
+    assert not mongodb.logs_in(root, PASSWORD, "staff")
+    await issue(rig)
+
+
+async def test_mongodb_srv_url(mongodb: Mongodb, monkeypatch: pytest.MonkeyPatch) -> None:
+    records = {"SRV": f"0 0 {mongodb.port} 127.0.0.1.", "TXT": '"authSource=admin&replicaSet=test"'}
+    monkeypatch.setattr(
+        dns.resolver, "resolve", lambda name, kind, **_: dns.rrset.from_text(name, 60, "IN", kind, records[kind])
+    )
+    # An SRV target must be in the domain of the URL's host.
+    await start(mongodb, connection_url="mongodb+srv://{{username}}:{{password}}@db.0.0.1/shop", **mongodb.tls())
+
+
+@pytest.mark.parametrize(
+    "address",
+    [
+        *(f"127.0.0.1:1/?{name}=x" for name in URI_OPTIONS_VALIDATOR_MAP if "file" in name or "properties" in name),
+        *(f"127.0.0.1:1/?authMechanism={name}" for name in ("MONGODB-AWS", "mongodb-oidc", "GSSAPI", "MONGODB-X509")),
+        *("127.0.0.1:1/?w=1;%74lsCAFile=x", "127.0.0.1:1/?tls=true&ssl=false", "127.0.0.1:1/?tls=yes"),
+        *("%2Ftmp%2Fdb.sock", "db.sock", "127.0.0.1:1,db.SOCK:1", "[db.sock]", "{{username}}"),
+    ],
+)
+def test_mongodb_url_cannot_use_node_files_or_identity(address: str) -> None:
+    with pytest.raises(InvalidArgument):
+        parse_url(Target(f"mongodb://{{{{username}}}}:{{{{password}}}}@{address}", ADMIN, (PASSWORD,)))
