@@ -27,6 +27,7 @@ from holdfast.core.network.engine import network_mounts
 from holdfast.core.network.guard import NetworkGuard
 from holdfast.core.network.matching import find_problem
 from holdfast.core.pipeline.call import Limits
+from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.role import NO_REPLICATION, ClusterRole
 from holdfast.core.plugin import Engine
@@ -68,6 +69,8 @@ class Guards:
     lease_quotas: LeaseQuotas
     network: NetworkGuard
     rate_limiter: RateLimiter | None = None
+    write_queues: RecordQueues | None = None
+    """The queues of contended records and folders, if the batches of performance secondaries also observe them."""
     policy: Policy | None = None
     """Replaces the stored policies."""
     role: Callable[[], ClusterRole] = field(default=lambda: NO_REPLICATION)

@@ -11,23 +11,22 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from contextlib import AbstractAsyncContextManager
 from typing import Any
 
 import msgspec
 
-from holdfast.cluster.raft.consensus import Consensus, Role
+from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.json_codec import is_expensive_value
 from holdfast.core import audit, tokens
 from holdfast.core.assembly import Guards, Plugins, Settings, build_router
 from holdfast.core.audit import AuditSource
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import new_mount
 from holdfast.core.namespaces.defaults import initialize_namespace
-from holdfast.core.pipeline import request_data
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.binary_requests import BinaryRequests
-from holdfast.core.pipeline.call import Call, Forwarder, MainProcess
+from holdfast.core.pipeline.call import Call, CallKind, Forwarder, MainProcess
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.contexts import Contexts
@@ -48,7 +47,7 @@ from holdfast.core.pipeline.side_effects import SideEffectRunner
 from holdfast.core.pipeline.submission import BatchReceiver
 from holdfast.core.pipeline.unique_names import UniqueNames
 from holdfast.core.pipeline.write_path import WritePath, WriteStages
-from holdfast.core.plugin import Caller, HandlerContext, StorageView
+from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.reads.decision_cache import DecisionCache, OnAuthorized
@@ -108,16 +107,16 @@ class Core:
         self._build_admission()
         self._build_write_stages()
         self._build_dispatcher(forwarder, submitter, main)
-        self._actions = ActionRunner(self._intake, self._admission, forwarder, self._dispatcher.write, self._shield)
+        self._actions = ActionRunner(self._intake, self._admission, forwarder, self._dispatcher.authorize, self._shield)
         self._reads = ReadPath(self._intake, self._admission, self._write, self._dispatcher.hand_over)
+        self.allowed = self._actions.allowed
         self.inspector = Inspector(self._admission, self._committer)
 
     def _build_intake(self, audit: AuditSource, *, in_worker: bool) -> None:
         guards, limits = self._guards, self._settings.limits
         self._cache = RecordCache(budget_bytes=self._settings.cache_bytes)
         self._consensus.subscribe(self._cache.applied)
-        self.write_queues = RecordQueues(limits)
-        """The queues of contended records and folders, which the batches of performance secondaries also observe."""
+        self.write_queues = guards.write_queues or RecordQueues(limits)
         self._committer = Committer(
             self._consensus, self._gate, self._cache, self._runtime, limits, self.write_queues, guards.check_fence
         )
@@ -153,8 +152,8 @@ class Core:
         )
 
     def _build_write_stages(self) -> None:
-        guards, runtime, committer, admission = self._guards, self._runtime, self._committer, self._admission
-        side_effects = SideEffectRunner(committer, runtime, guards.check_side_effects)
+        guards, committer, admission = self._guards, self._committer, self._admission
+        side_effects = SideEffectRunner(committer, guards.check_side_effects)
         postprocessor = Postprocessor(admission.batch, guards.lease_quotas, side_effects, self._on_acme_order)
         backends = self._plugins.binary
         self._stages = WriteStages(
@@ -164,7 +163,7 @@ class Core:
             SecondaryWrites(admission, committer, guards.role, committer.limits.new_write_locks()),
             Deferral(self._plugins.engines, self._gate),
             UniqueNames(self._plugins.engines),
-            Logins(committer, runtime),
+            Logins(committer),
             guards.check_disk_space,
             None if backends is None else BinaryRequests(backends, committer, postprocessor),
         )
@@ -188,40 +187,40 @@ class Core:
         effect, unless the error is OutcomeUnknown. In that case it may have taken effect or may still do so, and a
         retry with the same request id is applied at most once.
         """
-        return self._serve(request, from_worker=False)
+        return self._serve(request, CallKind.CLIENT)
 
-    async def handle_for_worker(self, request: Request) -> Response:
+    def handle_for_worker(self, request: Request) -> Coroutine[Any, Any, Response]:
         """Serve, like `handle`, a request that a worker process has counted against the rate limits and handed over."""
-        return await self._serve(request, from_worker=True)
+        return self._serve(request, CallKind.HANDED_OVER)
 
-    async def _serve(self, request: Request, *, from_worker: bool) -> Response:
-        if not request.authorize_only and (action := self._router.action(request)) is not None:
+    async def _serve(self, request: Request, kind: CallKind) -> Response:
+        if (action := self._router.action(request)) is not None:
             return await self._actions.handle(request, action)
-        if request.data and request_data.has_many_values(request):
+        if request.data and is_expensive_value(request.data):
             request = await self._intake.prepare(request)
         self.check_serving()
         if self._in_flight >= self._settings.limits.in_flight_max:
             raise Overloaded("too many requests are in flight on this node: back off or use another node")
         self._in_flight += 1
         try:
-            if not request.authorize_only and self._router.may_read(request):
+            if self._router.may_read(request):
                 try:
-                    (response,) = await self._reads.serve((request,), from_worker=from_worker)
+                    (response,) = await self._reads.serve((request,), kind)
                 except Unavailable:
                     self._intake.accept(request)  # report a malformed request as malformed, in any node state
                     raise
                 if isinstance(response, HoldfastError):
                     raise response
                 return response
-            call, check_retry = self._intake.accept(request, from_worker=from_worker), self._guards.role().check_retry
-            if check_retry is not None and (request_id := call.request.request_id) is not None and request_id.age_ms:
-                check_retry(request_id.age_ms)
+            call = self._intake.accept(request, None, kind)
+            self._check_retry(call.request)
             return await self._write(call, await self._intake.apply_rate_limit(call))
         finally:
             self._in_flight -= 1
 
     async def _write(self, call: Call, begun: Transaction | None = None) -> Response:
         """Commit a write. If the write approved a pending node operation, run it afterwards."""
+        call = self._dispatcher.as_write(call)
         if (action := self._actions.begun(call.request)) is not None:
             response = await self._intake.audited(call, self._actions.repeated(call, action))
         elif (response := await self._dispatcher.write(call, begun)).granted:
@@ -240,7 +239,7 @@ class Core:
         self.check_serving()
         self._in_flight += len(requests)
         try:
-            return await self._reads.serve(requests, from_worker=False)
+            return await self._reads.serve(requests, CallKind.CLIENT)
         finally:
             self._in_flight -= len(requests)
 
@@ -272,6 +271,12 @@ class Core:
 
         await self._intake.audited(call, self._committer.current(call, decide))
 
+    async def authorize(self, request: Request) -> Response:
+        """Verify the MFA codes, or start the approval, of an action or a stream that another node will run."""
+        self.check_serving()
+        self._check_retry(request)
+        return await self._dispatcher.authorize(request)
+
     async def serve_unauthenticated(self, request: Request) -> Response:
         """Serve a write whose credential is in its data and is verified by the handler, without a token or policy
         check.
@@ -280,23 +285,11 @@ class Core:
         same errors as `handle`, and NotLeader.
         """
         self.check_serving()
-        call = self._intake.accept(request)
-        call.unauthenticated = True
+        call = self._intake.accept(request, kind=CallKind.INTERNAL)
         self._gate()
-        status = self._consensus.status()
-        if status.role is not Role.LEADER:
-            raise NotLeader("this node is not the leader", details={"leader_id": status.leader_id})
-        if not status.ready:
-            await self._consensus.read_barrier(timeout_s=call.deadline.remaining_s())
+        if not await self._dispatcher.is_leader(call):
+            raise NotLeader("this node is not the leader", details={"leader_id": self._consensus.leader_id()})
         return await self._dispatcher.commit(call, self._dispatcher.local)
-
-    def allowed(self, request: Request, *, asks: bool = True) -> AbstractAsyncContextManager[Caller]:
-        """Authorize and audit an operation that a gateway performs itself (see `ActionRunner.allowed`).
-
-        asks: whether to enforce a policy's MFA and approval requirements here. If False, a later step must enforce
-            them.
-        """
-        return self._actions.allowed(request, asks=asks)
 
     async def access(
         self,
@@ -314,13 +307,11 @@ class Core:
             to the watched object would otherwise invalidate the authorization.
         """
         self.check_serving()
-        call = self._intake.accept(request)
-        watch_request = msgspec.structs.replace(request, data={"watch": True})
-        call.trail = call.trail.another(watch_request)
+        call = self._intake.accept(request, kind=CallKind.STREAM)
+        trail = call.trail.another(msgspec.structs.replace(request, data={"watch": True}))
+        call = msgspec.structs.replace(call, trail=trail, approval=None if before is None else before.approval)
         if before is None:
             await self._intake.apply_rate_limit(call)
-        else:
-            call.approval = before.approval
         await self._intake.catch_up(call)
 
         async def decide(call: Call, txn: Transaction) -> Access:
@@ -331,7 +322,7 @@ class Core:
                 raise FailedPrecondition(
                     "a token with a use limit cannot start a watch: use a token without `num_uses`"
                 )
-            admitted = await admission.route(target, token, stream=True)
+            admitted = await admission.route(target, token)
 
             def context() -> HandlerContext:
                 current = msgspec.structs.replace(target, txn=self._committer.transaction())
@@ -397,6 +388,10 @@ class Core:
         """Raise Unavailable while this cluster serves no requests, as on a disaster recovery secondary."""
         if (check := self._guards.role().check_serving) is not None:
             check()
+
+    def _check_retry(self, request: Request) -> None:
+        if request.request_id and request.request_id.age_ms and (check := self._guards.role().check_retry):
+            check(request.request_id.age_ms)
 
     def _gate(self) -> Barrier:
         """Return the open barrier. Raises Uninitialized or Sealed."""

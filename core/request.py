@@ -87,8 +87,6 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     certificates: the client's TLS certificate chain as PEM, leaf first. Only for auth method paths. The client has
         proved that it holds the leaf's key, but the chain is not verified.
     headers: the HTTP headers that the audit log records (`http_settings.py`).
-    authorize_only: only verify the MFA codes or start the approval, without running the handler. Used for actions and
-        streams, which are not writes themselves.
     unique_name: reject the write if it would create a name that is stored in another letter case.
     prepared: set by the core for data with many values. It is not forwarded.
     node_retries: this node retries the write across a leader change, and generates a request id if there is none.
@@ -114,13 +112,17 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     mfa: tuple[str, ...] = ()
     certificates: tuple[str, ...] = ()
     headers: tuple[AuditedHeader, ...] = ()
-    authorize_only: bool = False
     unique_name: bool = False
     prepared: PreparedData | None = None
     node_retries: bool = False
     forwarded_by: str = ""
     plugin_headers: tuple[tuple[str, str], ...] = ()
     """The HTTP headers that some mount passes through to its binary plugin, with lower-case names."""
+
+    @property
+    def is_retry(self) -> bool:
+        """Whether an earlier attempt with the same request id may have taken effect."""
+        return self.request_id is not None and self.request_id.age_ms > 0
 
     def __repr__(self) -> str:
         return f"<Request {self.operation} id={self.id!r}>"  # never log the path, data or token

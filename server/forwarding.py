@@ -5,8 +5,9 @@ The envelope is msgpack. Request data is embedded as JSON bytes, because msgpack
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
+from typing import Any
 
 import msgspec
 
@@ -20,6 +21,8 @@ from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, Outcome
 from holdfast.server import released_actions
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.decoding import MALFORMED
+
+Handle = Callable[[Request], Awaitable[Response]]
 
 CORE_REQUEST = "core.request"
 CORE_ACTION = "core.action"
@@ -59,6 +62,7 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     certificates: tuple[str, ...] = ()
     headers: tuple[AuditedHeader, ...] = ()
     authorize_only: bool = msgspec.field(default=False, name="leave")
+    """Selects `Core.authorize`."""
     unique_name: bool = False
     plugin_headers: tuple[tuple[str, str], ...] = ()
     unverified: bool = False
@@ -68,28 +72,38 @@ class _ForwardedRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
         return f"_ForwardedRequest(id={self.id!r})"
 
 
-_AS_IT_IS = tuple(name for name in _ForwardedRequest.__struct_fields__ if name not in ("data", "unverified"))
+_AS_IT_IS = tuple(
+    name for name in _ForwardedRequest.__struct_fields__ if name not in ("data", "unverified", "authorize_only")
+)
 """The fields of a Request that are copied unchanged into the message that forwards it to the leader."""
 
 
-def encode_request(request: Request, *, unverified: bool = False) -> bytes:
+def encode_request(request: Request, *, unverified: bool = False, authorize_only: bool = False) -> bytes:
     """Encode a request for forwarding to the leader.
 
     unverified: make a 0.2.0 leader reject the request, because its plug-ins would trust the unverified client
         certificates.
     """
     fields = {name: getattr(request, name) for name in _AS_IT_IS}
-    return msgspec.msgpack.encode(_ForwardedRequest(data=dumps(request.data).encode(), unverified=unverified, **fields))
+    data = dumps(request.data).encode()
+    envelope = _ForwardedRequest(data=data, unverified=unverified, authorize_only=authorize_only, **fields)
+    return msgspec.msgpack.encode(envelope)
 
 
 def decode_request(payload: bytes, *, forwarded_by: str) -> Request:
     """Decode a forwarded request. `forwarded_by` is the sender's node id, taken from its certificate."""
+    return _decode(payload, forwarded_by)[0]
+
+
+def _decode(payload: bytes, forwarded_by: str) -> tuple[Request, bool]:
+    """Return a forwarded request, and whether it is only to be authorized."""
     try:
         envelope = msgspec.msgpack.decode(payload, type=_ForwardedRequest)
         data = dict(loads(envelope.data))
     except (*MALFORMED, ValueError, TypeError):
         raise InvalidArgument("cannot decode a forwarded request; check that all nodes run the same version") from None
-    return Request(data=data, forwarded_by=forwarded_by, **{name: getattr(envelope, name) for name in _AS_IT_IS})
+    fields = {name: getattr(envelope, name) for name in _AS_IT_IS}
+    return Request(data=data, forwarded_by=forwarded_by, **fields), envelope.authorize_only
 
 
 def decode_response(payload: bytes) -> Response:
@@ -129,11 +143,24 @@ class PeerForwarder:
         self._calls = calls
         self._metrics = metrics
 
-    async def forward(self, leader_id: str, request: Request, *, action: bool = False) -> Response:
-        """Send a request to the leader. Raises the leader's error, Unavailable or OutcomeUnknown."""
+    def forward(self, leader_id: str, request: Request) -> Coroutine[Any, Any, Response]:
+        """Send a write to the leader. Raises the leader's error, Unavailable or OutcomeUnknown."""
+        return self._counted(self._request, leader_id, request)
+
+    async def forward_action(self, leader_id: str, request: Request) -> Response:
+        """Send a node operation to the leader."""
+        return await self._counted(self._node_operation, leader_id, request)
+
+    async def forward_authorization(self, leader_id: str, request: Request) -> Response:
+        """Have the leader verify a request's MFA codes or start its approval."""
+        return await self._counted(partial(self._request, authorize_only=True), leader_id, request)
+
+    async def _counted(
+        self, send: Callable[[str, Request], Awaitable[Response]], leader_id: str, request: Request
+    ) -> Response:
         outcome = "ERROR"
         try:
-            response = await (self._node_operation if action else self._request)(leader_id, request)
+            response = await send(leader_id, request)
             outcome = "OK"
             return response
         except HoldfastError as error:
@@ -157,9 +184,11 @@ class PeerForwarder:
         finally:
             self._metrics.submission_done(label)
 
-    async def _request(self, leader_id: str, request: Request, name: str = CORE_REQUEST) -> Response:
+    async def _request(
+        self, leader_id: str, request: Request, name: str = CORE_REQUEST, *, authorize_only: bool = False
+    ) -> Response:
         unverified = self._has_auth_plugins and bool(request.certificates)
-        encode = partial(encode_request, unverified=True) if unverified else encode_request
+        encode = partial(encode_request, unverified=unverified, authorize_only=authorize_only)
         payload = await json_worker.run_if(is_expensive_value(request.data), encode, request)
         try:
             reply = await self._call(leader_id, name, payload, request.timeout_s)
@@ -168,7 +197,7 @@ class PeerForwarder:
                 raise
             certificates = () if unverified else request.certificates
             compatible = msgspec.structs.replace(request, ignore_unknown=False, certificates=certificates)
-            return await self._request(leader_id, compatible, name)
+            return await self._request(leader_id, compatible, name, authorize_only=authorize_only)
         return await json_worker.parse(reply, decode_response, reply)
 
     async def _node_operation(self, leader_id: str, request: Request) -> Response:
@@ -212,14 +241,12 @@ def serve_submissions(
     serve_member(calls, CORE_BATCH, outcome, on_fatal)
 
 
-def serve_forwarded(
-    calls: PeerCalls, handle: Callable[[Request], Awaitable[Response]], on_fatal: Callable[[Fatal], None]
-) -> None:
+def serve_forwarded(calls: PeerCalls, handle: Handle, authorize: Handle, on_fatal: Callable[[Fatal], None]) -> None:
     """Register the handlers for requests that other members forward to this node."""
 
     async def response(caller: str, payload: bytes) -> bytes:
-        decode = partial(decode_request, payload, forwarded_by=caller)
-        return await response_codec.encode_async(await handle(await json_worker.parse(payload, decode)))
+        request, authorize_only = await json_worker.parse(payload, _decode, payload, caller)
+        return await response_codec.encode_async(await (authorize if authorize_only else handle)(request))
 
     for name in (CORE_REQUEST, CORE_ACTION):
         serve_member(calls, name, response, on_fatal)

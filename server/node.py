@@ -42,7 +42,9 @@ from holdfast.core.core import Core
 from holdfast.core.imports.state import STATE_PATH, Phase, decode_state
 from holdfast.core.mounts.catalog import catalog_mounts
 from holdfast.core.mounts.router import SystemMount
+from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.node_operations import not_joined
+from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin.binary.host import PluginHost
 from holdfast.core.plugin.contract import ActionContext
 from holdfast.core.request import Request, Response
@@ -50,13 +52,9 @@ from holdfast.core.vault_mode.state import store_vault_mode
 from holdfast.core.watch import Watches
 from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.engines.kv.watch_events import WatchedSecrets
-from holdfast.gateways.asgi import App
-from holdfast.gateways.aws.gateway import AwsGateway, token_of_access_key
-from holdfast.gateways.azure.gateway import AzureGateway
 from holdfast.gateways.common.health import HealthReport, state_of
 from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.gateways.common.limits import DRAIN_TIMEOUT_S, FATAL_DRAIN_TIMEOUT_S, WATCHES_MAX
-from holdfast.gateways.common.shedding import UNAUTHENTICATED_IN_FLIGHT_MAX, Credentials, LoadShedder
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.gateways.grpc import services
 from holdfast.gateways.grpc.autopilot_service import AutopilotService
@@ -72,15 +70,13 @@ from holdfast.gateways.grpc.replica_service import ReplicaService
 from holdfast.gateways.grpc.seal_provider_service import SealProviderService
 from holdfast.gateways.grpc.snapshot_service import SnapshotService
 from holdfast.gateways.grpc.sys_service import SysService
-from holdfast.gateways.listener import Gateways
-from holdfast.gateways.ui.gateway import UiGateway
-from holdfast.gateways.vault.gateway import VaultGateway
 from holdfast.proto.errors import Fatal, HoldfastError, NotLeader, Unavailable, Uninitialized
 from holdfast.server import binary_plugins, identity, plugins
 from holdfast.server.api_address import ApiAddressUpdater
 from holdfast.server.audit import Auditing
 from holdfast.server.audit_settings import device_settings, own_paths
 from holdfast.server.certificate_reload import Certificates
+from holdfast.server.client_app import build_client_app
 from holdfast.server.client_count import ClientCount
 from holdfast.server.client_ports import ClientPorts
 from holdfast.server.clock_sync import ClockSync
@@ -105,6 +101,7 @@ from holdfast.server.member_status import MemberStatus, MemberStatuses
 from holdfast.server.memory import overwrite_freed_memory_soon
 from holdfast.server.peer_certificates import PeerCertificate
 from holdfast.server.process import DataFolder
+from holdfast.server.replication.connections import clear_caches_after_restores, watch_positions
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.node_replication import NodeReplication
 from holdfast.server.request_limits import lease_quotas, network_guard, rate_limiter
@@ -216,8 +213,6 @@ class Node:
             judge=lambda peer, lineage: self._raft.judge(peer, lineage),
         )
         self._certificates.on_reload(self._network.reload_certificates)
-        if self._peer_certificate is not None:
-            self._peer_certificate.on_renewed = self._network.reload_certificates
 
     def _join_consensus(self) -> None:
         """Create the Raft log, its state machine and the seal."""
@@ -237,14 +232,25 @@ class Node:
             limits=config.raft.limits,
             timing=raft_timing(config),
         )
-        self._proposing = proposing = InstrumentedConsensus(self._raft, self._metrics, runtime)
-        self._consensus: Consensus = proposing
         self._clock_sync = ClockSync(self._clock, config.node_id, self._raft, self._network)
         self._metrics.add_collector(self._clock_sync)
-        proposing.before_read = self._clock_sync.wait_until_set
+        self._proposing = proposing = InstrumentedConsensus(
+            self._raft, self._metrics, runtime, self._clock_sync.wait_until_set
+        )
+        self._consensus: Consensus = proposing
         self._seal = SealManager(self._consensus, runtime=runtime, cluster_name=config.cluster_name)
+        self._write_queues = RecordQueues(core_settings(config).limits)
         self._replication = NodeReplication(
-            config, self._raft, self._network, proposing, self._barrier, self._metrics, runtime, self._can_audit
+            config,
+            self._raft,
+            self._network,
+            proposing,
+            self._barrier,
+            self._metrics,
+            runtime,
+            self._can_audit,
+            write_queues=self._write_queues,
+            on_role_change=self._replication_role_changed,
         )
         self._feature_level = FeatureLevelManager(self._raft, self._network, self._replication, runtime)
 
@@ -392,7 +398,8 @@ class Node:
         if self._schedule is not None:
             self._loops.append(loop("snapshots", self._schedule.step))
         if self._peer_certificate is not None:
-            self._loops.append(loop("peer certificate", self._peer_certificate.step))
+            renew = partial(self._peer_certificate.step, self._network.reload_certificates)
+            self._loops.append(loop("peer certificate", renew))
         if self._config.cluster.retry_join:
             self._loops.append(loop("join", self._automatic_join.step))
 
@@ -424,6 +431,7 @@ class Node:
             ),
             guards=Guards(
                 rate_limiter=self._rate_limiter,
+                write_queues=self._write_queues,
                 lease_quotas=lease_quotas(self._consensus, self._barrier, self._metrics, runtime),
                 network=network_guard(self._metrics, self._auditing.event, runtime),
                 role=lambda: self._replication.role,
@@ -446,8 +454,9 @@ class Node:
             subject=WatchedSecrets(),
             barrier=self._barrier,
             runtime=runtime,
+            position_at=watch_positions(self._replication, self._raft),
         )
-        self._replication.govern(self._core, self._watches)
+        clear_caches_after_restores(self._raft, self._core)
         self._handle = self._workers.with_seal_wait(self._core.handle)
         self._loop_lag = LoopLagMonitor(
             on_lag=self._metrics.loop_lag,
@@ -455,13 +464,18 @@ class Node:
             route=self._core.inspector.route,
             clock=runtime.monotonic,
         )
-        serve_forwarded(self._network, self._handle_forwarded, self._on_fatal)
+        serve_forwarded(self._network, self._handle_forwarded, self._core.authorize, self._on_fatal)
         serve_submissions(self._network, self._core.leader_link.receiver.receive, self._on_fatal)
         self._raft.on_replaced(self._state_replaced)
         self._metrics.watch(self._state)
         self._metrics.add_collector(AutopilotCollector(self._raft.autopilot_state))
         if self._config.telemetry.vault_aliases:
             self._metrics.add_vault_aliases(cluster=self._config.cluster_name, node_id=self._config.node_id)
+
+    def _replication_role_changed(self, before: ClusterRole, role: ClusterRole) -> None:
+        if role.check_serving != before.check_serving:
+            self._core.clear_caches()
+        self._watches.disturbed()
 
     def _clear_dependent_caches(self) -> None:
         self._clients.collector.clear()
@@ -647,30 +661,26 @@ class Node:
             },
             self._grpc_health,
         )
-        gateways = Gateways(
-            get_settings=self._core.inspector.get_http_settings,
-            is_vault_mode=self._core.inspector.is_vault_mode,
-            public_metrics=PublicMetrics(self._metrics_renderer, self._core.inspector.is_vault_mode),
+        self._app = build_client_app(
+            self._config,
+            self._runtime,
+            self._interceptor,
+            self._metrics,
+            handle=self._handle,
+            authenticate=self._core.authenticate,
+            signer=self._core.signer,
+            inspector=self._core.inspector,
             grpc=GrpcGateway(self._interceptor, methods),
-            vault=VaultGateway(
-                self._interceptor, self._handle, self._core.authenticate, snapshots, self._remote_leader_address
-            ),
-            azure=AzureGateway(self._interceptor, self._handle, self._core.authenticate, self._config.azure),
-            aws=AwsGateway(
-                self._interceptor,
-                self._handle,
-                self._core.authenticate,
-                self._core.signer,
-                self._config.aws,
-                self._runtime.now,
-                self._replication.is_secondary,
-            ),
-            ui=UiGateway() if self._config.ui else None,
+            snapshots=snapshots,
+            leader_address=self._remote_leader_address,
+            is_secondary=self._replication.is_secondary,
+            public_metrics=PublicMetrics(self._metrics_renderer, self._core.inspector.is_vault_mode),
+            overdue=self._raft.overdue,
+            on_request=self._loop_lag.note_request,
         )
-        app = self._shed_load(gateways)
-        self._ports = ClientPorts(self._config, app)
+        self._ports = ClientPorts(self._config, self._app)
         self._certificates.on_reload(self._ports.reload_certificates)
-        self._attach_workers(app)
+        self._certificates.on_reload(self._workers.reload_certificates)
         self._metrics_server = (
             MetricsServer(
                 address=parse_address(self._config.metrics.bind),
@@ -685,9 +695,8 @@ class Node:
         if self._metrics_server is not None:
             self._certificates.on_reload(self._metrics_server.reload_certificate)
 
-    def _attach_workers(self, app: App) -> None:
-        """Give the worker processes access to this process."""
-        parts = NodeParts(
+    def _parts_for_workers(self) -> NodeParts:
+        return NodeParts(
             core=self._core,
             handle=self._handle_forwarded,
             hand_over=self._workers.with_seal_wait(self._core.handle_for_worker),
@@ -699,9 +708,9 @@ class Node:
             role=lambda: self._replication.role,
             clock_offset_s=lambda: self._clock.offset_s,
             send_clients=self._clients.send,
+            leader_address=self._remote_leader_address,
+            app=self._app,
         )
-        self._workers.attach(parts, app=app, ports=self._ports, leader_address=self._remote_leader_address)
-        self._certificates.on_reload(self._workers.reload_certificates)
 
     def _read_record(self, key: bytes) -> Record | None:
         if (check_read := self._proposing.check_read) is not None:
@@ -732,19 +741,6 @@ class Node:
 
     async def _describe_calls(self) -> list[tuple[str, str, str, float]]:
         return [*self._interceptor.describe_calls(), *await self._workers.calls_in_progress()]
-
-    def _shed_load(self, gateways: App) -> App:
-        inspector, clock = self._core.inspector, self._runtime.monotonic
-        signing_token = partial(token_of_access_key, self._core.signer, self._runtime.now)
-        return LoadShedder(
-            gateways,
-            Credentials(knows_token=inspector.knows_token, signing_token=signing_token, clock=clock),
-            overdue=self._raft.overdue,
-            has_capacity=lambda: self._interceptor.in_flight < UNAUTHENTICATED_IN_FLIGHT_MAX,
-            on_request=self._loop_lag.note_request,
-            on_shed=self._metrics.request_shed,
-            clock=clock,
-        )
 
     def _remote_leader_address(self) -> str:
         """Return the leader's API URL, or an empty string if the leader is unknown or is this node."""
@@ -783,7 +779,8 @@ class Node:
             await prepare(self._handle)
         await self._grpc_health.start()
         await self._ports.start()
-        self._workers.start()
+        if self._config.workers:
+            self._workers.start(self._parts_for_workers(), self._ports)
         if self._metrics_server is not None:
             await _start_listener("metrics.bind", self._metrics_server.start)
 

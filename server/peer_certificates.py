@@ -88,8 +88,6 @@ class PeerCertificate:
     def __init__(self, config: NodeConfig, *, now: Callable[[], datetime]) -> None:
         self._config = config
         self._now = now
-        self.on_renewed: Callable[[], None] = lambda: None
-        """Called after each renewal, to load the new certificate."""
         secret_file = Path(config.cluster.secret_file)
         try:
             if is_generated(config) and not secret_file.exists():
@@ -113,11 +111,11 @@ class PeerCertificate:
         pki.replace_file(Path(self._config.cluster.tls.cert_file), content, mode=0o600)
         return now
 
-    async def step(self) -> float:
+    async def step(self, on_renewed: Callable[[], None]) -> float:
         """Renew the certificate if it is due, or is not yet valid because the clock was set back."""
         if not -pki.BACKDATE / 2 < self._now() - self._issued < RENEW_AFTER:
             issued = self._issue()
-            self.on_renewed()
+            on_renewed()
             self._issued = issued
             log.info("peer_certificate_renewed", valid_days=VALID_DAYS)
         return CHECK_INTERVAL_S

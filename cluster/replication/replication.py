@@ -76,6 +76,7 @@ class Replication:
         on_change: Callable[[], None],
         on_failure: Callable[[str], None],
         runtime: Runtime,
+        folder_queues: FolderQueues | None = None,
     ) -> None:
         self._raft = raft
         self._network = network = IsolatedNetwork(network, self.in_drill)
@@ -121,7 +122,7 @@ class Replication:
         network.serve_remote(wire.SUPERSEDE, self._superseded)
         network.serve_remote(wire.STEP_DOWN, self._step_down)
         network.serve_remote(wire.PROPOSE, self._propose)
-        self.folder_queues: FolderQueues | None = None
+        self.folder_queues = folder_queues
         self.amend_filters: Callable[[Batch, str], Awaitable[tuple[Batch, Mapping[str, Filter]]]] | None = None
         """A callback that updates the paths filters for a batch, such as one that creates a namespace.
 

@@ -14,7 +14,7 @@ from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.mounts.vault_parameters import Rejected, classify
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.pipeline.call import Admitted, Call
+from holdfast.core.pipeline.call import Admitted, Call, CallKind
 from holdfast.core.pipeline.contexts import run_handler
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.plugin import Operation
@@ -59,7 +59,7 @@ class Decider:
     async def decide(self, question: Mapping[str, Any]) -> Result:
         """Return the decision about a request, which has the fields of `messages.QUESTION`."""
         try:
-            call = self._intake.accept(_to_request(question))
+            call = self._intake.accept(_to_request(question), kind=CallKind.DELEGATED)
             return await self._intake.committer.current(call, partial(self._decide, question))
         except InvalidArgument as error:
             cause = "invalid_parameter" if error.field == "data" else "path"
@@ -135,7 +135,7 @@ class Decider:
         trial.is_public = token is NOBODY
         if declared is not None and token.entry.num_uses:
             raise PermissionDenied("a token with a use limit cannot be used for node operations")
-        return await self._admission.route(target, token, delegated=True)
+        return await self._admission.route(target, token)
 
     async def _renew(self, txn: Transaction, admitted: Admitted, token: AuthenticatedToken, result: Result) -> None:
         """Run the handler of a renewal, and discard its writes."""

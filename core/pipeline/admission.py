@@ -29,7 +29,7 @@ from holdfast.core.namespaces import NamespacePath, api_lock
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.network.guard import NETWORK_DENIAL, NetworkGuard
 from holdfast.core.pipeline.allowlist import is_listed
-from holdfast.core.pipeline.call import Admitted, Call, HandOver, Target
+from holdfast.core.pipeline.call import Admitted, Call, CallKind, HandOver, Target
 from holdfast.core.pipeline.contexts import Contexts, view_of
 from holdfast.core.pipeline.delegation import CallerDelegate
 from holdfast.core.pipeline.effect_guard import RESOLVABLE, RoutedRequest, access_request, wildcard_match
@@ -64,6 +64,8 @@ from holdfast.storage.transaction import Transaction
 _PUTS = (Operation.UPDATE, Operation.CREATE)
 """Operations that resolve to a create or an update, depending on whether the target exists."""
 
+_CACHEABLE = (CallKind.CLIENT, CallKind.HANDED_OVER, CallKind.STREAM)
+
 _SESSION_BYTES = 2500
 """The approximate size of the data cached per token with a small entity, excluding the token's own entry."""
 
@@ -84,7 +86,7 @@ class Admission:
 
     async def admit(self, call: Call, txn: Transaction) -> Admitted:
         """Run all stages of admission, unless their decision is cached."""
-        is_cacheable = not (call.unauthenticated or call.request.authorize_only)
+        is_cacheable = call.kind in _CACHEABLE
         if is_cacheable and (admitted := await self.admit_cached(call, txn, self.runtime.now())) is not None:
             return admitted
         target = await self.locate(call, txn)
@@ -126,7 +128,7 @@ class Admission:
         found = await self._find(call, txn, place, request.operation, vault_mode=vault_mode)
         if vault_mode:
             await call.trail.note_route(txn, found)
-        is_guarded = not call.unauthenticated and await self.network.has_rules(txn, namespaces, place.scope)
+        is_guarded = call.kind is not CallKind.INTERNAL and await self.network.has_rules(txn, namespaces, place.scope)
         target = Target(call, txn, place, found, vault_mode, is_guarded)
         if is_guarded:
             await self._check_network(target, place.path, found)
@@ -171,12 +173,12 @@ class Admission:
         """
         call, txn, place, token = target.call, target.txn, target.namespace_path, tokens.NOBODY
         state = await import_state(txn)
-        if state.phase is Phase.IMPORTING and not call.unauthenticated:
+        if state.phase is Phase.IMPORTING and call.kind is not CallKind.INTERNAL:
             importer = None
             with suppress(Unauthenticated):
                 importer = await self.recognize(call, txn)
             check_importer(state, importer, call.request.path)
-        if not (call.unauthenticated or _needs_no_token(target)):
+        if not (call.kind is CallKind.INTERNAL or _needs_no_token(target)):
             session = await self._session(call, txn)
             token = tokens.check(session.token, now=self.runtime.now(), remote_address=call.request.remote_address)
             if call.is_remote and (token.entry.num_uses or _renews_by_plugin(call.request, token)):
@@ -241,15 +243,8 @@ class Admission:
             raise Unauthenticated(tokens.INVALID_TOKEN_MESSAGE)  # raise, so that invalid tokens are never cached
         return found
 
-    async def route(
-        self, target: Target, token: AuthenticatedToken, *, stream: bool = False, delegated: bool = False
-    ) -> Admitted:
-        """Route and authorize a request. An unauthorized caller learns nothing about namespaces or mounts.
-
-        stream: the request opens a stream, so it cannot run the write that verifies MFA codes or starts an approval. If
-            a policy requires either and the request has not obtained it, NeedsAuthorization is raised.
-        delegated: the request is a step of another. It is checked like a stream, and its decision is not cached.
-        """
+    async def route(self, target: Target, token: AuthenticatedToken) -> Admitted:
+        """Route and authorize a request. An unauthorized caller learns nothing about namespaces or mounts."""
         call, txn, request = target.call, target.txn, target.call.request
         try:
             admitted, operation = await self._resolve(target, token)
@@ -286,16 +281,16 @@ class Admission:
         granting = [decision] if not of_effects or wildcard_match(routed, decision) is None else decisions
         if all(one.deciding is not None and Capability.SUDO in one.deciding.capabilities for one in granting):
             admitted = Admitted(target, token, route, _with_sudo(admitted.context))
-        if request.authorize_only:
+        if call.kind is CallKind.AUTHORIZATION:
             admitted = without_handler(admitted)
-        if stream or delegated or call.approval is not None:
+        if call.kind in (CallKind.STREAM, CallKind.DELEGATED) or call.approval is not None:
             check_authorization(call.approval, decisions, operation.value)
         if not all(one.allowed for one in decisions):
             if call.is_remote:  # MFA codes and approvals
                 raise HandOver
             node_id, random = request.forwarded_by or self.node_id, self.runtime.random_bytes
             return await enforce_conditions(admitted, decisions, operation.value, node_id=node_id, random_bytes=random)
-        if request.authorize_only or delegated or route.spec.delegates or not is_shared:
+        if call.kind not in _CACHEABLE or route.spec.delegates or not is_shared:
             return admitted
         if of_effects is not None and not operation.writes:
             return admitted  # the audit entries of cached reads have no effects
@@ -322,7 +317,7 @@ class Admission:
             auth_mounts = auth_mounts | (await mount_table(txn, token.scope)).auth_uuids
         context = self.context_of(RoutedRequest(call.request, target, route, token), auth_mounts)
         if route.spec.delegates:
-            delegate = CallerDelegate(target, partial(self._admit_delegated, call, token), self.rate_limiter)
+            delegate = CallerDelegate(target, partial(self._admit_delegated, token), self.rate_limiter)
             context = msgspec.structs.replace(context, delegate=delegate)
         operation = await self._effective_operation(txn, route, context)
         if route.is_binary:
@@ -438,10 +433,9 @@ class Admission:
         except HoldfastError:
             return True
 
-    async def _admit_delegated(self, parent: Call, token: AuthenticatedToken, call: Call, txn: Transaction) -> Admitted:
-        """Route and authorize a request that the handler of `parent` makes for its caller."""
-        call.trail.token, call.trail.identity_policies = parent.trail.token, parent.trail.identity_policies
-        return await self.route(await self.locate(call, txn), token, delegated=True)
+    async def _admit_delegated(self, token: AuthenticatedToken, call: Call, txn: Transaction) -> Admitted:
+        """Route and authorize a request that a handler makes for its caller."""
+        return await self.route(await self.locate(call, txn), token)
 
     async def resume(self, call: Call, txn: Transaction, waiting: PendingRequest) -> Admitted:
         """Admit an approved request as its original requester, against the current state.
@@ -463,7 +457,7 @@ class Admission:
         self, parent: RoutedRequest, operation: Operation, path: str, data: Mapping[str, Any]
     ) -> Mapping[str, Any]:
         """Run a read-only request on another mount for a handler, with the caller's token and in the same
-        transaction. This implements `HandlerContext.elsewhere`."""
+        transaction. This implements `HandlerContext.subrequest`."""
         request = msgspec.structs.replace(
             parent.request, operation=operation, path=path, data=dict(data), needs="", wrap_ttl_s=0, as_stored=False
         )

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Awaitable, Callable, Hashable
 from dataclasses import dataclass
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
+
+import msgspec
 
 from holdfast.cluster.raft.consensus import Outcome
 from holdfast.core.audit import AuditTrail
-from holdfast.core.background.worker_pool import Memo, WorkerPool
+from holdfast.core.background.worker_pool import Memo
 from holdfast.core.mounts.router import MatchedPath, Route
 from holdfast.core.mounts.table import Kind
 from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.deadline import Deadline
-from holdfast.core.pipeline.idempotency import Recorder, fingerprint
+from holdfast.core.pipeline.idempotency import fingerprint
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.side_effects import SideEffectContext
@@ -21,7 +24,6 @@ from holdfast.core.quotas.lease_counts import LeaseReservation
 from holdfast.core.request import Operation, Request, Response, SideEffect
 from holdfast.core.tokens import NOBODY, AuthenticatedToken
 from holdfast.proto.errors import HoldfastError
-from holdfast.storage.barrier import Barrier
 from holdfast.storage.redacted import Redacted
 from holdfast.storage.transaction import Transaction
 
@@ -29,15 +31,19 @@ _STORING = (Operation.CREATE, Operation.UPDATE, Operation.PATCH)
 
 
 class Forwarder(Protocol):
-    """Forwards requests to another node's core."""
+    """Sends a request to another node's core, and returns its response or raises its error.
 
-    async def forward(self, leader_id: str, request: Request, *, action: bool = False) -> Response:
-        """Send a request to another node and return its response or raise its error.
+    Raises Unavailable (that exact class) if it was certainly not delivered, and OutcomeUnknown if it may have been.
+    """
 
-        Raises Unavailable (that exact class) if the request was certainly not delivered, and OutcomeUnknown if it may
-        have been. action: whether the request is an action.
-        """
-        ...
+    async def forward(self, leader_id: str, request: Request) -> Response:
+        """Call `Core.handle` for a write."""
+
+    async def forward_action(self, leader_id: str, request: Request) -> Response:
+        """Call `Core.handle` for a node operation."""
+
+    async def forward_authorization(self, leader_id: str, request: Request) -> Response:
+        """Call `Core.authorize`."""
 
 
 class HandOver(Exception):
@@ -150,22 +156,34 @@ class Evaluated(NamedTuple):
     """The request that a binary plugin runs after the commit."""
 
 
-@dataclass(slots=True, eq=False, repr=False)
-class Call:
-    """An accepted request, and what outlasts each of its evaluations."""
+class CallKind(enum.Enum):
+    """The operation that accepted a request."""
 
-    request: Request
-    deadline: Deadline
-    trail: AuditTrail
+    CLIENT = enum.auto()
+    HANDED_OVER = enum.auto()
+    """A worker process of this node has applied the rate limits, and cannot serve the request."""
+    INTERNAL = enum.auto()
+    """The server's own write, which has no token (`Core.serve_unauthenticated`)."""
+    AUTHORIZATION = enum.auto()
+    """Only verifies MFA codes or starts an approval, without running the handler."""
+    STREAM = enum.auto()
+    """Is not a write, so it raises NeedsAuthorization if it lacks the MFA proof or approval that a policy requires."""
+    DELEGATED = enum.auto()
+    """A step of another request, or a dry run. It is checked like a stream, and its decision is not cached."""
+
+
+class Call(msgspec.Struct, eq=False):
+    """An accepted request. Its mutable fields record what must outlast an evaluation, even one that raises."""
+
+    request: Final[Request]
+    deadline: Final[Deadline]
+    trail: Final[AuditTrail]
+    kind: Final[CallKind] = CallKind.CLIENT
     is_remote: bool = False
     """The request is being evaluated outside the leader's main process, where `HandOver` passes it on."""
-    from_worker: bool = False
-    """A worker process of this node has applied the rate limits, and has handed the request over."""
-    unauthenticated: bool = False
-    """The request is served by `Core.serve_unauthenticated`."""
-    own_id: bool = False
+    own_id: Final[bool] = False
     """This node generated the request id, so no client will retry with it."""
-    approval: Any = None
+    approval: Final[Any] = None
     """The MFA proof or approval that the request has obtained, or None."""
     route: Route | None = None
     """The route that the request was last resolved to."""
@@ -177,18 +195,11 @@ class Call:
     committed: bool = False
     reached_plugin: bool = False
     """A binary plugin has received the request, so it must not be retried."""
-    _memo: Memo | None = None
+    memo: Memo | None = None
+    """The results of the handler's expensive computations."""
 
-    def compute(self, workers: WorkerPool) -> Memo:
-        """Return the runner that memoizes this request's expensive computations."""
-        if self._memo is None:
-            self._memo = Memo(workers)
-        return self._memo
-
-    def recorder(self, barrier: Barrier) -> Recorder | None:
-        """Return the object that encodes this request's idempotency record, or None if the request has no id."""
-        request = self.request
-        return None if request.request_id is None else Recorder(barrier, request.request_id, fingerprint(request))
+    def __repr__(self) -> str:
+        return f"<Call {self.kind.name}>"
 
     def guess(self) -> bytes:
         """Return a key that identifies a login attempt, so that a retry is not counted as another failure.

@@ -17,6 +17,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.pipeline.call import Call, Evaluated, HandOver, Limits
 from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.follow_up import FollowUp
+from holdfast.core.pipeline.idempotency import Recorder, fingerprint
 from holdfast.proto.errors import (
     AlreadyExists,
     Conflict,
@@ -195,14 +196,10 @@ class Committer:
         A write that changes nothing is proposed too, because only a proposal proves that its reads were current.
         """
         request_id = call.request.request_id
-        recorder = None if request_id is None else call.recorder(self.gate())
+        recorder = None if request_id is None else Recorder(self.gate(), request_id, fingerprint(call.request))
         # An id that this node has just generated has no record yet.
         unused_id = request_id is not None and call.own_id and not request_id.age_ms
-        if (
-            recorder is not None
-            and not unused_id
-            and (recorded := await self.consensus.duplicate_of(recorder.key)) is not None
-        ):
+        if recorder and not unused_id and (recorded := await self.consensus.duplicate_of(recorder.key)) is not None:
             if admit is not None:
                 await self.up_to_date(call, admit)
             call.trail.issued_token = None

@@ -12,6 +12,7 @@ from holdfast.core.background.worker_pool import (
     AUTHENTICATED_WAITING_MAX,
     EXTERNAL_CALLS_MAX,
     UNAUTHENTICATED_NICE,
+    Memo,
     WorkerPool,
 )
 from holdfast.core.mounts.router import Route
@@ -80,8 +81,11 @@ class Contexts:
 
     def compute(self, routed: RoutedRequest) -> Compute:
         """Return the runner of a handler's expensive calls."""
-        pool = self.public if routed.token is NOBODY else self.authenticated
-        return routed.target.call.compute(self.external if routed.route.spec.calls_external else pool)
+        call = routed.target.call
+        if call.memo is None:
+            pool = self.public if routed.token is NOBODY else self.authenticated
+            call.memo = Memo(self.external if routed.route.spec.calls_external else pool)
+        return call.memo
 
 
 def view_of(txn: Transaction, route: Route) -> StorageView:

@@ -17,6 +17,8 @@ T = TypeVar("T")
 TIMEOUT_S_MAX = 90.0
 """The maximum request timeout in seconds. Longer timeouts are capped."""
 
+EXPIRED = "the deadline passed before anything was changed: retry, or increase the timeout"
+
 
 class Deadline:
     """The time by which a request must finish.
@@ -41,7 +43,7 @@ class Deadline:
         """Return the remaining seconds. Raises Unavailable if the deadline has passed."""
         remaining = self._expires_at - self._clock()
         if remaining <= 0:
-            raise Unavailable("the deadline passed before anything was changed: retry, or increase the timeout")
+            raise Unavailable(EXPIRED)
         return remaining
 
     async def within(

@@ -11,7 +11,7 @@ import msgspec
 from holdfast.core.audit import AuditTrail
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MountTable, mark_used, mount_table
-from holdfast.core.pipeline.call import Admitted, Call, Target
+from holdfast.core.pipeline.call import Admitted, Call, CallKind, Target
 from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.delegation import AuthorizedRequest, Discard
@@ -67,7 +67,8 @@ class CallerDelegate:
             lenient=False,
             ignore_unknown=False,
         )
-        call = Call(request, parent.deadline, parent.trail.another(request))
+        call = Call(request, parent.deadline, parent.trail.another(request), CallKind.DELEGATED)
+        call.trail.token, call.trail.identity_policies = parent.trail.token, parent.trail.identity_policies
         self.requests += 1
         self._last = None  # a step that a rate limit rejects is not audited
         await self._apply_rate_limit(request)

@@ -8,12 +8,12 @@ import itertools
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-import msgspec
+from msgspec.structs import replace
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.core.pipeline import idempotency
 from holdfast.core.pipeline.admission import Admission
-from holdfast.core.pipeline.call import Call, HandOver, Limits, MainProcess
+from holdfast.core.pipeline.call import Call, CallKind, HandOver, Limits, MainProcess
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.leader_link import LeaderLink
 from holdfast.core.pipeline.remote import RemoteWritePath
@@ -68,27 +68,37 @@ class Dispatcher:
     """The prefix of this node's request ids. Never logged or returned, so no client can fetch a recorded response."""
     _sequence: Iterator[int] = field(default_factory=itertools.count)
 
+    def as_write(self, call: Call) -> Call:
+        """Return the call that `write` takes: with a request id if this node retries it, and without `as_stored`,
+        because the response may be stored or forwarded."""
+        request, request_id = call.request, call.request.request_id
+        own_id = request_id is None and request.node_retries and _can_retry(request, self.intake.role().primary)
+        if own_id:
+            self._client = self._client or self.intake.runtime.random_bytes(idempotency.CLIENT_BYTES)
+            request_id = RequestId(self._client, next(self._sequence))
+        return replace(call, request=replace(request, request_id=request_id, as_stored=False), own_id=own_id)
+
     async def write(self, call: Call, begun: Transaction | None = None) -> Response:
         """Commit a write. begun: a transaction to continue, if its reads are still valid."""
-        request = call.request  # without the id that this process may generate
-        if request.as_stored:  # the response may be stored or forwarded
-            call.request = msgspec.structs.replace(request, as_stored=False)
+        began_s = self.intake.runtime.monotonic()
         try:
-            if (
-                request.node_retries
-                and request.request_id is None
-                and not request.authorize_only
-                and _can_retry_under_own_id(request, self.intake.role().primary)
-            ):
-                return await self._write_under_own_id(call, begun)
             return await self._attempt(call, begun)
-        except HandOver:
-            return await self.hand_over(call, request)
+        except HandOver:  # the main process generates its own request id
+            request = replace(call.request, request_id=None) if call.own_id else call.request
+            return await self.hand_over(replace(call, request=request))
+        except OutcomeUnknown as unknown:
+            if call.reached_plugin or not call.own_id:
+                raise
+            return await self._resolve(call, began_s, unknown)
 
-    async def hand_over(self, call: Call, request: Request) -> Response:
+    async def authorize(self, request: Request) -> Response:
+        """Have the leader verify a request's MFA codes or start its approval, without running its handler."""
+        return await self._attempt(self.intake.accept(request, kind=CallKind.AUTHORIZATION), None)
+
+    async def hand_over(self, call: Call) -> Response:
         """Have the main process serve a request that this worker process has accepted and counted."""
         assert self.main is not None, "only a worker process hands a request over"
-        return await self.main.hand_over(msgspec.structs.replace(request, timeout_s=call.deadline.remaining_s()))
+        return await self.main.hand_over(replace(call.request, timeout_s=call.deadline.remaining_s()))
 
     async def _attempt(self, call: Call, begun: Transaction | None) -> Response:
         """Commit here or through the leader. Retry until the deadline as long as nothing was appended."""
@@ -99,7 +109,7 @@ class Dispatcher:
         node_id, clock = self.intake.node_id, asyncio.get_running_loop().time
         may_submit, handed_over_at = _may_run_remotely(call), clock() + self.limits.hand_over_s
         for attempt in itertools.count():
-            if await self._is_leader(call):
+            if await self.is_leader(call):
                 try:
                     return await self.commit(call, self.local, begun)
                 except NotLeader:
@@ -150,7 +160,7 @@ class Dispatcher:
             return await intake.audited(call, path.commit(call, begun))
         return await self.shield.run(lambda: intake.audited(call, path.commit(call, begun)), lambda: call.proposed)
 
-    async def _is_leader(self, call: Call) -> bool:
+    async def is_leader(self, call: Call) -> bool:
         """Return whether this node is the leader. If so, it has applied everything committed in earlier terms."""
         consensus = self.intake.consensus
         if consensus.stable_position(()) is not None:  # equivalent to status(), at 1% of the cost
@@ -162,20 +172,9 @@ class Dispatcher:
             await consensus.read_barrier(timeout_s=call.deadline.remaining_s())
         return status.role is Role.LEADER
 
-    async def _write_under_own_id(self, call: Call, begun: Transaction | None) -> Response:
-        """Commit a write that has no request id. Raises OutcomeUnknown only if no retry could establish the outcome."""
-        runtime = self.intake.runtime
-        self._client = self._client or runtime.random_bytes(idempotency.CLIENT_BYTES)
-        request_id, began_s = RequestId(self._client, next(self._sequence)), runtime.monotonic()
-        call.request, call.own_id = msgspec.structs.replace(call.request, request_id=request_id), True
-        try:
-            return await self._attempt(call, begun)
-        except OutcomeUnknown as unknown:
-            if call.reached_plugin:
-                raise
-            return await self._resolve(call, request_id, began_s, unknown)
-
-    async def _resolve(self, first: Call, request_id: RequestId, began_s: float, unknown: OutcomeUnknown) -> Response:
+    async def _resolve(self, first: Call, began_s: float, unknown: OutcomeUnknown) -> Response:
+        """Retry a write under this node's request id. Raises `unknown` if no retry could establish the outcome."""
+        assert first.request.request_id is not None, "`as_write` has generated one"
         unknown_outcomes, retries = 1, itertools.count()
         while unknown_outcomes < UNKNOWN_OUTCOMES_MAX:
             try:
@@ -183,7 +182,7 @@ class Dispatcher:
                 age_ms = max(1, round((self.intake.runtime.monotonic() - began_s) * 1000))
                 if age_ms > idempotency.RETRY_AGE_MS_MAX:
                     break
-                return await self._retry(_repeat(first, msgspec.structs.replace(request_id, age_ms=age_ms)))
+                return await self._retry(first, replace(first.request.request_id, age_ms=age_ms))
             except NoLeader:
                 continue
             except OutcomeUnknown:
@@ -194,18 +193,19 @@ class Dispatcher:
                 break  # this error says nothing about the earlier attempt
         raise unknown
 
-    async def _retry(self, call: Call) -> Response:
+    async def _retry(self, first: Call, request_id: RequestId) -> Response:
         """Return the recorded response of an earlier attempt, or else make another attempt.
 
         The record is returned without authorizing the request again. The caller is still waiting for the attempt that
         was authorized, and that attempt may have used up or revoked the token."""
-        intake = self.intake
+        intake, request = self.intake, replace(first.request, request_id=request_id)
+        first.deadline.sent = False
+        call = Call(request, first.deadline, first.trail.another(request), is_remote=first.is_remote, own_id=True)
         await intake.until_current(call.deadline)
-        recorder = call.recorder(intake.gate())
-        assert recorder is not None, "a write is retried only under a request id"
+        recorder = idempotency.Recorder(intake.gate(), request_id, idempotency.fingerprint(request))
         recorded = await intake.consensus.duplicate_of(recorder.key)
         if recorded is None:
-            return await (self._attempt(call, None) if self.main is None else self.hand_over(call, call.request))
+            return await (self._attempt(call, None) if self.main is None else self.hand_over(call))
 
         async def replay() -> Response:
             with contextlib.suppress(Unauthenticated, PermissionDenied, NamespaceLocked, HandOver):
@@ -222,19 +222,11 @@ class Dispatcher:
 def _may_run_remotely(call: Call) -> bool:
     """Return False for what only the leader can judge: MFA codes, and a retry, whose record may have been lost."""
     request = call.request
-    is_retry = request.request_id is not None and request.request_id.age_ms > 0
-    return not (call.from_worker or is_retry or request.mfa or request.authorize_only)
+    return call.kind is CallKind.CLIENT and not (request.is_retry or request.mfa)
 
 
-def _can_retry_under_own_id(request: Request, primary: Primary | None) -> bool:
+def _can_retry(request: Request, primary: Primary | None) -> bool:
     """Return False for a login or a wrapped response that may be committed in two parts which a retry cannot resume."""
     if primary is None or primary.resumes_writes:
         return True
     return not (request.wrap_ttl_s or not request.token or "auth/" in request.path)
-
-
-def _repeat(first: Call, request_id: RequestId) -> Call:
-    """Return a new call for the same write, with the same deadline and its own audit entries."""
-    request = msgspec.structs.replace(first.request, request_id=request_id)
-    first.deadline.sent = False
-    return Call(request, first.deadline, first.trail.another(request), is_remote=first.is_remote, own_id=True)

@@ -118,6 +118,7 @@ class Recorder:
 
     def __init__(self, barrier: Barrier, request_id: RequestId, print_: bytes) -> None:
         self.key = barrier.request_key(request_id.client + request_id.sequence.to_bytes(8, "big"))
+        self._associated = b"request:" + self.key
         self._barrier = barrier
         self._fingerprint = print_
 
@@ -170,7 +171,3 @@ class Recorder:
             except UnknownTerm:
                 if not await self._barrier.refresh():
                     raise
-
-    @property
-    def _associated(self) -> bytes:
-        return b"request:" + self.key

@@ -18,21 +18,14 @@ from holdfast.core.audit.trail import CANCELLED
 from holdfast.core.mounts.paths import split
 from holdfast.core.namespaces import canonical
 from holdfast.core.pipeline import idempotency, request_data
-from holdfast.core.pipeline.call import Call, HandOver
+from holdfast.core.pipeline.call import Call, CallKind, HandOver
 from holdfast.core.pipeline.committer import Committer
-from holdfast.core.pipeline.deadline import Deadline
+from holdfast.core.pipeline.deadline import EXPIRED, Deadline
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import Engine
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Consistency, Request, Response
-from holdfast.proto.errors import (
-    AuditFailed,
-    Fatal,
-    HoldfastError,
-    NotLeader,
-    OutcomeUnknown,
-    Unavailable,
-)
+from holdfast.proto.errors import AuditFailed, Fatal, HoldfastError, NotLeader, OutcomeUnknown, Unavailable
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
 
@@ -72,7 +65,7 @@ class Intake:
         request = await json_worker.run(request_data.prepare, request)
         return msgspec.structs.replace(request, timeout_s=deadline.remaining_s())
 
-    def accept(self, request: Request, deadline: Deadline | None = None, *, from_worker: bool = False) -> Call:
+    def accept(self, request: Request, deadline: Deadline | None = None, kind: CallKind = CallKind.CLIENT) -> Call:
         """Validate a request and create the object that tracks it. deadline: overrides the request's timeout."""
         canonical(request.namespace)
         split(request.path, request.operation)
@@ -85,7 +78,7 @@ class Intake:
                 request = msgspec.structs.replace(request, request_id=request_id)
             timeout_s = min(timeout_s, (idempotency.PROPOSE_AGE_MS_MAX - request_id.age_ms) / 1000)
         trail = AuditTrail(self.audit, request, self.runtime.now, self.node_id)
-        return Call(request, deadline or Deadline(timeout_s), trail, self.in_worker, from_worker)
+        return Call(request, deadline or Deadline(timeout_s), trail, kind, self.in_worker)
 
     async def apply_rate_limit(self, call: Call) -> Transaction:
         """Apply rate limits, on the node that received the request from the client. Raises Overloaded.
@@ -93,7 +86,7 @@ class Intake:
         Return the transaction that looked them up, for reuse.
         """
         txn = self.committer.transaction()
-        if self.rate_limiter is None or call.request.forwarded_by or call.from_worker:
+        if self.rate_limiter is None or call.request.forwarded_by or call.kind is CallKind.HANDED_OVER:
             return txn
         rejection = await self.rate_limiter.admit(call.request, txn, methods=self.methods)
         if rejection is None:
@@ -158,9 +151,7 @@ class Intake:
                 raise OutcomeUnknown(
                     "the deadline passed while the write was in progress: retry with the same request id"
                 ) from None
-            raise Unavailable(
-                "the deadline passed before anything was changed: retry, or increase the timeout"
-            ) from None
+            raise Unavailable(EXPIRED) from None
 
 
 async def audit_error(call: Call, error: HoldfastError) -> None:

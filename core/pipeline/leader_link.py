@@ -9,7 +9,7 @@ from typing import Protocol, TypeVar
 import msgspec
 
 from holdfast.cluster.raft.consensus import ConsensusStatus, Outcome
-from holdfast.core.pipeline.call import Call, Forwarder
+from holdfast.core.pipeline.call import Call, CallKind, Forwarder
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.submission import REJECTED, BatchReceiver
 from holdfast.core.request import Response
@@ -71,7 +71,8 @@ class LeaderLink:
             level = await intake.committer.transaction().feature_level()
             request = msgspec.structs.replace(request, unique_name=compatibility.accepts_unique_names(level))
         request = msgspec.structs.replace(request, forwarded_by=intake.node_id, timeout_s=call.deadline.remaining_s())
-        sending = self._forwarder.forward(leader_id, request)
+        forwarder, is_authorization = self._forwarder, call.kind is CallKind.AUTHORIZATION
+        sending = (forwarder.forward_authorization if is_authorization else forwarder.forward)(leader_id, request)
         is_retried = request.node_retries and request.request_id is not None
         return await (self._until_leader_changes(leader_id, sending) if is_retried else sending)
 

@@ -5,11 +5,10 @@ from __future__ import annotations
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 
-from holdfast.cluster.runtime import Runtime
 from holdfast.core.logins import lockout
 from holdfast.core.logins.lockout import NAMELESS_MAX, NAMELESS_OF_MOUNT_MAX, FailedLogins, LoginThrottle
 from holdfast.core.mounts.table import LockoutConfig
-from holdfast.core.pipeline.call import Admitted, Call
+from holdfast.core.pipeline.call import Admitted, Call, CallKind
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contexts import view_of
 from holdfast.storage.transaction import Transaction
@@ -40,9 +39,9 @@ def has_user_lockout(admitted: Admitted) -> bool:
 class Logins:
     """The throttles of unauthenticated requests, which are separate from those of writes, and the failure counts."""
 
-    def __init__(self, committer: Committer, runtime: Runtime) -> None:
+    def __init__(self, committer: Committer) -> None:
         self._committer = committer
-        self._runtime = runtime
+        self._runtime = committer.runtime
         self.failures = FailedLogins()
         self._named = LoginThrottle()
         self._nameless = LoginThrottle(of_mount_max=NAMELESS_OF_MOUNT_MAX, total_max=NAMELESS_MAX)
@@ -54,11 +53,8 @@ class Logins:
         route, context, attempt = admitted.route, admitted.context, None
         spec, mount = route.spec, route.mount
         if mount is not None and has_user_lockout(admitted):
-            config, name, prefix = (
-                mount.config.user_lockout or lockout.DEFAULTS,
-                "",
-                lockout.lockout_prefix(context.scope),
-            )
+            config, name = mount.config.user_lockout or lockout.DEFAULTS, ""
+            prefix = lockout.lockout_prefix(context.scope)
             if spec.canonical_alias is not None:  # all names of one account share a count
                 async with self._named.acquire(mount.accessor, ""):
                     name = await spec.canonical_alias(context, view_of(admitted.target.txn, route))
@@ -69,7 +65,7 @@ class Logins:
                 return attempt, self._named.acquire(mount.accessor, name)
             assert spec.optional_lockout is not None, "checked by has_user_lockout()"
             attempt = LoginAttempt((mount.accessor, spec.optional_lockout(context)), config, prefix)
-        is_nameless = admitted.is_public and not admitted.target.call.unauthenticated
+        is_nameless = admitted.is_public and admitted.target.call.kind is not CallKind.INTERNAL
         return attempt, self._nameless.acquire(route.view_prefix, lock_key) if is_nameless else None
 
     async def check(self, txn: Transaction, attempt: LoginAttempt) -> None:

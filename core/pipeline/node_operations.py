@@ -30,7 +30,7 @@ from holdfast.core.pipeline.intake import Intake, audit_error
 from holdfast.core.pipeline.postprocess import ignored_parameters_warning
 from holdfast.core.pipeline.shield import Shield
 from holdfast.core.plugin import Caller, Operation
-from holdfast.core.plugin.contract import Action, ActionContext, Guard
+from holdfast.core.plugin.contract import ActionContext, Guard
 from holdfast.core.policy.approvals import PendingRequest, decode_pending_request
 from holdfast.core.policy.guard import NeedsAuthorization, check_authorization
 from holdfast.core.request import Request, Response
@@ -85,12 +85,12 @@ class ApprovalRequired(FailedPrecondition):
 
 @dataclasses.dataclass(eq=False, repr=False)
 class ActionRunner:
-    """Authorizes, deduplicates, runs and audits actions. write: serves a call on the leader."""
+    """Authorizes, deduplicates, runs and audits actions. authorize: `Dispatcher.authorize`."""
 
     intake: Intake
     admission: Admission
     forwarder: Forwarder
-    write: Callable[[Call], Awaitable[Response]]
+    authorize: Callable[[Request], Awaitable[Response]]
     shield: Shield
     _unauthenticated: deque[tuple[float, str]] = dataclasses.field(default_factory=deque)
     _begun: dict[tuple[bytes, int, bytes], asyncio.Task[Response]] = dataclasses.field(default_factory=dict)
@@ -134,7 +134,7 @@ class ActionRunner:
         if not status.leader_id:
             raise NoLeader("no leader is currently known: retry the request") if status.peers else not_joined()
         forwarded = msgspec.structs.replace(request, forwarded_by=self.intake.node_id)
-        return await self.forwarder.forward(status.leader_id, forwarded, action=True)
+        return await self.forwarder.forward_action(status.leader_id, forwarded)
 
     async def _run_once(self, request: Request, declared: DeclaredAction) -> Response:
         """Run an action, or join an earlier attempt with the same request id, so that retries are idempotent.
@@ -148,13 +148,13 @@ class ActionRunner:
         if (begun := self.begun(request)) is None:
             begun = self._begin(request, self._execute(request, declared))
         elif guard is Guard.TOKEN:  # the token may have been revoked since
-            async with self._audit_outcome(request, self._decision(declared, asks=False)):
+            async with self._audit_outcome(request, partial(self._authorize, declared=declared, asks=False)):
                 return await asyncio.shield(begun)
         return await asyncio.shield(begun)
 
     def begun(self, request: Request) -> asyncio.Task[Response] | None:
         """Return the task of an earlier attempt with the same request id, if any."""
-        if not self._begun or request.request_id is None or request.authorize_only:
+        if not self._begun or request.request_id is None:
             return None
         return self._begun.get(_key(request))
 
@@ -211,7 +211,7 @@ class ActionRunner:
         response: Response | None = None
         if action.guard is Guard.NOTHING:
             return await self._run(request, declared, NOBODY)
-        decide = self._decision(declared, waited=waited)
+        decide: Decide = partial(self._authorize, declared=declared, waited=waited)
         if action.guard is not Guard.TOKEN:
             decide = self._audit_unauthenticated
             self._limit_unauthenticated(request.remote_address)
@@ -255,9 +255,6 @@ class ActionRunner:
             await call.trail.outcome()
         return response
 
-    def _decision(self, declared: DeclaredAction, *, asks: bool = True, waited: PendingRequest | None = None) -> Decide:
-        return partial(self._authorize, action=declared.action, sudo=declared.sudo, asks=asks, waited=waited)
-
     async def _run(self, request: Request, declared: DeclaredAction, caller: Caller) -> Response:
         data, ignored = parse_parameters(request, declared.parameters, declared.endpoint)
         response = await declared.action.run(ActionContext(request, declared.fields, data, caller))
@@ -272,7 +269,7 @@ class ActionRunner:
         Raises Unauthenticated, PermissionDenied and other admission errors. AuditFailed means that nothing was done.
         OutcomeUnknown means that the body ran but could not be audited.
         """
-        return self._audit_outcome(request, partial(self._authorize, asks=asks))
+        return self._audit_outcome(request, partial(self._authorize, declared=None, asks=asks))
 
     async def with_authorization(self, call: Call, decide: Step[T]) -> T:
         """Authorize an action or stream. If a policy requires MFA, verify the codes in a write and authorize again.
@@ -283,10 +280,10 @@ class ActionRunner:
         try:
             return await intake.audited(call, intake.committer.current(call, decide))
         except NeedsAuthorization as needed:
-            response = await self.write(intake.accept(msgspec.structs.replace(call.request, authorize_only=True)))
+            response = await self.authorize(call.request)
             if response.wrap_info is not None:
                 raise ApprovalRequired(response) from None
-            call.approval = needed.proven
+            call = msgspec.structs.replace(call, approval=needed.proven)
         return await intake.audited(call, intake.committer.current(call, decide))
 
     @asynccontextmanager
@@ -320,18 +317,13 @@ class ActionRunner:
         return NOBODY
 
     async def _authorize(
-        self,
-        call: Call,
-        *,
-        action: Action | None = None,
-        sudo: bool = True,
-        asks: bool = True,
-        waited: PendingRequest | None = None,
+        self, call: Call, declared: DeclaredAction | None, waited: PendingRequest | None = None, *, asks: bool = True
     ) -> Caller:
         """Authorize and audit a request, and return the caller.
 
-        waited: the approved request, if any. asks: whether to enforce MFA and approval here.
+        declared: None for a stream. waited: the approved request. asks: whether to enforce MFA and approval here.
         """
+        action, sudo = (None, True) if declared is None else (declared.action, declared.sudo)
         if (check_tokens := self.intake.role().check_tokens) is not None:
             check_tokens()
 
@@ -359,10 +351,9 @@ class ActionRunner:
             await call.trail.decision()
             return token.caller
 
-        call.approval = waited
         if action is None or not action.alone:
             await self.intake.consensus.read_barrier(timeout_s=call.deadline.remaining_s())
-        return await self.with_authorization(call, decide)
+        return await self.with_authorization(msgspec.structs.replace(call, approval=waited), decide)
 
     def _limit_unauthenticated(self, remote_address: str) -> None:
         """Raise Overloaded if unauthenticated clients exceed the rate limit for key ceremonies."""

@@ -161,12 +161,12 @@ class Postprocessor:
                     " request without a wrap TTL",
                     field="wrap_ttl",
                 )
+            ctx, path, ttl_s = admitted.context, admitted.target.namespace_path.path, call.request.wrap_ttl_s
+            wrapper = partial(wrap, scope=ctx.scope, path=path, ttl_s=ttl_s, now=ctx.now, random_bytes=ctx.random_bytes)
             if intent is None:
-                wrapped = await self._wrap(txn, response, call, admitted)
-                return Evaluated(msgspec.structs.replace(wrapped, follow_up=response.follow_up), None, lease_name)
-            # Wrap later, because the side effect may add fields.
-            wrap = partial(self._wrap, call=call, admitted=admitted)
-            intent = msgspec.structs.replace(intent, wrap=wrap)
+                response = msgspec.structs.replace(await wrapper(txn, response), follow_up=response.follow_up)
+            else:  # wrap later, because the side effect may add fields
+                intent = msgspec.structs.replace(intent, wrap=wrapper)
         return Evaluated(response, intent, lease_name)
 
     def ended(self, write: Write) -> None:
@@ -221,10 +221,4 @@ class Postprocessor:
         )
         return msgspec.structs.replace(
             response, login=None, login_at=None, auth=auth, warnings=(*response.warnings, *warnings)
-        )
-
-    async def _wrap(self, txn: Transaction, response: Response, call: Call, admitted: Admitted) -> Response:
-        ctx, path, ttl_s = admitted.context, admitted.target.namespace_path.path, call.request.wrap_ttl_s
-        return await wrap(
-            txn, response, scope=ctx.scope, path=path, ttl_s=ttl_s, now=ctx.now, random_bytes=ctx.random_bytes
         )

@@ -39,10 +39,6 @@ class RemoteCommitter(Committer):
     node_id: str
     upstream: LeaderLink | MainProcess
 
-    async def catch_up(self, call: Call) -> None:
-        """Wait for all acknowledged writes, since not every read of a write is a precondition, and for the clock."""
-        await self.consensus.read_barrier(timeout_s=min(CATCH_UP_S, call.deadline.remaining_s()))
-
     async def evaluate_optimistically(
         self, call: Call, evaluate: Step[T], begun: Transaction | None = None
     ) -> tuple[Transaction, T]:
@@ -103,7 +99,8 @@ class RemoteWritePath(WritePath):
         txn, (admitted, lock_key) = await self._committer.evaluate_optimistically(call, self._admit_with_lock, begun)
         if lock_key and admitted.is_public:  # a credential with a use limit
             raise HandOver
-        await self._committer.catch_up(call)
+        # Not every read of a write is a precondition. The barrier also waits for the cluster's clock.
+        await self._committer.consensus.read_barrier(timeout_s=min(CATCH_UP_S, call.deadline.remaining_s()))
         if lock_key in self.locks:  # contended objects queue at the leader
             raise HandOver
         return txn, (admitted, lock_key)

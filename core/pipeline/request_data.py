@@ -16,11 +16,6 @@ _ENVELOPE_BYTES = 64 * 1024
 _ENVELOPE_DEPTH = 4
 
 
-def has_many_values(request: Request) -> bool:
-    """Return whether a request's data has so many values that it must be checked in a worker thread."""
-    return json_codec.is_expensive_value(request.data)
-
-
 def prepare(request: Request) -> Request:
     """Return the request with the results of `check` and `canonical_json` attached. Raises InvalidArgument."""
     check(request)

@@ -17,7 +17,7 @@ import msgspec
 from holdfast.core import tokens
 from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.pipeline.admission import Admission
-from holdfast.core.pipeline.call import Admitted, Write
+from holdfast.core.pipeline.call import Admitted, CallKind, Write
 from holdfast.core.pipeline.committer import Committer, Reevaluate
 from holdfast.core.pipeline.delegation import CallerDelegate
 from holdfast.core.pipeline.locks import KeyedLocks
@@ -78,12 +78,8 @@ class SecondaryWrites:
 
     async def confirm_missing_route(self, write: Write, error: NotFound) -> None:
         """Catch up with the primary before rejecting a write to a mount or namespace that this secondary lacks."""
-        call = write.call
-        if (
-            error.details == NO_ROUTE
-            and call.request.operation.writes
-            and not (call.unauthenticated or write.caught_up)
-        ):
+        is_client_write = write.call.request.operation.writes and write.call.kind is not CallKind.INTERNAL
+        if error.details == NO_ROUTE and is_client_write and not write.caught_up:
             await self._catch_up(write)
 
     async def _catch_up(self, write: Write, mount: bytes = b"") -> None:

@@ -15,7 +15,6 @@ import msgspec
 import structlog
 
 from holdfast.cluster.peer.stats import RateLimitedLog
-from holdfast.cluster.runtime import Runtime
 from holdfast.core.leases import store
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders, schedule_check
@@ -49,10 +48,10 @@ class SideEffectRunner:
     check_side_effects: raises Unavailable while this cluster must not change external systems.
     """
 
-    def __init__(self, committer: Committer, runtime: Runtime, check_side_effects: Callable[[], None]) -> None:
+    def __init__(self, committer: Committer, check_side_effects: Callable[[], None]) -> None:
         self._check_side_effects = check_side_effects
         self._committer = committer
-        self._runtime = runtime
+        self._runtime = runtime = committer.runtime
         self._log = RateLimitedLog(structlog.get_logger(__name__), clock=runtime.monotonic, interval_s=LOG_EVERY_S)
         self._running = Counter[str]()
         self._in_progress: dict[tuple[bytes, int], asyncio.Task[Response]] = {}

@@ -7,7 +7,7 @@ A rejected write still consumes a token use, and a rejected login counts toward 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, nullcontext
 from datetime import timedelta
 from typing import NamedTuple
@@ -192,8 +192,8 @@ class WritePath:
                 return await self._committer.evaluate_optimistically(write.call, self._admit_with_lock)
             raise
 
-    async def _admit(self, call: Call, txn: Transaction) -> Admitted:
-        return await self._stages.admission.admit(call, txn)
+    def _admit(self, call: Call, txn: Transaction) -> Awaitable[Admitted]:
+        return self._stages.admission.admit(call, txn)
 
     async def _admit_with_lock(self, call: Call, txn: Transaction) -> tuple[Admitted, str]:
         """Authenticate, route and authorize a request. Also return the key of the lock it needs, or "" for none."""

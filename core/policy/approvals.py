@@ -101,7 +101,6 @@ class PendingRequest(msgspec.Struct, frozen=True, kw_only=True):
             request_id=None,
             wrap_ttl_s=0,
             mfa=(),
-            authorize_only=False,
         )
 
     def __repr__(self) -> str:

@@ -1,7 +1,7 @@
 """Enforces the policy conditions that need a write: MFA codes, which are single-use, and approvals.
 
 The request's handler is replaced by one that checks these conditions first. An action or a stream is not a write, so it
-first sends the same request with `Request.authorize_only` set, which runs the checks with a no-op handler.
+first passes the same request to `Dispatcher.authorize`, which runs the checks with a no-op handler.
 """
 
 from __future__ import annotations

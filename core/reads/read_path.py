@@ -15,7 +15,7 @@ from itertools import zip_longest
 from holdfast.common.tasks import BackgroundTasks
 from holdfast.common.tracebacks import drop_traceback
 from holdfast.core.pipeline.admission import Admission
-from holdfast.core.pipeline.call import Admitted, Call, HandOver, Target
+from holdfast.core.pipeline.call import Admitted, Call, CallKind, HandOver, Target
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.postprocess import add_lenient_fields
@@ -44,11 +44,11 @@ class ReadPath:
     intake: Intake
     admission: Admission
     write: Callable[[Call], Awaitable[Response]]
-    hand_over: Callable[[Call, Request], Awaitable[Response]]
+    hand_over: Callable[[Call], Awaitable[Response]]
     _waiting: list[tuple[Request, Tier, asyncio.Future[Outcome | None]]] = field(default_factory=list)
     _tasks: BackgroundTasks = field(default_factory=BackgroundTasks)
 
-    async def serve(self, requests: Sequence[Request], *, from_worker: bool) -> list[Outcome]:
+    async def serve(self, requests: Sequence[Request], kind: CallKind) -> list[Outcome]:
         """Return the response or the error of each read. See `Core.read_all`."""
         intake, timeout_s, deadline, is_batch = self.intake, requests[0].timeout_s, None, len(requests) > 1
         if not intake.consensus.current() and any(request.consistency is not Consistency.STALE for request in requests):
@@ -72,7 +72,7 @@ class ReadPath:
                     await batch.serve_cached_decisions(indexes, deadline)
                 for index in indexes:
                     if batch.responses[index] is None:
-                        batch.responses[index] = await self._read_alone(index, deadline, batch, from_worker=from_worker)
+                        batch.responses[index] = await self._read_alone(index, deadline, batch, kind)
         finally:
             batch.begin_recording()
         await batch.recorded()
@@ -113,12 +113,12 @@ class ReadPath:
                 if not future.done():
                     future.set_result(outcome)
 
-    async def _read_alone(self, index: int, deadline: Deadline, batch: ReadBatch, *, from_worker: bool) -> Outcome:
+    async def _read_alone(self, index: int, deadline: Deadline, batch: ReadBatch, kind: CallKind) -> Outcome:
         """Evaluate one read and return its response or error. Its audit entries are written with those of the batch."""
         intake, request = self.intake, batch.requests[index]
         try:
             # A read with a request id may become a write, which must not be proposed after the id expires.
-            call = intake.accept(request, deadline if request.request_id is None else None, from_worker=from_worker)
+            call = intake.accept(request, deadline if request.request_id is None else None, kind)
             begun = await intake.apply_rate_limit(call)
             try:
                 response = await intake.within_deadline(call, intake.committer.current(call, self._evaluate, begun))
@@ -128,7 +128,7 @@ class ReadPath:
             except MustWrite:
                 return await self.write(call)
             except HandOver:
-                return await self.hand_over(call, call.request)
+                return await self.hand_over(call)
             except (AuditFailed, NotLeader):
                 raise  # nothing to audit: another node will decide, or auditing has failed
             except HoldfastError as error:

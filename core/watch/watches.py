@@ -91,6 +91,8 @@ class Watches:
     access: `Core.access`.
     barrier: returns the open barrier; raises Sealed.
     watches_max: the maximum number of concurrent watches.
+    position_at: converts a storage revision to the stream position that clients see. Positions whose bits above
+        REVISION_BITS differ belong to different histories and cannot be compared.
     """
 
     def __init__(
@@ -102,6 +104,7 @@ class Watches:
         barrier: Callable[[], Barrier],
         runtime: Runtime,
         watches_max: int,
+        position_at: Callable[[int], int] = lambda revision: revision,
     ) -> None:
         self._consensus = consensus
         self._access = access
@@ -116,11 +119,7 @@ class Watches:
         self._to_reauthorize: dict[Watch, None] = {}
         self._to_review = asyncio.Event()
         self._reviewed: Watch | None = None
-        self.position_at: Callable[[int], int] = lambda revision: revision
-        """A function that converts a storage revision to the stream position that watch clients see.
-
-        Positions whose bits above REVISION_BITS differ belong to different histories and cannot be compared.
-        """
+        self._position_at = position_at
         self._revision = 0
         self._applied_to = 0
         self._known_from: int | None = None
@@ -135,7 +134,7 @@ class Watches:
         """Start the tasks. Call this once, after consensus has started."""
         status = self._consensus.status()
         self._revision = max(status.revision, status.applied_index)
-        self._known_from = self._applied_to = self.position_at(self._revision)
+        self._known_from = self._applied_to = self._position_at(self._revision)
         self._unsubscribe = self._consensus.subscribe(self._applied)
         for work, name in ((self._notify, "tell"), (self._review, "review"), (self._pulse, "pulse")):
             self._tasks.append(asyncio.create_task(self._repeat(work), name=f"watches {name}"))
@@ -154,7 +153,7 @@ class Watches:
         """Resynchronize and re-authorize all watches, after the node was sealed or its state was replaced."""
         self._known_from = None
         if self._tasks:
-            self._applied_to = self.position_at(self._revision)
+            self._applied_to = self._position_at(self._revision)
         for watch in self._watches:
             watch.put(Resynchronize(self._applied_to))
             self._schedule_review(watch)
@@ -262,7 +261,7 @@ class Watches:
 
     def _applied(self, revision: int, changed: Sequence[bytes]) -> None:
         """Handle applied changes. This runs for every apply, so it looks up keys instead of scanning watches."""
-        self._revision, revision = revision, self.position_at(revision)
+        self._revision, revision = revision, self._position_at(revision)
         before, self._applied_to = self._applied_to, revision
         if before >> REVISION_BITS != revision >> REVISION_BITS:
             self._known_from = revision
@@ -392,7 +391,7 @@ class Watches:
             raise
         except HoldfastError:
             return  # this node may be stale, so send no heartbeat
-        self._pending.append(_Current(self.position_at(revision), asked_s))
+        self._pending.append(_Current(self._position_at(revision), asked_s))
         self._has_pending.set()
 
     # --- the tasks

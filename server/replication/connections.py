@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.replication.watch_positions import WatchPositions
 from holdfast.core.core import Core
 from holdfast.core.pipeline.role import Primary
-from holdfast.core.watch import Watches
 from holdfast.server.telemetry.instrumented_consensus import InstrumentedConsensus
 
 
-def connect_core(replication: Replication, proposing: InstrumentedConsensus, core: Core) -> Primary | None:
+def route_writes(replication: Replication, proposing: InstrumentedConsensus) -> Primary | None:
     """Route writes according to the cluster's role. Call it again whenever the role changes.
 
     Return the primary if this cluster is a performance secondary that serves requests.
@@ -24,13 +23,12 @@ def connect_core(replication: Replication, proposing: InstrumentedConsensus, cor
     if serving_secondary:
         proposing.propose_remotely = shared_writes.propose
     proposing.find_duplicate = None if state_tracker.current is None else shared_writes.duplicate_of
-    replication.folder_queues = core.write_queues
     return shared_writes if serving_secondary else None
 
 
-def connect_watches(replication: Replication, raft: RaftNode, watches: Watches) -> None:
-    """Make watches use resume positions that identify the replication history, so that a failover is detected."""
-    watches.position_at = WatchPositions(raft, replication.state_tracker, replication.receiver).at
+def watch_positions(replication: Replication, raft: RaftNode) -> Callable[[int], int]:
+    """Return the resume positions of watches. They identify the replication history, so that a failover is detected."""
+    return WatchPositions(raft, replication.state_tracker, replication.receiver).at
 
 
 def clear_caches_after_restores(raft: RaftNode, core: Core) -> None:

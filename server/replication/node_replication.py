@@ -19,18 +19,17 @@ from holdfast.cluster.snapshot.copies import copy_id
 from holdfast.cluster.snapshot.safety_copies import SafetyCopies
 from holdfast.core import tokens
 from holdfast.core.background.mount_index import MountIndex, Tables
-from holdfast.core.core import Core
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin.names import paced
-from holdfast.core.watch import Watches
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unimplemented
 from holdfast.server.audit import Auditing
 from holdfast.server.config import NodeConfig
 from holdfast.server.member_version import query_supported_level, serve_supported_level
 from holdfast.server.replication.activation import read_api_authority
-from holdfast.server.replication.connections import clear_caches_after_restores, connect_core, connect_watches
+from holdfast.server.replication.connections import route_writes
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.metrics import ReplicationCollector
 from holdfast.server.replication.operation_token import OperationTokens
@@ -57,12 +56,13 @@ MEMBER_S = 5.0
 
 
 class NodeReplication(Replication):
-    """`Replication` with the parts that need a complete node: the core, the seal, the configuration and metrics.
+    """`Replication` with the parts that need a complete node: the seal, the configuration and metrics.
 
     The base class needs only Raft and a peer network, so the replication tests and simulations run it alone.
 
     proposing: the consensus that the node's other components write through.
     can_audit: tests this node's audit devices.
+    on_role_change: receives the previous and the new role after each change of the replication state.
     """
 
     role = ClusterRole()
@@ -78,6 +78,9 @@ class NodeReplication(Replication):
         metrics: Metrics,
         runtime: Runtime,
         can_audit: Callable[[], Awaitable[bool]],
+        *,
+        write_queues: RecordQueues,
+        on_role_change: Callable[[ClusterRole, ClusterRole], None],
     ) -> None:
         super().__init__(
             raft,
@@ -86,7 +89,9 @@ class NodeReplication(Replication):
             on_change=self._on_state_changed,
             on_failure=metrics.leader_work_failed,
             runtime=runtime,
+            folder_queues=write_queues,
         )
+        self._on_role_change = on_role_change
         self._config = config
         self._api_authority = read_api_authority(config)
         self._members = network
@@ -170,14 +175,6 @@ class NodeReplication(Replication):
         self.amend_filters = filters.amend
         return filters
 
-    def govern(self, core: Core, watches: Watches) -> None:
-        """Attach the request pipeline and the watches, so that the replication role restricts them. Call before
-        `start`.
-        """
-        self._core, self._watches = core, watches
-        connect_watches(self, self._raft, watches)
-        clear_caches_after_restores(self._raft, core)
-
     def mounts(self, seal: SealManager, safety_copies: SafetyCopies, auditing: Auditing) -> Sequence[SystemMount]:
         """Return the `sys/replication` and `sys/recovery` mounts."""
         event, runtime = auditing.event, self._runtime
@@ -241,9 +238,7 @@ class NodeReplication(Replication):
                 check_serving=check_serving,
                 check_tokens=None if check_serving is None else self.check_whole,
                 check_retry=None if state_tracker.current is None else self.check_retry,
-                primary=connect_core(self, proposing, self._core),
+                primary=route_writes(self, proposing),
             ),
         )
-        if check_serving != before.check_serving:
-            self._core.clear_caches()
-        self._watches.disturbed()
+        self._on_role_change(before, self.role)

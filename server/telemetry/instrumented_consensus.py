@@ -22,7 +22,13 @@ from holdfast.storage.batch import Batch, Record
 class InstrumentedConsensus(Consensus):
     """Delegates to `inner`, counts proposals by outcome, and times proposals and read barriers."""
 
-    def __init__(self, inner: Consensus, metrics: Metrics, runtime: Runtime) -> None:
+    def __init__(
+        self,
+        inner: Consensus,
+        metrics: Metrics,
+        runtime: Runtime,
+        before_read: Callable[[float], Awaitable[None]] | None = None,
+    ) -> None:
         self._inner = inner
         self._metrics = metrics
         self._runtime = runtime
@@ -30,7 +36,7 @@ class InstrumentedConsensus(Consensus):
         """Called with each batch that this node proposes. Raises to reject the proposal."""
         self.check_read: Callable[[bytes], None] | None = None
         """Called with each key or prefix that is read; raises if it cannot be served."""
-        self.before_read: Callable[[float], Awaitable[None]] | None = None
+        self.before_read = before_read
         """Awaited at the end of each read barrier, with the time that remains."""
         self.propose_remotely: Callable[..., Coroutine[Any, Any, Outcome]] | None = None
         """If set, replaces the consensus module's `propose`, for writes that involve another cluster."""

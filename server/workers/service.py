@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
@@ -17,16 +18,21 @@ from holdfast.common.clock import elapsed_s
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.core import Core
 from holdfast.core.pipeline import idempotency, response_codec
+from holdfast.core.pipeline.deadline import EXPIRED
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.quotas.token_buckets import Exhausted, Limit
 from holdfast.core.request import Request, Response
+from holdfast.gateways.asgi import App
 from holdfast.gateways.common.shedding import RETRY_AFTER_MS, WAITING_MAX, Lane
 from holdfast.proto.errors import Overloaded, Unavailable
 from holdfast.server.forwarding import decode_request, pack_outcome
 from holdfast.server.workers.link import Link
+from holdfast.server.workers.messages import NodeHints
+from holdfast.storage import compatibility
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Record
+from holdfast.storage.feature_level import SEAL_KEY, level_of
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.transaction import Transaction
 
@@ -53,6 +59,8 @@ class NodeParts:
     """
 
     core: Core
+    app: App
+    leader_address: Callable[[], str]
     handle: Handle
     hand_over: Handle
     consensus: Consensus
@@ -65,6 +73,21 @@ class NodeParts:
     clock_offset_s: Callable[[], float | None] = lambda: None
     unauthenticated: Lane = field(default_factory=_unauthenticated_lane)
 
+    def hints(self, *, is_monitored: bool) -> NodeHints:
+        """Return what the workers should know about the node now."""
+        loggers = logging.root.manager.loggerDict.items()
+        consensus, seal = self.consensus, self.read(SEAL_KEY)
+        role, level = self.role(), level_of(None if seal is None else seal.value)
+        has_route = compatibility.accepts_batches(level) or (consensus.leads() and not role.is_secondary)
+        is_dr_secondary = role.is_secondary and role.primary is None
+        return NodeHints(
+            accepts_batches=has_route and bool(consensus.leader_id()) and not is_dr_secondary,
+            is_secondary=role.is_secondary,
+            leader_address=self.leader_address(),
+            log_levels={name: each.level for name, each in loggers if isinstance(each, logging.Logger) and each.level},
+            is_monitored=is_monitored,
+        )
+
 
 class WorkerService:
     """Serves one worker. Create it while the node is unsealed, and `close` it when the worker has gone."""
@@ -73,7 +96,7 @@ class WorkerService:
         self._link, self._parts, self._on_hand_over = link, parts, on_hand_over
         self._barrier = parts.barrier()
         self._sent_keyring: Keyring | None = None
-        self._sent_offset_s: float | None = None
+        self._sent: dict[str, object] = {}
         self._chains: dict[str, asyncio.Future[int | None]] = {}
         link.handlers |= {
             "get": parts.read,
@@ -95,11 +118,15 @@ class WorkerService:
         }
         self._unsubscribe = parts.consensus.subscribe(self._applied)
         self._send_keys()
-        self._send_clock()
+        self._send_if_changed("clock", self._parts.clock_offset_s())
 
     def clear_caches(self) -> None:
         """Clear the worker's caches."""
         self._link.notify("clear_caches")
+
+    def send_hints(self, *, is_monitored: bool) -> None:
+        """Update the worker's `NodeHints`."""
+        self._send_if_changed("hints", self._parts.hints(is_monitored=is_monitored))
 
     def close(self) -> None:
         """Stop sending changes, and record the audit chains that the worker did not end."""
@@ -123,11 +150,10 @@ class WorkerService:
             self._link.notify("keys", keyring.export_data_keys(), self._barrier.fence)
             self._sent_keyring = keyring
 
-    def _send_clock(self) -> None:
-        """Send the offset of the leader's clock if it has changed."""
-        if (offset_s := self._parts.clock_offset_s()) != self._sent_offset_s:
-            self._link.notify("clock", offset_s)
-            self._sent_offset_s = offset_s
+    def _send_if_changed(self, name: str, value: object) -> None:
+        if value != self._sent.get(name):
+            self._link.notify(name, value)
+            self._sent[name] = value
 
     async def _refresh_keys(self) -> None:
         await self._barrier.refresh()
@@ -136,7 +162,7 @@ class WorkerService:
     def _synchronize(self) -> None:
         """Raise unless this node may serve. The worker receives the result after all changes applied so far."""
         self._send_keys()
-        self._send_clock()
+        self._send_if_changed("clock", self._parts.clock_offset_s())
         self._parts.core.check_serving()
 
     def _read_barrier(self, timeout_s: float) -> Coroutine[Any, Any, None] | None:
@@ -157,8 +183,8 @@ class WorkerService:
         parts = self._parts
         self._on_hand_over()
         request = await json_worker.parse(payload, lambda: decode_request(payload, forwarded_by=""))
-        known = request.token and await parts.core.inspector.knows_token(request.token, request.remote_address)
-        if not known and not await parts.unauthenticated.admit(len(payload)):
+        is_valid = request.token and await parts.core.inspector.knows_token(request.token, request.remote_address)
+        if not is_valid and not await parts.unauthenticated.admit(len(payload)):
             raise Overloaded(
                 "this node is overloaded and rejects requests without a valid token first: retry, or use another node",
                 retry_after_ms=RETRY_AFTER_MS,
@@ -195,5 +221,5 @@ def _remaining_s(deadline_s: float) -> float:
     paused, and a write must not be proposed after its request id has expired.
     """
     if (remaining_s := deadline_s - elapsed_s()) <= 0:
-        raise Unavailable("the deadline passed before anything was changed: retry, or increase the timeout")
+        raise Unavailable(EXPIRED)
     return remaining_s

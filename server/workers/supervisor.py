@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import mmap
 import os
-from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from functools import partial
 from typing import Any
@@ -19,19 +17,17 @@ import holdfast
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.request import Request, Response
-from holdfast.gateways.asgi import App
 from holdfast.gateways.common.usage import Usage
 from holdfast.proto.errors import Fatal, HoldfastError, from_wire
 from holdfast.server.client_ports import ClientPorts
 from holdfast.server.config import NodeConfig, SealSettings
+from holdfast.server.forwarding import Handle
 from holdfast.server.telemetry.log_lines import LineSink
-from holdfast.server.workers.messages import Assignment, NodeHints
+from holdfast.server.workers.messages import Assignment
 from holdfast.server.workers.metrics import WorkerMetrics
 from holdfast.server.workers.process import PING_S, WorkerProcess
 from holdfast.server.workers.relay import serve_relayed
 from holdfast.server.workers.service import NodeParts, WorkerService
-from holdfast.storage import compatibility
-from holdfast.storage.feature_level import SEAL_KEY, level_of
 
 EXIT_S = 2.0
 """How long a worker has to send its last responses and exit after sealing or draining. Then it is killed."""
@@ -58,7 +54,7 @@ log = structlog.stdlib.get_logger(__name__)
 
 
 class Supervisor:
-    """The workers of one node. With `workers: 0` it does nothing. Call `attach` before `start`."""
+    """The workers of one node. It does nothing until `start`."""
 
     def __init__(self, config: NodeConfig, runtime: Runtime, own_paths: tuple[str, ...] = ()) -> None:
         self._config = config
@@ -78,22 +74,16 @@ class Supervisor:
         self._unsealed = asyncio.Event()
         self._readiness_changed = asyncio.Event()
         self._stopped = self._ends_keep_alive = False
-        self._hints: NodeHints | None = None
         self._log_sink: LineSink | None = None
         self._tasks = BackgroundTasks()
 
-    def attach(self, parts: NodeParts, *, app: App, ports: ClientPorts, leader_address: Callable[[], str]) -> None:
-        """Connect the rest of the node. app: its gateways. leader_address: see `NodeHints`."""
-        self._parts, self._app, self._ports, self._leader_address = parts, app, ports, leader_address
-
-    def start(self) -> None:
-        """Start the workers whenever the node is unsealed. Call this once the client ports are open."""
-        if self._config.workers:
-            self._parts.consensus.on_role_change(lambda _: self._send_hints())
-            self._tasks.spawn(self._watch())
-            self._tasks.spawn(self._assign_ports())
-            for number in range(1, self._config.workers + 1):
-                self._tasks.spawn(self._keep_running(number))
+    def start(self, parts: NodeParts, ports: ClientPorts) -> None:
+        """Run the workers whenever the node is unsealed. The ports must be open."""
+        parts.consensus.on_role_change(lambda _: self._send_hints())
+        self._tasks.spawn(self._watch())
+        self._tasks.spawn(self._assign_ports(ports))
+        for number in range(1, self._config.workers + 1):
+            self._tasks.spawn(self._keep_running(number, parts, ports))
 
     async def stop(self, drain_s: float) -> None:
         """Let the workers finish their requests for up to `drain_s`, and return once they have exited. Idempotent."""
@@ -114,9 +104,7 @@ class Supervisor:
         """Have every worker drop its keys and exit."""
         self._dismiss_all("seal", reason, within_s=EXIT_S)
 
-    def with_seal_wait(
-        self, handle: Callable[[Request], Awaitable[Response]]
-    ) -> Callable[[Request], Awaitable[Response]]:
+    def with_seal_wait(self, handle: Handle) -> Handle:
         """Wrap `Core.handle` so that sealing is acknowledged only when no process of this node has a key.
 
         All workers have exited by then, except the one that holds the client's connection. That one receives the order
@@ -172,7 +160,7 @@ class Supervisor:
         await asyncio.gather(*(query(worker) for worker in self._workers.values() if worker.ready))
         return results
 
-    async def _keep_running(self, number: int) -> None:
+    async def _keep_running(self, number: int, parts: NodeParts, ports: ClientPorts) -> None:
         """Run worker `number`, and restart it whenever it has exited and released its audit files."""
         backoff_s = RESTART_S_MIN
         while not self._stopped:
@@ -180,7 +168,7 @@ class Supervisor:
                 await self._unsealed.wait()
                 continue  # the node may have been sealed again before this task resumed
             worker, began_s = WorkerProcess(number, self._runtime.on_fatal), self._runtime.monotonic()
-            exit_code = await self._run(worker)
+            exit_code = await self._run(worker, parts, ports.descriptors())
             if worker.dismissed:
                 backoff_s = RESTART_S_MIN
                 log.info("worker_stopped", worker=number, pid=worker.pid, exit_code=exit_code)
@@ -192,17 +180,16 @@ class Supervisor:
             backoff_s = RESTART_S_MIN if stable else min(2 * backoff_s, RESTART_S_MAX)
             await asyncio.sleep(backoff_s)
 
-    async def _run(self, worker: WorkerProcess) -> int | None:
+    async def _run(self, worker: WorkerProcess, parts: NodeParts, sockets: dict[str, list[int]]) -> int | None:
         """Run a worker until it exits, and release what it held. Return its exit code, or None if it did not start."""
-        sockets = self._ports.descriptors()
         worker.link.handlers |= {
             "assignment": partial(self._assign, worker, sockets),
-            "connect": partial(self._connect, worker),
+            "connect": partial(self._connect, worker, parts),
             "ready": partial(self._ready, worker),
             "last_metrics": partial(self.metrics.update, worker.number),
             "log_line": lambda level, texts: self._log_sink and self._log_sink(level, texts),
             "fatal": self._worker_found_fatal_error,
-            "audit_outage": partial(self._check_audit, worker.number),
+            "audit_outage": partial(self._check_audit, parts, worker.number),
         }
         self._workers[worker.number] = worker
         token = _origin.set(worker)  # the link's callbacks, and the tasks that they create, inherit this context
@@ -239,13 +226,12 @@ class Supervisor:
             )
         )
 
-    def _connect(self, worker: WorkerProcess) -> None:
+    def _connect(self, worker: WorkerProcess, parts: NodeParts) -> None:
         """Send the keys to a worker that has hardened its process, and from then on every change. Raises Sealed."""
         if worker.dismissed:
             raise HoldfastError("this worker is no longer needed")
-        self._services[worker] = WorkerService(worker.link, self._parts, self.metrics.count_hand_over)
-        serve_relayed(worker.link, self._app)
-        self._hints = None
+        self._services[worker] = WorkerService(worker.link, parts, self.metrics.count_hand_over)
+        serve_relayed(worker.link, parts.app)
         self._send_hints()
 
     def _ready(self, worker: WorkerProcess) -> None:
@@ -270,7 +256,7 @@ class Supervisor:
         self.metrics.ready = sum(worker.ready and not worker.dismissed for worker in self._workers.values())
         self._readiness_changed.set()
 
-    async def _assign_ports(self) -> None:
+    async def _assign_ports(self, ports: ClientPorts) -> None:
         """Accept client connections in the main process when no worker is ready, and stop once all workers are."""
         paused = False
         while await self._readiness_changed.wait():
@@ -278,10 +264,10 @@ class Supervisor:
             if self._stopped:
                 return
             if paused and not self.metrics.ready:
-                await self._ports.resume()
+                await ports.resume()
                 paused = False
             elif not paused and self.metrics.ready == self._config.workers:
-                await self._ports.pause()
+                await ports.pause()
                 paused = True
                 log.info("workers_serving", workers=self._config.workers)
 
@@ -300,24 +286,9 @@ class Supervisor:
             service.clear_caches()
         self._send_hints()
 
-    def _current_hints(self) -> NodeHints:
-        loggers = logging.root.manager.loggerDict.items()
-        consensus, seal = self._parts.consensus, self._parts.read(SEAL_KEY)
-        role, level = self._parts.role(), level_of(None if seal is None else seal.value)
-        has_route = compatibility.accepts_batches(level) or (consensus.leads() and not role.is_secondary)
-        is_dr_secondary = role.is_secondary and role.primary is None
-        return NodeHints(
-            accepts_batches=has_route and bool(consensus.leader_id()) and not is_dr_secondary,
-            is_secondary=role.is_secondary,
-            leader_address=self._leader_address(),
-            log_levels={name: each.level for name, each in loggers if isinstance(each, logging.Logger) and each.level},
-            is_monitored=self._log_sink is not None,
-        )
-
     def _send_hints(self) -> None:
-        if self._services and (hints := self._current_hints()) != self._hints:
-            self._hints = hints
-            self._broadcast("hints", hints)
+        for service in self._services.values():
+            service.send_hints(is_monitored=self._log_sink is not None)
 
     def _broadcast(self, name: str, *arguments: object) -> None:
         for worker in self._services:
@@ -328,6 +299,6 @@ class Supervisor:
         error = from_wire(reason, message)
         self._runtime.on_fatal(error if isinstance(error, Fatal) else Fatal(message))
 
-    def _check_audit(self, number: int) -> None:
+    def _check_audit(self, parts: NodeParts, number: int) -> None:
         """Record that a worker cannot audit. If this process cannot either, a leader steps down as usual."""
-        self._tasks.spawn(self._parts.audit.event("worker_cannot_audit", {"worker": str(number)}))
+        self._tasks.spawn(parts.audit.event("worker_cannot_audit", {"worker": str(number)}))

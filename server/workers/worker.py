@@ -21,22 +21,18 @@ from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.watch import Watches
 from holdfast.gateways.asgi import App, Receive, Scope, Send
-from holdfast.gateways.aws.gateway import TARGET, AwsGateway, token_of_access_key
-from holdfast.gateways.azure.gateway import AzureGateway
+from holdfast.gateways.aws.gateway import TARGET
 from holdfast.gateways.common.interceptor import Interceptor
-from holdfast.gateways.common.shedding import UNAUTHENTICATED_IN_FLIGHT_MAX, Credentials, LoadShedder
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.gateways.common.usage import Usage
 from holdfast.gateways.grpc.gateway import GrpcGateway
 from holdfast.gateways.grpc.kv_service import KvService
 from holdfast.gateways.grpc.logical_service import LogicalService
 from holdfast.gateways.grpc.rpc import methods_of
-from holdfast.gateways.listener import Gateways
-from holdfast.gateways.ui.gateway import UiGateway
-from holdfast.gateways.vault.gateway import VaultGateway
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.proto.v1 import kv_pb2, logical_pb2
 from holdfast.server.audit_settings import device_settings
+from holdfast.server.client_app import build_client_app
 from holdfast.server.client_ports import ClientPorts
 from holdfast.server.config import ConfigError, cache_bytes, core_settings
 from holdfast.server.exits import EXIT_ERROR
@@ -144,38 +140,18 @@ class Worker:
             ),
         }
         self._methods = {path: method for path, method in methods.items() if method.entry.stream_s is None}
-        gateways = Gateways(
-            get_settings=core.inspector.get_http_settings,
-            is_vault_mode=core.inspector.is_vault_mode,
+        return build_client_app(
+            config,
+            runtime,
+            interceptor,
+            self._metrics,
+            handle=core.handle,
+            authenticate=core.main.authenticate,
+            signer=core.signer,
+            inspector=core.inspector,
             grpc=GrpcGateway(interceptor, self._methods),
-            vault=VaultGateway(
-                interceptor,
-                core.handle,
-                core.main.authenticate,
-                cast("SnapshotStreams", None),
-                lambda: self._hints.leader_address,
-            ),
-            azure=AzureGateway(interceptor, core.handle, core.main.authenticate, config.azure),
-            aws=AwsGateway(
-                interceptor,
-                core.handle,
-                core.main.authenticate,
-                core.signer,
-                config.aws,
-                runtime.now,
-                is_secondary=lambda: True,
-            ),
-            ui=UiGateway() if config.ui else None,
-        )
-        signing_token = partial(token_of_access_key, core.signer, runtime.now)
-        return LoadShedder(
-            gateways,
-            Credentials(knows_token=core.inspector.knows_token, signing_token=signing_token, clock=runtime.monotonic),
-            overdue=lambda: False,
-            has_capacity=lambda: interceptor.in_flight < UNAUTHENTICATED_IN_FLIGHT_MAX,
-            on_request=lambda: None,
-            on_shed=self._metrics.request_shed,
-            clock=runtime.monotonic,
+            snapshots=cast("SnapshotStreams", None),
+            leader_address=lambda: self._hints.leader_address,
         )
 
     async def _serve_call(self, scope: Scope, receive: Receive, send: Send) -> None:

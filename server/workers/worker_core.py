@@ -98,9 +98,8 @@ class WorkerCore:
 
     async def handle(self, request: Request) -> Response:
         """Serve a request like `Core.handle`."""
-        is_retry = request.request_id is not None and request.request_id.age_ms > 0
         # Only the main process has the node's operations, and knows whether a retry's first attempt can be found.
-        if request.path.startswith("sys/") or is_retry:
+        if request.path.startswith("sys/") or request.is_retry:
             return await self.main.handle(request)
         if "/login" in request.path and "auth/" in request.path and not await self.inspector.route(request):
             return await self.main.handle(request)  # uncounted: only its auth method knows the role for a rate limit

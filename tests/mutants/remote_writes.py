@@ -22,7 +22,7 @@ MUTANTS = (
         "remote_skips_the_barrier",
         "a login misses a group mapping that was acknowledged before it",
         _REMOTE,
-        "        await self._committer.catch_up(call)\n",
+        "await self._committer.consensus.read_barrier(timeout_s=min(CATCH_UP_S, call.deadline.remaining_s()))",
         "",
         _unit("a_follower_catches_up_before_it_evaluates"),
     ),

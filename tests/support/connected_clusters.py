@@ -16,7 +16,7 @@ from holdfast.core.mounts.scope import ROOT
 from holdfast.core.plugin import Engine
 from holdfast.core.watch import Watches
 from holdfast.engines.kv.watch_events import WatchedSecrets
-from holdfast.server.replication.connections import clear_caches_after_restores, connect_core, connect_watches
+from holdfast.server.replication.connections import clear_caches_after_restores, route_writes, watch_positions
 from holdfast.storage.transaction import Transaction
 
 
@@ -32,15 +32,16 @@ class ConnectedCluster(ServedCluster):
             barrier=self.open_barrier,
             runtime=cluster.runtime("a"),
             watches_max=10,
+            position_at=watch_positions(self.replication, cluster.raft),
         )
-        connect_watches(self.replication, cluster.raft, self.watches)
+        self.replication.folder_queues = self.core.write_queues
         clear_caches_after_restores(cluster.raft, self.core)
         self.replication._on_change = self._on_state_changed
         self._on_state_changed()
         self.watches.start()
 
     def _on_state_changed(self) -> None:
-        self.set_role(replace(self.role, primary=connect_core(self.replication, self.consensus, self.core)))
+        self.set_role(replace(self.role, primary=route_writes(self.replication, self.consensus)))
         self.watches.disturbed()
 
     async def create_root_token(self, *, bootstrap: bool) -> None:

@@ -167,7 +167,7 @@ class FrontEndNode:
             watches_max=10,
             runtime=runtime,
         )
-        serve_forwarded(self.port, self.core.handle, self.fatal.append)
+        serve_forwarded(self.port, self.core.handle, self.core.authorize, self.fatal.append)
         counter = itertools.count(1)
         self.interceptor = Interceptor(
             meter=self.metrics.calls,

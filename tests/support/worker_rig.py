@@ -7,6 +7,7 @@ import contextlib
 import socket
 from collections.abc import AsyncIterator
 from typing import Any
+from unittest.mock import AsyncMock
 
 from support.core_node import CoreNode
 
@@ -86,6 +87,8 @@ class WorkerRig:
         """Return the components of the main process that workers use."""
         return NodeParts(
             core=self.node.core,
+            app=AsyncMock(),
+            leader_address=lambda: "",
             handle=self._handle,
             hand_over=self._hand_over,
             consensus=self.node.consensus,

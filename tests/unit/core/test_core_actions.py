@@ -94,10 +94,10 @@ class ToLeader:
 
     def __init__(self) -> None:
         self.target: CoreNode | None = None
-        self.forwarded: list[bool] = []
+        self.forwarded: list[str] = []
 
-    async def forward(self, _leader_id: str, request: Request, *, action: bool = False) -> Response:
-        self.forwarded.append(action)
+    async def forward_action(self, _leader_id: str, request: Request) -> Response:
+        self.forwarded.append(request.forwarded_by)
         assert self.target is not None
         return await self.target.core.handle(request)
 
@@ -195,7 +195,7 @@ async def test_a_follower_has_the_leader_do_it_and_does_itself_what_is_of_a_node
     leader.consensus.attach(follower.consensus)
     follower.token = (await leader.bootstrap()).token
     await follower.ask("update", "sys/levers/cluster", {"share": "s"})
-    assert (len(ours.pulled), len(theirs.pulled), way.forwarded) == (0, 1, [True])
+    assert (len(ours.pulled), len(theirs.pulled), way.forwarded) == (0, 1, ["node-2"])
     assert theirs.pulled[0].data["share"] == "s"
     await follower.ask("update", "sys/levers/node")
     assert len(ours.pulled) == 1

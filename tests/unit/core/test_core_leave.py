@@ -45,9 +45,13 @@ class ToLeader:
     def __init__(self, leader: CoreNode) -> None:
         self.leader = leader
 
-    async def forward(self, _leader_id: str, request: Request, *, action: bool = False) -> Response:
-        del action
+    async def forward(self, _leader_id: str, request: Request) -> Response:
         return await self.leader.core.handle(request)
+
+    forward_action = forward
+
+    async def forward_authorization(self, _leader_id: str, request: Request) -> Response:
+        return await self.leader.core.authorize(request)
 
 
 async def at_two_nodes(lever: Lever, own: Lever) -> tuple[People, People]:

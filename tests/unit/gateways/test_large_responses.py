@@ -131,7 +131,7 @@ async def test_a_forwarded_request_and_its_response(secret: bytes) -> None:
 
     handlers: dict[str, Any] = {}
     peers: Any = Loopback()
-    serve_forwarded(peers, echo, pytest.fail)
+    serve_forwarded(peers, echo, echo, pytest.fail)
     request = Request(operation=Operation.UPDATE, path="a", data=json_codec.loads(secret))
     with no_large_json_on_the_loop():
         assert (await PeerForwarder(peers, peers).forward("node-1", request)).data == request.data

@@ -1,6 +1,7 @@
 """Requests and responses between nodes arrive as they left."""
 
 import json
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -97,11 +98,21 @@ async def test_what_the_leader_raises_is_raised_here_and_counted(error: Holdfast
     async def handle(_request: Request) -> Response:
         raise error
 
-    serve_forwarded(board.port("node-1"), handle, lambda _error: None)
+    serve_forwarded(board.port("node-1"), handle, handle, lambda _error: None)
     forwarder = PeerForwarder(board.port("node-2"), metrics)
     with pytest.raises(type(error)):
         await forwarder.forward("node-1", Request(operation=Operation.UPDATE, path="secret/data/a"))
     assert f'holdfast_forwards_total{{outcome="{error.reason}"}} 1.0' in metrics.exposition().decode()
+
+
+async def test_authorization_has_the_released_encoding_and_never_reaches_the_handler() -> None:
+    board, request = Switchboard(), Request(operation=Operation.UPDATE, path="sys/seal")
+    handle, authorize = AsyncMock(return_value=Response()), AsyncMock(return_value=Response())
+    serve_forwarded(board.port("node-1"), handle, authorize, pytest.fail)
+    await PeerForwarder(board.port("node-2"), Metrics(version="test")).forward_authorization("node-1", request)
+    assert (handle.await_count, authorize.await_count) == (0, 1)
+    ordinary = msgspec.msgpack.decode(encode_request(request))
+    assert msgspec.msgpack.decode(encode_request(request, authorize_only=True)) == {**ordinary, "leave": True}
 
 
 async def test_what_the_leader_cannot_name_has_an_unknown_outcome() -> None:
@@ -113,7 +124,7 @@ async def test_what_the_leader_cannot_name_has_an_unknown_outcome() -> None:
     async def answer(_caller: str, _payload: bytes) -> bytes:
         return b"of another version"
 
-    serve_forwarded(board.port("node-1"), handle, lambda _error: None)
+    serve_forwarded(board.port("node-1"), handle, handle, lambda _error: None)
     board.port("node-3").serve(CORE_REQUEST, answer)
     forwarder = PeerForwarder(board.port("node-2"), metrics)
     for leader_id in ("node-1", "node-3"):
@@ -156,7 +167,7 @@ async def test_the_plugins_of_a_released_leader_receive_no_unverified_certificat
         return response_codec.encode(await handle(decode_request(payload, forwarded_by=caller)))
 
     board.port("released").serve(CORE_REQUEST, released_leader)
-    serve_forwarded(board.port("current"), handle, lambda _error: None)
+    serve_forwarded(board.port("current"), handle, handle, lambda _error: None)
     forwarder = PeerForwarder(board.port("node-2"), Metrics(version="test"), has_auth_plugins=has_auth_plugins)
     await forwarder.forward(leader, Request(operation=Operation.UPDATE, path="auth/acme/login", certificates=("PEM",)))
     assert [request.certificates for request in served] == [expected]

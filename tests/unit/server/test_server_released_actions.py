@@ -50,7 +50,7 @@ class Released(Port):
 async def test_a_leader_of_the_release_is_asked_in_its_form_and_its_answer_is_understood() -> None:
     port = Released({"raft.list-peers": MEMBERS, "sys.step-down": b"\x81\xadnew_leader_id\xa1b"})
     forwarder = PeerForwarder(port, Metrics(version="test"))
-    told = (await forwarder.forward("node-1", ASKED, action=True)).data
+    told = (await forwarder.forward_action("node-1", ASKED)).data
     assert port.sent == [ORDER]
     assert told == {
         "config": {
@@ -66,9 +66,9 @@ async def test_a_leader_of_the_release_is_asked_in_its_form_and_its_answer_is_un
         "term": 2, "commit_index": 7, "applied_index": 6,
     }  # fmt: skip
     step_down = Request(operation=Operation.UPDATE, path="sys/step-down")
-    assert (await forwarder.forward("node-1", step_down, action=True)).data == {"new_leader_id": "b"}
+    assert (await forwarder.forward_action("node-1", step_down)).data == {"new_leader_id": "b"}
     with pytest.raises(Unimplemented):
-        await forwarder.forward("node-1", Request(operation=Operation.UPDATE, path="sys/rotate"), action=True)
+        await forwarder.forward_action("node-1", Request(operation=Operation.UPDATE, path="sys/rotate"))
 
 
 async def test_a_follower_of_the_release_is_answered_in_its_form() -> None:

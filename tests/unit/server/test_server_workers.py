@@ -430,7 +430,7 @@ async def test_only_the_main_process_writes_audit_entries_to_standard_output(cap
     assert len({chain["id"] for chain in chains}) == 1
 
 
-def create_supervisor(rig: WorkerRig, tmp_path: Path) -> Supervisor:
+def start_supervisor(rig: WorkerRig, tmp_path: Path) -> Supervisor:
     tls = TlsFiles(cert_file="unused", key_file="unused", ca_file="unused")
     config = NodeConfig(
         node_id="node",
@@ -439,27 +439,23 @@ def create_supervisor(rig: WorkerRig, tmp_path: Path) -> Supervisor:
         cluster=ClusterConfig(bind="127.0.0.1:2", advertise="localhost:2", tls=tls),
         workers=1,
     )
-    app = AsyncMock()  # the ports are never opened
     supervisor = Supervisor(config, Runtime())
-    supervisor.attach(rig.create_parts(), app=app, ports=ClientPorts(config, app), leader_address=lambda: "")
+    supervisor.start(rig.create_parts(), ClientPorts(config, AsyncMock()))  # the ports are never opened
     return supervisor
 
 
 @pytest.mark.parametrize("is_performance", [False, True])
-async def test_the_workers_of_a_secondary_evaluate_writes_only_if_it_serves_requests(
-    tmp_path: Path, is_performance: bool
-) -> None:
+async def test_the_workers_of_a_secondary_evaluate_writes_only_if_it_serves_requests(is_performance: bool) -> None:
     async with worker_rig() as rig:
         rig.node.set_role(ClusterRole(check_serving=lambda: None, primary=AsyncMock() if is_performance else None))
-        assert create_supervisor(rig, tmp_path)._current_hints().accepts_batches is is_performance
+        assert rig.create_parts().hints(is_monitored=False).accepts_batches is is_performance
 
 
 async def test_a_worker_of_another_version_is_killed_before_it_gets_keys(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr("holdfast.__version__", "0.0.1")  # the package was upgraded after this process had started
     async with worker_rig() as rig, asyncio.timeout(60):
-        supervisor = create_supervisor(rig, tmp_path)
+        supervisor = start_supervisor(rig, tmp_path)
         with capture_logs() as logs:
-            supervisor.start()
             supervisor.unsealed()
             try:
                 while not (failures := [entry for entry in logs if entry["event"] == "worker_failed"]):  # noqa: ASYNC110
