@@ -131,8 +131,8 @@ MUTANTS = (
         "damaged_log_is_loaded",
         "a flipped bit in the log is applied and replicated",
         raft("journal"),
-        "        if not follows(self.last, entry):",
-        "        if entry.index != expected:",
+        "    if not follows(previous, entry):",
+        "    if entry.index != index:",
         (unit("journal", "an_entry_that_is_not_what_was_written_is_corruption"),),
     ),
     Mutant(

@@ -85,8 +85,8 @@ MUTANTS = (
         "change_forgotten_over_a_restart",
         "a node that restarts counts by a configuration that its log has left behind",
         raft("journal"),
-        "        self._hold(entry)\n        self._note_configuration(entry)\n\n    def _note",
-        "        self._hold(entry)\n\n    def _note",
+        "        self._hold(entry)\n        self._note_configuration(entry)\n\n    def _reload",
+        "        self._hold(entry)\n\n    def _reload",
         (
             scene("paper_6_change_survives_restart"),
             safety("members_of_the_log_not_of_the_configuration_count_after_a_restart"),
