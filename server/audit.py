@@ -76,6 +76,7 @@ class Auditing:
             lambda: Transaction(consensus, barrier()),
             declared=self.devices.declared,
             drill_device=self.devices.drill_device,
+            drain=self.devices.drain,
         )
         peers = SearchPeers(self._local_search, calls, self._other_members, runtime.on_fatal)
         self.search = ClusterSearch(self._local_search, peers)

@@ -78,7 +78,7 @@ class _Lane:
     """The delivery queue of one device. Entries from one event loop iteration are delivered together."""
 
     def __init__(self, device: AuditDevice, deadline_s: float, on_failure: FailureListener | None) -> None:
-        self._device = device
+        self.device = device
         self.line_options: LineOptions = getattr(device, "line_options", LineOptions())
         self._deadline_s = deadline_s
         self._on_failure = on_failure
@@ -107,7 +107,7 @@ class _Lane:
         pending, self._pending = self._pending, []
         if not pending:
             return
-        record_all = getattr(self._device, "record_all", None)
+        record_all = getattr(self.device, "record_all", None)
         for batch in [pending] if record_all is not None else [[waiting] for waiting in pending]:
             task = asyncio.create_task(self._deliver(batch, record_all or self._one_by_one))
             self._tasks.add(task)
@@ -124,12 +124,12 @@ class _Lane:
             taken = True
             if self._failing:
                 self._failing = False
-                log.info("audit_device_works_again", device=self._device.name)
+                log.info("audit_device_works_again", device=self.device.name)
         except Exception as error:  # noqa: BLE001  (a plug-in: whatever it raises, the entries are not recorded)
             self._failed(type(error).__name__)
             if not self._failing:
                 self._failing = True
-                log.error("audit_device_fails", device=self._device.name, error=describe_error(error))
+                log.error("audit_device_fails", device=self.device.name, error=describe_error(error))
         finally:
             self._in_flight -= len(entries)
             for waiting in batch:
@@ -137,11 +137,11 @@ class _Lane:
 
     async def _one_by_one(self, entries: Sequence[bytes]) -> None:
         for entry in entries:
-            await self._device.record(entry)
+            await self.device.record(entry)
 
     def _failed(self, error: str) -> None:
         if self._on_failure is not None:
-            self._on_failure(self._device.name, error)
+            self._on_failure(self.device.name, error)
 
 
 def describe_error(error: BaseException) -> str:
@@ -157,6 +157,7 @@ class AuditBroker:
     """Delivers entries to all devices.
 
     on_failure: called when a device fails. on_outage: called when all devices fail. Neither may block.
+    predecessor: the broker that this one replaces. A device that both have keeps its deliveries in flight.
     """
 
     def __init__(
@@ -166,10 +167,14 @@ class AuditBroker:
         deadline_s: float = DEVICE_DEADLINE_S,
         on_failure: FailureListener | None = None,
         on_outage: Callable[[], None] | None = None,
+        predecessor: AuditBroker | None = None,
     ) -> None:
         if len({device.name for device in devices}) != len(devices):
             raise ValueError("two audit devices have the same name")
-        self._lanes = tuple(_Lane(device, deadline_s, on_failure) for device in devices)
+        inherited = {id(lane.device): lane for lane in predecessor._lanes} if predecessor else {}  # noqa: SLF001
+        self._lanes: tuple[_Lane, ...] = tuple(
+            inherited.get(id(device)) or _Lane(device, deadline_s, on_failure) for device in devices
+        )
         self._on_outage = on_outage
         self.shows_accessors = any(lane.line_options.shows_accessors for lane in self._lanes)
         """Whether any device records accessors in plaintext."""
@@ -207,6 +212,12 @@ class AuditBroker:
         for lane in self._lanes:
             lane.add(waiting)
         return waiting.taken
+
+    async def drain(self, name: str) -> None:
+        """Wait for the deliveries in flight to one device, each of which ends by its deadline."""
+        for lane in self._lanes:
+            if lane.device.name == name:
+                await lane.drained()
 
     async def close(self) -> None:
         """Wait for the deliveries in flight, each of which ends by its deadline."""

@@ -279,8 +279,15 @@ class AuditDevices:
             for path, device in devices.items()
         }
         self._broker = AuditBroker(
-            tuple(self._enabled.values()), on_failure=self._on_failure, on_outage=self._on_outage
+            tuple(self._enabled.values()),
+            on_failure=self._on_failure,
+            on_outage=self._on_outage,
+            predecessor=self._broker,
         )
+
+    async def drain(self, path: str) -> None:
+        """Wait until a device has stored, or failed to store, the entries that were sent to it so far."""
+        await self._broker.drain(path)
 
     async def record_worker_chain(
         self, txn: Transaction, uuid: str, chain: str, lines: asyncio.Future[int | None]

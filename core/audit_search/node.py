@@ -62,6 +62,7 @@ class NodeSearch:
 
     types, declared, drill_device: as for AuditDevices.
     transaction: begins a transaction on the local state, or raises Sealed.
+    drain: `AuditDevices.drain`. A request waits only for the fastest device, which may not be the searched one.
     """
 
     def __init__(
@@ -72,7 +73,9 @@ class NodeSearch:
         scan: Scan = scan_in_process,
         declared: Mapping[str, DeclaredDevice] | None = None,
         drill_device: DeclaredDevice | None = None,
+        drain: Callable[[str], Awaitable[None]] | None = None,
     ) -> None:
+        self._drain = drain
         self._drill_device = drill_device
         self.node_id = node_id
         self._types = types
@@ -122,6 +125,8 @@ class NodeSearch:
         try:
             job = ScanJob(file=str(file), query=query, deadline=monotonic() + timeout_s)
             async with asyncio.timeout(timeout_s + KILL_AFTER_S), self._scanners:
+                if self._drain is not None:
+                    await self._drain(path)
                 result = await self._scan(job)
         except TimeoutError:
             result = Result(stopped_at=query.end)

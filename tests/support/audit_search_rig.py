@@ -35,7 +35,7 @@ class AuditedNode(CoreNode):
     def __init__(self, scanner: Scan, peers: Peers | None, **settings: Any) -> None:
         types = {"file": FileDevice()}
         self.devices = AuditDevices(types, node_id="node-1", runtime=Runtime(wall_clock=lambda: self.time))
-        self.local_search = NodeSearch("node-1", types, self._begin, scanner)
+        self.local_search = NodeSearch("node-1", types, self._begin, scanner, drain=self.devices.drain)
         search = ClusterSearch(self.local_search, peers)
         super().__init__(audit=self.devices, audit_search=search, system=audit_mounts(self.devices), **settings)
 

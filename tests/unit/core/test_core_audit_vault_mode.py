@@ -1,5 +1,6 @@
 """Audit entries in Vault mode, and the device options that change a device's lines."""
 
+import asyncio
 import json
 from pathlib import Path
 from typing import Any
@@ -132,6 +133,30 @@ async def test_device_reads_back_as_written_in_vault_mode(tmp_path: Path, vault_
         with pytest.raises(InvalidArgument, match="no such option"):
             await node.core.handle(request)
     await node.devices.close()
+
+
+@pytest.mark.parametrize("disable_other", [False, True])
+async def test_search_waits_for_slower_device(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, disable_other: bool
+) -> None:
+    node = await audited_node(tmp_path, vault_mode=False, slow={}, fast={})
+    auth, start = await node.create_token("reader"), node.now
+    await node.devices.drain("slow/")
+    sink = node.devices._enabled["slow/"]._sink
+    write_all = sink.write_all
+
+    async def write_slowly(entries: list[bytes]) -> None:
+        if any(b"secret/data/a" in entry for entry in entries):
+            await asyncio.sleep(0.2)
+        await write_all(entries)
+
+    monkeypatch.setattr(sink, "write_all", write_slowly)
+    await node.attempt("read", "secret/data/a", token=auth["client_token"])
+    if disable_other:
+        await node.ask("delete", "sys/audit/fast")
+    found = await node.search(start=start, accessor=auth["accessor"], device="slow")
+    await node.devices.close()
+    assert [entry["path"] for entry in found["entries"]] == ["secret/data/a"]
 
 
 async def test_line_options_need_feature_level_3(tmp_path: Path) -> None:
