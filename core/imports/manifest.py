@@ -34,7 +34,8 @@ class Manifest(msgspec.Struct, frozen=True):
     objects: dict[str, str] = {}
     """Each object's path in Vault's API, with its namespace.
 
-    The value is a mount's UUID, the digest of a policy or a secret, a versioned secret's newest version, or "".
+    The value is a mount's UUID, the digest of a policy or a secret, the digests of an object's fields, or "".
+    A versioned secret has its newest version, a space, and the digests of its metadata.
     """
     more: bool = False
     """Whether another page follows. A repeated import can leave further, outdated pages."""

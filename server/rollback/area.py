@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, TypeVar
 
-from holdfast.common.content_digest import content_digest
+from holdfast.common.content_digest import changed_fields, content_digest, is_same
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount
 from holdfast.core.plugin import StorageView
@@ -34,6 +34,8 @@ class Run:
     baseline: Baseline
     report: Report
     imported_at: datetime
+    has_begun: bool = False
+    """Whether this or an earlier pass may have written to Vault."""
     identifiers: dict[str, str] = field(default_factory=dict)
     """Vault's ID or accessor for each of Holdfast's that differs."""
     denied: set[str] = field(default_factory=set)
@@ -154,12 +156,27 @@ class Area:
         if self.imported_detail(path) == (None if current is None else content_digest(current)):
             return True
         if current is None:
-            reason = "Vault has deleted it since the import's snapshot, and the rollback creates it again"
-        else:
-            reason = (
-                "Vault's value is neither the imported one nor Holdfast's: save it, because the rollback discards it"
-            )
+            return self.may_recreate(kind, name)
+        reason = "Vault's value is neither the imported one nor Holdfast's: save it, because the rollback discards it"
         return self.confirm(Severity.OVERWRITTEN, kind, name, reason)
+
+    def may_recreate(self, kind: str, name: str) -> bool:
+        """Return whether an imported object that Vault no longer has may be created again."""
+        reason = "Vault has deleted it since the import's snapshot, and the rollback creates it again"
+        return self.confirm(Severity.OVERWRITTEN, kind, name, reason)
+
+    def may_discard(self, kind: str, name: str, fields: Iterable[str]) -> bool:
+        """Return whether the fields of an object that were changed in Vault, if any, may be overwritten."""
+        listed = ", ".join(sorted(fields))
+        reason = f"the rollback discards what was changed in Vault since the import's snapshot: {listed}"
+        return not listed or self.confirm(Severity.OVERWRITTEN, kind, name, reason)
+
+    def may_update(
+        self, kind: str, name: str, digests: str | None, wanted: Mapping[str, Any], current: Mapping[str, Any]
+    ) -> bool:
+        """Return whether fields may be written: each is as imported or as wanted. digests: those of the manifest."""
+        differing = {key: current.get(key) for key, value in wanted.items() if not is_same(value, current.get(key))}
+        return self.may_discard(kind, name, changed_fields(digests or "{}", differing))
 
     def was_left_out(self, name: str) -> bool:
         """Return whether a finding of the import has this name."""

@@ -7,10 +7,11 @@ import ssl
 from functools import partial
 
 from holdfast.auth.approle import records as approle
+from holdfast.common.content_digest import changed_fields
 from holdfast.core.plugin.records import find
 from holdfast.engines.ssh import keys as ssh_keys
 from holdfast.server.rollback.area import Area, for_each
-from holdfast.server.rollback.objects import Unenforceable, read_optional
+from holdfast.server.rollback.objects import Data, Unenforceable, read_optional
 from holdfast.server.rollback.report import Severity
 from holdfast.storage.paths import local_path
 
@@ -115,9 +116,21 @@ async def carry_approle(area: Area) -> None:
             if current is not None and area.was_left_out(name) and not area.was_imported(path):
                 continue
             if current is not None and current["role_id"] != role.role_id:
+                if not await _may_set_id(area, path, role, current):
+                    continue
                 area.changed("update", "role ID", path)
                 await area.write(f"{path}/role-id", {"role_id": role.role_id}, secret=True)
             await _carry_secret_ids(area, path, role, exists=current is not None)
+
+
+async def _may_set_id(area: Area, path: str, role: approle.Role, current: Data) -> bool:
+    """Return whether Vault's role ID may be replaced. A role that the rollback creates has a random one at first."""
+    if f"role:{area.path}{path}" in area.run.report.unaccepted and not area.run.report.dry_run:
+        return False
+    digests = area.imported_detail(path)
+    if area.run.has_begun and (not digests or changed_fields(digests, await area.read_holdfast(path) or {})):
+        return True
+    return area.may_update("role", path, digests, {"role_id": role.role_id}, current)
 
 
 async def _carry_secret_ids(area: Area, path: str, role: approle.Role, *, exists: bool) -> None:

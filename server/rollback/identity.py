@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
 
+from holdfast.common.content_digest import changed_fields, is_same
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.mfa.factors import factor_path
@@ -14,7 +15,7 @@ from holdfast.core.identity.mfa.settings import settings_of
 from holdfast.core.identity.records import Alias, Entity, Group, GroupType
 from holdfast.server.rollback.area import Area, for_each
 from holdfast.server.rollback.kinds import MFA_ENFORCEMENTS, MFA_METHODS
-from holdfast.server.rollback.objects import Data, carry_object, is_same, read_optional
+from holdfast.server.rollback.objects import Data, carry_object, read_optional
 from holdfast.server.rollback.report import Severity
 
 _METHODS = "mfa/method/totp"
@@ -54,6 +55,9 @@ async def _remove(area: Area, kind: str, present: set[str]) -> None:
         with area.carrying(kind, id_):
             if (current := await area.read_vault(f"{kind}/id/{id_}")) is None:
                 continue
+            digests = area.imported_detail(f"{kind}/id/{id_}")
+            if not area.may_update(kind, current["name"], digests, dict.fromkeys(("metadata", "policies")), current):
+                continue
             area.changed("delete", kind, current["name"])
             successor = await _directory(area).moved(id_) if kind == "entity" else None
             if successor is not None and area.was_imported(f"entity/id/{successor.id}"):  # its tokens keep an entity
@@ -82,18 +86,24 @@ async def _release(area: Area, owner: Entity | Group) -> None:
                 await area.delete(alias_path)
 
 
-async def _write(area: Area, kind: str, ours: Entity | Group, wanted: Data) -> Data:
-    """Create or update an entity or a group. Return what Vault had before."""
+async def _write(area: Area, kind: str, ours: Entity | Group, wanted: Data) -> Data | None:
+    """Create or update an entity or a group. Return what Vault had before, or None if it must stay deleted."""
+    digests = area.imported_detail(f"{kind}/id/{ours.id}")
     current = await area.read_vault(f"{kind}/id/{ours.id}") if area.was_imported(f"{kind}/id/{ours.id}") else None
     if current is not None and ours.updated < area.run.imported_at:  # the import may have renamed or disabled it
         wanted = {name: value for name, value in wanted.items() if name not in ("name", "disabled")}
     current = current or await area.read_vault(f"{kind}/name/{ours.name}")
     if current is None:
+        if digests and not area.may_recreate(kind, ours.name):
+            return None
         area.changed("create", kind, ours.name)
         area.run.identifiers[ours.id] = (await area.write(kind, wanted)).get("id", ours.id)
         return {}
     area.run.identifiers[ours.id] = current["id"]
-    if any(not is_same(value, current.get(name)) for name, value in wanted.items()):
+    # The import may have renamed it, and an earlier pass disables a former member of a group.
+    checked = {"metadata", "policies", *(["disabled"] if current.get("disabled") and not area.run.has_begun else [])}
+    differing = {name: value for name, value in wanted.items() if not is_same(value, current.get(name))}
+    if differing and area.may_update(kind, ours.name, digests, {n: wanted[n] for n in checked & {*differing}}, current):
         area.changed("update", kind, ours.name)
         await area.write(f"{kind}/id/{current['id']}", wanted)
     return current
@@ -103,13 +113,15 @@ async def _carry_entity(area: Area, entity: Entity) -> None:
     wanted = {"name": entity.name, "metadata": entity.metadata, "policies": entity.policies}
     with area.carrying("entity", entity.name):
         current = await _write(area, "entity", entity, wanted | {"disabled": entity.disabled})
-        await _carry_aliases(area, "entity", entity, entity.aliases, current.get("aliases") or [])
+        if current is not None:
+            await _carry_aliases(area, "entity", entity, entity.aliases, current.get("aliases") or [])
 
 
 async def _carry_group(area: Area, group: Group) -> None:
     wanted = {"name": group.name, "metadata": group.metadata, "policies": group.policies, "type": group.type.value}
     with area.carrying("group", group.name):
-        current = await _write(area, "group", group, wanted)
+        if (current := await _write(area, "group", group, wanted)) is None:
+            return
         ours, theirs = group.alias, current.get("alias")
         await _carry_aliases(area, "group", group, (ours,) if ours else (), [theirs] if theirs else [])
 
@@ -140,8 +152,24 @@ async def _carry_members(area: Area, group: Group, entity_ids: list[str]) -> Non
             for entity_id in set(current["member_entity_ids"] or ()) - set(wanted["member_entity_ids"]):
                 await _withhold_former_member(area, entity_id, current)
         elif any(not is_same(value, current[name]) for name, value in wanted.items()):
-            area.changed("update", "group", group.name)
-            await area.write(path, wanted)
+            changed = await _find_changed_members(area, group, wanted, current)
+            if area.may_discard("group", group.name, changed):
+                area.changed("update", "group", group.name)
+                await area.write(path, wanted)
+
+
+async def _find_changed_members(area: Area, group: Group, wanted: Data, current: Data) -> list[str]:
+    """Describe the members that Vault has added to an imported group or removed from it, and Holdfast has not."""
+    changed = []
+    for kind in ("entity", "group") if current["id"] == group.id else ():
+        theirs = set(current[f"member_{kind}_ids"] or ())
+        for id_ in theirs.symmetric_difference(wanted[f"member_{kind}_ids"]):
+            digests = area.imported_detail(f"{kind}/id/{id_}") or "{}"
+            if changed_fields(digests, {group.id: id_ in theirs}):
+                # A merge by the rollback passes memberships on.
+                entity = await area.read_vault(f"{kind}/id/{id_}") if area.run.has_begun else None
+                changed += [] if entity and entity.get("merged_entity_ids") else [f"the member {id_}"]
+    return changed
 
 
 async def _withhold_former_member(area: Area, entity_id: str, group: Data) -> None:

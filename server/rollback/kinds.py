@@ -189,7 +189,7 @@ ENGINES: Mapping[str, Sequence[Kind]] = {
     "pki": (
         *(Kind(f"config/{name}", "configuration") for name in ("cluster", "urls", "crl", "auto-tidy")),
         _role(ignored=frozenset({"subject_order", "allow_token_displayname"})),
-        Kind("config/acme", "configuration", ignored=frozenset({"allowed_addresses"})),
+        Kind("config/acme", "configuration", ignored=frozenset({"allowed_addresses"}), switch="enabled"),
     ),
     "rabbitmq": (_config(path="config/lease"), _role(convert=_as_json("vhosts", "vhost_topics"))),
     "ssh": (_role(), Kind("config/zeroaddress", "configuration")),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
@@ -11,7 +12,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from holdfast.common import json_codec
-from holdfast.common.content_digest import content_digest
+from holdfast.common.content_digest import content_digest, is_same
 from holdfast.core.plugin.times import go_duration
 from holdfast.engines.kv import records
 from holdfast.engines.kv.secret import DEFAULT_ATTRIBUTES, MAX_VERSIONS_DEFAULT, Secret
@@ -20,12 +21,13 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 from holdfast.server.rollback.area import Area, for_each
 from holdfast.server.rollback.late_writes import SECRET, has_late_version
 from holdfast.server.rollback.mounts import is_versioned
-from holdfast.server.rollback.objects import Data, is_same
+from holdfast.server.rollback.objects import Data
 from holdfast.server.rollback.report import Severity
 from holdfast.server.rollback.snapshot import parse_time
 
-_KIND = SECRET
+_KIND, _METADATA = SECRET, "kv metadata"
 _WRITTEN_LATE = "Vault has versions that were written after the cutover: save them, then delete the secret"
+_DURATION, _UNITS = re.compile(r"([\d.]+)(h|m(?!s)|s)"), {"h": 3600, "m": 60, "s": 1}
 ROUTES = ("data", "metadata", "subkeys", "delete", "undelete", "destroy")
 
 
@@ -48,7 +50,10 @@ async def carry_kv(area: Area) -> None:
     stored = await records.read_settings(area.view())
     wanted = _settings(stored.max_versions, stored.delete_version_after_s, cas_required=stored.cas_required)
     current = await area.read_vault("config") or _settings(0, 0, cas_required=False)
-    if differs := any(not is_same(value, current.get(name)) for name, value in wanted.items()):
+    differs = any(not is_same(value, current.get(name)) for name, value in wanted.items())
+    if differs and not _may_configure(area, _comparable(wanted), _comparable(current)):
+        differs = False
+    if differs:
         area.changed("update", "configuration", "config")
         await area.write("config", wanted | {"delete_version_after": "0s"})  # it must not apply to older versions
     await for_each(paths, partial(_carry_versioned, area))
@@ -61,8 +66,22 @@ async def carry_kv(area: Area) -> None:
         area.add(Severity.NOT_CARRIED, "recovery window", "", "in Vault, deleting a secret's metadata is permanent")
 
 
+def _may_configure(area: Area, wanted: Data, current: Data) -> bool:
+    if area.run.has_begun and not current["delete_version_after"]:
+        del wanted["delete_version_after"]  # `carry_kv` sets it last
+    digests = area.run.baseline.objects.get(f"sys/kv/{area.imported_path}config")
+    return area.may_update("configuration", "config", digests, wanted, current)
+
+
 def _settings(max_versions: int, lifetime_s: int, *, cas_required: bool) -> Data:
     return {"max_versions": max_versions, "cas_required": cas_required, "delete_version_after": go_duration(lifetime_s)}
+
+
+def _comparable(settings: Data) -> Data:
+    """Return the settings of a secret or a mount as the import sends them."""
+    lifetime = settings["delete_version_after"]
+    seconds = 0 if lifetime.startswith("-") else sum(float(n) * _UNITS[unit] for n, unit in _DURATION.findall(lifetime))
+    return {**settings, "delete_version_after": int(seconds)}
 
 
 def _is_same_data(ours: Data, theirs: Any) -> bool:
@@ -109,8 +128,10 @@ async def _carry_versioned(area: Area, path: str) -> None:
         elif current is not None and has_late_version(area, path, current.get("versions") or {}):
             area.add(Severity.FAILED, _KIND, path, _WRITTEN_LATE)
         elif current is not None:
-            area.changed("delete", _KIND, path)
-            await area.delete(f"metadata/{path}")
+            digests = (area.imported_detail(path) or "").partition(" ")[2]
+            if area.may_update(_METADATA, path, digests, {"custom_metadata": None}, current):
+                area.changed("delete", _KIND, path)
+                await area.delete(f"metadata/{path}")
 
 
 def _report_features(area: Area, path: str, secret: Secret) -> None:
@@ -140,6 +161,8 @@ class _History:
         area, path, current = self._area, self._path, self._current
         action = "create" if current is None else "update"
         versions = await self._load()
+        if not self._may_change_metadata(versions):
+            return
         if current is not None and (diverged := await self._find_diverged(versions)):
             is_same_secret = _is_same_time(self._secret.created, current["created_time"])
             if is_same_secret or has_late_version(area, path, diverged):
@@ -161,6 +184,27 @@ class _History:
             current = await area.read_vault(f"metadata/{path}")
         if await self._set_states(versions, (current or {}).get("versions") or {}):
             area.changed(action, _KIND, path)
+
+    def _may_change_metadata(self, versions: dict[int, _Version]) -> bool:
+        """Return whether Vault's settings and deletions are as imported or as wanted, or their loss is accepted."""
+        area, path, current = self._area, self._path, self._current
+        newest, _, digests = (area.imported_detail(path) or "").partition(" ")
+        if current is None:
+            is_imported = digests and self._secret.created <= area.run.imported_at
+            return not is_imported or area.may_recreate(_KIND, path)
+        is_same_secret = _is_same_time(self._secret.created, current["created_time"])
+        if not is_same_secret and parse_time(current["created_time"]) > area.run.imported_at:
+            digests = ""
+        wanted, theirs = _comparable(self._settings), _comparable(current)
+        if area.run.has_begun and not (is_same_secret and str(self._newest) == newest):
+            del wanted["max_versions"], wanted["delete_version_after"]  # `_append` sets them last
+        for key, version in (current.get("versions") or {}).items():
+            ours = versions.get(int(key))
+            if ours and _is_same_time(ours.created, version["created_time"]):
+                name = f"deletion of version {key}"
+                if self._is_deleted(version) != (ours.deletion is not None and ours.deletion <= self._now):
+                    wanted[name], theirs[name] = ours.deletion is not None, bool(version["deletion_time"])
+        return area.may_update(_METADATA, path, digests, wanted, theirs)
 
     async def _load(self) -> dict[int, _Version]:
         secret, versions = self._secret, {}

@@ -17,8 +17,8 @@ KEY = "transit key"
 
 def has_late_version(area: Area, path: str, versions: Mapping[str, Data]) -> bool:
     """Return whether the import lacked one of these versions of a secret. Vault ran until after the import began."""
-    newest = area.imported_detail(path)
-    if newest is None or (newest.isdecimal() and any(int(number) > int(newest) for number in versions)):
+    newest = (area.imported_detail(path) or "").partition(" ")[0]
+    if not area.was_imported(path) or (newest.isdecimal() and any(int(number) > int(newest) for number in versions)):
         return bool(versions)
     return any(parse_time(version["created_time"]) > area.run.imported_at for version in versions.values())
 

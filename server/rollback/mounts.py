@@ -7,13 +7,14 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
+from holdfast.common.content_digest import is_same
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import AUTH_PREFIX, Kind, LockoutConfig, Mount
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.server.rollback import kinds
 from holdfast.server.rollback.area import Area, Run
 from holdfast.server.rollback.late_writes import may_delete_unversioned, may_disable_engine
-from holdfast.server.rollback.objects import Data, is_same, read_optional
+from holdfast.server.rollback.objects import Data, read_optional
 from holdfast.server.rollback.report import Severity
 from holdfast.server.rollback.vault import Rejected
 

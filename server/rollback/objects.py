@@ -5,13 +5,14 @@ A read of the snapshot is in Vault's spelling, and the path's declaration says w
 
 from __future__ import annotations
 
-import json
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from holdfast.common.content_digest import changed_fields, field_digests, is_same
 from holdfast.core.plugin import Field
 from holdfast.server.rollback.area import Area
+from holdfast.server.rollback.parameters import NEVER_RESTRICTING, makes_difference
 from holdfast.server.rollback.report import Severity
 from holdfast.server.rollback.vault import Rejected
 
@@ -19,6 +20,7 @@ Data = dict[str, Any]
 Credentials = Callable[[Area, str], Awaitable[Data]]
 
 _WRITES_MAX = 3
+_BUILT_IN = ("identity/oidc/key/default", "identity/oidc/provider/default", "identity/oidc/assignment/allow_all")
 
 
 @dataclass(frozen=True)
@@ -47,6 +49,10 @@ class Kind:
     """Fields that Vault assigns, and that applications depend on."""
     is_carried: Callable[[Area, str], Awaitable[bool]] | None = None
     """Returns whether the object at a path can be carried, and reports it otherwise."""
+    switch: str = ""
+    """The parameter that turns off all that a configuration governs."""
+    is_prepared: bool = False
+    """An earlier step creates or changes the object, so a difference need not be from a client of Vault."""
 
     @property
     def is_folder(self) -> bool:
@@ -78,7 +84,7 @@ async def delete_removed(area: Area, kind: Kind) -> None:
     for name in names:
         path = kind.path + name
         with area.carrying(kind.name, path):
-            if await _exists(area, kind, name):
+            if await _exists(area, kind, name) and await _may_delete(area, kind, path):
                 area.changed("delete", kind.name, path)
                 await area.delete(path)
 
@@ -108,9 +114,9 @@ async def carry_object(area: Area, kind: Kind, name: str = "") -> None:
         is_left_out = area.was_left_out(path) or (area.was_left_out(name or path) and not area.was_imported(path))
         if current is not None and is_left_out:
             area.report_left_out(kind.name, path)
-        elif missing := await _drop_unknown(area, kind, path, wanted, fields, current or {}):
-            await _withhold(area, kind, path, f"Vault has no parameter {', '.join(missing)}", exists=bool(current))
-        else:
+        elif reason := await _drop_unknown(area, kind, path, wanted, fields, current or {}):
+            await _withhold(area, kind, path, reason, exists=bool(current))
+        elif await _may_write(area, kind, path, stored, wanted, current):
             secrets = await kind.credentials(area, path) if kind.credentials else {}
             if (
                 current
@@ -130,6 +136,55 @@ async def carry_object(area: Area, kind: Kind, name: str = "") -> None:
                 area.add(Severity.NOT_CARRIED, kind.name, path, reason)
 
 
+async def _may_delete(area: Area, kind: Kind, path: str) -> bool:
+    """Return whether an imported object is unchanged in Vault, or the loss of its changes is accepted."""
+    current, digests = await read_optional(area, path), area.imported_detail(path)
+    if not (current and digests):
+        return True
+    fields = await area.run.snapshot.fields(area.scope, area.mount_path + path)
+    changed = _changed_parameters(kind, digests, current)
+    return area.may_discard(kind.name, path, changed.intersection(_writable(kind, current, fields)))
+
+
+async def _may_write(area: Area, kind: Kind, path: str, stored: Data, wanted: Data, current: Data | None) -> bool:
+    """Return whether a write discards nothing that was changed in Vault, or the loss is accepted."""
+    digests, has_begun = area.imported_detail(path), area.run.has_begun
+    is_rewritten = has_begun and (
+        not digests or bool(_changed_parameters(kind, digests, stored) & {*wanted, *kind.assigned})
+    )
+    if not current:
+        # An interrupted run may have deleted an outdated object in order to replace it.
+        return not digests or is_rewritten or area.may_recreate(kind.name, path)
+    lost = set(_differences(wanted, kind.convert(current))) - {kind.switch if has_begun else ""}
+    if not lost or (kind.is_prepared and (not kind.is_folder or not digests)):
+        return True
+    if not digests and not kind.is_folder and not kind.record:  # it exists from the start, with defaults
+        if area.imported_path is None:
+            return True
+        digests = field_digests(await _read_defaults(area, kind))
+    if digests:
+        lost &= _changed_parameters(kind, digests, current)
+    elif path in _BUILT_IN:
+        return True
+    if is_rewritten and (kind.is_folder or kind.record):
+        lost = {name for name in lost if wanted[name] or wanted[name] is False}  # `_write` clears the others last
+    return area.may_discard(kind.name, path, lost)
+
+
+def _changed_parameters(kind: Kind, digests: str, current: Data) -> set[str]:
+    """Return the parameters that depend on the fields that have changed since the import."""
+    changed = changed_fields(digests, current)
+    converted, without = kind.convert(current), kind.convert(current | dict.fromkeys(changed))
+    return {name for name, value in converted.items() if name in changed or value != without.get(name)}
+
+
+async def _read_defaults(area: Area, kind: Kind) -> Data:
+    """Return what a read of a mount's configuration returns before it is written."""
+    if kind.is_folder or area.mount is None:
+        return {}
+    return await area.run.snapshot.read(area.scope, area.mount_path + kind.path, is_new_mount=True) or {}
+
+
 async def read_optional(area: Area, path: str) -> Data | None:
     """Read an object from Vault. Some plug-ins report a missing one as an error, which the write then settles."""
     try:
@@ -138,19 +193,6 @@ async def read_optional(area: Area, path: str) -> Data | None:
         if error.status not in (400, 500):
             raise
         return None
-
-
-def is_same(one: Any, other: Any) -> bool:
-    """Compare JSON data, regardless of the order of lists and of how an empty value is spelled."""
-    return bool(_normalized(one) == _normalized(other))
-
-
-def _normalized(value: Any) -> Any:
-    if isinstance(value, Mapping):
-        return {name: _normalized(item) for name, item in value.items()} or None
-    if isinstance(value, list | tuple):
-        return sorted({json.dumps(_normalized(item), sort_keys=True) for item in value}) or None
-    return (value.strip() if isinstance(value, str) else value) or None
 
 
 def _writable(kind: Kind, stored: Data, fields: Mapping[str, Field]) -> Data:
@@ -163,22 +205,30 @@ def _writable(kind: Kind, stored: Data, fields: Mapping[str, Field]) -> Data:
 
 async def _drop_unknown(
     area: Area, kind: Kind, path: str, wanted: Data, fields: Mapping[str, Field], current: Data
-) -> list[str]:
-    """Remove the parameters that Vault lacks. Return those that are set, any of which may be a restriction."""
+) -> str:
+    """Remove the parameters that Vault lacks. Return why the object must be withheld, or ""."""
     if kind.free_form or area.vault_path is None:
-        return []
+        return ""
     key = f"{area.mount.kind} {area.mount.type} {kind.path}" if area.mount else area.mount_path + kind.path
     if key not in area.run.parameters:
         area.run.parameters[key] = await area.run.vault.parameters(area.vault_path + path)
-    unknown = {name: wanted.pop(name) for name in sorted(wanted.keys() - area.run.parameters[key])}
-    differing = {name: value for name, value in unknown.items() if value and not is_same(value, current.get(name))}
-    return [name for name, value in differing.items() if value != "default" and _has_effect(fields[name], value)]
-
-
-def _has_effect(declared: Field, value: Any) -> bool:
-    if declared.hints is None:
-        return not is_same(value, declared.default)
-    return declared.hints.has_effect and not is_same(value, declared.hints.initial)
+    values, missing = dict(wanted), set[str]()
+    for name in values.keys() - area.run.parameters[key]:
+        value, default = wanted.pop(name), (await _read_defaults(area, kind)).get(name)
+        is_stored = name in current and is_same(value, current[name])
+        if not is_stored and makes_difference(kind.path, name, fields[name], values, default):
+            missing.add(name)
+    if not missing or (kind.switch and not values[kind.switch]):
+        return ""
+    reason = f"Vault has no parameter {', '.join(sorted(missing))}"
+    if missing <= NEVER_RESTRICTING:
+        area.add(Severity.NOT_CARRIED, kind.name, path, f"{reason}, so the object works without that feature")
+    elif kind.switch:
+        wanted[kind.switch] = False
+        area.add(Severity.WITHHELD, kind.name, path, f"{reason}, so {kind.switch} is false there")
+    else:
+        return reason
+    return ""
 
 
 def _is_outdated(wanted: Data, current: Data) -> bool:
@@ -232,7 +282,7 @@ async def _write(area: Area, kind: Kind, path: str, wanted: Data, secrets: Data,
 
 
 async def _withhold(area: Area, kind: Kind, path: str, reason: str, *, exists: bool) -> None:
-    if not kind.is_folder:
+    if not kind.is_folder or kind.path == "issuer/":  # a deleted issuer would sign no more CRLs
         raise Unenforceable(f"{path} cannot be carried: {reason}")
     area.add(Severity.WITHHELD, kind.name, path, f"{reason}, so the object does not exist there")
     if exists:

@@ -14,8 +14,8 @@ from holdfast.server.rollback.objects import Data, Kind, carry_object, read_opti
 from holdfast.server.rollback.report import Severity
 from holdfast.server.rollback.vault import Rejected
 
-_ISSUERS = Kind("issuer/", "pki issuer")
-_DEFAULTS = (Kind("config/issuers", "configuration"), Kind("config/keys", "configuration"))
+_ISSUERS = Kind("issuer/", "pki issuer", is_prepared=True)
+_DEFAULTS = tuple(Kind(f"config/{name}", "configuration", is_prepared=True) for name in ("issuers", "keys"))
 
 
 async def carry_pki(area: Area) -> None:
@@ -149,6 +149,13 @@ async def _configure(area: Area, index: Index, issuers: dict[str, Issuer]) -> No
             await carry_object(area, kind_)
 
 
+async def _has_route(area: Area, path: str) -> bool:
+    try:
+        return bool(await area.run.vault.parameters(f"{area.vault_path}{path}"))
+    except (Rejected, KeyError):
+        return False
+
+
 async def _carry_acme(area: Area) -> None:
     """Revoke the imported ACME accounts that are no longer valid, and delete the EAB keys that were used or deleted."""
     accounts = set(await area.list_holdfast("acme/mgmt/account/keyid"))
@@ -159,6 +166,11 @@ async def _carry_acme(area: Area) -> None:
             if ours.get("status") != "valid" and theirs.get("status") == "valid":
                 area.changed("revoke", "ACME account", account)
                 await area.write(path, {"status": "revoked"})
+            elif ours.get("status") != "valid" and not theirs and not await _has_route(area, path):
+                reason = (
+                    "Vault has no API to revoke it, so it is valid if it was at the cutover: disable ACME afterwards"
+                )
+                area.confirm(Severity.OPEN, "ACME account", account, reason)
     if imported_keys := set(area.imported("acme-eab/")):
         for key in imported_keys.intersection(await area.list_vault("eab")) - set(await area.list_holdfast("eab")):
             with area.carrying("ACME EAB key", key):

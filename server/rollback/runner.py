@@ -77,7 +77,9 @@ class Rollback:
         report = Report(dry_run=dry_run, snapshot_time=self.snapshot.metadata.created, accepted=self.accepted)
         state = await import_state(self.snapshot.transaction())
         imported_at = datetime.fromisoformat(state.begun) if state.begun else datetime.min.replace(tzinfo=UTC)
-        run = Run(self.snapshot, self.vault, self.target.baseline, report, imported_at)
+        run = Run(
+            self.snapshot, self.vault, self.target.baseline, report, imported_at, self.target.has_begun or not dry_run
+        )
         namespaces = await mounts.carry_namespaces(run)
         await _report_limits(namespaces[0])
         if signs := " and ".join(self.target.signs_of_age):

@@ -18,7 +18,7 @@ from holdfast.cluster.seal.providers.processes import ProviderProcesses
 from holdfast.cluster.seal.providers.requests import ProviderRequest
 from holdfast.cluster.seal.records import decode_config
 from holdfast.core.mounts.router import Route, Router, SystemMount
-from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.system import system_mounts
 from holdfast.core.mounts.table import Kind, Mount, MountTable, find_mount_table
 from holdfast.core.pipeline.contexts import view_of
@@ -38,6 +38,7 @@ from holdfast.storage.barrier import Barrier
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.transaction import Transaction
 
+_NO_RECORDS = ROOT.mount("00000000-0000-0000-0000-000000000000")
 _ROOT = Caller(policies=(ROOT_POLICY,), token_policies=(ROOT_POLICY,), sudo=True)
 
 
@@ -124,10 +125,10 @@ class Snapshot:
             else:
                 yield name
 
-    async def read(self, scope: Scope, path: str) -> dict[str, Any] | None:
-        """Return what a read of an API path returns, or None if there is no such object."""
+    async def read(self, scope: Scope, path: str, *, is_new_mount: bool = False) -> dict[str, Any] | None:
+        """Return what a read of an API path returns, or None. is_new_mount: as if its mount had no records."""
         try:
-            return await self._handle(scope, Operation.READ, path, {})
+            return await self._handle(scope, Operation.READ, path, {}, _NO_RECORDS if is_new_mount else "")
         except (NotFound, FailedPrecondition, InvalidArgument):  # some plug-ins use Vault's status for "missing"
             return None
 
@@ -172,11 +173,12 @@ class Snapshot:
         return self._context(scope, Operation.READ, route), view_of(self.transaction(), route)
 
     async def _handle(
-        self, scope: Scope, operation: Operation, path: str, data: Mapping[str, Any]
+        self, scope: Scope, operation: Operation, path: str, data: Mapping[str, Any], prefix: str = ""
     ) -> dict[str, Any] | None:
         request = Request(operation=operation, path=path, data=dict(data), lenient=True)
         route = self._router.route(await self.mounts(scope), request, scope)
-        response = await route.spec.handler(self._context(scope, operation, route), view_of(self.transaction(), route))
+        view = self.transaction().view(prefix) if prefix else view_of(self.transaction(), route)
+        response = await route.spec.handler(self._context(scope, operation, route), view)
         return None if response.data is None else dict(response.data)
 
     def _context(self, scope: Scope, operation: Operation, route: Route) -> HandlerContext:

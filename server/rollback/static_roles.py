@@ -24,8 +24,8 @@ from holdfast.server.rollback.snapshot import parse_time
 _NAME = "static role"
 _IGNORED = frozenset({"skip_import_rotation"})
 _KINDS = {
-    "database": (Kind("static-roles/", _NAME, ignored=_IGNORED), "static-creds"),
-    "ldap": (Kind("static-role/", _NAME, ignored=_IGNORED), "static-cred"),
+    "database": (Kind("static-roles/", _NAME, ignored=_IGNORED, is_prepared=True), "static-creds"),
+    "ldap": (Kind("static-role/", _NAME, ignored=_IGNORED, is_prepared=True), "static-cred"),
 }
 _READ_AGAIN = "applications must read the password again"
 _NEVER_S = 100 * 365 * 86_400

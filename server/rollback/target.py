@@ -31,6 +31,8 @@ class Target:
     baseline: Baseline
     is_complete: bool
     """Whether a rollback from this snapshot has finished, so that the target may be serving clients again."""
+    has_begun: bool = False
+    """Whether a rollback from this snapshot has written to the target."""
     signs_of_age: Sequence[str] = ()
     """Why the target may be a copy from before the import's snapshot."""
 
@@ -78,7 +80,7 @@ async def verify_target(snapshot: Snapshot, vault: Vault, *, is_empty: bool) -> 
             raise FailedPrecondition("this is the Vault that the cluster was imported from: omit -empty")
         if not marker and (content := await _find_content(vault)):
             raise FailedPrecondition(f"-empty needs a new Vault, but {vault.address} has {content}")
-        return Target(Baseline({}, ()), _COMPLETE in marker)
+        return Target(Baseline({}, ()), _COMPLETE in marker, bool(marker))
     if not manifest.source_cluster_id or cluster_id != manifest.source_cluster_id:
         origin = (
             f"the Vault cluster {manifest.source_cluster_id}" if manifest.source_cluster_id else "no recorded Vault"
@@ -109,7 +111,7 @@ async def verify_target(snapshot: Snapshot, vault: Vault, *, is_empty: bool) -> 
         *await _find_revoked_tokens(vault, manifest, baseline),
         *([] if marker else await _find_lost(vault, baseline)),
     ]
-    return Target(baseline, _COMPLETE in marker, signs)
+    return Target(baseline, _COMPLETE in marker, bool(marker), signs)
 
 
 async def _find_revoked_tokens(vault: Vault, manifest: Manifest, baseline: Baseline) -> list[str]:

@@ -56,6 +56,8 @@ async def _carry_key(area: Area, name: str) -> None:
         is_same_key = current is not None and await _has_version(area, name, key.latest, hmac_keys)
         if current is not None and not is_same_key and not await _may_replace(area, name, current, hmac_keys):
             return
+        if not _may_configure(area, name, key, current):
+            return
         if current is not None and is_same_key and current["latest_version"] > key.latest:
             area.add(Severity.NOTE, _KIND, name, "Vault has rotated it since, and keeps its newer versions")
             if changes := {field: value for field, value in _config(key).items() if value != current.get(field)}:
@@ -76,6 +78,14 @@ def _config(key: Key) -> Data:
         "allow_plaintext_backup": key.allow_plaintext_backup,
         "auto_rotate_period": key.auto_rotate_s,
     }
+
+
+def _may_configure(area: Area, name: str, key: Key, current: Data | None) -> bool:
+    """Return whether Vault's key has the imported settings or Holdfast's, or the loss of its own is accepted."""
+    digests = area.imported_detail(f"keys/{name}")
+    if current is None:
+        return not digests or area.may_recreate(_KIND, name)
+    return area.may_update("transit settings", name, digests, _config(key), current)
 
 
 def _has_settings(key: Key, current: Data) -> bool:

@@ -250,7 +250,7 @@ def returned(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Returned]:
         for name, path in {"foreign": "secret/*", "unrelated": "elsewhere/*"}.items():
             vault.write(f"sys/policies/acl/{name}", policy=f'# Original\npath "{path}" {{ capabilities = ["read"] }}')
         with mock.patch.object(InterruptedVault, "read", read_with_one_error):
-            report = saved.run(vault)
+            report = saved.run(vault, accepted=["role:auth/approle/role/emptied"])
         yield Returned(vault, held, report)
 
 

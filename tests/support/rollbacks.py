@@ -26,13 +26,17 @@ from holdfast.server.snapshots.loaded import LoadedFile
 class InterruptedVault(Vault):
     """Loses the response to one write, and the connection with it."""
 
-    def __init__(self, vault: RaftVault, writes: float) -> None:
+    def __init__(self, vault: RaftVault, writes: float, seen: set[str] | None = None) -> None:
         super().__init__(vault.url, vault.token, None)
-        self._writes = writes
+        self._writes, self._seen = writes, seen
 
     async def send(self, method: str, path: str, data: Mapping[str, Any] | None = None, **options: Any) -> Any:
         response = await super().send(method, path, data, **options)
-        self._writes -= method != "GET" and "lookup" not in path and "/hmac/" not in path
+        if method != "GET" and "lookup" not in path and "/hmac/" not in path:
+            self._writes -= 1
+            if self._seen is not None and (write := f"{method} {path} {sorted(data or ())}") not in self._seen:
+                self._seen.add(write)
+                self._writes = -1
         if self._writes < 0:
             raise Unavailable("the connection was lost")
         return response
@@ -75,11 +79,12 @@ class SavedCluster:
         dry_run: bool = False,
         writes: float = float("inf"),
         accepted: Iterable[str] = (),
+        seen: set[str] | None = None,
     ) -> Report:
-        """Run one pass in this process. Raises Unavailable after `writes` writes."""
+        """Run one pass in this process. Raises Unavailable after `writes` writes, or one that is not in `seen`."""
 
         async def run() -> Report:
-            file, client = LoadedFile.load(self.file), InterruptedVault(vault, writes)
+            file, client = LoadedFile.load(self.file), InterruptedVault(vault, writes, seen)
             snapshot = Snapshot(file, root_key_from_shares(file, self.shares), Runtime())
             try:
                 target = await verify_target(snapshot, client, is_empty=is_empty)

@@ -113,5 +113,5 @@ def _send(client: Client, manifest: Manifest, step: Step) -> Sequence[str]:
     logical = client.logical
     method = {"write": logical.write, "patch": logical.patch, "delete": logical.delete}[step.operation]
     warnings = method(step.path, step.data).warnings
-    manifest.add(step)
+    manifest.add(client, step)
     return warnings

@@ -15,7 +15,8 @@ from holdfast.client.migration.snapshot.barrier import Barrier
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
 from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.snapshot.scope import BATCH_BYTES_MAX, Step
-from holdfast.common.content_digest import content_digest
+from holdfast.common.content_digest import content_digest, field_digests
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unimplemented
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
@@ -23,6 +24,10 @@ if TYPE_CHECKING:
 _MOUNT = re.compile(r"(.*?)sys/import/mount/(mounts|auth)/(.+)")
 _NAMESPACE = "sys/import/namespace/"
 _POLICY = "sys/import/policy"
+_KV_SETTINGS = ("cas_required", "custom_metadata", "delete_version_after", "max_versions")
+_NOT_COMPARED = re.compile(
+    r"(^|/)sys/(?!policies/password/|quotas/rate-limit/)|/import/(acme-|crls/|issuers/|(ca|key|wrapping-key)$)"
+)
 _PAGE_OBJECTS_MAX = 2000
 
 
@@ -32,9 +37,9 @@ class Manifest:
     def __init__(self) -> None:
         self._objects: dict[str, str] = {}
 
-    def add(self, step: Step) -> None:
+    def add(self, client: Client, step: Step) -> None:
         """Record an accepted step."""
-        self._objects.update(dict(_objects_of(step)))
+        self._objects.update(dict(_objects_of(client, step)))
 
     def store(self, client: Client, barrier: Barrier) -> None:
         """Send the manifest to the cluster."""
@@ -56,7 +61,7 @@ class Manifest:
             client.logical.write("sys/import/manifest", source | page)
 
 
-def _objects_of(step: Step) -> Iterator[tuple[str, str]]:
+def _objects_of(client: Client, step: Step) -> Iterator[tuple[str, str]]:
     if step.batch_field:
         for name, item in zip(step.names, step.data[step.batch_field], strict=True):
             yield from _objects_of_item(step, name, item)
@@ -73,12 +78,25 @@ def _objects_of(step: Step) -> Iterator[tuple[str, str]]:
         yield step.names[0], _describe_secret(step.data["secrets"][0])
     elif step.kind == "MFA configuration":
         base = step.path.removesuffix("import/mfa")
-        yield from ((f"{base}mfa/method/totp/{method['id']}", "") for method in step.data["methods"])
+        for path in (f"{base}mfa/method/totp/{method['id']}" for method in step.data["methods"]):
+            yield path, _read_back(client, path, step)
         yield from ((f"{base}mfa/login-enforcement/{rule['name']}", "") for rule in step.data["enforcements"])
-    elif step.kind != "kv configuration":  # its path could be that of a secret
+    elif step.kind == "kv configuration":
+        yield f"sys/kv/{step.path}", field_digests(step.data)  # its own path could be that of a secret
+    else:
         # An import path is the public path with "import/" after the mount, whose own path may contain that too.
         mount = _common_folder(step.path, step.names[0])
-        yield mount + step.path.removeprefix(mount).removeprefix("import/"), ""
+        path = mount + step.path.removeprefix(mount).removeprefix("import/")
+        yield path, "" if _NOT_COMPARED.search(step.path) else _read_back(client, path, step)
+
+
+def _read_back(client: Client, path: str, step: Step) -> str:
+    """Return the digests of an object's fields, or "" if it has no read. The cluster spells them as Vault does."""
+    try:
+        data = client.logical.read(path).data
+    except (FailedPrecondition, InvalidArgument, NotFound, Unimplemented):
+        return ""
+    return field_digests({"role_id": step.data.get("role_id"), **data}) if data else ""
 
 
 def _objects_of_item(step: Step, name: str, item: Any) -> Iterator[tuple[str, str]]:
@@ -92,22 +110,30 @@ def _objects_of_item(step: Step, name: str, item: Any) -> Iterator[tuple[str, st
     elif step.batch_field == "secret_ids":
         yield f"{base}role/{rest.removeprefix('secret-ids/')}/secret-id/{item['accessor']}", ""
     elif step.batch_field == "groups":
-        yield f"{base}group/id/{item['id']}", ""
+        yield f"{base}group/id/{item['id']}", _describe_member(item, item["parents"])
         if item.get("alias"):
             yield f"{base}group-alias/id/{item['alias']['id']}", ""
     elif step.batch_field == "entities":
-        yield f"{base}entity/id/{item['id']}", ""
+        yield f"{base}entity/id/{item['id']}", _describe_member(item, item["groups"])
         yield from ((f"{base}entity-alias/id/{alias['id']}", "") for alias in item.get("aliases") or ())
         for secret in item.get("totp_secrets") or ():
             key = base64.b32decode(secret["key"] + "=" * (-len(secret["key"]) % 8), casefold=True)
             yield f"{base}mfa/secret/{item['id']}/{secret['method_id']}", hashlib.sha256(key).hexdigest()
 
 
+def _describe_member(item: Any, group_ids: list[str]) -> str:
+    """Return the digests of an entity or a group. Each of its memberships is a field."""
+    fields = {name: item.get(name) for name in ("metadata", "policies", "disabled")}
+    return field_digests(fields | dict.fromkeys(group_ids, True))
+
+
 def _describe_secret(item: Any) -> str:
-    """Return the digest of an unversioned secret, or the number of a versioned one's newest version."""
+    """Return the digest of an unversioned secret, or a versioned one's newest version and metadata digests."""
     if "versions" not in item:
         return content_digest(item["data"])
-    return str(max((version["version"] for version in item["versions"]), default=0))
+    fields = {name: item[name] for name in _KV_SETTINGS if name in item}
+    fields |= {f"deletion of version {v['version']}": True for v in item["versions"] if "deletion_time" in v}
+    return f"{max((version['version'] for version in item['versions']), default=0)} {field_digests(fields)}"
 
 
 def _common_folder(one: str, other: str) -> str:

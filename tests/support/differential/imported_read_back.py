@@ -28,7 +28,7 @@ from support.rollbacks import SavedCluster
 from support.running import eventually, running_cluster
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
-from holdfast.server.rollback.objects import is_same
+from holdfast.common.content_digest import is_same
 
 QUICK_COUNT = 2
 """How many parameters of each file the quick comparison draws."""
@@ -83,8 +83,11 @@ def _compare_rolled_back(vault: RaftVault, saved: SavedCluster, subjects: dict[s
     expected, problems = {path: _read(vault, path) for path in paths}, list[object]()
     with raft_vault() as empty:
         for name, target in (("new", empty), ("original", vault)):
+            problems += [
+                item for item in saved.run(target, is_empty=target is empty, dry_run=True).findings if item.case
+            ]
             report = saved.run(target, is_empty=target is empty)
-            problems += [f"{name}: {item}" for item in report.findings if item.severity in ("failed", "withheld")]
+            problems += [f"{name}: {item}" for item in report.findings if item.severity not in ("note", "not_carried")]
             problems += [f"{name}: {item}" for item in report.changes if item.action == "delete"]
             for path in paths:
                 read = _read(target, path)
