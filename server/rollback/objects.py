@@ -126,7 +126,9 @@ async def carry_object(area: Area, kind: Kind, name: str = "") -> None:
                 area.changed("delete", kind.name, path)  # Holdfast has replaced these credentials
                 await area.delete(path)
                 current = None
-            if current is None or secrets or _is_outdated(wanted, kind.convert(current)):
+            # Vault may have rotated credentials that are still the imported ones in Holdfast.
+            has_new_secrets = changed_fields(area.imported_detail(path) or "{}", secrets)
+            if current is None or has_new_secrets or _is_outdated(wanted, kind.convert(current)):
                 area.changed("create" if current is None else "update", kind.name, path)
                 current = await _replace(area, kind, path, wanted, secrets, current)
             if changed := [key for key in kind.assigned if stored.get(key) != (current or {}).get(key)]:
@@ -158,7 +160,7 @@ async def _may_write(area: Area, kind: Kind, path: str, stored: Data, wanted: Da
     lost = set(_differences(wanted, kind.convert(current))) - {kind.switch if has_begun else ""}
     if not lost or (kind.is_prepared and (not kind.is_folder or not digests)):
         return True
-    if not digests and not kind.is_folder and not kind.record:  # it exists from the start, with defaults
+    if not digests and not kind.is_folder:  # a read may return defaults before the first write
         if area.imported_path is None:
             return True
         digests = field_digests(await _read_defaults(area, kind))

@@ -30,6 +30,19 @@ SETTINGS = {
     "pki/config/crl": ("configuration:pki/config/crl", lambda n: {"expiry": f"{n}00h"}),
     "transit/keys/a/config": ("transit-settings:transit/a", lambda n: {"auto_rotate_period": f"{n}00h"}),
 }
+UNCONFIGURED = {
+    "aws/config/identity": {"ec2_metadata": "region"},
+    "cert/config": {"disable_binding": True},
+    "gcp/config": {"iam_metadata": "role"},
+    "ldap/config": {"url": "ldaps://127.0.0.1:1", "groupattr": "ou", "userdn": "dc=example"},
+}
+"""Configurations of auth methods that only Holdfast writes. Vault reads them with defaults."""
+CONNECTION = {
+    "plugin_name": "postgresql-database-plugin",
+    "connection_url": "postgresql://{{username}}:{{password}}@127.0.0.1:1/shop",
+    "username": "engine",
+    "verify_connection": False,
+}
 LATE = ("vault", "both", "removed", "created")
 
 
@@ -69,6 +82,10 @@ def cutover(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cutover]:
             )
         vault.write("kv/delete/restored", versions=[1])
         vault.write("transit/keys/a")
+        for path in UNCONFIGURED:
+            vault.write(f"sys/auth/{path.partition('/')[0]}", type=path.partition("/")[0])
+        vault.write("sys/mounts/database", type="database")
+        vault.write("database/config/shop", **CONNECTION, password="imported")
         change(vault, 1, ("same", "holdfast", "vault", "both", "removed", "deleted"))
         set_members(vault, "same", "holdfast")
         with running_cluster(1) as running, contextlib.closing(Api.of_cluster(running)) as cluster:
@@ -77,6 +94,8 @@ def cutover(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cutover]:
             change(cluster, 2, ("holdfast", "both", "created"), "removed")
             cluster.write("kv/data/holdfast", data={"a": "b"})
             cluster.write("pki/config/cluster", path="https://vault.example/v1/pki")
+            for path, parameters in UNCONFIGURED.items():
+                cluster.write(f"auth/{path}", **parameters)
             set_members(cluster, "same", "created")
             saved = SavedCluster.of(running, folder / "final.hfsnap")
         shutil.copytree(vault.directory / "raft", folder / "final")
@@ -104,6 +123,14 @@ def test_changes_in_vault_are_discarded_only_when_each_is_accepted(cutover: Cuto
     assert ended.code == 3, ended
     assert [vault.read(f"auth/approle/role/{name}")["secret_id_num_uses"] for name in ("vault", "both")] == [1, 2]
     assert {item.kind for item in saved.run(vault, dry_run=True).changes} == {"user"}  # passwords cannot be compared
+
+
+def test_a_root_password_that_only_vault_changed_remains(cutover: Cutover) -> None:
+    vault = cutover.start("final")
+    vault.write("database/config/shop", **CONNECTION, password="rotated-in-vault")
+    assert not cutover.saved.run(vault).is_incomplete
+    uuid = vault.read("sys/mounts/database")["uuid"]
+    assert "rotated-in-vault" in vault.read(f"sys/raw/logical/{uuid}/config/shop")["value"]
 
 
 def test_the_writes_of_an_interrupted_rollback_are_not_cases(cutover: Cutover) -> None:

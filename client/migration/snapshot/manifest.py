@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 _MOUNT = re.compile(r"(.*?)sys/import/mount/(mounts|auth)/(.+)")
 _NAMESPACE = "sys/import/namespace/"
 _POLICY = "sys/import/policy"
+_NOT_READ = ("bindpass", "connection_url", "password", "role_id", "secret_key")
 _KV_SETTINGS = ("cas_required", "custom_metadata", "delete_version_after", "max_versions")
 _NOT_COMPARED = re.compile(
     r"(^|/)sys/(?!policies/password/|quotas/rate-limit/)|/import/(acme-|crls/|issuers/|(ca|key|wrapping-key)$)"
@@ -96,7 +97,7 @@ def _read_back(client: Client, path: str, step: Step) -> str:
         data = client.logical.read(path).data
     except (FailedPrecondition, InvalidArgument, NotFound, Unimplemented):
         return ""
-    return field_digests({"role_id": step.data.get("role_id"), **data}) if data else ""
+    return field_digests({**{name: step.data.get(name) for name in _NOT_READ}, **data}) if data else ""
 
 
 def _objects_of_item(step: Step, name: str, item: Any) -> Iterator[tuple[str, str]]:
