@@ -6,6 +6,7 @@ and the accessors of tokens, so a difference that was accepted in a rehearsal is
 
 from __future__ import annotations
 
+import codecs
 import hashlib
 import json
 import re
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
     from holdfast.client.migration.verification.comparison import Difference
 
 _ID_DIGITS = 12
-_LINE = re.compile(rf"([0-9a-f]{{{_ID_DIGITS}}})(\s.*)?")
+_LINE = re.compile(rf"([0-9a-f]{{{_ID_DIGITS}}})([\s:,;#].*)?", re.IGNORECASE)
 _ACCESSOR = re.compile(r" \(accessor [^)]*\)")
 _COUNT = re.compile(r"(?<=\()(records: )?[\d,]+(?=\))|(?<=\(the )[\d,]+|(?<=converting )[\d,]+")
 
@@ -52,13 +53,15 @@ def read_accepted(file: Path | None) -> frozenset[str]:
     if file is None:
         return frozenset()
     try:
-        lines = file.read_text(encoding="utf-8-sig", errors="replace").splitlines()
+        content = file.read_bytes()
     except OSError as error:
         raise LocalError(f"cannot read {file}: {error.strerror}.", field="accepted") from None
+    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # as PowerShell writes
+    lines = content.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace").splitlines()
     ids = set()
     for number, line in enumerate(map(str.strip, lines), 1):
         if matched := _LINE.fullmatch(line):
-            ids.add(matched[1])
+            ids.add(matched[1].lower())
         elif line and not line.startswith("#"):
             raise LocalError(
                 f"line {number} of {file} does not begin with the ID of a difference: copy the line from the"
