@@ -14,7 +14,8 @@ from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError, 
 from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.cloud import CloudSelection, settings
 from holdfast.client.migration.fidelity import CURRENT
-from holdfast.client.migration.model import Inventory, Item, LeftOut, Secret, Version
+from holdfast.client.migration.model import Inventory, Item, Secret, Version
+from holdfast.client.migration.snapshot.report import Finding, Severity
 from holdfast.common.tls import describe_failure
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
 
@@ -40,10 +41,9 @@ class AwsSource:
             }
         items, left_out = self._names.items(list(self._known))
         for name, secret in sorted(self._known.items()):
-            if owner := secret.get("OwningService"):
-                left_out.append(LeftOut(name, f"{owner} manages this secret, so the copy will become stale"))
-            elif secret.get("RotationEnabled"):
-                left_out.append(LeftOut(name, "AWS rotates this secret, so the copy will become stale"))
+            if (owner := secret.get("OwningService")) or secret.get("RotationEnabled"):
+                reason = f"{f'{owner} manages' if owner else 'AWS rotates'} this secret, so the copy will become stale"
+                left_out.append(Finding(Severity.NOTE, "secret", name, reason))
         return Inventory(documents=[self._names.mount], items=items, left_out=left_out)
 
     def read(self, item: Item) -> Secret:

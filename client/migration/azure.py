@@ -17,7 +17,8 @@ from azure.core.exceptions import (
 )
 
 from holdfast.client.migration.cloud import CloudSelection, settings
-from holdfast.client.migration.model import Inventory, Item, LeftOut, Secret, Version
+from holdfast.client.migration.model import Inventory, Item, Secret, Version
+from holdfast.client.migration.snapshot.report import Finding, Severity
 from holdfast.common.tls import describe_failure
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
 
@@ -38,7 +39,12 @@ class AzureSource:
         items, left_out = self._names.items([entry.name for entry in secrets if not entry.managed])
         managed = sorted(entry.name for entry in secrets if entry.managed)
         left_out += [
-            LeftOut(name, "this secret is managed by a Key Vault certificate: export the certificate instead")
+            Finding(
+                Severity.LEFT_OUT,
+                "secret",
+                name,
+                "this secret is managed by a Key Vault certificate: export the certificate instead",
+            )
             for name in managed
         ]
         return Inventory(documents=[self._names.mount], items=items, left_out=left_out)

@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Any
 
-from holdfast.client.migration.model import Document, Item, LeftOut, Settings
+from holdfast.client.migration.model import Document, Item, Settings
+from holdfast.client.migration.snapshot.report import Finding, Severity
 from holdfast.common import json_codec
 from holdfast.proto.errors import InvalidArgument
 
@@ -43,17 +44,19 @@ class CloudSelection:
         mount_data = {"type": "kv", "description": "", "options": {"version": "2"}}
         return Document("mount", f"{path}/", f"sys/mounts/{path}", mount_data, mount=f"{path}/")
 
-    def items(self, names: Sequence[str]) -> tuple[list[Item], list[LeftOut]]:
+    def items(self, names: Sequence[str]) -> tuple[list[Item], list[Finding]]:
         """Map names to target paths, and return the items and the names that collide.
 
-        Without `keep_names`, leading, trailing and repeated slashes are dropped, so names can map to one path.
+        Without `keep_names`, leading, trailing and repeated slashes are dropped, so names can map to one path. A name
+        that stays as it is has priority, or its clients would read another secret.
         """
         items: dict[str, Item] = {}
         left_out = []
-        for name in sorted(names):
+        for name in sorted(names, key=lambda name: (self.relative_path(name) != name, name)):
             path = f"{self.to.strip('/')}/{self.relative_path(name)}".removesuffix("/")
             if path in items:
-                left_out.append(LeftOut(name, f"{items[path].source} maps to the same target path: rename one of them"))
+                reason = f"{items[path].source} maps to the same target path: use -keep-names, or rename one of them"
+                left_out.append(Finding(Severity.LEFT_OUT, "secret", name, reason))
             else:
                 items[path] = Item(name, path)
         return list(items.values()), left_out

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any, Protocol
 
+from holdfast.client.migration.snapshot.report import Finding, Severity
 from holdfast.common import json_codec
 from holdfast.proto.errors import PermissionDenied
 
@@ -82,7 +83,8 @@ class Document:
     guards: for a restriction, the name prefixes of the grants to withhold if the restriction is not in the target.
     grant: the object gives access, as a user or a role does. It is written after all restrictions.
     verbatim: `data` is a Vault response, so it includes empty and read-only fields.
-    unsupported: why a restriction cannot be copied. It fails until the operator creates an object at `path`.
+    unsupported: why a restriction cannot be copied. It fails until it is excluded or, unless it is `verbatim`, until
+        the operator creates an object at `path`.
     """
 
     kind: str
@@ -134,14 +136,6 @@ class Folder:
     target: str
 
 
-@dataclass(frozen=True)
-class LeftOut:
-    """Something in the source that is not copied. `reason` says why, and what to do instead."""
-
-    name: str
-    reason: str
-
-
 @dataclass
 class Inventory:
     """What to copy, in write order, and what is left out.
@@ -155,7 +149,7 @@ class Inventory:
 
     documents: list[Document] = field(default_factory=list)
     items: list[Item] = field(default_factory=list)
-    left_out: list[LeftOut] = field(default_factory=list)
+    left_out: list[Finding] = field(default_factory=list)
     denied: list[str] = field(default_factory=list)
     unknown_restrictions: dict[str, Sequence[str]] = field(default_factory=dict)
     listings: list[Listing] = field(default_factory=list)
@@ -179,10 +173,14 @@ class Inventory:
             if guards:
                 self.unknown_restrictions[name] = guards
 
-    def leave_out(self, name: str, reason: str) -> None:
-        """Name something that is not copied, unless the operator excluded it."""
+    def report(self, severity: Severity, kind: str, name: str, reason: str) -> None:
+        """Record a finding, unless the operator excluded its object."""
         if not self.excludes(name.rstrip("/")):
-            self.left_out.append(LeftOut(name, reason))
+            self.left_out.append(Finding(severity, kind, name, reason))
+
+    def leave_out(self, name: str, reason: str) -> None:
+        """Name something that cannot be copied through an API. reason: why, and what to do instead."""
+        self.report(Severity.LEFT_OUT, "manual step", name, reason)
 
 
 class Source(Protocol):

@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 
-from holdfast.client.migration.model import Document, Inventory, Item, LeftOut, Source
+from holdfast.client.migration.model import Document, Inventory, Item, Source
+from holdfast.client.migration.snapshot.report import Finding, Severity
 from holdfast.client.migration.target import Outcome, Target
 from holdfast.proto.errors import HoldfastError, PermissionDenied, Unavailable
 
@@ -69,6 +70,9 @@ def migrate(source: Source, target: Target, *, concurrency: int, write: bool, pr
     resumes from there.
     """
     inventory = source.inventory()
+    if inventory.whole and not target.is_in_vault_mode():
+        advice = "policies grant what they grant in Vault only in Vault mode: run `holdfast operator vault-mode enable`"
+        inventory.leave_out("sys/config/vault-mode", advice)
     copied = [Entry(FOLDER, name, Outcome.FAILED, "the token may not list it") for name in inventory.denied]
     granted = list(_granted_extras(target, inventory))
     copied += _documents(target, inventory, granted)
@@ -141,7 +145,7 @@ def _granted_extras(target: Target, inventory: Inventory) -> Iterator[tuple[Entr
                     continue
                 if inventory.excludes(name):
                     reason = f"only the target has this excluded {listing.kind}, and copied users or roles now get it"
-                    inventory.left_out.append(LeftOut(name, reason))
+                    inventory.left_out.append(Finding(Severity.NOTE, listing.kind, name, reason))
                 else:
                     yield _attempt(listing.kind, name, partial(target.remove, f"{listing.path}/{key}")), guards
 

@@ -83,7 +83,7 @@ class Target:
             if serving and (document.kind == "mount" or serving != document.mount):
                 return Outcome.SAME, ""
         if document.unsupported:
-            stored = self._read_document(document)
+            stored = None if document.verbatim else self._read_document(document)
             if stored is None or _is_initial(document, stored):
                 raise FailedPrecondition(document.unsupported)
             return Outcome.SAME, "created manually in the target, and not compared"
@@ -107,6 +107,13 @@ class Target:
     def has(self, document: Document) -> bool:
         """Return whether the target has an object at a document's path."""
         return self._read_document(document) is not None
+
+    def is_in_vault_mode(self) -> bool:
+        """Return whether the cluster is known to be in Vault mode."""
+        try:
+            return bool((self._client.logical.read("sys/config/vault-mode").data or {}).get("enabled"))
+        except HoldfastError:  # an earlier release, a namespace, or a token without access
+            return False
 
     def extra_keys(self, listing: Listing) -> list[str]:
         """Return the keys of a collection that only the target has."""
@@ -237,16 +244,22 @@ class Target:
         data = document.data if document.load is None else document.load()
         if document.verbatim:  # an empty string is sent only to clear a field, because enumerations reject it
             data = {name: value for name, value in data.items() if value != "" or (stored or {}).get(name)}
+        if document.initial is not None and stored:  # the other settings keep following the cluster's defaults
+            data = {name: data[name] for name in _differences(document, stored, data)}
         path = document.written_to or document.path
         warnings = self._client.logical.write(path, data, ignore_unknown=document.verbatim).warnings
         if document.mount:
             self._find_mount(document.mount)
         read_back = document.verbatim or document.grant or document.guards or document.source_id
         if read_back and (other := _differences(document, self._read_document(document) or {}, document.data)):
+            problem = f"the target does not store the source's {', '.join(other)}"
             if document.grant and stored is None:
-                self._client.logical.delete(document.path)
-            raise FailedPrecondition(f"the target does not store the source's {', '.join(other)}")
-        return "" if document.verbatim else " ".join(warnings)
+                try:
+                    self._client.logical.delete(document.path)
+                except HoldfastError as error:  # some configurations cannot be deleted
+                    problem += f", and the rest could not be deleted: {error.message}"
+            raise FailedPrecondition(problem)
+        return "; ".join(warnings)
 
     def _copy_unversioned(self, path: str, secret: Secret) -> tuple[Outcome, str]:
         if len(secret.versions) > 1 or secret.settings != Settings():
@@ -438,7 +451,7 @@ def _is_past(moment: datetime | None, now: datetime) -> bool:
 
 def _differences(document: Document, stored: Mapping[str, Any], wanted: Mapping[str, Any]) -> list[str]:
     """Return the compared fields whose stored value is not the wanted value."""
-    return [name for name in document.compared if not _is_equivalent(stored.get(name), wanted.get(name))]
+    return [name for name in document.compared if _normalize(stored.get(name)) != _normalize(wanted.get(name))]
 
 
 def _is_initial(document: Document, stored: Mapping[str, Any]) -> bool:
@@ -459,14 +472,8 @@ def _settings_of(existing: KvMetadata) -> Settings:
     return Settings(existing.max_versions, existing.cas_required, after, dict(existing.custom_metadata))
 
 
-def _is_equivalent(found: Any, wanted: Any) -> bool:
-    """Compare a stored field with the written one, ignoring list order, surrounding whitespace and the kind of empty
-    value.
-    """
-    if not found and not wanted:
-        return True
-    if isinstance(found, str) and isinstance(wanted, str):
-        return found.strip() == wanted.strip()
-    if isinstance(found, list) and isinstance(wanted, list):
-        return sorted(map(str, found)) == sorted(map(str, wanted))
-    return bool(found == wanted)
+def _normalize(value: Any) -> Any:
+    """Return a field in a form that ignores list order, surrounding whitespace and the kind of empty value."""
+    if isinstance(value, list):
+        value = sorted(json_codec.canonical(item) if isinstance(item, dict) else str(item) for item in value)
+    return (value.strip() if isinstance(value, str) else value) or None

@@ -11,14 +11,13 @@ from datetime import datetime
 from typing import Any
 
 from holdfast.client.durations import parse_duration
-from holdfast.client.migration import vault_access, vault_engines
+from holdfast.client.migration import rules, vault_access, vault_mounts
 from holdfast.client.migration.json_api import JsonApi
 from holdfast.client.migration.model import (
     Document,
     Folder,
     Inventory,
     Item,
-    LeftOut,
     Listing,
     Secret,
     Settings,
@@ -26,12 +25,9 @@ from holdfast.client.migration.model import (
     without_gaps,
 )
 from holdfast.client.migration.selection import Selection
+from holdfast.client.migration.snapshot.report import Finding, Severity
 from holdfast.client.migration.vault_api import VaultApi
-from holdfast.client.migration.vault_objects import mount_flags
 from holdfast.proto.errors import NotFound, PermissionDenied
-
-_OWN = frozenset({"cubbyhole", "identity", "system", "ns_cubbyhole", "ns_identity", "ns_system"})
-"""Built-in engines, which are mounted automatically."""
 
 
 @dataclass(frozen=True)
@@ -59,12 +55,14 @@ class VaultSource:
                 path = namespace.rstrip("/")
                 contents.documents.append(Document("namespace", path, f"sys/namespaces/{path}", {}))
             for path, mount in sorted(self._mounted(namespace, contents).items()):
-                if isinstance(mount, Mapping) and mount.get("type") not in _OWN:
+                if isinstance(mount, Mapping):
                     self._add_mount(namespace, path, mount, contents)
         if whole:
             vault_access.read(self._api, namespaces, contents)
         contents.left_out += [
-            LeftOut(document.name, f"this {document.kind} is excluded, so the target does not enforce the source's")
+            Finding(
+                Severity.LEFT_OUT, document.kind, document.name, "it is excluded, so the target does not enforce it"
+            )
             for document in contents.documents
             if document.guards and self._selection.excludes(document.name)
         ]
@@ -75,14 +73,17 @@ class VaultSource:
 
     def _add_mount(self, namespace: str, path: str, mount: Mapping[str, Any], contents: Inventory) -> None:
         """Add a mount's contents to the inventory."""
-        whole, type_ = f"{namespace}{path}", mount.get("type")
-        if type_ in ("kv", "generic"):
+        whole, type_ = f"{namespace}{path}", rules.mount_type(mount)
+        if type_ in rules.UNTUNABLE:
+            if contents.whole:  # only for its findings
+                rules.mount_tuning(whole, type_, mount.get("config") or {}, contents.report)
+        elif type_ == "kv":
             if self._selection.touches(whole):
                 source_mount = _Mount(whole, (mount.get("options") or {}).get("version") == "2")
                 self._mounts[whole] = source_mount
                 below = list(self._items(source_mount, contents))
                 single = any(item.source == self._selection.path for item in below)
-                contents.documents += self._mount(source_mount, namespace, mount, single=single)
+                self._add_kv_mount(source_mount, namespace, mount, contents, single=single)
                 contents.items += below
                 if not single and (below or contents.whole):  # a mistyped -path must not prune the whole destination
                     folder = whole if self._selection.covers(whole) else f"{self._selection.path}/"
@@ -91,7 +92,7 @@ class VaultSource:
             if self._selection.covers(whole):
                 contents.leave_out(whole, f"the engine {type_} is not copied: -path and -to copy only KV secrets")
         elif self._selection.touches(whole):
-            vault_engines.read(self._api, namespace, path, mount, contents)
+            vault_mounts.read_mount(self._api, namespace, path, mount, contents)
 
     def read(self, item: Item) -> Secret:
         mount = self._mounts[max((path for path in self._mounts if item.source.startswith(path)), key=len)]
@@ -141,21 +142,23 @@ class VaultSource:
             contents.listings.append(Listing("mount", path, frozenset(mounts), namespace, removable=False, table=True))
         return mounts
 
-    def _mount(self, mount: _Mount, namespace: str, facts: Mapping[str, Any], *, single: bool) -> Iterator[Document]:
-        """Yield the target mount for a source mount, and its settings."""
+    def _add_kv_mount(
+        self, mount: _Mount, namespace: str, entry: Mapping[str, Any], contents: Inventory, *, single: bool
+    ) -> None:
+        """Add the target mount for a source mount, and its settings."""
         name = self._selection.mount(mount.path, single=single).removeprefix(namespace).rstrip("/")
-        mount_data = {
-            "type": facts["type"],
-            "description": facts.get("description") or "",
-            "options": {"version": "2" if mount.versioned else "1"},
-            "config": vault_engines.mount_config(facts),
-            "local": bool(facts.get("local")),
-            **mount_flags(facts),
-        }
+        data = vault_mounts.to_parameters(mount.path, entry, contents)
+        data["options"] = {"version": "2" if mount.versioned else "1"}
+        config = entry.get("config") or {}
         whole = f"{namespace}{name}/"
-        document = Document("mount", mount.path, f"{namespace}sys/mounts/{name}", mount_data, mount=whole)
-        # A whole store comes with policies, which are written for the source's mount.
-        yield document if self._selection.partial else replace(document, compared=("local",), guards=(namespace,))
+        document = Document("mount", mount.path, f"{namespace}sys/mounts/{name}", data, mount=whole)
+        if contents.whole:  # it comes with policies, which are written for the source's mount
+            contents.documents.append(replace(document, compared=("local",), guards=(namespace,)))
+            if any(config.values()):
+                vault_mounts.read_tuning(self._api, document, contents)
+        else:  # a mount that exists stays as it is
+            data["config"] = {key: config[key] for key in (*rules.TTLS, *rules.TUNING) if config.get(key)}
+            contents.documents.append(document)
         if mount.versioned and self._selection.covers(mount.path):
             try:
                 config = self._api.read(f"{mount.path}config")
@@ -164,7 +167,9 @@ class VaultSource:
             if any(config.get(member) not in (None, 0, False, "0s") for member in config):
                 members = ("max_versions", "cas_required", "delete_version_after")
                 values = {member: config[member] for member in members if member in config}
-                yield Document("settings", f"{mount.path}config", f"{whole}config", values, tuple(values), mount=whole)
+                contents.documents.append(
+                    Document("settings", f"{mount.path}config", f"{whole}config", values, tuple(values), mount=whole)
+                )
 
     def _items(self, mount: _Mount, contents: Inventory) -> Iterator[Item]:
         for name in self._names(mount, contents):

@@ -12,7 +12,7 @@ from fnmatch import fnmatchcase
 from functools import partial
 from typing import Any
 
-from holdfast.client.migration import vault_auth, vault_settings
+from holdfast.client.migration import rules, vault_mounts, vault_settings
 from holdfast.client.migration.json_api import UnsupportedOperation
 from holdfast.client.migration.model import Document, Inventory, Listing
 from holdfast.client.migration.references import contains_id, find_ids, has_id_template
@@ -27,13 +27,13 @@ _POLICY_FIELDS = ("policies", "token_policies", "allowed_policies", "allowed_pol
 
 def read(api: VaultApi, namespaces: Sequence[str], inventory: Inventory) -> None:
     """Add the access rules of the namespaces to the inventory. Each is "" or ends with a slash, parents first."""
-    mounts: dict[str, vault_auth.AuthMount] = {}
+    mounts: dict[str, vault_mounts.AuthMount] = {}
     for namespace in namespaces:
         with inventory.record_denial(f"{namespace}sys/policies/password"):
             inventory.documents += read_collection(
-                api, "password policy", f"{namespace}sys/policies/password", inventory
+                api, "password policy", f"{namespace}sys/policies/password", "sys/policies/password/*", inventory
             )
-        mounts |= vault_auth.read(api, namespace, inventory)
+        mounts |= vault_mounts.read_auth_methods(api, namespace, inventory)
     identities = IdentityReader(api, mounts, inventory)
     identities.read(namespaces)
     inventory.documents[:] = [  # the roles of `pki` and `ssh` can have templates
@@ -134,28 +134,25 @@ def _add_audit_devices(api: VaultApi, inventory: Inventory) -> None:
             "sys/audit", "the source is a namespace: the audit devices, quotas and MFA of its parents are not copied"
         )
         return
-    for name, device in devices.items():
-        path = f"sys/audit/{name.rstrip('/')}"
+    for key, device in devices.items():
+        name = f"sys/audit/{key.rstrip('/')}"
+        new_key, data = rules.audit_device(name, {**device, "path": key}, inventory.report)
+        if not data:
+            continue
+        path = f"sys/audit/{new_key}"
 
-        def select(table: Mapping[str, Any], _wanted: Mapping[str, Any], name: str = name) -> Any:
-            return table.get(name)
+        def select(table: Mapping[str, Any], _wanted: Mapping[str, Any], key: str = new_key) -> Any:
+            return table.get(f"{key}/")
 
-        data = {"type": device["type"], "description": device.get("description") or ""}
-        data["options"] = device.get("options") or {}
         inventory.documents.append(  # the options are not compared: the operator may have chosen another file
-            Document("audit device", path, "sys/audit", data, ("type",), written_to=path, select=select, guards=("",))
+            Document("audit device", name, "sys/audit", data, ("type",), written_to=path, select=select, guards=("",))
         )
 
 
 def _add_quotas(api: VaultApi, inventory: Inventory) -> None:
     for kind in ("rate-limit", "lease-count"):
         for name, quota in api.read_all(f"sys/quotas/{kind}"):
-            ignored = ("name", "type", "inheritable", "counter", *(() if quota.get("group_by") else ("group_by",)))
-            document = to_document("quota", f"sys/quotas/{kind}/{name}", quota, ignored)
+            document = to_document("quota", f"sys/quotas/{kind}/{name}", f"sys/quotas/{kind}/*", quota)
             scope = str(quota.get("path") or "")
             guarded = scope if scope.endswith("/") and "auth/" in scope else ""
             inventory.documents.append(replace(document, guards=(guarded,)))
-    if any(document.kind == "quota" for document in inventory.documents):
-        inventory.leave_out(
-            "sys/quotas/config", "exempt paths and logging are not copied: compare the target's settings"
-        )

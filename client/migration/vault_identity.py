@@ -5,18 +5,20 @@ The target assigns new IDs, so entities and groups are matched by name, and alia
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from graphlib import TopologicalSorter
 from typing import Any
 
+from holdfast.client.migration import rules
 from holdfast.client.migration.model import Document, Inventory, Listing
 from holdfast.client.migration.references import find_ids
+from holdfast.client.migration.snapshot.report import Severity
 from holdfast.client.migration.vault_api import VaultApi
-from holdfast.client.migration.vault_auth import AuthMount
-from holdfast.client.migration.vault_objects import read_collection
+from holdfast.client.migration.vault_mounts import AuthMount
+from holdfast.client.migration.vault_objects import read_collection, to_document
 
-_TOTP_FIELDS = ("issuer", "period", "algorithm", "digits", "skew", "key_size", "qr_size", "max_validation_attempts")
 _ENFORCED_FOR = ("auth_method_accessors", "identity_group_ids", "identity_entity_ids")
 
 
@@ -31,6 +33,8 @@ class IdentityReader:
         """The source IDs and accessors of the objects that are copied."""
         self._logins: dict[str, list[str]] = {}
         """For each entity ID, the auth mounts at which the entity has an alias."""
+        self._names = defaultdict[str, set[str]](set)
+        """The names so far in each collection of entities or groups, in lower case."""
         self._case_sensitive: set[str] = set()
         """The auth mounts with an alias that a login in another letter case may not match in the target."""
 
@@ -68,13 +72,10 @@ class IdentityReader:
 
     def _entities(self, namespace: str) -> None:
         for id_, entity in self._read_named(namespace, "entity").items():
-            path = f"{namespace}identity/entity/name/{entity['name']}"
             mounts = [self._mounts.get(alias["mount_accessor"]) for alias in _aliases_of(entity)]
             self._logins[id_] = [mount.path for mount in mounts if mount]
-            data = {**_policies_and_metadata(entity), "disabled": bool(entity.get("disabled"))}
-            owner = Document("entity", path, path, data, tuple(data), source_id=id_, guards=self._logins[id_])
-            self._inventory.documents.append(owner)
-            self._add_aliases(owner, entity, f"{namespace}identity/entity-alias")
+            data = {"disabled": bool(entity.get("disabled"))}
+            self._add(namespace, "entity", entity, data, guards=self._logins[id_])
 
     def _groups(self, namespace: str) -> None:
         groups = self._read_named(namespace, "group")
@@ -82,18 +83,25 @@ class IdentityReader:
         for id_ in TopologicalSorter(members).static_order():
             if (group := groups.get(id_)) is None:
                 continue
-            path = f"{namespace}identity/group/name/{group['name']}"
-            data = {**_policies_and_metadata(group), "type": group.get("type") or "internal"}
+            data: dict[str, Any] = {"type": group.get("type") or "internal"}
             references = []
             if data["type"] == "internal":  # logins determine the members of an external group
                 for field in ("member_entity_ids", "member_group_ids"):
                     data[field] = self._copied(group.get(field))
                     references += data[field]
-            owner = Document(
-                "group", path, path, data, tuple(data), source_id=id_, references=references, guards=(namespace,)
-            )
-            self._inventory.documents.append(owner)
-            self._add_aliases(owner, group, f"{namespace}identity/group-alias")
+            self._add(namespace, "group", group, data, references=references, guards=(namespace,))
+
+    def _add(self, namespace: str, kind: str, source: Mapping[str, Any], data: dict[str, Any], **options: Any) -> None:
+        """Add an entity or a group with its aliases. options: further fields of `Document`."""
+        base, name = f"{namespace}identity/{kind}", source["name"]
+        path = f"{base}/name/{name}"
+        data["policies"] = rules.identity_policies(kind, path, source.get("policies") or [], self._inventory.report)
+        data["metadata"] = source.get("metadata") or {}
+        problem = rules.find_name_problem(name, self._names[base])
+        self._names[base].add(name.lower())
+        owner = Document(kind, path, path, data, tuple(data), source_id=source["id"], **options)
+        self._inventory.documents.append(replace(owner, verbatim=True, unsupported=problem) if problem else owner)
+        self._add_aliases(owner, source, f"{base}-alias")
 
     def _add_aliases(self, owner: Document, response: Mapping[str, Any], written_to: str) -> None:
         for alias in _aliases_of(response):
@@ -135,20 +143,12 @@ class IdentityReader:
                 self._inventory.leave_out(f"{base}/method/{id_}", f"Holdfast has no {method.get('type')} MFA method")
                 continue
             # Self-enrollment stays off: no user is enrolled in the target, so a password alone would be enough.
-            data = {field: method[field] for field in _TOTP_FIELDS if field in method}
-            name = method.get("name") or f"migrated-{id_[:8]}"
+            data = rules.totp_method(method.get("name") or f"migrated-{id_[:8]}", method)
+            name, compared = data["method_name"], sorted(data.keys() - {"method_name"})
             path = f"{base}/method/totp/{name}"
             self.ids.add(id_)
             self._inventory.documents.append(
-                Document(
-                    "MFA method",
-                    path,
-                    path,
-                    {**data, "method_name": name},
-                    tuple(data),
-                    written_to=f"{base}/method/totp",
-                    source_id=id_,
-                )
+                Document("MFA method", path, path, data, compared, written_to=f"{base}/method/totp", source_id=id_)
             )
             self._inventory.leave_out(
                 path,
@@ -188,13 +188,13 @@ class IdentityReader:
 
     def _oidc(self, namespace: str) -> None:
         base = f"{namespace}identity/oidc"
-        roles = read_collection(self._api, "OIDC role", f"{base}/role", self._inventory)
+        roles = read_collection(self._api, "OIDC role", f"{base}/role", "identity/oidc/role/*", self._inventory)
         used = {role.data.get("key") for role in roles}
         for name, key in self._api.read_all(f"{base}/key"):
             if name == "default":
                 continue  # built in
             path = f"{base}/key/{name}"
-            self._inventory.documents.append(Document("OIDC key", path, path, key, tuple(key), verbatim=True))
+            self._inventory.documents.append(to_document("OIDC key", path, "identity/oidc/key/*", key))
             if name in used:
                 self._inventory.leave_out(path, "the key pair is new: verifiers must fetch the target's public keys")
         self._inventory.documents += [
@@ -202,6 +202,8 @@ class IdentityReader:
         ]
         if self._api.read_optional(f"{base}/config").get("issuer"):
             self._inventory.leave_out(f"{base}/config", "set the issuer to the URL at which clients reach the target")
+        elif roles:
+            self._inventory.report(Severity.NOTE, "OIDC issuer", f"{base}/config", rules.NEW_ISSUER)
         for kind in ("client", "provider", "scope", "assignment"):
             for name in self._api.names(f"{base}/{kind}"):
                 if (kind, name) not in (("provider", "default"), ("assignment", "allow_all")):
@@ -211,10 +213,6 @@ class IdentityReader:
 
     def _copied(self, ids: Sequence[str] | None) -> list[str]:
         return [id_ for id_ in ids or () if id_ in self.ids]
-
-
-def _policies_and_metadata(response: Mapping[str, Any]) -> dict[str, Any]:
-    return {"policies": response.get("policies") or [], "metadata": response.get("metadata") or {}}
 
 
 def _aliases_of(response: Mapping[str, Any]) -> list[Mapping[str, Any]]:

@@ -2,58 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
-from dataclasses import replace
+from collections.abc import Mapping
 from typing import Any
 
+from holdfast.client.migration import rules
 from holdfast.client.migration.model import Document, Inventory, Listing
+from holdfast.client.migration.snapshot.errors import Unsupported
 from holdfast.client.migration.vault_api import VaultApi
 
-_SYSTEM_TTL_S = 768 * 3600
-
-_DEPRECATED = frozenset({"policies", "ttl", "max_ttl", "period", "num_uses", "bound_cidrs", "explicit_max_ttl"})
-"""Fields that Vault also returns with the prefix `token_`."""
+_DEPRECATED = ("policies", "ttl", "max_ttl", "period", "num_uses", "bound_cidrs", "explicit_max_ttl")
+"""The older names of the token parameters. Vault returns both names if the older one was written."""
 
 
-def to_document(kind: str, path: str, response: Mapping[str, Any], ignored: Collection[str] = ()) -> Document:
-    """Return a document with all fields of a response but the `ignored` ones.
+def to_document(kind: str, path: str, route: str, response: Mapping[str, Any]) -> Document:
+    """Return the document for a response. route: the object's key in `declared.py`.
 
     Empty fields are included, because the target's default can allow more, and so that a removed value is noticed.
     """
-    data = {
-        name: value
-        for name, value in response.items()
-        if value is not None and name not in ignored and not (name in _DEPRECATED and f"token_{name}" in response)
-    }
-    return Document(kind, path, path, data, tuple(data), verbatim=True)
+    fields = rules.object_fields(route, response, is_stored=False).ignore("name", "type")
+    fields.copy(*(name for name in _DEPRECATED if route.startswith("auth/") and response.get(name)))
+    try:
+        data = fields.finish()
+    except Unsupported as error:
+        return Document(kind, path, path, {}, verbatim=True, unsupported=str(error))
+    compared = [name for name in data if name not in _DEPRECATED or f"token_{name}" not in data]
+    return Document(kind, path, path, data, compared, verbatim=True)
 
 
-def read_collection(
-    api: VaultApi, kind: str, path: str, inventory: Inventory, ignored: Collection[str] = ()
-) -> list[Document]:
+def read_collection(api: VaultApi, kind: str, path: str, route: str, inventory: Inventory) -> list[Document]:
     """Return a document for each object under a path, and add the collection to the inventory's listings."""
     found = dict(api.read_all(path))
     inventory.listings.append(Listing(kind, path, frozenset(found), f"{path}/"))
-    return [to_document(kind, f"{path}/{name}", response, ignored) for name, response in found.items()]
-
-
-def as_grants(documents: list[Document]) -> list[Document]:
-    """Return the documents marked as giving access."""
-    return [replace(document, grant=True) for document in documents]
-
-
-def mount_flags(mount: Mapping[str, Any]) -> dict[str, bool]:
-    """Return those flags of an entry in sys/mounts or sys/auth that are set, and that have no effect in Holdfast."""
-    return {name: True for name in ("seal_wrap", "external_entropy_access") if mount.get(name)}
-
-
-def tuning_parameters(response: Mapping[str, Any]) -> dict[str, Any]:
-    """Convert a tuning response to the parameters that every mount accepts. An empty response yields the defaults."""
-    max_ttl = response.get("max_lease_ttl") or _SYSTEM_TTL_S
-    return {
-        "default_lease_ttl": min(response.get("default_lease_ttl") or _SYSTEM_TTL_S, max_ttl),
-        "max_lease_ttl": max_ttl,
-        "listing_visibility": response.get("listing_visibility") or "hidden",
-        "audit_non_hmac_request_keys": response.get("audit_non_hmac_request_keys") or [],
-        "audit_non_hmac_response_keys": response.get("audit_non_hmac_response_keys") or [],
-    }
+    return [to_document(kind, f"{path}/{name}", route, response) for name, response in found.items()]

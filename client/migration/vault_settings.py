@@ -12,6 +12,7 @@ from holdfast.client.migration.model import Document, Inventory
 from holdfast.client.migration.vault_api import VaultApi
 from holdfast.proto.errors import NotFound
 
+_NOT_COPIED = "this setting is not copied: compare it with the target's"
 _DEFAULT_HEADERS = ("correlation-id", "user-agent", "x-correlation-id")
 """The headers that Vault audits, without hashing them, although nobody configured that."""
 
@@ -29,6 +30,7 @@ def read(api: VaultApi, inventory: Inventory) -> None:
     ):
         with inventory.record_denial(path), suppress(NotFound, UnsupportedOperation):
             add(api, path, inventory)
+    inventory.leave_out("sys/quotas/config", f"{_NOT_COPIED}, and likewise autopilot, key rotation and client counting")
 
 
 def _add_cors(api: VaultApi, path: str, inventory: Inventory) -> None:
@@ -59,15 +61,15 @@ def _add_audited_headers(api: VaultApi, base: str, inventory: Inventory) -> None
 
 def _name_collection(api: VaultApi, path: str, inventory: Inventory) -> None:
     for name in api.names(path):
-        inventory.leave_out(f"{path}/{name}", "Holdfast has no such setting")
+        inventory.leave_out(f"{path}/{name}", _NOT_COPIED)
 
 
 def _name_setting(api: VaultApi, path: str, inventory: Inventory) -> None:
     if any(api.read(path).values()):
-        inventory.leave_out(path, "this setting is not copied: compare it with the target's behavior")
+        inventory.leave_out(path, _NOT_COPIED)
 
 
 def _name_plugins(api: VaultApi, path: str, inventory: Inventory) -> None:
     plugins = api.read(path).get("detailed") or ()
     for name in sorted({f"{plugin['type']}/{plugin['name']}" for plugin in plugins if not plugin.get("builtin")}):
-        inventory.leave_out(f"{path}/{name}", "Holdfast cannot run Vault's external plug-ins")
+        inventory.leave_out(f"{path}/{name}", "plug-ins are not copied: register and mount it in the target")

@@ -137,7 +137,8 @@ def test_names_that_become_one_path_are_reported(holdfast: Holdfast, aws: Any) -
     aws.create_secret(Name="a/b", SecretString="1")
     aws.create_secret(Name="/a//b", SecretString="2")
     report = holdfast("migrate aws -to=secret/one")
-    assert "a/b: /a//b maps to the same target path" in report
+    assert "/a//b: a/b maps to the same target path" in report
+    assert holdfast("kv get -field=value secret/one/a/b") == "1"
 
 
 def test_missing_settings_are_named(holdfast: Holdfast, aws: Any, monkeypatch: pytest.MonkeyPatch) -> None:

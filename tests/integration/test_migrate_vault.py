@@ -23,8 +23,9 @@ from holdfast.client.migration.run import migrate
 from holdfast.client.migration.selection import Selection
 from holdfast.client.migration.target import Target
 from holdfast.client.migration.vault import VaultSource
+from holdfast.client.migration.vault_objects import to_document
 from holdfast.common.default_policy import DEFAULT_TEXT
-from holdfast.proto.errors import NotFound
+from holdfast.proto.errors import FailedPrecondition, NotFound
 
 PAGE = Path(__file__).parents[2] / "docs/reference/migration.md"
 POLICY = 'path "secret/data/web/*" {\n  capabilities = ["read"]\n}\n'
@@ -109,6 +110,7 @@ def test_a_whole_store_arrives_with_its_history(moving: Holdfast, vault: VaultSe
     report = moving("migrate vault")
     assert "Everything that was copied is verified" in report
     assert "the target matches the source" not in report
+    assert "holdfast operator vault-mode enable" in report
     assert "totp/: the engine totp is not copied" in report
     assert "vault write transit/keys/closed/config exportable=true" in report
     assert "write auth/userpass/users/NAME password=-" in report
@@ -292,6 +294,18 @@ def test_logins_are_withheld_until_their_restrictions_are_copied(moving: Holdfas
     moving(f"write {enforcement} mfa_method_ids={method} auth_method_types=userpass")
     assert run("-exclude=stale", code=0) == {}
     moving("read auth/staff/users/amy")
+
+
+def test_unknown_setting_fails_a_role_even_if_it_was_copied_before(running: Running) -> None:
+    """The responses have fields of OpenBao, which restrict nothing at their defaults."""
+    role = {"allow_any_name": True, "not_after_bound": "permit", "not_before": ""}
+    with running.client() as client:
+        client.logical.write("sys/mounts/pki", {"type": "pki"})
+        target = Target(client, write=True)
+        assert target.document(to_document("role", "pki/roles/web", "pki/roles/*", role))[0] == "copied"
+        restricted = to_document("role", "pki/roles/web", "pki/roles/*", role | {"not_after_bound": "forbid"})
+        with pytest.raises(FailedPrecondition, match="cannot import these settings: not_after_bound"):
+            target.comparing().document(restricted)
 
 
 def test_a_rule_never_grants_more_in_the_target(running: Running, moving: Holdfast, empty_vault: VaultServer) -> None:

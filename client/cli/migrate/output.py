@@ -6,6 +6,7 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
+from dataclasses import asdict
 from typing import Any
 
 from holdfast.client.cli.output import plain, table
@@ -55,7 +56,7 @@ def as_json(report: Report) -> dict[str, Any]:
         "entries": [_entry(entry) for entry in report.entries],
         "unverified": [_entry(entry) for entry in report.unverified],
         "only_in_target": [_entry(entry) for entry in report.extras],
-        "left_out": [{"name": left.name, "reason": left.reason} for left in report.inventory.left_out],
+        "left_out": [asdict(finding) for finding in report.inventory.left_out],
     }
 
 

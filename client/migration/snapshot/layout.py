@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
+from holdfast.client.migration import rules
 from holdfast.client.migration.snapshot.errors import MalformedRecord, SnapshotError
 from holdfast.client.migration.snapshot.records import Records
 
@@ -13,7 +14,6 @@ Table = Literal["mounts", "auth", "audit"]
 
 _STORAGE_PREFIXES: dict[Table, str] = {"mounts": "logical", "auth": "auth", "audit": "audit"}
 _BUILT_IN_PREFIXES = {"system": "sys/", "token": "sys/token/"}
-_TYPE_ALIASES = {"generic": "kv", "kv-v2": "kv", "aws-ec2": "aws", "openldap": "ldap"}
 
 
 @dataclass(frozen=True)
@@ -95,7 +95,6 @@ def _read_mounts(records: Records, namespace_id: str) -> Iterator[Mount]:
                     "the snapshot has namespaces in Vault Enterprise's layout, which is not supported. Copy them"
                     " through the API with `holdfast migrate vault`."
                 )
-            mount_type = entry["type"].removeprefix("ns_")
+            mount_type = rules.mount_type(entry)
             prefix = _BUILT_IN_PREFIXES.get(mount_type) or f"{storage}/{entry['uuid']}/"
-            mount_type = _TYPE_ALIASES.get(mount_type, mount_type)
             yield Mount(table, entry["path"], mount_type, entry.get("accessor", ""), entry, records.under(prefix))

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, Literal
 
-from holdfast.client.migration.snapshot.declared import PARAMETERS
+from holdfast.client.migration import rules
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS, Unsupported, describe_decoding_error
 from holdfast.client.migration.snapshot.fields import Fields
 from holdfast.client.migration.snapshot.layout import Mount, Namespace
@@ -111,7 +111,7 @@ class Scope:
         """
         mount = "" if self._mount is None else f"{'auth/' if self._mount.table == 'auth' else ''}{self._mount.type}/"
         stored = self.records.json(record) if isinstance(record, str) else record
-        return Fields(stored, PARAMETERS.get(mount + path.removeprefix("import/")))
+        return rules.object_fields(mount + path.removeprefix("import/"), stored, is_stored=True)
 
     def step(self, kind: str, name: str, path: str, data: Mapping[str, Any] | None = None, **options: Any) -> Step:
         """Return a step for one object. `options` are further fields of `Step`."""

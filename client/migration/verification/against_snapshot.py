@@ -8,6 +8,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
 
+from holdfast.client.migration import rules
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
 from holdfast.client.migration.snapshot.layout import Mount, Namespace
 from holdfast.client.migration.snapshot.records import Records
@@ -43,7 +44,7 @@ class SnapshotComparison:
         self._compare_collection("quota", "", source[0].records, namespaces.QUOTAS)
         devices = {device.path: dict[str, object]() for device in source[0].find_mounts("audit")}
         enabled = self._cluster.read("sys/audit") or {}
-        self._compare("audit device", "", devices, (), lambda path: {} if path in enabled else None)
+        self._compare("audit device", "", devices, (), lambda path: {} if rules.audit_path(path) in enabled else None)
         by_namespace: dict[str, list[stored.Token]] = {namespace.path: [] for namespace in source}
         for token in tokens:
             by_namespace[token.namespace].append(token)

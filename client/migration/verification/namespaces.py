@@ -5,10 +5,12 @@ from __future__ import annotations
 from functools import partial
 
 from holdfast.client.local_errors import LocalError
+from holdfast.client.migration import rules
 from holdfast.client.migration.verification.comparison import Comparison, select
 from holdfast.client.migration.verification.grants import compare_grants
 from holdfast.client.migration.verification.mounts import Collection, compare_collection, compare_mount
 from holdfast.client.migration.verification.stores import Data, Store
+from holdfast.proto.errors import PermissionDenied
 
 _BUILT_IN = ("sys/", "identity/", "cubbyhole/")
 _TOKEN = ("policies", "identity_policies", "entity_id", "num_uses", "orphan", "expire_time", "explicit_max_ttl")
@@ -41,7 +43,10 @@ def compare_all(comparison: Comparison, own_accessor: str) -> None:
 
 def look_up_root_token(store: Store, variable: str) -> Data:
     """Return the properties of a store's token. Raises LocalError unless it is a root token."""
-    token = store.read("auth/token/lookup-self")
+    try:
+        token = store.read("auth/token/lookup-self")
+    except PermissionDenied:
+        raise PermissionDenied(f"the token in {variable} was denied: set it to a valid root token") from None
     if token is None or "root" not in token["policies"]:
         raise LocalError(f"verification reads every secret and token, so {variable} must be a root token.")
     return token
@@ -49,10 +54,12 @@ def look_up_root_token(store: Store, variable: str) -> Data:
 
 def _compare_audit_devices(comparison: Comparison) -> None:
     """Check that each of Vault's audit devices has a counterpart. The cluster may have further devices."""
-    devices = {store: store.read("sys/audit") or {} for store in (comparison.source, comparison.target)}
-    comparison.compare(
-        "audit device", "", devices[comparison.source], lambda store, path: {} if path in devices[store] else None
-    )
+    devices, enabled = (store.read("sys/audit") or {} for store in (comparison.source, comparison.target))
+
+    def describe(store: Store, path: str) -> Data | None:
+        return {} if store is comparison.source or rules.audit_path(path) in enabled else None
+
+    comparison.compare("audit device", "", devices, describe)
 
 
 def _compare_namespace(comparison: Comparison, namespace: str, own_accessor: str) -> None:

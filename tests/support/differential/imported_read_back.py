@@ -53,7 +53,7 @@ def compare_imported(
         served = served_everywhere(api)
     with contextlib.ExitStack() as stack:
         vault = stack.enter_context(raft_vault())
-        writer, subjects = _Writer(vault), dict[str, str]()
+        writer, subjects = SampleWriter(vault), dict[str, str]()
         for cases in (stack.enter_context(load_cases(file)) for file in files):
             chosen = list_parameters(cases, *served)
             credentials = [item for item in chosen if roll_back and _CREDENTIAL.search(item[2])]
@@ -139,7 +139,7 @@ def _is_own_address(vault: Api, cluster: Api, expected: object, actual: object) 
     return isinstance(expected, str) and expected.replace(vault.url, cluster.url) == actual
 
 
-class _Writer:
+class SampleWriter:
     """Gives each write its own object: a new name where that is possible, or else a new mount."""
 
     def __init__(self, vault: Api) -> None:

@@ -7,21 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from holdfast.client.migration.snapshot.layout import Mount
+from holdfast.client.migration import rules
 from holdfast.client.migration.snapshot.scope import Scope, Step
 
 _KIND = "audit device"
 _HEADERS = "sys/audited-headers-config/audited-headers"
-
-_FIXED_OPTIONS = {
-    "format": ("json", "the log is written as JSON"),
-    "prefix": ("", "lines have no prefix"),
-    "log_raw": ("false", "values are always hashed"),
-    "filter": ("", "every request is logged"),
-    "exclude": ("", "entries have all their fields"),
-    "fallback": ("false", "every request is logged"),
-}
-"""The options that Holdfast lacks, with the value that requests nothing and with what Holdfast does instead."""
 
 
 def translate(scope: Scope) -> Iterator[Step]:
@@ -36,27 +26,15 @@ def translate(scope: Scope) -> Iterator[Step]:
             yield scope.step("audit salt", device.path, path, {"salt": salt}, counted=False)
         if device is not salted[0]:
             scope.note(_KIND, device.path, f"its hashes change, because all devices use the salt of {salted[0].path}")
+    is_audited = False
     for device in devices:
-        path = f"sys/import/audit/device/{device.path.removesuffix('/').replace('/', '-')}"
-        data = {
-            "type": device.type,
-            "description": device.entry.get("description") or "",
-            "local": bool(device.entry.get("local")),
-        }
-        yield scope.step(_KIND, device.path, path, {**data, "options": _to_options(scope, device)}, restriction=True)
-    if devices:
+        name, data = rules.audit_device(scope.path + device.path, device.entry, scope.report.add)
+        if data:
+            is_audited = True
+            yield scope.step(_KIND, device.path, f"sys/import/audit/device/{name}", data, restriction=True)
+    if is_audited:
         yield scope.step("audit devices", "", "sys/import/audit/check", required=True, requires=_KIND, counted=False)
     with scope.translating("audited header", "", restriction=True):
         for name, settings in (scope.records.optional_json(_HEADERS) or {}).items():
             path, hashing = f"sys/config/auditing/request-headers/{name}", {"hmac": bool(settings.get("hmac"))}
             yield scope.step("audited header", name, path, hashing, restriction=True)
-
-
-def _to_options(scope: Scope, device: Mount) -> dict[str, str]:
-    options = dict(device.options)
-    for name, (neutral, behavior) in _FIXED_OPTIONS.items():
-        value = (options.get(name) or neutral).lower()
-        if value != neutral and not (neutral == "false" and value in ("0", "f")):
-            del options[name]
-            scope.note(_KIND, device.path, f"the option {name} is not imported: {behavior}")
-    return options

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
+from holdfast.client.migration import rules
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS, Unsupported
 from holdfast.client.migration.snapshot.protobuf import Message
 from holdfast.client.migration.snapshot.records import Records, decompress
@@ -20,7 +21,6 @@ from holdfast.client.migration.snapshot.scope import Scope, Step
 from holdfast.client.migration.snapshot.translators import mfa, oidc
 
 _STORE = "identity store"
-_NAME_BYTES_MAX = 256
 
 _OWN_ENTITY_PATH = "identity/entity/name/{{identity.entity.name}}"
 """A rule in Vault's default policy, which follows a renamed entity."""
@@ -212,23 +212,12 @@ def _times(scope: Scope, message: Message, created: int, updated: int) -> dict[s
 
 def _usable_name(scope: Scope, kind: str, object_id: str, name: str, taken: set[str]) -> str:
     """Return the name of an entity or a group, or a replacement if the cluster would reject it, and reserve it."""
-    is_valid = name.isprintable() and name not in ("", ".", "..")
-    if not is_valid or len(name.encode()) > _NAME_BYTES_MAX or name.lower() in taken:
-        reason = (
-            f"a name must be unique ignoring case, and have at most {_NAME_BYTES_MAX} bytes of printable characters"
-        )
+    if reason := rules.find_name_problem(name, taken):
         scope.note(kind, f"{kind}/id/{object_id}", f"renamed from {name!r} to {kind}_{object_id}: {reason}")
         name = f"{kind}_{object_id}"
     taken.add(name.lower())
     return name
 
 
-def _policies(scope: Scope, kind: str, object_id: str, policies: Iterable[str]) -> list[str]:
-    names = list(policies)
-    if any(map(_is_root, names)):
-        scope.leave_out(f"{kind} policy", f"{kind}/id/{object_id}", "only a token can have the root policy")
-    return [name for name in names if not _is_root(name)]
-
-
-def _is_root(policy: str) -> bool:
-    return policy.strip().lower() == "root"
+def _policies(scope: Scope, kind: str, object_id: str, policies: list[str]) -> list[str]:
+    return rules.identity_policies(kind, f"{scope.path}{kind}/id/{object_id}", policies, scope.report.add)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from holdfast.client.migration import rules
 from holdfast.client.migration.snapshot.errors import Unsupported
 from holdfast.client.migration.snapshot.protobuf import Message
 from holdfast.client.migration.snapshot.records import Records
@@ -58,16 +58,15 @@ def _totp_settings(message: Message) -> dict[str, Any]:
 def _method(scope: Scope, message: Message) -> dict[str, Any]:
     """Return a TOTP method. Any other method becomes a TOTP method without enrolled users, which nobody can pass."""
     method_id, totp = message.string(3), message.message(6)
-    method = {"id": method_id, "method_name": re.sub("[/:,]", "-", message.string(2))}
     if message.string(1) != "totp":
         reason = (
             f"Holdfast has no {message.string(1)} MFA, so this is now a TOTP method. Logins that require it fail"
             " until their users are enrolled (identity/mfa/method/totp/admin-generate)"
         )
         scope.withhold("MFA method", f"mfa/method/{method_id}", reason)
-        return {**method, "issuer": "Holdfast"}
-    sizes = {"key_size": max(totp.integer(6), 10), "qr_size": min(totp.integer(7), 2000)}
-    return {**method, **_totp_settings(totp), **sizes, "max_validation_attempts": min(totp.integer(8), 100)}
+        return {"id": method_id, **rules.totp_method(message.string(2), {"issuer": "Holdfast"})}
+    sizes = {"key_size": totp.integer(6), "qr_size": totp.integer(7), "max_validation_attempts": totp.integer(8)}
+    return {"id": method_id, **rules.totp_method(message.string(2), _totp_settings(totp) | sizes)}
 
 
 def _enforcement(message: Message) -> dict[str, Any]:

@@ -9,12 +9,12 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
+from holdfast.client.migration import rules
 from holdfast.client.migration.snapshot.fields import Fields, parse_time
 from holdfast.client.migration.snapshot.scope import Scope, Step
 
 _CONFIG = "oidc_tokens/config/"
 _PUBLIC_KEYS = "oidc_tokens/public_keys/"
-_NEW_ISSUER = "the issuer defaulted to Vault's api_addr: write that address as issuer, or verifiers see a new one"
 
 
 def translate(scope: Scope) -> Iterator[Step]:
@@ -23,7 +23,7 @@ def translate(scope: Scope) -> Iterator[Step]:
         if issuer := (scope.records.optional_json(_CONFIG) or {}).get("issuer"):
             yield scope.step("OIDC issuer", "oidc/config", "oidc/config", {"issuer": issuer})
         elif any(scope.records.names("oidc_tokens/roles/")):
-            scope.note("OIDC issuer", "oidc/config", _NEW_ISSUER)
+            scope.note("OIDC issuer", "oidc/config", rules.NEW_ISSUER)
     yield from _translate(scope, "key", "oidc_tokens/named_keys/", "import/oidc/key/", partial(_key, scope))
     yield from _translate(scope, "role", "oidc_tokens/roles/", "oidc/role/", lambda role: role.seconds(ttl="token_ttl"))
     yield from _translate(scope, "scope", "oidc_provider/scope/", "oidc/scope/")
@@ -45,7 +45,7 @@ def _translate(
             fields = scope.fields(prefix + name, f"{path}*")
             convert(fields)
             if kind == "provider" and not fields.take("issuer") and any(scope.records.names("oidc_provider/client/")):
-                scope.note("OIDC issuer", f"oidc/provider/{name}", _NEW_ISSUER)
+                scope.note("OIDC issuer", f"oidc/provider/{name}", rules.NEW_ISSUER)
             is_unused_default_key = (kind, name) == ("key", "default") and _is_unused(fields.finish())
             if (kind, name) != ("assignment", "allow_all") and not is_unused_default_key:
                 yield scope.step(f"OIDC {kind}", f"oidc/{kind}/{name}", path + name, fields.finish())

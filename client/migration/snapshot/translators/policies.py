@@ -27,8 +27,7 @@ def translate(scope: Scope) -> Iterator[Step]:
         yield _block(scope, name)
     for name in records.names("sys/password_policy/"):
         with scope.translating("password policy", name):
-            stored = Fields(records.json(f"sys/password_policy/{name}"))
-            data = stored.copy("policy").copy_if_set("entropy_source").finish()
+            data = scope.fields(f"sys/password_policy/{name}", "sys/policies/password/*").finish()
             yield scope.step("password policy", name, f"sys/policies/password/{name}", data, concurrent=True)
 
 

@@ -46,9 +46,7 @@ def _to_paths(stored: Sequence[str] | None) -> list[str]:
 
 
 def _to_parameters(fields: Fields, stored: Mapping[str, Any]) -> Quota:
-    fields.copy("rate", "max_leases").ignore("id", "type", "name", "counter")  # a limit of 0 must not be omitted
-    if "rate" not in stored:
-        fields.ignore("inheritable")
+    fields.copy("rate", "max_leases").ignore("id", "type", "name")  # a limit of 0 must not be omitted
     path = _namespace_path(stored) + fields.take("mount_path", "") + fields.take("path_suffix", "")
     return {**fields.ignore("namespace_path").finish(), "path": path}
 

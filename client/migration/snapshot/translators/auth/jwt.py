@@ -17,4 +17,3 @@ def translate(scope: Scope) -> Iterator[Step]:
 
 def _role(fields: Fields) -> None:
     fields.parameters["role_type"] = fields.take("role_type") or "jwt"
-    fields.ignore("poll_interval")

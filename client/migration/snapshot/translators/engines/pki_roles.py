@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from holdfast.client.migration.snapshot.errors import Unsupported
 from holdfast.client.migration.snapshot.fields import Fields, to_seconds
 from holdfast.client.migration.snapshot.translators.engines.objects import parse_duration
 
 
 def convert_role(role: Fields) -> dict[str, Any]:
     """Return the parameters of a role. Raises Unsupported."""
-    role.copy_if_set(issuer_ref="issuer", ext_key_usage="extended_key_usage_list").ignore("no_store_metadata")
+    role.copy_if_set(issuer_ref="issuer", ext_key_usage="extended_key_usage_list")
     parameters = {name: role.take(name, default=True) for name in ("allow_wildcard_certificates", "generate_lease")}
     parameters["allow_bare_domains"] = any([role.take("allow_bare_domains"), role.take("allow_base_domain")])
     for name in ("allowed_domains", "key_usage", "ou", "organization"):
@@ -24,7 +23,4 @@ def convert_role(role: Fields) -> dict[str, Any]:
         parameters[name] = to_seconds(role.take(f"{name}_duration", 0)) or parse_duration(old or older)
     parameters["not_before_duration"] = to_seconds(role.take("not_before_duration", 0))
     parameters["serial_number_source"] = role.take("serial_number_source", "")
-    for name in ("not_before_bound", "not_after_bound"):
-        if role.take(name, "") not in ("", "permit"):
-            raise Unsupported(f"Holdfast cannot enforce OpenBao's {name}")
     return {**role.finish(absent_flags=False), **parameters}
