@@ -110,7 +110,7 @@ def audit_path(path: str) -> str:
 def audit_device(name: str, entry: Mapping[str, Any], report: AddFinding) -> tuple[str, dict[str, Any]]:
     """Return an audit device's name in Holdfast and its parameters. Both are empty if it is left out."""
     options, path = dict(entry.get("options") or {}), audit_path(entry["path"])
-    if entry["type"] == "file" and options.get("file_path", options.get("path", "")).lower() == "discard":
+    if entry["type"] == "file" and str(options.get("file_path") or options.get("path")).lower() == "discard":
         report(Severity.LEFT_OUT, "audit device", name, "it discards every entry, and Holdfast has no such device")
         return "", {}
     if path != entry["path"]:

@@ -16,6 +16,7 @@ from holdfast.client.durations import format_duration
 from holdfast.client.migration.fidelity import CHANGED, CURRENT, find_changes, reads_as
 from holdfast.client.migration.model import Document, Listing, Secret, Settings, Version, digest
 from holdfast.client.migration.references import replace_ids
+from holdfast.client.migration.verification.stores import ClusterStore
 from holdfast.client.results import KvMetadata, KvSecret, KvVersion
 from holdfast.client.sync import Client
 from holdfast.common import json_codec
@@ -59,6 +60,7 @@ class Target:
         self, client: Client, *, write: bool, overwrite: bool = False, trust_times: bool = False, prune: bool = False
     ) -> None:
         self._client = client
+        self._store = ClusterStore(client)
         self._write = write
         self._overwrite = overwrite
         self._trust_times = trust_times
@@ -111,19 +113,13 @@ class Target:
     def is_in_vault_mode(self) -> bool:
         """Return whether the cluster is known to be in Vault mode."""
         try:
-            return bool((self._client.logical.read("sys/config/vault-mode").data or {}).get("enabled"))
+            return bool((self._store.read("sys/config/vault-mode") or {}).get("enabled"))
         except HoldfastError:  # an earlier release, a namespace, or a token without access
             return False
 
     def extra_keys(self, listing: Listing) -> list[str]:
         """Return the keys of a collection that only the target has."""
-        if listing.table:
-            try:
-                keys = list(self._client.logical.read(listing.path).data or {})
-            except NotFound:
-                return []
-        else:
-            keys = self._list(listing.path)
+        keys = (self._store.read(listing.path) or ()) if listing.table else self._store.list_keys(listing.path)
         return sorted(set(keys) - {self._ids.get(name, name) for name in listing.names})
 
     def is_empty_kv_mount(self, path: str) -> bool:
@@ -136,7 +132,7 @@ class Target:
     def secret_paths(self, folder: str) -> Iterator[str]:
         """Yield the paths of all secrets below a folder, which has a trailing slash."""
         if self._require_mount(folder):
-            for key in self._list(self.metadata_path(folder).rstrip("/")):
+            for key in self._store.list_keys(self.metadata_path(folder).rstrip("/")):
                 yield from self.secret_paths(f"{folder}{key}") if key.endswith("/") else [f"{folder}{key}"]
 
     def metadata_path(self, path: str) -> str:
@@ -210,22 +206,12 @@ class Target:
     def _require_mount(self, path: str) -> str:
         return max((mount for mount in self._mounts if path.startswith(mount)), key=len, default="")
 
-    def _list(self, path: str) -> list[str]:
-        try:
-            return list((self._client.logical.list(path).data or {}).get("keys") or ())
-        except NotFound:
-            return []
-
     def _read_document(self, document: Document) -> Mapping[str, Any] | None:
         """Return the target's object, or None if there is none, and record its ID."""
-        try:
-            response = dict(self._client.logical.read(document.path).data or {})
-            if document.also_read:
-                response |= self._client.logical.read(document.also_read).data or {}
-        except NotFound:
+        if not (response := self._store.read(document.path)):
             return None
-        if not response:
-            return None
+        if document.also_read:
+            response = {**response, **(self._store.read(document.also_read) or {})}
         stored = document.select(response, document.data) if document.select else response
         if stored is not None and document.source_id:
             self._ids[document.source_id] = stored[document.id_field]

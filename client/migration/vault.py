@@ -6,8 +6,8 @@ The source is only read. On both sides, paths are prefixed with their namespace.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import datetime
 from typing import Any
 
 from holdfast.client.durations import parse_duration
@@ -25,8 +25,9 @@ from holdfast.client.migration.model import (
     without_gaps,
 )
 from holdfast.client.migration.selection import Selection
+from holdfast.client.migration.snapshot.fields import parse_time
 from holdfast.client.migration.snapshot.report import Finding, Severity
-from holdfast.client.migration.vault_api import VaultApi
+from holdfast.client.migration.verification.stores import VaultStore
 from holdfast.proto.errors import NotFound, PermissionDenied
 
 
@@ -42,7 +43,7 @@ class VaultSource:
     """A `Source` for Vault's HTTP API. `selection` says what to copy and where to."""
 
     def __init__(self, api: JsonApi, selection: Selection) -> None:
-        self._api = VaultApi(api)
+        self._api = VaultStore(api)
         self._selection = selection
         self._mounts: dict[str, _Mount] = {}
 
@@ -98,8 +99,8 @@ class VaultSource:
         mount = self._mounts[max((path for path in self._mounts if item.source.startswith(path)), key=len)]
         name = item.source.removeprefix(mount.path)
         if not mount.versioned:
-            return Secret([Version(1, lambda: self._api.read(item.source))])
-        metadata = self._api.read(f"{mount.path}metadata/{name}")
+            return Secret([Version(1, lambda: self._api.require(item.source))])
+        metadata = self._api.require(f"{mount.path}metadata/{name}")
         versions = {int(number): facts for number, facts in (metadata.get("versions") or {}).items()}
         numbers = sorted(without_gaps(sorted(versions)))
         settings = Settings(
@@ -112,14 +113,14 @@ class VaultSource:
         return Secret(
             [_version(number, versions[number], self._api, data) for number in numbers],
             settings,
-            _moment(metadata.get("created_time")),
+            parse_time(metadata.get("created_time")),
         )
 
     def _namespaces(self, within: str, contents: Inventory) -> Iterator[str]:
         """Yield the paths of all selected descendant namespaces, with trailing slashes."""
         path = f"{within}sys/namespaces"
         try:
-            names = self._api.names(path)
+            names = self._api.list_keys(path)
         except PermissionDenied:
             contents.leave_out(path, "the token may not list namespaces: if there are any, they are not copied")
             return
@@ -133,11 +134,11 @@ class VaultSource:
         """Return a namespace's mounts, or only those visible to the token if it cannot read sys/mounts."""
         path = f"{namespace}sys/mounts"
         try:
-            mounts = self._api.read(path)
+            mounts = self._api.require(path)
         except PermissionDenied:
             if contents.whole:
                 contents.leave_out(path, "the token may not read it: only the mounts that the token can use are copied")
-            return dict(self._api.read(f"{namespace}sys/internal/ui/mounts").get("secret") or {})
+            return dict(self._api.require(f"{namespace}sys/internal/ui/mounts").get("secret") or {})
         if contents.whole:
             contents.listings.append(Listing("mount", path, frozenset(mounts), namespace, removable=False, table=True))
         return mounts
@@ -161,7 +162,7 @@ class VaultSource:
             contents.documents.append(document)
         if mount.versioned and self._selection.covers(mount.path):
             try:
-                config = self._api.read(f"{mount.path}config")
+                config = self._api.require(f"{mount.path}config")
             except (NotFound, PermissionDenied):
                 return
             if any(config.get(member) not in (None, 0, False, "0s") for member in config):
@@ -181,14 +182,15 @@ class VaultSource:
         """Yield the candidate secrets, listing only selected paths, because the token may have access to no others."""
         base = f"{mount.path}metadata/" if mount.versioned else mount.path
         selected = "" if self._selection.covers(mount.path) else self._selection.path.removeprefix(mount.path)
-        if selected and self._api.has(f"{base}{selected}"):
-            yield selected
+        with suppress(PermissionDenied):
+            if selected and self._api.read(f"{base}{selected}") is not None:
+                yield selected
         folders = [f"{selected}/" if selected else ""]
         while folders:
             folder = folders.pop()
             listed: list[str] = []
             with contents.record_denial(f"{mount.path}{folder}"):
-                listed = self._api.names(f"{base}{folder}".rstrip("/"))
+                listed = self._api.list_keys(f"{base}{folder}".rstrip("/"))
             for name in listed:
                 if not name.endswith("/"):
                     yield f"{folder}{name}"
@@ -196,17 +198,12 @@ class VaultSource:
                     folders.append(f"{folder}{name}")
 
 
-def _version(number: int, facts: Mapping[str, Any], api: VaultApi, path: str) -> Version:
+def _version(number: int, facts: Mapping[str, Any], api: VaultStore, path: str) -> Version:
     gone = bool(facts.get("destroyed"))
     return Version(
         number,
-        (lambda: None) if gone else (lambda: api.version(path, number)),
-        _moment(facts.get("created_time")),
-        _moment(facts.get("deletion_time")),
+        (lambda: None) if gone else (lambda: (api.read(path, version=number) or {}).get("data")),
+        parse_time(facts.get("created_time")),
+        parse_time(facts.get("deletion_time")),
         destroyed=gone,
     )
-
-
-def _moment(text: object) -> datetime | None:
-    """Parse a Vault timestamp. An empty string or the year 1 means None."""
-    return None if not text or str(text).startswith("0001-") else datetime.fromisoformat(str(text))

@@ -16,16 +16,16 @@ from holdfast.client.migration import rules, vault_mounts, vault_settings
 from holdfast.client.migration.json_api import UnsupportedOperation
 from holdfast.client.migration.model import Document, Inventory, Listing
 from holdfast.client.migration.references import contains_id, find_ids, has_id_template
-from holdfast.client.migration.vault_api import VaultApi
 from holdfast.client.migration.vault_identity import IdentityReader
 from holdfast.client.migration.vault_objects import read_collection, to_document
+from holdfast.client.migration.verification.stores import VaultStore
 from holdfast.common.default_policy import DEFAULT_TEXT
 from holdfast.proto.errors import NotFound
 
 _POLICY_FIELDS = ("policies", "token_policies", "allowed_policies", "allowed_policies_glob")
 
 
-def read(api: VaultApi, namespaces: Sequence[str], inventory: Inventory) -> None:
+def read(api: VaultStore, namespaces: Sequence[str], inventory: Inventory) -> None:
     """Add the access rules of the namespaces to the inventory. Each is "" or ends with a slash, parents first."""
     mounts: dict[str, vault_mounts.AuthMount] = {}
     for namespace in namespaces:
@@ -58,16 +58,16 @@ def read(api: VaultApi, namespaces: Sequence[str], inventory: Inventory) -> None
     )
 
 
-def _add_policies(api: VaultApi, namespace: str, ids: Container[str], inventory: Inventory) -> None:
+def _add_policies(api: VaultStore, namespace: str, ids: Container[str], inventory: Inventory) -> None:
     base = f"{namespace}sys/policies/acl"
-    names = api.names(base)
+    names = api.list_keys(base)
     holders = [document for document in inventory.documents if document.name.startswith(namespace)]
     holders = [document for document in holders if any(document.data.get(field) for field in _POLICY_FIELDS)]
     named_by_id = _find_named_by_id(namespace, inventory)
     for name in names:
         if name == "root":
             continue
-        text = api.read(f"{base}/{name}").get("policy", "")
+        text = api.require(f"{base}/{name}").get("policy", "")
         default = name == "default"
         # The secrets keep their old paths, so a rule that denies or limits access to them would no longer match.
         unsupported = (
@@ -116,19 +116,19 @@ def _guarded_by(policy: str, namespace: str, holders: Sequence[Document]) -> lis
     return guards
 
 
-def _add_sentinel_policies(api: VaultApi, namespace: str, base: str, inventory: Inventory) -> None:
+def _add_sentinel_policies(api: VaultStore, namespace: str, base: str, inventory: Inventory) -> None:
     """Add Vault Enterprise's Sentinel policies as restrictions that cannot be copied."""
     reason = "Holdfast has no Sentinel policies: replace it with ACL rules, then skip it with -exclude"
     with inventory.record_denial(base, guards=(namespace,)), suppress(UnsupportedOperation):
         inventory.documents += [
             Document("Sentinel policy", path, path, {}, guards=(namespace,), unsupported=reason)
-            for path in (f"{base}/{name}" for name in api.names(base))
+            for path in (f"{base}/{name}" for name in api.list_keys(base))
         ]
 
 
-def _add_audit_devices(api: VaultApi, inventory: Inventory) -> None:
+def _add_audit_devices(api: VaultStore, inventory: Inventory) -> None:
     try:
-        devices = api.read("sys/audit")
+        devices = api.require("sys/audit")
     except (NotFound, UnsupportedOperation):
         inventory.leave_out(
             "sys/audit", "the source is a namespace: the audit devices, quotas and MFA of its parents are not copied"
@@ -149,7 +149,7 @@ def _add_audit_devices(api: VaultApi, inventory: Inventory) -> None:
         )
 
 
-def _add_quotas(api: VaultApi, inventory: Inventory) -> None:
+def _add_quotas(api: VaultStore, inventory: Inventory) -> None:
     for kind in ("rate-limit", "lease-count"):
         for name, quota in api.read_all(f"sys/quotas/{kind}"):
             document = to_document("quota", f"sys/quotas/{kind}/{name}", f"sys/quotas/{kind}/*", quota)

@@ -15,9 +15,9 @@ from holdfast.client.migration import rules
 from holdfast.client.migration.model import Document, Inventory, Listing
 from holdfast.client.migration.references import find_ids
 from holdfast.client.migration.snapshot.report import Severity
-from holdfast.client.migration.vault_api import VaultApi
 from holdfast.client.migration.vault_mounts import AuthMount
 from holdfast.client.migration.vault_objects import read_collection, to_document
+from holdfast.client.migration.verification.stores import VaultStore
 
 _ENFORCED_FOR = ("auth_method_accessors", "identity_group_ids", "identity_entity_ids")
 
@@ -25,7 +25,7 @@ _ENFORCED_FOR = ("auth_method_accessors", "identity_group_ids", "identity_entity
 class IdentityReader:
     """Adds the identity objects of all namespaces to an inventory. `mounts` has the auth methods by accessor."""
 
-    def __init__(self, api: VaultApi, mounts: Mapping[str, AuthMount], inventory: Inventory) -> None:
+    def __init__(self, api: VaultStore, mounts: Mapping[str, AuthMount], inventory: Inventory) -> None:
         self._api = api
         self._mounts = mounts
         self._inventory = inventory
@@ -54,7 +54,7 @@ class IdentityReader:
             with self._inventory.record_denial(f"{namespace}identity/oidc"):
                 self._oidc(namespace)
 
-    def _read_named(self, namespace: str, kind: str) -> dict[str, dict[str, Any]]:
+    def _read_named(self, namespace: str, kind: str) -> dict[str, Mapping[str, Any]]:
         """Return the selected entities or groups by ID, and add the listings for them and their aliases."""
         base = f"{namespace}identity/{kind}"
         found = dict(self._api.read_all(f"{base}/id"))
@@ -200,12 +200,12 @@ class IdentityReader:
         self._inventory.documents += [
             replace(role, references=find_ids(role.data.get("template", ""), self.ids), grant=True) for role in roles
         ]
-        if self._api.read_optional(f"{base}/config").get("issuer"):
+        if (self._api.read(f"{base}/config") or {}).get("issuer"):
             self._inventory.leave_out(f"{base}/config", "set the issuer to the URL at which clients reach the target")
         elif roles:
             self._inventory.report(Severity.NOTE, "OIDC issuer", f"{base}/config", rules.NEW_ISSUER)
         for kind in ("client", "provider", "scope", "assignment"):
-            for name in self._api.names(f"{base}/{kind}"):
+            for name in self._api.list_keys(f"{base}/{kind}"):
                 if (kind, name) not in (("provider", "default"), ("assignment", "allow_all")):
                     self._inventory.leave_out(
                         f"{base}/{kind}/{name}", "the OIDC provider is not copied, because client IDs cannot be set"

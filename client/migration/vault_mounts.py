@@ -11,8 +11,8 @@ from holdfast.client.migration.model import Document, Inventory, Listing
 from holdfast.client.migration.snapshot.declared import PARAMETERS
 from holdfast.client.migration.snapshot.errors import Unsupported
 from holdfast.client.migration.snapshot.report import Severity
-from holdfast.client.migration.vault_api import VaultApi
 from holdfast.client.migration.vault_objects import read_collection, to_document
+from holdfast.client.migration.verification.stores import VaultStore
 
 _SYSTEM_TTL_S = 768 * 3600
 _LOCKOUT = {**rules.DEFAULT_LOCKOUT, "lockout_disable": False}
@@ -81,11 +81,11 @@ _HIDDEN = {"oidc_client_id": "oidc_client_secret", "token_reviewer_jwt_set": "to
 """The fields of a configuration that imply a credential, which Vault does not return."""
 
 
-def read_auth_methods(api: VaultApi, namespace: str, inventory: Inventory) -> Iterator[tuple[str, AuthMount]]:
+def read_auth_methods(api: VaultStore, namespace: str, inventory: Inventory) -> Iterator[tuple[str, AuthMount]]:
     """Add a namespace's auth methods to the inventory, and yield each with its accessor."""
     path, prefix = f"{namespace}sys/auth", f"{namespace}auth/"
     with inventory.record_denial(path):
-        table = api.read(path)
+        table = api.require(path)
         inventory.listings.append(Listing("auth method", path, frozenset(table), prefix, removable=False, table=True))
         for name, entry in sorted(table.items()):
             if isinstance(entry, Mapping):
@@ -93,7 +93,7 @@ def read_auth_methods(api: VaultApi, namespace: str, inventory: Inventory) -> It
                 yield entry["accessor"], AuthMount(prefix + name, rules.mount_type(entry), copied)
 
 
-def read_mount(api: VaultApi, namespace: str, path: str, entry: Mapping[str, Any], inventory: Inventory) -> bool:
+def read_mount(api: VaultStore, namespace: str, path: str, entry: Mapping[str, Any], inventory: Inventory) -> bool:
     """Add a mount other than KV to the inventory, with its contents. Return whether it is copied."""
     name, type_, is_auth = namespace + path, rules.mount_type(entry), path.startswith("auth/")
     route = f"auth/{type_}" if is_auth else type_
@@ -132,7 +132,7 @@ def to_parameters(name: str, entry: Mapping[str, Any], inventory: Inventory) -> 
     return data
 
 
-def read_tuning(api: VaultApi, mount: Document, inventory: Inventory) -> None:
+def read_tuning(api: VaultStore, mount: Document, inventory: Inventory) -> None:
     """Add a mount's effective tuning, which includes the TTL limits in the Vault server's configuration."""
     type_, path, is_auth = rules.mount_type(mount.data), f"{mount.path}/tune", mount.kind == "auth method"
     defaults = {**dict.fromkeys(rules.TTLS, _SYSTEM_TTL_S), **({} if type_ == "token" else rules.TUNING)}
@@ -159,7 +159,7 @@ def read_tuning(api: VaultApi, mount: Document, inventory: Inventory) -> None:
     with inventory.record_denial(path, guards=(mount.name,)):
         data, problem = {}, ""
         try:
-            data = with_defaults(rules.mount_tuning(mount.name, type_, decode(api.read(path)), inventory.report))
+            data = with_defaults(rules.mount_tuning(mount.name, type_, decode(api.require(path)), inventory.report))
         except Unsupported as error:
             problem = str(error)
         inventory.documents.append(
@@ -178,7 +178,7 @@ def read_tuning(api: VaultApi, mount: Document, inventory: Inventory) -> None:
         )
 
 
-def _read_contents(api: VaultApi, mount: str, route: str, inventory: Inventory) -> Iterator[Document]:
+def _read_contents(api: VaultStore, mount: str, route: str, inventory: Inventory) -> Iterator[Document]:
     """Yield a mount's configuration, users and roles."""
     readable, path = _READABLE[route], f"{mount}config"
 
@@ -187,12 +187,12 @@ def _read_contents(api: VaultApi, mount: str, route: str, inventory: Inventory) 
 
     if readable.advice:
         inventory.leave_out(mount, readable.advice.format(mount))
-    if readable.config and (config := if_configured(api.read_optional(path))):
+    if readable.config and (config := if_configured(api.read(path) or {})):
         if hidden := next(filter(config.get, _HIDDEN), None):
             inventory.leave_out(path, f"{_HIDDEN[hidden]} cannot be read: write the configuration again")
         else:
             yield replace(to_document("auth config", path, f"{route}/config", config), select=if_configured)
-    for name in api.names(f"{mount}crls") if route == "auth/cert" else ():
+    for name in api.list_keys(f"{mount}crls") if route == "auth/cert" else ():
         path = f"{mount}crls/{name}"
         reason = f"Vault does not return CRLs: upload it to {path}"
         inventory.documents.append(Document("CRL", path, path, {}, guards=(mount,), unsupported=reason))
@@ -201,7 +201,7 @@ def _read_contents(api: VaultApi, mount: str, route: str, inventory: Inventory) 
             yield _with_role_id(api, role) if route == "auth/approle" else role
 
 
-def _with_role_id(api: VaultApi, role: Document) -> Document:
+def _with_role_id(api: VaultStore, role: Document) -> Document:
     """Entity aliases name the role ID, so an AppRole is never copied without it."""
     path = f"{role.path}/role-id"
-    return replace(role, data={**role.data, **api.read(path)}, compared=(*role.compared, "role_id"), also_read=path)
+    return replace(role, data={**role.data, **api.require(path)}, compared=(*role.compared, "role_id"), also_read=path)

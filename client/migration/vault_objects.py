@@ -8,7 +8,7 @@ from typing import Any
 from holdfast.client.migration import rules
 from holdfast.client.migration.model import Document, Inventory, Listing
 from holdfast.client.migration.snapshot.errors import Unsupported
-from holdfast.client.migration.vault_api import VaultApi
+from holdfast.client.migration.verification.stores import VaultStore
 
 _DEPRECATED = ("policies", "ttl", "max_ttl", "period", "num_uses", "bound_cidrs", "explicit_max_ttl")
 """The older names of the token parameters. Vault returns both names if the older one was written."""
@@ -29,7 +29,7 @@ def to_document(kind: str, path: str, route: str, response: Mapping[str, Any]) -
     return Document(kind, path, path, data, compared, verbatim=True)
 
 
-def read_collection(api: VaultApi, kind: str, path: str, route: str, inventory: Inventory) -> list[Document]:
+def read_collection(api: VaultStore, kind: str, path: str, route: str, inventory: Inventory) -> list[Document]:
     """Return a document for each object under a path, and add the collection to the inventory's listings."""
     found = dict(api.read_all(path))
     inventory.listings.append(Listing(kind, path, frozenset(found), f"{path}/"))

@@ -9,7 +9,7 @@ from typing import Any
 
 from holdfast.client.migration.json_api import UnsupportedOperation
 from holdfast.client.migration.model import Document, Inventory
-from holdfast.client.migration.vault_api import VaultApi
+from holdfast.client.migration.verification.stores import VaultStore
 from holdfast.proto.errors import NotFound
 
 _NOT_COPIED = "this setting is not copied: compare it with the target's"
@@ -17,7 +17,7 @@ _DEFAULT_HEADERS = ("correlation-id", "user-agent", "x-correlation-id")
 """The headers that Vault audits, without hashing them, although nobody configured that."""
 
 
-def read(api: VaultApi, inventory: Inventory) -> None:
+def read(api: VaultStore, inventory: Inventory) -> None:
     """Add `sys/config` and the plug-in catalog to the inventory. A source that is a namespace has neither."""
     for path, add in (
         ("sys/config/cors", _add_cors),
@@ -33,22 +33,22 @@ def read(api: VaultApi, inventory: Inventory) -> None:
     inventory.leave_out("sys/quotas/config", f"{_NOT_COPIED}, and likewise autopilot, key rotation and client counting")
 
 
-def _add_cors(api: VaultApi, path: str, inventory: Inventory) -> None:
+def _add_cors(api: VaultStore, path: str, inventory: Inventory) -> None:
     def select(stored: Mapping[str, Any], wanted: Mapping[str, Any]) -> dict[str, Any] | None:
         # The target adds standard headers that an older Vault lacks.
         headers = [name for name in wanted["allowed_headers"] if name in stored.get("allowed_headers", ())]
         return {**stored, "allowed_headers": headers} if stored["enabled"] else None
 
-    if (cors := api.read(path)).get("enabled"):
+    if (cors := api.require(path)).get("enabled"):
         data = {name: list(dict.fromkeys(cors.get(name) or ())) for name in ("allowed_origins", "allowed_headers")}
         inventory.documents.append(Document("settings", path, path, data, tuple(data), select=select))
 
 
-def _add_audited_headers(api: VaultApi, base: str, inventory: Inventory) -> None:
+def _add_audited_headers(api: VaultStore, base: str, inventory: Inventory) -> None:
     def select(name: str, stored: Mapping[str, Any], _wanted: Mapping[str, Any]) -> Any:
         return stored["headers"].get(name.lower())
 
-    for name, header in (api.read(base).get("headers") or {}).items():
+    for name, header in (api.require(base).get("headers") or {}).items():
         path, data = f"{base}/{name}", {"hmac": bool(header.get("hmac"))}
         if name in _DEFAULT_HEADERS and not data["hmac"]:
             inventory.leave_out(path, "Vault audits this header by default: write this path to audit it in the target")
@@ -59,17 +59,17 @@ def _add_audited_headers(api: VaultApi, base: str, inventory: Inventory) -> None
         )
 
 
-def _name_collection(api: VaultApi, path: str, inventory: Inventory) -> None:
-    for name in api.names(path):
+def _name_collection(api: VaultStore, path: str, inventory: Inventory) -> None:
+    for name in api.list_keys(path):
         inventory.leave_out(f"{path}/{name}", _NOT_COPIED)
 
 
-def _name_setting(api: VaultApi, path: str, inventory: Inventory) -> None:
-    if any(api.read(path).values()):
+def _name_setting(api: VaultStore, path: str, inventory: Inventory) -> None:
+    if any(api.require(path).values()):
         inventory.leave_out(path, _NOT_COPIED)
 
 
-def _name_plugins(api: VaultApi, path: str, inventory: Inventory) -> None:
-    plugins = api.read(path).get("detailed") or ()
+def _name_plugins(api: VaultStore, path: str, inventory: Inventory) -> None:
+    plugins = api.require(path).get("detailed") or ()
     for name in sorted({f"{plugin['type']}/{plugin['name']}" for plugin in plugins if not plugin.get("builtin")}):
         inventory.leave_out(f"{path}/{name}", "plug-ins are not copied: register and mount it in the target")

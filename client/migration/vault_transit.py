@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from holdfast.client.migration.model import Document, Inventory, Listing
-
-if TYPE_CHECKING:
-    from holdfast.client.migration.vault_api import VaultApi
+from holdfast.client.migration.verification.stores import VaultStore
 
 _NOT_EXPORTABLE = (
     "this key cannot leave Vault: to copy it, irreversibly allow export with `vault write {}/config"
@@ -17,7 +15,7 @@ _NOT_EXPORTABLE = (
 )
 
 
-def read(api: VaultApi, mount: str, inventory: Inventory) -> None:
+def read(api: VaultStore, mount: str, inventory: Inventory) -> None:
     """Add a transit mount's exportable keys to the inventory.
 
     If a key stays behind, upsert is disabled. Otherwise an encrypt request would create a different key of the same
@@ -36,7 +34,7 @@ def read(api: VaultApi, mount: str, inventory: Inventory) -> None:
                 keys.append(_key(api, mount, name, facts))
                 copied.add(name)
         inventory.listings.append(Listing("key", f"{mount}keys", frozenset(copied), f"{mount}keys/", removable=False))
-        disable_upsert = copied != set(found) or bool(api.read_optional(f"{mount}config/keys").get("disable_upsert"))
+        disable_upsert = copied != set(found) or bool((api.read(f"{mount}config/keys") or {}).get("disable_upsert"))
     if disable_upsert:
         path, setting = f"{mount}config/keys", "disable_upsert"
         inventory.documents.append(
@@ -45,7 +43,7 @@ def read(api: VaultApi, mount: str, inventory: Inventory) -> None:
     inventory.documents += keys
 
 
-def _key(api: VaultApi, mount: str, name: str, facts: Mapping[str, Any]) -> Document:
+def _key(api: VaultStore, mount: str, name: str, facts: Mapping[str, Any]) -> Document:
     path = f"{mount}keys/{name}"
     compared = {member: facts.get(member) for member in ("type", "latest_version", "min_decryption_version", "derived")}
     return Document(
@@ -59,5 +57,5 @@ def _key(api: VaultApi, mount: str, name: str, facts: Mapping[str, Any]) -> Docu
     )
 
 
-def _backup(api: VaultApi, path: str) -> dict[str, Any]:
-    return {"backup": api.read(path)["backup"], "force": True}
+def _backup(api: VaultStore, path: str) -> dict[str, Any]:
+    return {"backup": api.require(path)["backup"], "force": True}

@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 from urllib.parse import quote, urlencode
 
-from holdfast.client.migration.json_api import BadRequest, JsonApi
+from holdfast.client.migration.json_api import BadRequest, JsonApi, found
 from holdfast.client.migration.snapshot.archive import Archive, Limits
 from holdfast.client.migration.snapshot.report import Finding, Severity
 from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied
@@ -55,6 +55,14 @@ class VaultStore:
             return _data(*self._api.get(f"/v1/{quote(path)}", method="POST", body=parameters))
         except (BadRequest, PermissionDenied):
             return None
+
+    def require(self, path: str) -> dict[str, Any]:
+        """Return the data at a path. Raises NotFound."""
+        return dict(_data(200, found(self._api.get(f"/v1/{quote(path)}"))) or {})
+
+    def read_all(self, path: str) -> Iterator[tuple[str, Data]]:
+        """Yield the key and data of each object under a path, except those that were deleted since the listing."""
+        return ((name, data) for name in self.list_keys(path) if (data := self.read(f"{path}/{name}")))
 
     def take_snapshot(self) -> Archive:
         """Return a new Raft snapshot, whose records stay encrypted."""
@@ -113,8 +121,8 @@ class ClusterStore:
                 page = self.read("sys/import/findings", page=number) or {}
             except FailedPrecondition:
                 return
-            for found in page.get("findings") or ():
-                yield Finding(Severity(found["severity"]), found["kind"], found["name"], found["reason"])
+            for item in page.get("findings") or ():
+                yield Finding(Severity(item["severity"]), item["kind"], item["name"], item["reason"])
             if not page.get("more"):
                 return
 
