@@ -390,7 +390,7 @@ class DatabaseEngine:
                 field="self_managed",
             )
         after = Config(**sent) if before is None else msgspec.structs.replace(before, **sent)
-        if before and (before.connection_url, before.username) != (after.connection_url, after.username):
+        if before and (before.address, before.username) != (after.address, after.username):
             after = msgspec.structs.replace(
                 after, next_password=""
             )  # a pending password applies only to the same login

@@ -73,6 +73,11 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
         tls = Tls(self.tls_ca, certificate, key, self.tls_server_name, self.tls_skip_verify)
         return Target(self.connection_url, self.username, passwords, tls)
 
+    @property
+    def address(self) -> str:
+        """Identifies the database server. It may contain a password."""
+        return self.connection_url or f"{self.settings.get('host')}:{self.settings.get('port')}"
+
     def __repr__(self) -> str:
         return "<Config>"
 

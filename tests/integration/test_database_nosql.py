@@ -111,6 +111,21 @@ async def test_interrupted_root_rotation_uses_pending_password(server: Server) -
         await start(server, password="outdated")
 
 
+async def test_pending_password_is_not_sent_to_another_address(valkey: Valkey) -> None:
+    node, digest = DatabaseRig().node, {"digest": "a" * 64}
+    pending = valkey.config | {"password": "outdated", "next_password": PASSWORD}
+    await node.bootstrap()
+    await node.ask("delete", "sys/mounts/secret")
+    await node.ask("update", "sys/import/begin", digest)
+    await node.ask("update", "sys/mounts/database", {"type": "database"})
+    await node.ask("update", "database/import/config/db", pending)
+    await node.ask("update", "sys/import/finish", digest)
+    await node.ask("update", "sys/import/activate")
+    await node.ask("update", "database/config/db", {"port": str(valkey.port)})
+    with pytest.raises(FailedPrecondition, match="rejected the username"):
+        await node.ask("update", "database/config/db", valkey.tls())
+
+
 async def test_rotation_does_not_create_a_user(server: Server) -> None:
     with pytest.raises(NothingDone):
         await Connections().set_password(record(server), "absent", "new", (), Deadline(15))
