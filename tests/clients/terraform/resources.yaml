@@ -330,6 +330,13 @@ resources:
       aurora: {postgresql: null, plugin_name: null, mysql_aurora: *mysql}
       legacy: {postgresql: null, plugin_name: null, mysql_legacy: *mysql}
       rds: {postgresql: null, plugin_name: null, mysql_rds: *mysql}
+      mongodb:
+        postgresql: null
+        plugin_name: null
+        mongodb: &mongodb {connection_url: "mongodb://{{username}}:{{password}}@$closed/admin",
+                           write_concern: '{"wmode":"majority"}',
+                           tls_certificate_key: null}  # always in the plan, because a read omits the private key
+      redis: {postgresql: null, plugin_name: null, redis: &redis {host: 127.0.0.1, port: 1, ca_cert: $certificate}}
   database_secret_backend_role:
     mount: database
     values: {credential_type: password, credential_config: {password_policy: $password_policy}}
@@ -349,6 +356,8 @@ resources:
       postgresql: {<<: [*postgresql, &connection {verify_connection: false, plugin_name: null,
                                                   skip_static_role_import_rotation: null}], name: postgresql}
       mysql: {<<: [*mysql, *connection], name: mysql}
+      mongodb: {<<: [*mongodb, *connection], name: mongodb}
+      redis: {<<: [*redis, *connection], name: redis}
   gcp_secret_backend: {values: {credentials: $gcp_credentials, service_account_email: null}}
   gcp_secret_impersonated_account:
     without_vault: &google Vault's engine cannot be pointed away from Google
