@@ -82,11 +82,9 @@ class SimulatedWorker:
             "hints": lambda hints: setattr(core.main, "accepts_batches", hints["accepts_batches"]),
             "seal": core.seal,
         }
-        node._attach_workers(None)
         clock = asyncio.get_running_loop().time
         lane = Lane(waiting_max=WAITING_MAX, has_capacity=lambda: True, clock=clock, cpu_clock=lambda: 0.0)
-        supervisor._parts = dataclasses.replace(supervisor._parts, unauthenticated=lane)
-        supervisor._connect(self._process)
+        supervisor._connect(self._process, dataclasses.replace(node._parts_for_workers(), unauthenticated=lane))
         supervisor._workers[1] = self._process
 
     @classmethod

@@ -121,7 +121,7 @@ class SimulatedNode(Node):
                 loop._rest = _rest_longer
 
     def _wire_gateways(self) -> None:
-        self._loop_lag = _Unused()
+        self._loop_lag = self._app = _Unused()
         self._grpc_health = SimpleNamespace(refresh=lambda: None, start=lambda: asyncio.sleep(0))
         self._ports, self._metrics_server = SimpleNamespace(start=lambda: asyncio.sleep(0)), None
         self.snapshots = SnapshotStreams(
