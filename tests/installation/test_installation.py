@@ -176,7 +176,7 @@ def test_the_newest_python_runs_a_node_and_verifies_certificates_the_same_way(
 
 
 @pytest.mark.exhaustive
-def test_an_incomplete_lock_is_noticed(wheels: dict[str, Path], tmp_path: Path) -> None:
+def test_incomplete_lock_file_is_detected(wheels: dict[str, Path], tmp_path: Path) -> None:
     copy = tmp_path / "copy"
     shutil.copytree(ROOT / "requirements", copy / "requirements")
     (copy / "packaging").mkdir()

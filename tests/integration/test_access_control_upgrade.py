@@ -156,7 +156,7 @@ def create_entities(scenario: Scenario) -> None:
             assert scenario.outcome(method, name) == state
 
 
-def test_what_0_2_0_stored_keeps_its_meaning_at_both_feature_levels(tmp_path: Path) -> None:
+def test_access_rules_from_0_2_0_keep_their_meaning_at_both_feature_levels(tmp_path: Path) -> None:
     with (
         slapd(tmp_path) as directory,
         running_cluster(1, prepare=lambda cluster: install(cluster.nodes[0], "0.2.0")) as running,

@@ -67,7 +67,9 @@ def commands(running: Running, home: Path) -> dict[str, Callable[..., str]]:
 
 
 @pytest.mark.parametrize("name", ["holdfast", pytest.param("vault", marks=pytest.mark.slow)])
-def test_a_user_of_aws_by_the_lines_of_the_guides(running: Running, aws: MotoServer, tmp_path: Path, name: str) -> None:
+def test_aws_iam_user_with_commands_from_vault_guides(
+    running: Running, aws: MotoServer, tmp_path: Path, name: str
+) -> None:
     typed = commands(running, tmp_path)[name]
     typed("secrets", "enable", "aws")
     typed("write", "aws/config/root", "access_key=AKIA...", "secret_key=secret...", "region=us-west-2")
@@ -104,7 +106,7 @@ def test_a_user_of_aws_by_the_lines_of_the_guides(running: Running, aws: MotoSer
     typed("secrets", "disable", "aws")
 
 
-def test_aws_by_hvac(client: hvac.Client, aws: MotoServer) -> None:
+def test_aws_engine_with_hvac(client: hvac.Client, aws: MotoServer) -> None:
     client.sys.enable_secrets_engine("aws")
     engine: Any = client.secrets.aws
     engine.configure_root_iam_credentials(
@@ -123,7 +125,7 @@ def test_aws_by_hvac(client: hvac.Client, aws: MotoServer) -> None:
     eventually(lambda: not aws.client("iam").list_users()["Users"], "the users are gone")
 
 
-def test_a_directory_by_hvac(client: hvac.Client, tmp_path: Path) -> None:
+def test_ldap_engine_with_hvac(client: hvac.Client, tmp_path: Path) -> None:
     client.sys.enable_secrets_engine("ldap")
     engine: Any = client.secrets.ldap
     with slapd(tmp_path) as directory:
@@ -147,7 +149,7 @@ def test_a_directory_by_hvac(client: hvac.Client, tmp_path: Path) -> None:
         )
 
 
-def test_google_and_rabbitmq_by_hvac(client: hvac.Client) -> None:
+def test_gcp_and_rabbitmq_engines_with_hvac(client: hvac.Client) -> None:
     client.sys.enable_secrets_engine("gcp")
     engine: Any = client.secrets.gcp
     with google_cloud() as cloud:

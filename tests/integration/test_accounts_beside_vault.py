@@ -183,7 +183,9 @@ def of_kubernetes() -> list[Request]:
 
 
 @pytest.mark.parametrize("name", ["aws", "ldap", "rabbitmq", "kubernetes"])
-async def test_both_answer_alike(name: str, vault: VaultServer, aws: MotoServer, directory: Slapd) -> None:
+async def test_dynamic_credential_responses_match_vault(
+    name: str, vault: VaultServer, aws: MotoServer, directory: Slapd
+) -> None:
     engines: Mapping[str, tuple[type[Engine], list[Request]]] = {
         "aws": (AwsEngine, of_aws(aws)),
         "ldap": (LdapEngine, of_ldap(directory)),

@@ -124,7 +124,7 @@ def systems(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Syst
         }
 
 
-def test_a_node_that_is_killed_while_it_makes_accounts_everywhere_leaves_none(systems: dict[str, System]) -> None:
+def test_node_kill_during_account_creation_leaves_no_orphaned_accounts(systems: dict[str, System]) -> None:
     given = []
     with running_cluster() as running:
         with running.client() as client:

@@ -88,7 +88,7 @@ def test_an_external_account_gets_a_certificate_by_http_and_revokes_it(lego: Leg
     assert serial in client.list("pki/certs/revoked")["data"]["keys"]
 
 
-def test_a_wildcard_is_had_by_dns(lego: Lego) -> None:
+def test_wildcard_certificate_is_issued_by_dns_challenge(lego: Lego) -> None:
     script, said = lego.folder / "publish", lego.folder / "said"
     script.write_text(f'#!/bin/sh\necho "$1 $2 $3" >> {said}\n')
     script.chmod(0o700)

@@ -119,7 +119,7 @@ def test_grpc_web_is_not_proxied(agents: tuple[Beside, Beside]) -> None:
     assert agents[0].ask("/holdfast.v1.KvService/Get", "POST", data=bytes(5), headers=headers).status_code == 421
 
 
-def test_both_answer_the_same(running: Running, agents: tuple[Beside, Beside]) -> None:
+def test_proxy_responses_match_vault_agent(running: Running, agents: tuple[Beside, Beside]) -> None:
     root, clear = {"X-Vault-Token": running.token}, "/agent/v1/cache-clear"
     asked: list[tuple[str, dict[str, Any]]] = [
         ("/v1/secret/data/app", {}),
@@ -171,7 +171,7 @@ def test_both_answer_the_same(running: Running, agents: tuple[Beside, Beside]) -
         assert own.ask(path, **more).status_code == vaults.ask(path, **more).status_code, (path, more)
 
 
-def test_programs_use_it_with_their_own_libraries(running: Running, agents: tuple[Beside, Beside]) -> None:
+def test_client_libraries_work_through_the_proxy(running: Running, agents: tuple[Beside, Beside]) -> None:
     for agent in agents:
         client = hvac.Client(url=f"http://127.0.0.1:{agent.ports[1]}", token="")
         assert client.secrets.kv.v2.read_secret_version("app", raise_on_deleted_version=True)["data"]["data"] == {
@@ -184,7 +184,7 @@ def test_programs_use_it_with_their_own_libraries(running: Running, agents: tupl
         assert subprocess.run(read, env=environment, capture_output=True, text=True, check=True).stdout.strip() == "1"
 
 
-def test_an_agent_whose_token_was_taken_away_logs_in_again(running: Running, agents: tuple[Beside, Beside]) -> None:
+def test_agent_logs_in_again_after_token_revocation(running: Running, agents: tuple[Beside, Beside]) -> None:
     holdfast, own = Holdfast(running), agents[0]
     for accessor in holdfast.json("list auth/token/accessors"):
         found = holdfast.run(f"-format=json token lookup -accessor {accessor}")
@@ -193,7 +193,7 @@ def test_an_agent_whose_token_was_taken_away_logs_in_again(running: Running, age
     eventually(own.answers, "it has another token")
 
 
-def test_who_may_can_end_it(agents: tuple[Beside, Beside]) -> None:
+def test_quit_endpoint_stops_the_agent_when_allowed(agents: tuple[Beside, Beside]) -> None:
     own, vaults = agents
     assert own.ask("/agent/v1/quit", "POST").status_code == 200
     with contextlib.suppress(requests.ConnectionError):  # Vault's agent may exit before it has sent the response

@@ -22,7 +22,7 @@ listener "tcp" {{ address = "127.0.0.1:{2}" tls_disable = true }}
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_no_request_fails_while_the_node_that_leads_is_killed(tmp_path: Path) -> None:
+def test_no_request_fails_during_leader_kill(tmp_path: Path) -> None:
     [port] = free_ports(1)
     url = f"http://127.0.0.1:{port}/v1"
     with running_cluster(3) as running:

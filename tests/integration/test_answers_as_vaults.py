@@ -46,7 +46,7 @@ def as_curl(line: str) -> int:
         return int(answer.status)
 
 
-def test_a_script_revokes_deletes_and_disables_without_being_asked(holdfast: Command) -> None:
+def test_destructive_commands_do_not_prompt_in_scripts(holdfast: Command) -> None:
     made = holdfast("token create -field=token").out
     holdfast("token revoke", made)
     holdfast("token lookup", made, code=2)
@@ -68,7 +68,7 @@ def test_the_tokens_of_a_user_are_revoked_by_the_path_of_the_login(holdfast: Com
     assert "nothing was revoked" in holdfast("lease revoke -prefix auth/userpass/login/amy", code=2).err
 
 
-def test_a_flag_that_is_repeated_counts_each_time(holdfast: Command) -> None:
+def test_repeated_flag_accumulates_values(holdfast: Command) -> None:
     for number in range(3):
         holdfast("kv put secret/repeated", f"a={number}")
     holdfast("kv destroy -versions=1 -versions=2,3 secret/repeated")
@@ -93,7 +93,7 @@ def test_a_flag_that_is_repeated_counts_each_time(holdfast: Command) -> None:
         "read secret/data/w",
     ],
 )
-def test_a_wrapped_answer_is_shown_as_its_token(holdfast: Command, line: str) -> None:
+def test_wrapped_response_prints_wrapping_token(holdfast: Command, line: str) -> None:
     holdfast("kv put secret/w a=1")
     assert "\nwrapping_token " in holdfast(line, VAULT_WRAP_TTL="60").out
     told = holdfast(line, "-format=json", VAULT_WRAP_TTL="60").json["wrap_info"]
@@ -101,7 +101,7 @@ def test_a_wrapped_answer_is_shown_as_its_token(holdfast: Command, line: str) ->
     assert holdfast("unwrap -format=json", told["token"]).json["request_id"]
 
 
-def test_tokens_are_made_as_asked_for(holdfast: Command) -> None:
+def test_token_create_applies_its_flags(holdfast: Command) -> None:
     made = holdfast("token create -renewable=false -id=chosen -policy=no-such -format=json").json
     assert (made["auth"]["client_token"], made["auth"]["renewable"]) == ("chosen", False)
     assert "no-such" in made["warnings"][0]
@@ -115,7 +115,7 @@ def test_tokens_are_made_as_asked_for(holdfast: Command) -> None:
     assert "allows nothing" in holdfast("policy write empty -", stdin="# later").err
 
 
-def test_json_has_the_members_that_scripts_read(holdfast: Command, running: Running, tmp_path: Path) -> None:
+def test_json_output_has_vault_fields(holdfast: Command, running: Running, tmp_path: Path) -> None:
     usual = {"request_id", "lease_id", "lease_duration", "renewable", "data", "warnings"}
     put = holdfast("kv put -format=json secret/j a=1").json
     assert put["data"]["deletion_time"] == ""
@@ -132,7 +132,7 @@ def test_json_has_the_members_that_scripts_read(holdfast: Command, running: Runn
     assert (tmp_path / ".holdfast-token").read_text().strip() == running.token
 
 
-def test_numbers_and_text_come_back_as_they_were_given(holdfast: Command) -> None:
+def test_numbers_and_strings_round_trip(holdfast: Command) -> None:
     given = '{"price": 3.10, "long": 0.12345678901234567890123, "text": "17e3"}'
     holdfast("kv put secret/n -", stdin="\ufeff" + given)
     shown = holdfast("kv get -format=json -field=data secret/n").out
@@ -146,7 +146,7 @@ def test_numbers_and_text_come_back_as_they_were_given(holdfast: Command) -> Non
     assert json.loads(holdfast("read -field=a cubbyhole/list").out) == ["1", "2"]
 
 
-def test_kv_is_enabled_where_vault_enables_it_and_its_paths_are_pointed_to(holdfast: Command) -> None:
+def test_kv_default_mount_path_and_path_hints_match_vault(holdfast: Command) -> None:
     assert "at kv-v2/" in holdfast("secrets enable kv-v2").out
     assert "version=2" in holdfast("secrets enable -path=plain kv").out
     assert "version=1" in holdfast("secrets enable -path=one -version=1 kv").out
@@ -176,7 +176,7 @@ def test_metadata_is_patched_by_the_capability_patch_or_by_reading_and_writing(h
     holdfast("kv metadata patch -max-versions=1 secret/none", code=2)
 
 
-def test_a_request_is_shown_and_not_sent(holdfast: Command, running: Running, address: str) -> None:
+def test_request_is_printed_without_being_sent(holdfast: Command, running: Running, address: str) -> None:
     holdfast("kv put secret/c a=1")
     curl = holdfast("kv put -output-curl-string secret/c", "a=it's").out
     assert f"https://{address}/v1/secret/data/c" in curl
@@ -192,7 +192,7 @@ def test_a_request_is_shown_and_not_sent(holdfast: Command, running: Running, ad
     assert 'path "secret/metadata/c/"' in holdfast("kv list -output-policy secret/c").out
 
 
-def test_no_certificate_is_verified_where_that_is_asked_for(holdfast: Command) -> None:
+def test_tls_skip_verify_disables_verification(holdfast: Command) -> None:
     holdfast("kv put secret/t a=1")
     holdfast("kv get secret/t", VAULT_CACERT="", code=2)
     assert holdfast("kv get -field=a -tls-skip-verify secret/t", VAULT_CACERT="").out == "1"
@@ -216,7 +216,7 @@ def test_the_variables_of_openbao_are_read_too(holdfast: Command, running: Runni
     holdfast("token lookup", VAULT_TOKEN="wrong", **bao, code=2)
 
 
-def test_keys_of_ones_own_are_brought_as_with_vaults_command(holdfast: Command, tmp_path: Path) -> None:
+def test_transit_key_import_matches_vault_cli(holdfast: Command, tmp_path: Path) -> None:
     holdfast("secrets enable transit")
     (tmp_path / "aes").write_text(base64.encodebytes(bytes(32)).decode())
     key = ec.generate_private_key(ec.SECP256R1())

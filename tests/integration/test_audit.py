@@ -34,7 +34,7 @@ def lines(logs: Path, *node_ids: str) -> list[dict[str, Any]]:
 
 
 @pytest.mark.parametrize("path", ["{node_id}/some.log", "one.log"])
-def test_a_device_that_some_nodes_cannot_use_is_not_enabled_and_they_are_named(
+def test_enabling_unusable_device_fails_and_names_the_nodes(
     running: Running, tmp_path: Path, holdfast: Holdfast, path: str
 ) -> None:
     (tmp_path / running.cluster.nodes[0].node_id).mkdir()
@@ -44,7 +44,7 @@ def test_a_device_that_some_nodes_cannot_use_is_not_enabled_and_they_are_named(
         assert list(client.logical.read("sys/audit").data or {}) == ["file/"]
 
 
-def test_every_request_is_in_the_log_of_a_node_and_no_value_is(running: Running, logs: Path) -> None:
+def test_every_request_is_audited_without_plaintext_values(running: Running, logs: Path) -> None:
     for number, node in enumerate(running.cluster.nodes):
         with running.client(node.api_address) as client:
             client.kv.put(f"audited/{number}", {"password": VALUE})
@@ -112,7 +112,7 @@ def test_the_chain_survives_kill_9_and_shows_what_was_removed(
         assert holdfast.json("audit", "verify", str(copy), *of_workers, code=2)["problems"]
 
 
-def test_a_leader_that_cannot_audit_hands_leadership_on(running: Running, logs: Path) -> None:
+def test_leader_with_failed_audit_transfers_leadership(running: Running, logs: Path) -> None:
     before = running.cluster.wait_serving()
     folder = logs / before.node_id
     folder.rename(folder.with_name("away"))

@@ -72,9 +72,7 @@ def test_a_long_entry_does_not_cost_rsyslog_the_ones_after_it(
     assert shown["valid"], shown["problems"]
 
 
-def test_a_line_taken_out_of_the_syslog_file_is_missed(
-    running: Running, daemon: Rsyslog, holdfast: Holdfast, tmp_path: Path
-) -> None:
+def test_deleted_syslog_line_is_detected(running: Running, daemon: Rsyslog, holdfast: Holdfast, tmp_path: Path) -> None:
     lines = daemon.messages.read_bytes().splitlines(keepends=True)
     middle = next(i for i, line in enumerate(lines) if b'"seq":2,' in line and b'"type":"event"' not in line)
     copy = tmp_path / "messages"
@@ -83,9 +81,7 @@ def test_a_line_taken_out_of_the_syslog_file_is_missed(
     assert not shown["valid"]
 
 
-def test_a_syslog_daemon_that_goes_stops_requests_until_it_is_back(
-    running: Running, daemon: Rsyslog, holdfast: Holdfast
-) -> None:
+def test_syslog_outage_blocks_requests_until_recovery(running: Running, daemon: Rsyslog, holdfast: Holdfast) -> None:
     holdfast("audit", "enable", "-path=alone", "syslog", f"address=tcp://127.0.0.1:{daemon.port}")
     work(running, "alone")
     daemon.stop()
@@ -157,6 +153,6 @@ def test_a_socket_and_an_http_receiver_hold_whole_chains(running: Running, holdf
         assert len(shown["chains"]) >= 3
 
 
-def test_a_device_that_nobody_listens_for_is_not_enabled(running: Running, holdfast: Holdfast) -> None:
+def test_device_without_receiver_is_not_enabled(running: Running, holdfast: Holdfast) -> None:
     assert "failed its test entry" in holdfast("audit", "enable", "socket", "address=127.0.0.1:1", code=2)
     assert "address" in holdfast("audit", "enable", "syslog", "address=udp://x", code=2)

@@ -59,7 +59,7 @@ def steady() -> Iterator[Running]:
 
 
 @pytest.mark.slow
-def test_a_dead_node_is_removed_and_the_three_others_go_on(steady: Running) -> None:
+def test_dead_node_is_removed_and_the_three_others_continue(steady: Running) -> None:
     with steady.client() as client:
         removes_the_dead(client)
     leader = steady.cluster.wait_serving()

@@ -162,7 +162,7 @@ def test_secrets_are_rotated_by_a_function_and_by_the_nodes(aws: Any, running: R
     assert not aws.describe_secret(SecretId="by/function")["RotationEnabled"]
 
 
-def test_a_key_of_ones_own_encrypts_in_addition(account: AwsAccount, running: Running) -> None:
+def test_customer_managed_key_adds_encryption(account: AwsAccount, running: Running) -> None:
     with running.client() as client:
         client.logical.write("sys/mounts/transit", {"type": "transit"})
         client.logical.write("transit/keys/shop", {})
@@ -175,14 +175,14 @@ def test_a_key_of_ones_own_encrypts_in_addition(account: AwsAccount, running: Ru
         assert client.kv.get("keyed").data == {"value": "a"}
 
 
-def test_random_passwords_keep_to_their_rules(aws: Any) -> None:
+def test_random_passwords_follow_their_rules(aws: Any) -> None:
     password = aws.get_random_password(PasswordLength=20, ExcludePunctuation=True, ExcludeCharacters="abcABC012")
     assert len(password["RandomPassword"]) == 20
     assert not set(password["RandomPassword"]) & set("abcABC012!@#")
     assert code(aws.get_random_password, PasswordLength=3) == "InvalidParameterException"
 
 
-def test_who_may_not_is_refused_with_awss_codes(account: AwsAccount, running: Running) -> None:
+def test_unauthorized_caller_gets_aws_error_codes(account: AwsAccount, running: Running) -> None:
     read = {"SecretId": "private"}
     assert code(account.client(secret="x" * 40).get_secret_value, **read) == "InvalidSignatureException"
     assert code(account.client(key_id="AKIDEXAMPLE").get_secret_value, **read) == "UnrecognizedClientException"
@@ -217,7 +217,7 @@ def test_a_resource_policy_denies_by_every_protocol(aws: Any, account: AwsAccoun
     assert intern.client().get_secret_value(SecretId="guarded")["SecretString"] == "a"
 
 
-def test_a_token_of_ones_own_signs_as_temporary_credentials(account: AwsAccount, running: Running) -> None:
+def test_token_signs_as_temporary_credentials(account: AwsAccount, running: Running) -> None:
     with running.client() as client:
         token = client.logical.write("auth/token/create", {"policies": ["shop"]}).auth["client_token"]
     aws = account.client(key_id="any", secret=token, token=token)
@@ -226,7 +226,7 @@ def test_a_token_of_ones_own_signs_as_temporary_credentials(account: AwsAccount,
 
 
 @pytest.mark.slow
-def test_the_seeds_lines_work_as_typed(account: AwsAccount, tmp_path: Path) -> None:
+def test_example_commands_work_as_typed(account: AwsAccount, tmp_path: Path) -> None:
     def typed(line: str) -> Any:
         done = subprocess.run(
             ["/bin/sh", "-c", f"{Path(sys.executable).parent}/{line}"],
@@ -249,7 +249,7 @@ def test_the_seeds_lines_work_as_typed(account: AwsAccount, tmp_path: Path) -> N
     assert (replica["Region"], replica["Status"]) == ("us-east-1", "Failed"), "no cluster follows this one"
 
 
-def test_awss_cache_serves_a_secret_and_then_its_new_value(aws: Any) -> None:
+def test_aws_caching_client_refreshes_secret(aws: Any) -> None:
     aws.create_secret(Name="cached", SecretString="old")
     cache = SecretCache(client=aws)
     assert cache.get_secret_string("cached") == "old"

@@ -68,7 +68,7 @@ FULL = {
 }  # fmt: skip
 
 
-async def test_a_user_has_what_its_role_says_and_ends_with_its_lease(aws: MotoServer, root: dict[str, Any]) -> None:
+async def test_iam_user_has_role_policies_and_expires_with_lease(aws: MotoServer, root: dict[str, Any]) -> None:
     rig = await started(root, web=FULL)
     given = await rig.whole("read", "aws/creds/web")
     iam = aws.client("iam")
@@ -86,7 +86,7 @@ async def test_a_user_has_what_its_role_says_and_ends_with_its_lease(aws: MotoSe
     assert users(aws) == {"engine"}
 
 
-async def test_the_boundary_of_a_user_is_sent_with_its_making(
+async def test_permissions_boundary_is_sent_at_user_creation(
     root: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Moto's server takes none to heart."""
@@ -105,7 +105,7 @@ async def test_the_boundary_of_a_user_is_sent_with_its_making(
     await rig.keep()
 
 
-async def test_tokens_are_of_the_role_that_is_asked_for(aws: MotoServer, root: dict[str, Any]) -> None:
+async def test_sts_credentials_use_requested_role(aws: MotoServer, root: dict[str, Any]) -> None:
     rig = await started(
         root, deploy={"credential_type": "assumed_role", "role_arns": ROLE_ARN, "session_tags": "a=b"},
         guest={"credential_type": "federation_token", "iam_groups": "readers"},
@@ -120,7 +120,7 @@ async def test_tokens_are_of_the_role_that_is_asked_for(aws: MotoServer, root: d
 
 
 @pytest.mark.parametrize("group", ["nobody", "nonsuch"])
-async def test_a_token_for_groups_that_allow_nothing_is_refused(root: dict[str, Any], group: str) -> None:
+async def test_token_for_groups_that_allow_nothing_is_rejected(root: dict[str, Any], group: str) -> None:
     """Without a policy, a token may do all that its role may."""
     role = {"credential_type": "assumed_role", "role_arns": ROLE_ARN, "iam_groups": group}
     rig = await started(root, deploy=role)
@@ -129,7 +129,7 @@ async def test_a_token_for_groups_that_allow_nothing_is_refused(root: dict[str, 
     assert await rig.lease_records() == 0
 
 
-async def test_what_aws_refuses_is_named_by_its_code_and_leaves_nothing(aws: MotoServer, root: dict[str, Any]) -> None:
+async def test_aws_error_reports_its_code_and_leaves_no_user(aws: MotoServer, root: dict[str, Any]) -> None:
     rig = await started(root, web={**FULL, "policy_arns": "arn:aws:iam::123456789012:policy/s3cr3t"})
     with pytest.raises(FailedPrecondition, match="NoSuchEntity") as refused:
         await rig.ask("read", "aws/creds/web")
@@ -143,7 +143,7 @@ async def test_what_aws_refuses_is_named_by_its_code_and_leaves_nothing(aws: Mot
     assert await rig.lease_records() == before, "nothing was done, so there is nothing to undo"
 
 
-async def test_a_static_role_has_the_key_that_holds_and_the_one_before(aws: MotoServer, root: dict[str, Any]) -> None:
+async def test_static_role_retains_current_and_previous_key(aws: MotoServer, root: dict[str, Any]) -> None:
     iam = aws.client("iam")
     iam.create_user(UserName="app")
     theirs = iam.create_access_key(UserName="app")["AccessKey"]["AccessKeyId"]
@@ -160,7 +160,7 @@ async def test_a_static_role_has_the_key_that_holds_and_the_one_before(aws: Moto
     iam.delete_user(UserName="app")
 
 
-async def test_the_engines_own_key_is_changed_and_the_one_before_ends(aws: MotoServer, root: dict[str, Any]) -> None:
+async def test_root_rotation_deletes_previous_key(aws: MotoServer, root: dict[str, Any]) -> None:
     rig = await started(root, web=FULL)
     made = (await rig.ask("update", "aws/config/rotate-root"))["access_key"]
     assert set(keys(aws, "engine")) == {root["access_key"], made}
@@ -175,7 +175,7 @@ async def test_the_engines_own_key_is_changed_and_the_one_before_ends(aws: MotoS
     await rig.keep()
 
 
-async def test_a_key_that_was_made_and_not_stored_is_deleted(
+async def test_unstored_access_key_is_deleted(
     aws: MotoServer, root: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     rig = await started(root)
@@ -196,7 +196,7 @@ async def test_a_key_that_was_made_and_not_stored_is_deleted(
     assert keys(aws, "engine") == [root["access_key"]]
 
 
-async def test_whatever_is_interrupted_leaves_no_user(
+async def test_interrupted_creation_leaves_no_user(
     aws: MotoServer, root: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     written = {"config/root": root, "roles/web": FULL}
@@ -204,7 +204,7 @@ async def test_whatever_is_interrupted_leaves_no_user(
     assert steps >= 5
 
 
-async def test_whatever_is_interrupted_leaves_no_key_of_the_engines_own(
+async def test_interrupted_root_rotation_leaves_no_orphaned_key(
     aws: MotoServer, root: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ask = ("update", "config/rotate-root", {})

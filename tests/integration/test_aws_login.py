@@ -165,7 +165,7 @@ async def test_a_principal_logs_in_with_a_request_that_it_has_signed(amazon: Ama
         await renew(node, found)
 
 
-async def test_requests_of_other_clients_count(amazon: Amazon) -> None:
+async def test_signed_requests_from_other_clients_are_accepted(amazon: Amazon) -> None:
     node, key = await node_with(amazon, iam_server_id_header_value="vault.example.com"), amazon.keys["Web"]
     await bind(node, bound_iam_principal_arn=f"arn:aws:iam::{ACCOUNT}:role/Web")
     adapter = mock.Mock()
@@ -190,7 +190,7 @@ async def test_requests_of_other_clients_count(amazon: Amazon) -> None:
         (f"arn:aws:iam::{OTHERS}:*", False),
     ],
 )
-async def test_a_role_of_aws_is_known_by_its_name_or_its_path(amazon: Amazon, arns: str, accepted: bool) -> None:
+async def test_iam_role_matches_by_name_or_path(amazon: Amazon, arns: str, accepted: bool) -> None:
     node = await node_with(amazon)
     await bind(node, bound_iam_principal_arn=arns)
     if accepted:
@@ -200,7 +200,7 @@ async def test_a_role_of_aws_is_known_by_its_name_or_its_path(amazon: Amazon, ar
         assert "bound_iam_principal_arn" in await refused(node, signed(amazon.keys["Web"]))
 
 
-async def test_other_accounts_have_roles_of_the_same_names(amazon: Amazon) -> None:
+async def test_same_role_name_in_another_account_is_distinct(amazon: Amazon) -> None:
     node, stranger = await node_with(amazon), signed(amazon.keys["another's Web"])
     await bind(node, bound_account_id=OTHERS)
     assert (await login(node, stranger))["metadata"]["account_id"] == OTHERS
@@ -226,7 +226,7 @@ async def test_other_accounts_have_roles_of_the_same_names(amazon: Amazon) -> No
     await login(node, stranger, "theirs")
 
 
-async def test_only_the_question_who_asks_is_sent_on_and_only_for_this_place(amazon: Amazon) -> None:
+async def test_only_get_caller_identity_for_this_server_is_forwarded(amazon: Amazon) -> None:
     node = await node_with(amazon, iam_server_id_header_value="vault.example.com")
     await bind(node, bound_account_id=ACCOUNT)
     key, ours = amazon.keys["ada"], {"X_Vault_AWS_IAM_Server_ID": "vault.example.com"}
@@ -286,7 +286,7 @@ async def test_an_instance_logs_in_with_its_document_and_a_nonce(amazon: Amazon,
 
 
 @pytest.mark.slow
-async def test_a_principal_is_the_instance_that_its_session_names(amazon: Amazon, machine: Machine) -> None:
+async def test_ec2_instance_is_inferred_from_session_name(amazon: Amazon, machine: Machine) -> None:
     node = await node_with(amazon)
     inferred = {"inferred_entity_type": "ec2_instance", "inferred_aws_region": REGION}
     profile, role = f"arn:aws:iam::{ACCOUNT}:instance-profile/*", f"arn:aws:iam::{ACCOUNT}:role/shop/*"
@@ -301,7 +301,7 @@ async def test_a_principal_is_the_instance_that_its_session_names(amazon: Amazon
     assert "bound_ami_id" in await refused(node, signed(amazon.keys["Web"]))
 
 
-async def test_what_cannot_work_is_refused_and_keys_are_not_shown(amazon: Amazon) -> None:
+async def test_invalid_config_is_rejected_and_keys_are_hidden(amazon: Amazon) -> None:
     node = await node_with(amazon)
     assert amazon.keys["holdfast"].secret_key not in repr(await node.ask("read", "auth/aws/config/client"))
     for role, field in (

@@ -39,7 +39,7 @@ def code(call: Any, **members: Any) -> str:
 
 
 @pytest.mark.slow
-def test_a_secret_reaches_another_region_and_stands_alone_there_when_that_was_promoted(both) -> None:
+def test_secret_replicates_to_region_and_is_standalone_after_promotion(both) -> None:
     here, there = both
     account = AwsAccount(here)
     aws = account.client()

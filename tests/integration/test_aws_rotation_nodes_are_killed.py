@@ -117,7 +117,7 @@ def killed_at(stage: Stage, step: str, user: str, begin: Callable[[], Any]) -> A
 
 @pytest.mark.parametrize("step", STEPS)
 @pytest.mark.parametrize("how", ["single", "alternating"])
-def test_passwords_of_a_database_are_rotated_to_the_end(stage: Stage, how: str, step: str) -> None:
+def test_database_password_rotation_completes_despite_node_kills(stage: Stage, how: str, step: str) -> None:
     user, path = f"{how}_{step.lower()}", f"{how}/{step}"
     users = {user, f"{user}_clone"} if how == "alternating" else {user}
     stage.database.sql(f"CREATE ROLE {user} LOGIN PASSWORD 'first'")
@@ -163,7 +163,7 @@ class Interrupted(RotationFunction):
 
 
 @pytest.mark.parametrize("step", STEPS)
-def test_a_function_is_called_until_it_has_done_every_step(stage: Stage, step: str) -> None:
+def test_rotation_function_is_retried_until_all_steps_complete(stage: Stage, step: str) -> None:
     function, path = Interrupted(stage, step), f"function/{step}"
     with function, ThreadPoolExecutor(1) as thread, stage.running.client() as client:
         thread.submit(function.serve_forever)

@@ -59,7 +59,7 @@ def policy(issuer: str = "Self", **more) -> CertificatePolicy:
     return CertificatePolicy(issuer, subject="CN=www.example.com", key_type="EC", key_curve_name="P-256", **more)
 
 
-def test_a_self_signed_certificate_is_made_and_read_with_its_key(azure, certificates):
+def test_self_signed_certificate_is_created_and_read_with_key(azure, certificates):
     made = certificates.begin_create_certificate(
         "own", policy(san_dns_names=["example.com"], content_type="application/x-pem-file"), tags={"a": "b"}
     ).result()
@@ -73,7 +73,7 @@ def test_a_self_signed_certificate_is_made_and_read_with_its_key(azure, certific
     assert secret.properties.content_type == "application/x-pem-file"
 
 
-def test_a_role_of_ours_signs_where_it_allows_the_name_and_the_caller_may_use_it(azure, certificates):
+def test_pki_role_signs_only_allowed_names_for_authorized_callers(azure, certificates):
     made = certificates.begin_create_certificate("ours", policy("web", validity_in_months=6)).result()
     leaf = x509.load_der_x509_certificate(bytes(made.cer))
     assert leaf.issuer.rfc4514_string() == "CN=Root"
@@ -91,7 +91,7 @@ def test_a_role_of_ours_signs_where_it_allows_the_name_and_the_caller_may_use_it
     assert versions == {made.properties.version, again.properties.version}
 
 
-def test_somebody_else_signs_what_is_pending(running, certificates):
+def test_external_ca_signs_pending_certificate(running, certificates):
     operation = certificates.begin_create_certificate("theirs", policy("Unknown")).result()
     assert operation.status == "inProgress"
     csr = x509.load_der_x509_csr(bytes(operation.csr)).public_bytes(Encoding.PEM).decode()
@@ -108,7 +108,7 @@ def test_somebody_else_signs_what_is_pending(running, certificates):
         certificates.get_certificate_operation("theirs")
 
 
-def test_a_certificate_made_elsewhere_is_imported(azure, certificates):
+def test_external_certificate_is_imported(azure, certificates):
     made = certificates.begin_create_certificate("source", policy()).result()
     key, own, _ = pkcs12.load_key_and_certificates(
         base64.b64decode(azure.make(SecretClient).get_secret("source").value), None
@@ -176,7 +176,7 @@ def test_a_deleted_certificate_is_recovered_purged_and_restored(certificates):
     assert "gone" in {one.name for one in certificates.list_properties_of_certificates()}
 
 
-def test_policies_contacts_and_issuers_are_kept(certificates):
+def test_policies_contacts_and_issuers_are_stored(certificates):
     certificates.begin_create_certificate("kept", policy()).result()
     kept = certificates.get_certificate_policy("kept")
     kept.lifetime_actions[:] = [LifetimeAction("AutoRenew", days_before_expiry=30)]

@@ -74,7 +74,7 @@ def test_a_secret_has_versions_with_attributes_and_reads_the_same_by_vaults_api(
     assert [secrets.get_secret(name).value for name in ("shop/db", "shop%2Fdb")] == ["from Vault"] * 2
 
 
-def test_a_disabled_version_is_refused_until_it_is_enabled(secrets):
+def test_disabled_version_is_rejected_until_it_is_enabled(secrets):
     made = secrets.set_secret("switched", "value")
     secrets.update_secret_properties("switched", made.properties.version, enabled=False, tags={"why": "leaked"})
     with pytest.raises(HttpResponseError) as refused:
@@ -107,7 +107,7 @@ def test_a_deleted_secret_is_recovered_purged_and_restored(secrets):
     assert secrets.get_secret("gone").value == "2"
 
 
-def test_lists_go_on_over_pages(secrets, keys):
+def test_lists_are_paginated(secrets, keys):
     for number in range(27):
         secrets.set_secret(f"many-{number}", "x")
     assert len([one for one in secrets.list_properties_of_secrets() if one.name.startswith("many-")]) == 27
@@ -198,7 +198,7 @@ def test_a_deleted_key_is_recovered_purged_and_restored(azure, keys, running):
         assert client.logical.read("transit/keys/lost").data["type"] == "rsa-2048"
 
 
-def test_keys_made_elsewhere_are_imported(azure, keys):
+def test_external_keys_are_imported(azure, keys):
     numbers = rsa.generate_private_key(65537, 2048).private_numbers()
     given = {"n": numbers.public_numbers.n, "e": 65537, "d": numbers.d, "p": numbers.p, "q": numbers.q}
     given |= {"dp": numbers.dmp1, "dq": numbers.dmq1, "qi": numbers.iqmp}
@@ -227,7 +227,7 @@ def test_an_application_in_another_language_works(azure):
     assert json.loads(done.stdout) == {"before": "first", "tags": {"of": "node"}, "listed": True}
 
 
-def test_a_limit_is_waited_for_as_azures_clients_do(azure, running, secrets):
+def test_azure_client_retries_after_rate_limit(azure, running, secrets):
     secrets.set_secret("busy", "value")
     with running.client() as client:
         client.logical.write("sys/quotas/rate-limit/busy", {"path": "secret", "rate": 1, "interval": "1s"})
@@ -246,11 +246,11 @@ def test_a_limit_is_waited_for_as_azures_clients_do(azure, running, secrets):
             client.logical.delete("sys/quotas/rate-limit/busy")
 
 
-def test_random_bytes_are_drawn(keys):
+def test_get_random_bytes(keys):
     assert len(keys.get_random_bytes(32)) == 32
 
 
-def test_who_may_not_and_who_is_unknown_hear_so(running, azure):
+def test_unauthorized_and_unauthenticated_callers_get_errors(running, azure):
     reader = AzureClients(running, 'path "secret/data/open" { capabilities = ["read"] }', role="reader")
     with pytest.raises(HttpResponseError) as refused:
         reader.make(SecretClient).set_secret("open", "x")

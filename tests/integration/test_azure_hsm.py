@@ -60,7 +60,7 @@ def keys(azure: AzureClients) -> KeyClient:
     return azure.make(KeyClient)
 
 
-def test_a_key_made_in_hardware_signs_and_decrypts_and_is_rotated(azure, keys, softhsm):
+def test_hsm_key_signs_decrypts_and_rotates(azure, keys, softhsm):
     made = keys.create_rsa_key("orders", size=2048, hardware_protected=True, tags={"team": "shop"})
     assert (made.key_type, made.properties.tags) == (KeyType.rsa_hsm, {"team": "shop"})
     crypto = azure.make(CryptographyClient, made)
@@ -101,7 +101,7 @@ def test_a_symmetric_key_encrypts_and_wraps_in_hardware(azure, keys):
     assert crypto.unwrap_key(wrapped.algorithm, wrapped.encrypted_key).key == bytes(range(32))
 
 
-def test_a_key_made_elsewhere_is_imported_into_hardware_and_used_there(azure, keys, softhsm):
+def test_external_key_is_imported_into_hsm(azure, keys, softhsm):
     own = rsa.generate_private_key(65537, 2048)
     numbers = own.private_numbers()
     parts = {"n": numbers.public_numbers.n, "e": 65537, "d": numbers.d, "p": numbers.p, "q": numbers.q}
@@ -128,7 +128,7 @@ def test_a_certificate_has_its_key_in_hardware(azure, keys, softhsm):
     assert all(softhsm.locked_keys("holdfast-"))
 
 
-def test_while_the_module_is_away_clients_are_told_to_try_again(azure, keys, softhsm):
+def test_hsm_outage_returns_retryable_error(azure, keys, softhsm):
     made = keys.create_ec_key("unplugged", hardware_protected=True)
     crypto, hurried = azure.make(CryptographyClient, made), azure.make(CryptographyClient, made, retry_total=0)
     away = softhsm.tokens_dir.with_name("away")

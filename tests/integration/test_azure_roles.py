@@ -40,7 +40,7 @@ def refused(call) -> bool:
 
 
 @pytest.mark.usefixtures("stored")
-def test_each_role_can_do_what_azures_can(running: Running) -> None:
+def test_role_permissions_match_azure_builtin_roles(running: Running) -> None:
     def as_(role: str) -> AzureClients:
         return AzureClients(running, policy_of(role), role=role.replace(" ", "-").lower())
 

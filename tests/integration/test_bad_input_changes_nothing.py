@@ -82,7 +82,7 @@ def test_shares_that_are_wrong_are_reported_at_once_and_the_right_ones_still_uns
         eventually(lambda: client.kv.get("known").data == KNOWN, "the node serves again")
 
 
-def test_a_second_initialisation_is_refused(running: Running) -> None:
+def test_second_initialization_is_rejected(running: Running) -> None:
     for node in running.cluster.nodes:
         with running.client(node.api_address) as client, pytest.raises(errors.AlreadyInitialized, match="unseal"):
             client.sys.init(shares=1, threshold=1)
@@ -108,7 +108,7 @@ def raw_stub(running: Running, node: int = 0, limit: int = 64 << 20) -> tuple[gr
 
 
 @pytest.mark.parametrize("data", [b"", b"{", b"[1]", b'"text"', b"\xff\xfe", b'{"a": NaN}', b'{"a": 1e999}', b"null"])
-def test_malformed_data_is_refused_by_field(running: Running, data: bytes) -> None:
+def test_malformed_data_is_rejected_by_field(running: Running, data: bytes) -> None:
     channel, stub = raw_stub(running)
     with channel, pytest.raises(grpc.RpcError) as caught:
         stub.Put(kv_pb2.PutRequest(path="known", data=data), timeout=10, metadata=[("x-holdfast-token", running.token)])
@@ -117,7 +117,7 @@ def test_malformed_data_is_refused_by_field(running: Running, data: bytes) -> No
 
 
 @pytest.mark.parametrize(("megabytes", "node"), [(1.1, 0), (1.1, 1), (1.1, 2), (40, 0)])
-def test_oversized_requests_are_refused(running: Running, megabytes: float, node: int) -> None:
+def test_oversized_requests_are_rejected(running: Running, megabytes: float, node: int) -> None:
     channel, stub = raw_stub(running, node)
     data = b'{"a": "' + b"x" * int(megabytes * 1024 * 1024) + b'"}'
     with channel, pytest.raises(grpc.RpcError) as caught:
@@ -125,7 +125,7 @@ def test_oversized_requests_are_refused(running: Running, megabytes: float, node
     assert caught.value.code() in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.RESOURCE_EXHAUSTED)
 
 
-def test_the_largest_allowed_secret_is_kept_exactly(running: Running) -> None:
+def test_maximum_size_secret_round_trips(running: Running) -> None:
     data = {"blob": "x" * (1024 * 1024 - 12)}
     for node in running.cluster.nodes:
         with running.client(node.api_address) as client:
@@ -133,9 +133,7 @@ def test_the_largest_allowed_secret_is_kept_exactly(running: Running) -> None:
             assert client.kv.get("largest").data == data
 
 
-def test_a_certificate_of_another_authority_is_refused_by_clients_and_by_peers(
-    running: Running, tmp_path: Path
-) -> None:
+def test_certificate_of_another_authority_is_rejected_by_clients_and_by_peers(running: Running, tmp_path: Path) -> None:
     foreign = LocalCluster(tmp_path, [])
     daemon = [*daemon_command(), "certs"]
     subprocess.run([*daemon, "create-ca", str(foreign.certs_dir)], check=True, capture_output=True)
@@ -182,7 +180,7 @@ def test_an_unknown_client_on_the_peer_port_gets_nothing(running: Running, greet
         assert_closed_by_peer(node.cluster_port, anonymous, greeting)
 
 
-def test_a_certificate_of_the_cluster_that_names_no_member_is_refused(running: Running) -> None:
+def test_certificate_of_the_cluster_that_names_no_member_is_rejected(running: Running) -> None:
     certs = running.cluster.certs_dir
     if not (certs / "stranger.crt").exists():
         subprocess.run(
@@ -199,7 +197,7 @@ def test_a_certificate_of_the_cluster_that_names_no_member_is_refused(running: R
 
 
 @pytest.mark.slow
-def test_a_node_with_a_damaged_record_stops_and_says_so_while_the_others_go_on(running: Running) -> None:
+def test_corrupt_record_stops_only_its_node(running: Running) -> None:
     node = running.cluster.nodes[1]
     with running.client() as client:
         for number in range(200):
@@ -234,7 +232,7 @@ def flip_bytes_of_the_state(data_dir: Path) -> None:
     assert damaged, "there was nothing to damage"
 
 
-def test_a_paused_node_serves_nothing_old_when_it_wakes(running: Running) -> None:
+def test_resumed_node_serves_no_stale_read(running: Running) -> None:
     """A leader is paused, the others elect a new one and write; the first answer of the old one is the new value."""
     with running.client() as client:
         client.kv.put("paused", {"value": 1})
@@ -250,7 +248,7 @@ def test_a_paused_node_serves_nothing_old_when_it_wakes(running: Running) -> Non
         assert client.kv.get("paused").data == {"value": 2}
 
 
-def test_configuration_with_an_unknown_field_is_refused_by_its_path(tmp_path: Path) -> None:
+def test_configuration_with_an_unknown_field_is_rejected_by_its_path(tmp_path: Path) -> None:
     config = tmp_path / "node.yaml"
     config.write_text(
         textwrap.dedent("""

@@ -114,7 +114,7 @@ def test_reads_are_measured_in_a_storm_of_logins() -> None:
 
 
 @pytest.mark.exhaustive
-def test_vault_is_started_and_measured_beside(tmp_path: Path) -> None:
+def test_vault_baseline_is_started_and_measured(tmp_path: Path) -> None:
     search = f"{os.environ['PATH']}:{Path(vault_command()).parent}"
     few = ["--rounds=1", "--seconds=0.5", "--warm-up=0.1", "--in-flight=4", "--nodes=2"]
     table = bench("run", "get", "put", "--server=vault", *few, f"--directory={tmp_path}", PATH=search)

@@ -22,7 +22,7 @@ def kept(held: Held, folder: Path) -> dict[str, str]:
     return {"HOLDFAST_CLIENT_CERT": str(folder / "chain.pem"), "HOLDFAST_CLIENT_KEY": str(folder / "key.pem")}
 
 
-def test_who_holds_a_certificate_logs_in_at_every_node(running: Running, holdfast: Holdfast, tmp_path: Path) -> None:
+def test_certificate_login_works_on_every_node(running: Running, holdfast: Holdfast, tmp_path: Path) -> None:
     authority, later = Authority(), Authority("Another CA")
     holdfast("auth enable cert")
     holdfast("write auth/cert/certs/web token_policies=web certificate=-", stdin=authority.pem)
@@ -48,7 +48,7 @@ def test_who_holds_a_certificate_logs_in_at_every_node(running: Running, holdfas
     assert holdfast("kv list secret/", code=2, **here), "nobody needs a certificate"
 
 
-def test_clients_of_vault_log_in_as_they_do_there(running: Running, holdfast: Holdfast, tmp_path: Path) -> None:
+def test_vault_clients_log_in_with_certificates(running: Running, holdfast: Holdfast, tmp_path: Path) -> None:
     authority = Authority()
     holdfast("auth enable -path=machines cert")
     holdfast("write auth/machines/certs/web token_policies=web certificate=-", stdin=authority.pem)

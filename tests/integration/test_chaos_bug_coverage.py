@@ -44,7 +44,7 @@ def test_every_bug_has_a_test_of_its_effect() -> None:
         for bug, test in FAILING_TESTS.items()
     ],
 )
-def test_a_bug_breaks_the_behaviour_that_it_names(bug: str, tmp_path: Path) -> None:
+def test_bug_breaks_the_behavior_that_it_names(bug: str, tmp_path: Path) -> None:
     source = patched_source.copy(tmp_path, BUGS[bug].patches, f"bug.{bug}")
     run = subprocess.run(
         [sys.executable, "-m", "pytest", "-q", "--tb=line", "-p", "no:cacheprovider", FAILING_TESTS[bug]],

@@ -37,7 +37,7 @@ def resume(world: World, node_ids: list[str]) -> None:
         world.cluster.resume(node_id)
 
 
-def test_a_node_with_a_bug_says_so_and_the_installed_source_has_none(tmp_path: Path) -> None:
+def test_node_with_a_bug_reports_it_and_the_installed_source_has_none(tmp_path: Path) -> None:
     with loopback_world(tmp_path, 2, broken("lose-audit-line", "node-1")) as world:
         with world.cluster.client("node-1") as client:
             assert client.sys.seal_status().version == f"{holdfast.__version__}+bug.lose-audit-line"
@@ -73,7 +73,7 @@ def test_ack_before_commit_loses_an_acknowledged_write(tmp_path: Path) -> None:
         eventually(read, "the others serve, without the write")
 
 
-def test_read_without_barrier_answers_from_a_node_without_a_quorum(tmp_path: Path) -> None:
+def test_read_without_barrier_serves_reads_without_quorum(tmp_path: Path) -> None:
     with loopback_world(tmp_path, 3, broken("read-without-barrier")) as world:
         with world.cluster.client() as client:
             client.kv.put("old", {"v": 1})
@@ -121,7 +121,7 @@ def test_stale_sealed_read_serves_while_sealed(tmp_path: Path) -> None:
         client.close()
 
 
-def test_accept_revoked_token_goes_on_reading_for_it(tmp_path: Path) -> None:
+def test_accept_revoked_token_serves_revoked_tokens(tmp_path: Path) -> None:
     with loopback_world(tmp_path, 1, broken("accept-revoked-token")) as world:
         client = world.cluster.client()
         client.kv.put("a", {"v": 1})
@@ -134,7 +134,7 @@ def test_accept_revoked_token_goes_on_reading_for_it(tmp_path: Path) -> None:
         client.close()
 
 
-def test_lose_audit_line_loses_some(tmp_path: Path) -> None:
+def test_lose_audit_line_drops_audit_entries(tmp_path: Path) -> None:
     with loopback_world(tmp_path, 1, broken("lose-audit-line")) as world:
         lines = tmp_path / "audit.log"
         with world.cluster.client() as client:
@@ -146,7 +146,7 @@ def test_lose_audit_line_loses_some(tmp_path: Path) -> None:
         assert 30 <= len(lines.read_text().splitlines()) - before < 40
 
 
-def test_lose_lease_ends_leases_before_their_time(tmp_path: Path) -> None:
+def test_lose_lease_expires_leases_early(tmp_path: Path) -> None:
     config = {"plugins": ["holdfast.core.plugin.conformance.leasing:LeaseEngine"]}
     with (
         loopback_world(tmp_path, 1, broken("lose-lease"), config=config) as world,
@@ -194,7 +194,7 @@ def test_plaintext_on_wire_sends_a_secret_to_another_member(tmp_path: Path) -> N
             writing.result()
 
 
-def test_recover_late_refuses_for_long_after_an_election(tmp_path: Path) -> None:
+def test_recover_late_rejects_for_long_after_an_election(tmp_path: Path) -> None:
     with loopback_world(tmp_path, 3, broken("recover-late")) as world:
         old = eventually(world.cluster.leader, "a node leads")
         with world.cluster.client(old) as client:

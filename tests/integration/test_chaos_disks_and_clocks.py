@@ -48,7 +48,7 @@ def test_a_killed_node_comes_back_and_serves(world: World) -> None:
     eventually(lambda: caught_up(world, victim), "the killed node serves")
 
 
-def test_all_nodes_killed_together_come_back_with_what_was_acknowledged(world: World) -> None:
+def test_killing_all_nodes_loses_no_acknowledged_write(world: World) -> None:
     put(world, "all", 7)
     injection = kill("all").inject(world)
     assert not any(node.running for node in world.cluster.nodes.values())
@@ -56,7 +56,7 @@ def test_all_nodes_killed_together_come_back_with_what_was_acknowledged(world: W
     assert value(world, "all") == 7
 
 
-def test_a_paused_node_answers_nothing_until_it_is_resumed(world: World) -> None:
+def test_paused_node_does_not_respond_until_resumed(world: World) -> None:
     injection = pause("follower").inject(world)
     (victim,) = injection.targets
     assert world.cluster.nodes[victim].running
@@ -82,7 +82,7 @@ def test_a_power_loss_of_all_nodes_loses_no_acknowledged_write(world: World) -> 
     assert [value(world, f"power/{n}") for n in range(50)] == list(range(50))
 
 
-def test_a_node_whose_sync_fails_ends_and_the_others_go_on(world: World) -> None:
+def test_fsync_failure_stops_only_its_node(world: World) -> None:
     injection = failing_sync("follower").inject(world)
     (victim,) = injection.targets
     node = world.cluster.nodes[victim]
@@ -98,7 +98,7 @@ def test_a_node_whose_sync_fails_ends_and_the_others_go_on(world: World) -> None
     eventually(lambda: caught_up(world, victim), "the node serves again on a good disk")
 
 
-def test_a_node_whose_writes_fail_ends_and_comes_back(world: World) -> None:
+def test_write_failure_stops_node_until_restart(world: World) -> None:
     injection = failing_writes("follower").inject(world)
     (victim,) = injection.targets
     node = world.cluster.nodes[victim]
@@ -113,7 +113,7 @@ def test_a_node_whose_writes_fail_ends_and_comes_back(world: World) -> None:
     eventually(lambda: caught_up(world, victim), "the node serves again")
 
 
-def test_slow_syncs_on_a_majority_delay_what_is_acknowledged(world: World) -> None:
+def test_slow_fsync_on_majority_delays_acknowledgements(world: World) -> None:
     injection = slow_sync("majority", 400).inject(world)
     began = time.monotonic()
     put(world, "slow", 1, timeout_s=30.0)
@@ -165,7 +165,7 @@ def test_a_cluster_on_lying_disks_loses_acknowledged_writes_at_a_power_loss(worl
             client.kv.get("lost")
 
 
-def test_a_fault_that_was_not_prepared_is_refused(tmp_path) -> None:
+def test_fault_that_was_not_prepared_is_rejected(tmp_path) -> None:
     with loopback_world(tmp_path, 1) as bare:
         with pytest.raises(FaultError, match="prepare_disks"):
             slow_sync("all", 10).inject(bare)

@@ -44,7 +44,7 @@ def test_a_leader_that_steps_down_names_its_successor(world: World) -> None:
     eventually_passes(steps_down, "a node can take over")
 
 
-def test_a_node_without_descriptors_to_spare_comes_through(world: World) -> None:
+def test_node_survives_file_descriptor_exhaustion(world: World) -> None:
     put(world, "files", 1)
     injection = few_files("follower").inject(world)
     (victim,) = injection.targets
@@ -59,7 +59,7 @@ def test_a_node_without_descriptors_to_spare_comes_through(world: World) -> None
     assert value(world, "files", victim) == 2
 
 
-def test_a_node_with_little_memory_comes_through(world: World) -> None:
+def test_node_survives_memory_pressure(world: World) -> None:
     injection = little_memory("follower").inject(world)
     (victim,) = injection.targets
     for n in range(20):
@@ -125,7 +125,7 @@ def test_a_copy_of_a_node_runs_beside_it_until_it_is_healed(world: World) -> Non
     eventually(lambda: caught_up(world, original), "the node serves")
 
 
-def test_names_of_a_node_without_a_hosts_file_of_its_own_are_left_alone(world: World) -> None:
+def test_dns_fault_skips_node_without_own_hosts_file(world: World) -> None:
     with pytest.raises(FaultError, match="no /etc/hosts of its own"):
         lying_names("one").inject(world)
 

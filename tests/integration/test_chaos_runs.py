@@ -84,20 +84,20 @@ print("as it should be")
 
 @NETWORK
 @pytest.mark.parametrize("name", ["netns", "vswitch", "proxy"])
-def test_every_host_can_be_had_here(name: str) -> None:
+def test_every_host_type_is_available(name: str) -> None:
     assert selection.host_unavailable_reason(name) == ""
 
 
 @NETWORK
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["netns", "vswitch"])
-def test_links_are_cut_and_spoiled_in_the_direction_that_was_asked_and_no_other(name: str, tmp_path: Path) -> None:
+def test_link_faults_affect_only_requested_direction(name: str, tmp_path: Path) -> None:
     argv = command([sys.executable, "-c", LINKS, name, str(tmp_path / "hosts"), ECHO, DIAL])
     done = subprocess.run(argv, capture_output=True, text=True, timeout=120, check=False)
     assert (done.returncode, done.stdout.strip()) == (0, "as it should be"), done.stderr
 
 
-def test_the_proxy_refuses_to_cut_links_where_it_cannot_see_whose_connections_are(
+def test_proxy_rejects_link_cuts_for_unattributable_connections(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     def closed(_: str) -> list[str]:
@@ -115,7 +115,7 @@ def test_the_proxy_refuses_to_cut_links_where_it_cannot_see_whose_connections_ar
 
 
 @pytest.mark.requires("namespaces", "ip")
-def test_an_enclosed_command_gives_its_status_hears_signals_and_sees_no_other_process() -> None:
+def test_sandboxed_command_returns_status_receives_signals_and_is_isolated() -> None:
     assert subprocess.run(command(["sh", "-c", "exit 7"]), check=False).returncode == 7
     seen = subprocess.run(command(["sh", "-c", "echo $$; ls /proc | grep -c '^[0-9]'"]), capture_output=True, text=True)
     assert seen.stdout.split()[0] == "1"
@@ -201,7 +201,7 @@ def test_a_run_that_is_terminated_heals_everything_and_has_failed(tmp_path: Path
     assert not processes_of(tmp_path)
 
 
-def test_a_scenario_whose_needs_are_not_met_is_not_run_and_that_is_no_pass(tmp_path: Path) -> None:
+def test_scenario_with_unmet_requirements_does_not_pass(tmp_path: Path) -> None:
     argv = [*CHAOS, "run", "partition-majority", "--host", "proxy", "--seed", "1", "--out", str(tmp_path)]
     environment = {**os.environ, "PATH": str(tmp_path)}
     argv[argv.index("proxy")] = "netns"
@@ -212,7 +212,7 @@ def test_a_scenario_whose_needs_are_not_met_is_not_run_and_that_is_no_pass(tmp_p
     assert "is not installed" in made["problems"][0]
 
 
-def test_an_upgrade_from_nothing_is_not_run_and_one_from_the_same_installation_is_refused(tmp_path: Path) -> None:
+def test_upgrade_from_nothing_is_not_run_and_one_from_the_same_installation_is_rejected(tmp_path: Path) -> None:
     argv = [*CHAOS, "run", "rolling-upgrade", "--seed", "1", "--out", str(tmp_path)]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 1, done.stdout + done.stderr
@@ -227,7 +227,7 @@ def test_an_upgrade_from_nothing_is_not_run_and_one_from_the_same_installation_i
 @NETWORK
 @pytest.mark.slow
 @pytest.mark.exhaustive
-def test_runs_beside_each_other_end_together_when_asked_and_say_what_they_were(tmp_path: Path) -> None:
+def test_parallel_runs_stop_together_and_are_reported(tmp_path: Path) -> None:
     argv = [*CHAOS, "run", "kill-leader", "brief", "pause-all", "--jobs", "2", "--seed", "5", "--out", str(tmp_path)]
     process = subprocess.Popen(argv, stdout=subprocess.PIPE, text=True)
     assert process.stdout is not None

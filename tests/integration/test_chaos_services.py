@@ -86,7 +86,7 @@ def _expiry_s(file: Path) -> int:
     return ssl.cert_time_to_seconds(text)
 
 
-def test_a_certificate_that_ends_turns_clients_away_until_it_is_renewed(world: World) -> None:
+def test_expired_certificate_blocks_clients_until_renewal(world: World) -> None:
     eventually(lambda: not sealed(world), "the node serves")
 
     def expired_in_use() -> Injection | None:
@@ -178,12 +178,12 @@ def enclosed(script: str, folder: Path) -> None:
     assert done.stdout.strip() == "done", done.stderr[-3000:]
 
 
-def test_a_node_whose_name_is_looked_up_wrongly_is_found_by_nobody(tmp_path: Path) -> None:
+def test_dns_fault_makes_node_unreachable(tmp_path: Path) -> None:
     before = Path("/etc/hosts").read_bytes()
     enclosed(LYING_NAMES, tmp_path)
     assert Path("/etc/hosts").read_bytes() == before
 
 
-def test_a_node_on_a_full_disk_ends_and_comes_back_when_there_is_room(tmp_path: Path) -> None:
+def test_node_on_full_disk_exits_and_recovers_with_free_space(tmp_path: Path) -> None:
     enclosed(FULL_DISK, tmp_path)
     assert not any((tmp_path / "cluster" / node / "data").is_mount() for node in ("node-1", "node-2", "node-3"))

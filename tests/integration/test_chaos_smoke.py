@@ -40,6 +40,6 @@ def test_smoke(name: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.exhaustive
-def test_what_shows_a_bug_shows_nothing_where_there_is_none(tmp_path: Path) -> None:
+def test_self_check_control_passes_without_bug(tmp_path: Path) -> None:
     made = run("control-ack-before-commit", tmp_path)
     assert all(judgement.ok for judgement in made.judgements)

@@ -85,7 +85,7 @@ def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 
 
 @pytest.mark.parametrize("frontend", FRONTENDS)
-def test_calls_return_what_they_return_directly(site: Site, frontend: str) -> None:
+def test_proxied_calls_match_direct_calls(site: Site, frontend: str) -> None:
     with Client(site.config(frontend, max_retries=0)) as client, site.running.client() as direct:
         assert client.kv.put(frontend, {"a": "x" * 300_000}).version == 1
         assert client.kv.get(frontend) == direct.kv.get(frontend)

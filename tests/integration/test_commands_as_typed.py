@@ -33,7 +33,7 @@ def typed(running: Running, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
     return run
 
 
-def test_the_state_of_a_node_and_unsealing_it(running: Running, typed: Typed) -> None:
+def test_status_and_unseal_commands(running: Running, typed: Typed) -> None:
     assert "false" in next(line for line in typed("holdfast status").out.splitlines() if line.startswith("Sealed"))
     typed("holdfast operator seal -yes", node=2)
     shown = typed("holdfast status", node=2, code=2).out
@@ -69,7 +69,7 @@ def test_secrets_policies_and_users(running: Running, typed: Typed, tmp_path: Pa
     assert "userpass/" in typed("holdfast auth list -detailed").out
 
 
-def test_members_and_what_join_means(running: Running, typed: Typed) -> None:
+def test_raft_membership_and_join_commands(running: Running, typed: Typed) -> None:
     peers = typed("holdfast operator raft list-peers").out
     assert all(node.node_id in peers for node in running.cluster.nodes)
     second = running.cluster.nodes[1]
@@ -114,7 +114,7 @@ def test_kv_on_a_mount_without_versions(running: Running, typed: Typed) -> None:
     assert json.loads(kept) == {"b": "2", "c": "3"}
 
 
-def test_kv_in_a_namespace_and_with_a_token_that_may_do_one_thing_once(running: Running, typed: Typed) -> None:
+def test_kv_in_namespace_and_with_single_use_token(running: Running, typed: Typed) -> None:
     typed("holdfast namespace create shop")
     typed("holdfast secrets enable -namespace=shop -path=deep/kv -version=1 kv")
     typed("holdfast kv put -namespace=shop deep/kv/x a=1")
@@ -127,7 +127,7 @@ def test_kv_in_a_namespace_and_with_a_token_that_may_do_one_thing_once(running: 
     typed("holdfast kv get -field=a secret/once", token=once, code=2)
 
 
-def test_other_tokens_are_named_as_vault_names_them(typed: Typed) -> None:
+def test_token_arguments_match_vault_cli(typed: Typed) -> None:
     made = typed("holdfast token create -field=token -policy=default").out
     assert "default" in typed(f"holdfast token lookup {made}").out
     assert "read" in typed("holdfast token capabilities - auth/token/lookup-self", stdin=made).out
@@ -156,7 +156,7 @@ def test_patching_needs_no_capability_of_its_own(typed: Typed) -> None:
     assert "patched" in typed("holdfast kv list -mount=secret").out
 
 
-def test_how_to_log_in_is_reported_by_type_and_by_path(typed: Typed) -> None:
+def test_auth_help_by_type_and_path(typed: Typed) -> None:
     typed("holdfast auth enable -path=staff approle")
     assert "role_id" in typed("holdfast auth help staff/").out
     assert "username" in typed("holdfast auth help userpass").out

@@ -65,7 +65,7 @@ def bash(environment: dict[str, str]) -> Iterator[Bash]:
         os.close(descriptor)
 
 
-def test_the_tab_key_knows_the_cluster(running: Running, tmp_path: Path) -> None:
+def test_tab_completion_queries_cluster(running: Running, tmp_path: Path) -> None:
     with running.client() as client:
         client.kv.put("myapp/db", {"a": "1"})
         client.kv.put("our team/it's $5", {"a": "found"})

@@ -47,7 +47,7 @@ async def started(server: MysqlServer) -> DatabaseRig:
     return rig
 
 
-async def test_a_user_is_made_used_renewed_revoked_and_gone(server: MysqlServer) -> None:
+async def test_dynamic_user_lifecycle(server: MysqlServer) -> None:
     rig = await started(server)
     given = await rig.whole("read", "database/creds/readonly")
     name, password = given.data["username"], given.data["password"]
@@ -74,7 +74,7 @@ async def test_a_user_is_made_used_renewed_revoked_and_gone(server: MysqlServer)
         ),
     ],
 )
-async def test_a_wrong_connection_is_refused_with_its_reason(
+async def test_wrong_connection_is_rejected_with_its_reason(
     server: MysqlServer, change: dict[str, str], message: str
 ) -> None:
     rig = await started(server)
@@ -83,7 +83,7 @@ async def test_a_wrong_connection_is_refused_with_its_reason(
     assert "s3cr3t" not in repr(refused.value)
 
 
-async def test_a_user_of_certain_hosts_is_dropped(server: MysqlServer) -> None:
+async def test_host_restricted_user_is_dropped(server: MysqlServer) -> None:
     rig = await started(server)
     hosts = "".join(
         f"CREATE USER '{{{{name}}}}'@'{host}' IDENTIFIED BY '{{{{password}}}}';" for host in ("10.%", "::1")
@@ -96,7 +96,7 @@ async def test_a_user_of_certain_hosts_is_dropped(server: MysqlServer) -> None:
     assert not server.users()
 
 
-async def test_a_user_that_was_made_halfway_is_dropped(server: MysqlServer) -> None:
+async def test_partially_created_user_is_dropped(server: MysqlServer) -> None:
     """Each statement takes effect at once there."""
     rig = await started(server)
     torn = CREATION + "GRANT {{password}} TO nobody;"
@@ -111,7 +111,7 @@ async def test_a_user_that_was_made_halfway_is_dropped(server: MysqlServer) -> N
     assert await rig.lease_records() == 0
 
 
-async def test_a_user_whose_making_was_not_answered_is_dropped(server: MysqlServer) -> None:
+async def test_user_is_dropped_after_lost_creation_response(server: MysqlServer) -> None:
     rig = await started(server)
     server.sql(
         "CREATE PROCEDURE shop.make(name text) BEGIN SET @text = CONCAT('CREATE USER ', QUOTE(name));"
@@ -125,7 +125,7 @@ async def test_a_user_whose_making_was_not_answered_is_dropped(server: MysqlServ
     assert not server.users()
 
 
-async def test_a_static_role_of_nobody_is_refused_and_not_kept(server: MysqlServer) -> None:
+async def test_static_role_for_missing_user_is_rejected(server: MysqlServer) -> None:
     rig = await started(server)
     role = {"db_name": "postgresql", "username": "nobody-here", "rotation_period": "1h"}
     with pytest.raises(FailedPrecondition, match="rejected a statement"):
@@ -150,7 +150,7 @@ async def test_passwords_are_rotated(server: MysqlServer) -> None:
     await rig.ask("update", "database/reset/postgresql")
 
 
-async def test_tls_is_verified_unless_it_is_not_to_be(server: MysqlServer) -> None:
+async def test_tls_is_verified_unless_disabled(server: MysqlServer) -> None:
     rig = await started(server)
     url = server.config["connection_url"]
     with pytest.raises(FailedPrecondition, match="TLS handshake"):
@@ -328,7 +328,7 @@ async def test_a_compound_revocation_statement_is_not_split(mariadb: MysqlServer
     assert login["user"] not in mariadb.users()
 
 
-async def test_a_secrets_user_changes_its_own_password(mariadb: MysqlServer) -> None:
+async def test_single_user_rotation_changes_own_password(mariadb: MysqlServer) -> None:
     rig = RotationRig(Connections())
     await rig.start(type="mariadb", hosts=["127.0.0.1"])
     mariadb.sql("CREATE USER 'own'@'%' IDENTIFIED BY 'old'")
@@ -342,7 +342,7 @@ async def test_a_secrets_user_changes_its_own_password(mariadb: MysqlServer) -> 
         mariadb.sql("SELECT 1", user="own", password="old")
 
 
-async def test_the_second_of_a_secrets_users_may_what_the_first_may(mariadb: MysqlServer) -> None:
+async def test_alternating_user_has_same_grants(mariadb: MysqlServer) -> None:
     rig = RotationRig(Connections())
     await rig.start(type="mariadb", hosts=["127.0.0.1"], admin="admin")
     mariadb.sql("CREATE USER 'turns'@'%' IDENTIFIED BY 'old'")

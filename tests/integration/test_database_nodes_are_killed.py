@@ -87,7 +87,7 @@ def test_a_user_whose_node_is_killed_before_the_lease_is_confirmed_is_dropped(
 
 
 @pytest.mark.slow
-def test_a_node_that_stood_still_makes_nothing_late(running: Running, server: Postgres) -> None:
+def test_paused_node_creates_no_user_after_deadline(running: Running, server: Postgres) -> None:
     before = server.users()
     with held_up(server):
         leader, thread, given = asked(running, server, f"{WAIT}; {CREATION}")

@@ -56,7 +56,7 @@ def test_a_pooled_connection_is_reused_and_closes_with_its_event_loop(
     assert asyncio.run(use_twice()).closed
 
 
-async def test_a_user_is_made_used_renewed_revoked_and_gone(server: Postgres) -> None:
+async def test_dynamic_user_lifecycle(server: Postgres) -> None:
     rig = await started(server)
     given = await rig.whole("read", "database/creds/readonly")
     assert given.lease_duration_s == 3600
@@ -98,7 +98,7 @@ async def test_a_user_is_made_used_renewed_revoked_and_gone(server: Postgres) ->
         ({"username_template": "{{ nonesuch }}"}, 'function "nonesuch" is not supported'),
     ],
 )
-async def test_a_wrong_connection_is_refused_with_its_reason_and_nothing_changes(
+async def test_wrong_connection_is_rejected_with_its_reason_and_nothing_changes(
     server: Postgres, change: dict[str, str], message: str
 ) -> None:
     rig = await started(server)
@@ -118,7 +118,7 @@ async def test_a_password_is_never_shown_again(server: Postgres) -> None:
     assert f"{ADMIN}:*****@127.0.0.1" in shown["connection_details"]["connection_url"]
 
 
-async def test_a_refused_statement_leaves_nothing_and_says_nothing_of_the_password(server: Postgres) -> None:
+async def test_failed_statement_leaves_no_user_and_hides_password(server: Postgres) -> None:
     rig = await started(server)
     torn = CREATION + "GRANT {{password}} TO nobody;"
     await rig.ask("update", "database/roles/torn", {**ROLE, "creation_statements": torn})
@@ -129,7 +129,7 @@ async def test_a_refused_statement_leaves_nothing_and_says_nothing_of_the_passwo
     assert await rig.lease_records() == 0
 
 
-async def test_somebody_elses_user_is_never_dropped(server: Postgres) -> None:
+async def test_unmanaged_user_is_never_dropped(server: Postgres) -> None:
     """A name that is taken is refused by the database, and nothing is undone."""
     rig = await started(server)
     server.sql("CREATE ROLE taken")
@@ -184,7 +184,7 @@ async def test_passwords_follow_the_connections_policy(server: Postgres) -> None
         await rig.ask("read", "database/creds/readonly")
 
 
-async def test_a_user_that_owns_tables_keeps_them_and_cannot_log_in_and_those_that_end_with_it_are_dropped(
+async def test_table_owner_is_disabled_and_other_expiring_users_are_dropped(
     server: Postgres,
 ) -> None:
     rig = await started(server)
@@ -213,7 +213,7 @@ async def test_a_user_that_owns_tables_keeps_them_and_cannot_log_in_and_those_th
     assert not server.users()
 
 
-async def test_a_user_whose_name_postgresql_cuts_keeps_its_tables(server: Postgres) -> None:
+async def test_user_with_truncated_name_keeps_its_tables(server: Postgres) -> None:
     rig = await started(server)
     await rig.ask("update", "database/config/postgresql", {"username_template": "v-{{random 90}}"})
     creation = CREATION + 'GRANT CREATE ON SCHEMA public TO "{{name}}";'
@@ -230,7 +230,7 @@ async def test_a_user_whose_name_postgresql_cuts_keeps_its_tables(server: Postgr
     assert not server.users()
 
 
-async def test_root_passwords_are_rotated_to_one_that_nobody_is_shown(server: Postgres) -> None:
+async def test_rotated_root_password_is_never_returned(server: Postgres) -> None:
     rig = await started(server)
     server.sql("CREATE ROLE root2 SUPERUSER LOGIN PASSWORD 'first'")
     await rig.ask("update", "database/config/postgresql", {"username": "root2", "password": "first"})
@@ -241,7 +241,7 @@ async def test_root_passwords_are_rotated_to_one_that_nobody_is_shown(server: Po
     await rig.ask("update", "database/reset/postgresql")
 
 
-async def test_an_administrator_who_is_no_superuser_makes_and_drops_users(server: Postgres) -> None:
+async def test_non_superuser_admin_creates_and_drops_users(server: Postgres) -> None:
     rig = await started(server)
     server.sql("CREATE ROLE maker CREATEROLE LOGIN PASSWORD 'first'; GRANT SELECT ON things TO maker WITH GRANT OPTION")
     await rig.ask("update", "database/config/postgresql", {"username": "maker", "password": "first"})
@@ -283,7 +283,7 @@ async def test_a_static_roles_password_is_rotated_on_time(server: Postgres) -> N
         await rig.ask("read", "database/static-creds/app")
 
 
-async def test_a_static_role_for_nobody_is_not_made(server: Postgres) -> None:
+async def test_static_role_for_missing_user_is_rejected(server: Postgres) -> None:
     rig = await started(server)
     role = {"db_name": "postgresql", "username": "nobody", "rotation_schedule": "0 3 * * SAT"}
     with pytest.raises(FailedPrecondition, match="UndefinedObject"):
@@ -292,7 +292,7 @@ async def test_a_static_role_for_nobody_is_not_made(server: Postgres) -> None:
         await rig.ask("read", "database/static-roles/nobody")
 
 
-async def test_a_rotation_waits_for_a_database_that_is_down_and_says_so(server: Postgres) -> None:
+async def test_rotation_waits_for_a_database_that_is_down_and_reports_it(server: Postgres) -> None:
     rig = await started(server)
     server.sql("CREATE ROLE app2 LOGIN PASSWORD 'first'")
     role = {"db_name": "postgresql", "username": "app2", "rotation_period": "1h"}
@@ -314,7 +314,7 @@ async def test_a_rotation_waits_for_a_database_that_is_down_and_says_so(server: 
     assert "rotation_tries" not in await rig.ask("read", "database/static-roles/app2")
 
 
-async def test_what_one_roles_statements_set_does_not_hold_for_the_next(server: Postgres) -> None:
+async def test_session_settings_do_not_leak_between_roles(server: Postgres) -> None:
     rig = await started(server)
     server.sql("CREATE ROLE lowly")
     lowly = {**ROLE, "creation_statements": f"{CREATION} SET ROLE lowly"}
@@ -323,7 +323,7 @@ async def test_what_one_roles_statements_set_does_not_hold_for_the_next(server: 
     assert await rig.ask("read", "database/creds/readonly")
 
 
-async def test_many_users_at_once_open_as_many_connections_as_are_allowed(server: Postgres) -> None:
+async def test_concurrent_creations_respect_connection_limit(server: Postgres) -> None:
     rig = await started(server)
     given = await asyncio.gather(*(rig.whole("read", "database/creds/readonly") for _ in range(20)))
     assert {one.data["username"] for one in given} == server.users()
@@ -332,7 +332,7 @@ async def test_many_users_at_once_open_as_many_connections_as_are_allowed(server
     assert not server.users()
 
 
-async def test_a_secrets_users_take_turns_or_one_changes_its_own_password(server: Postgres) -> None:
+async def test_alternating_and_single_user_rotation(server: Postgres) -> None:
     rig = RotationRig(Connections())
     await rig.start(type="postgresql", hosts=["127.0.0.1"], admin="admin")
     await rig.ask("update", "rotators/own", {"type": "postgresql", "hosts": ["127.0.0.1"]})

@@ -19,7 +19,7 @@ def diagnose(node: LocalNode) -> tuple[int, dict[str, str]]:
     return result.returncode, {f["check"]: f["result"] for f in json.loads(result.stdout)["findings"]}
 
 
-def test_a_running_cluster_is_well_and_is_not_disturbed(running: Running) -> None:
+def test_healthy_cluster_passes_without_side_effects(running: Running) -> None:
     node = running.cluster.nodes[0]
 
     def settled() -> bool:
@@ -65,7 +65,7 @@ def test_a_sealed_peer_warns_and_a_dead_one_fails(running: Running) -> None:
     eventually_passes(reported, "the sealed one and the dead one are told apart")
 
 
-def test_a_node_that_does_not_run_is_diagnosed_too_and_stays_as_it_was(running: Running) -> None:
+def test_stopped_node_is_diagnosed_without_changes(running: Running) -> None:
     third = running.cluster.nodes[2]
     before = sorted(path.name for path in third.data_dir.iterdir())
 

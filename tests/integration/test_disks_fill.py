@@ -55,7 +55,7 @@ print("done")
 """
 
 
-def test_disks_that_fill_together_end_no_node(tmp_path: Path) -> None:
+def test_simultaneously_full_disks_stop_no_node(tmp_path: Path) -> None:
     done = subprocess.run(
         sandbox.command([sys.executable, "-c", SCRIPT, str(tmp_path)]),
         env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)},

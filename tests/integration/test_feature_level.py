@@ -115,7 +115,7 @@ def test_a_release_opens_an_upgraded_folder_until_the_level_is_raised(
     assert read(old, "secret/data/app")["data"] == {"written": "before raising"}
 
 
-def test_a_release_refuses_the_snapshot_and_the_log_of_a_new_cluster(
+def test_release_rejects_the_snapshot_and_the_log_of_a_new_cluster(
     old: Running, current: Running, release: str, tmp_path: Path
 ) -> None:
     assert (read(current, "sys/feature-level")["level"], reminder(current)) == (NEWEST_LEVEL, "")

@@ -61,7 +61,7 @@ async def test_a_roleset_has_an_account_that_gives_tokens_and_is_removed(cloud: 
     assert cloud.everything() == before | {"policies": {"shop": []}}
 
 
-async def test_the_conditions_of_others_stay(cloud: GoogleCloud) -> None:
+async def test_foreign_iam_conditions_are_preserved(cloud: GoogleCloud) -> None:
     condition = {"title": "this year", "expression": "request.time < timestamp('2030-01-01T00:00:00Z')"}
     theirs = {"role": "roles/viewer", "members": ["user:ada@example.com"], "condition": condition}
     cloud.policies["shop"] = {"version": 3, "etag": "0", "bindings": [theirs]}
@@ -74,7 +74,7 @@ async def test_the_conditions_of_others_stay(cloud: GoogleCloud) -> None:
     assert cloud.policies["shop"] == {"version": 3, "etag": "2", "bindings": [theirs]}
 
 
-async def test_a_key_works_until_its_lease_ends(cloud: GoogleCloud) -> None:
+async def test_service_account_key_expires_with_lease(cloud: GoogleCloud) -> None:
     rig = await started(cloud)
     await rig.ask("update", "gcp/roleset/ci", KEYS)
     given = await rig.whole("read", "gcp/roleset/ci/key", {"ttl": "30m"})
@@ -94,7 +94,7 @@ async def test_a_key_works_until_its_lease_ends(cloud: GoogleCloud) -> None:
         await other.ask("read", "gcp/impersonated-account/app/token")
 
 
-async def test_the_engines_own_key_is_changed_when_google_knows_the_other(cloud: GoogleCloud) -> None:
+async def test_root_rotation_waits_for_key_propagation(cloud: GoogleCloud) -> None:
     rig = await started(cloud, **{"static-account/app": {"service_account_email": APP}})
     assert cloud.who((await rig.ask("read", "gcp/static-account/app/token"))["token"]) == APP
     await rig.ask("update", "gcp/config/rotate-root")
@@ -109,7 +109,7 @@ async def test_the_engines_own_key_is_changed_when_google_knows_the_other(cloud:
     assert len(cloud.accounts[APP]) == 1
 
 
-async def test_an_account_that_is_made_halfway_is_removed(cloud: GoogleCloud) -> None:
+async def test_partially_created_account_is_deleted(cloud: GoogleCloud) -> None:
     rig, before = await started(cloud), cloud.everything()
     cloud.slow_to_know = 10_000
     with pytest.raises(Unavailable, match="not propagated"):
@@ -261,7 +261,7 @@ async def test_a_renewal_checks_the_account_and_the_maximum_ttl_again(cloud: Goo
 
 
 @pytest.mark.slow
-async def test_whatever_is_interrupted_leaves_no_key(cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_interrupted_creation_leaves_no_key(cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch) -> None:
     there = {"service_account_email": APP, "secret_type": "service_account_key"}
     written = {"config": cloud.config(), "static-account/app": there}
     ask = ("update", "static-account/app/key", {})
@@ -269,7 +269,7 @@ async def test_whatever_is_interrupted_leaves_no_key(cloud: GoogleCloud, monkeyp
 
 
 @pytest.mark.slow
-async def test_whatever_is_interrupted_leaves_no_account(cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_interrupted_creation_leaves_no_account(cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch) -> None:
     cloud.policies["shop"] = {"etag": "0", "bindings": []}
     ask = ("update", "roleset/ci", ROLESET)
     written = {"config": cloud.config()}

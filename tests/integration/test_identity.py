@@ -12,7 +12,7 @@ from holdfast.client import errors
 PASSWORD = "correct horse battery"
 
 
-def test_one_person_logs_in_by_two_mounts_and_is_one(running: Running, tmp_path: Path) -> None:
+def test_logins_through_two_mounts_share_one_entity(running: Running, tmp_path: Path) -> None:
     holdfast = Holdfast(running)
     with running.client() as client:
         for mount in ("userpass", "staff"):

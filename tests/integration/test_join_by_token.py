@@ -125,7 +125,7 @@ def test_a_certificate_in_a_members_name_or_for_its_host_is_never_issued(signing
     assert (elsewhere.code, "does not allow a certificate for 127.0.0.1" in elsewhere.err) == (1, True)
 
 
-def test_an_expired_a_revoked_and_a_mangled_token_are_refused_by_name(signing: Running, tmp_path: Path) -> None:
+def test_expired_a_revoked_and_a_mangled_token_are_rejected_by_name(signing: Running, tmp_path: Path) -> None:
     machine = Machine(signing, "node-9", tmp_path)
     made = holdfast(signing, "operator raft join-token create -ttl=1s -format=json").json
     end = datetime.fromisoformat(made["data"]["expire_time"])
@@ -145,7 +145,7 @@ def test_an_expired_a_revoked_and_a_mangled_token_are_refused_by_name(signing: R
     assert not list(machine.node.directory.glob("*"))
 
 
-def test_another_ca_in_the_middle_gets_nothing(signing: Running, tmp_path: Path) -> None:
+def test_man_in_the_middle_with_another_ca_gets_nothing(signing: Running, tmp_path: Path) -> None:
     genuine = join_token.decode(create(signing))
     with running_cluster(1) as other:
         trap = JoinToken(genuine.fingerprint, (other.cluster.nodes[0].api_address,), genuine.secret)
@@ -164,7 +164,7 @@ def test_another_ca_in_the_middle_gets_nothing(signing: Running, tmp_path: Path)
         remove_peer(client, "node-6")
 
 
-def test_only_who_may_makes_tokens(signing: Running) -> None:
+def test_join_token_creation_requires_permission(signing: Running) -> None:
     with signing.cluster.client(token="hfs.none") as client:
         for call in (
             lambda: client.logical.write("sys/join-token", {}),
@@ -179,7 +179,7 @@ def ask_peers(node: LocalNode) -> None:
     configure(node, seal={"on_quorum_return": "peers"})
 
 
-def test_a_member_that_gives_the_root_key_gives_none_to_a_node_of_a_token_before_people_trust_it(
+def test_root_key_is_withheld_from_joined_node_until_trusted(
     tmp_path: Path,
 ) -> None:
     def prepare(cluster: LocalCluster) -> None:

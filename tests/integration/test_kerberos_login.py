@@ -65,7 +65,7 @@ def unwrapped(token: bytes) -> bytes:
     return token[begins : begins + 4 + int.from_bytes(token[begins + 2 : begins + 4], "big")]
 
 
-async def test_a_ticket_for_this_service_counts_once(realm: Kerberos) -> None:
+async def test_service_ticket_is_single_use(realm: Kerberos) -> None:
     node = await node_with(realm)
     assert b64encode(realm.keytab).decode() not in repr(await node.ask("read", "auth/kerberos/config"))
     ticket = token_for(SERVICE)
@@ -91,13 +91,13 @@ async def test_a_ticket_for_this_service_counts_once(realm: Kerberos) -> None:
             await node.ask("update", "auth/kerberos/config", config(realm, **change))
 
 
-async def test_of_two_logins_at_once_with_a_ticket_one_counts(realm: Kerberos) -> None:
+async def test_concurrent_logins_with_one_ticket_admit_one(realm: Kerberos) -> None:
     node, ticket = await node_with(realm), token_for(SERVICE)
     found = await asyncio.gather(*(login(node, one) for one in (ticket, unwrapped(ticket))), return_exceptions=True)
     assert sorted(type(one).__name__ for one in found) == ["LoginDenied", "dict"]
 
 
-async def test_somebodys_instances_are_others_unless_the_configuration_says_so(realm: Kerberos) -> None:
+async def test_principal_instances_are_distinct_unless_configured(realm: Kerberos) -> None:
     realm.kinit("ada/admin")
     try:
         assert "remove_instance_name" in await refused(await node_with(realm))
@@ -107,7 +107,7 @@ async def test_somebodys_instances_are_others_unless_the_configuration_says_so(r
         realm.kinit()
 
 
-async def test_a_directory_says_which_groups_somebody_is_in(realm: Kerberos, tmp_path: Path) -> None:
+async def test_groups_come_from_ldap(realm: Kerberos, tmp_path: Path) -> None:
     with slapd(tmp_path) as directory:
         node = await node_with(realm, add_group_aliases=True)
         where = {"url": directory.plain, "binddn": SEARCHER, "bindpass": PASSWORDS["searcher"], "userattr": "uid"}
@@ -120,9 +120,7 @@ async def test_a_directory_says_which_groups_somebody_is_in(realm: Kerberos, tmp
         assert "no user with this name" in await refused(node)
 
 
-def test_clients_of_kerberos_log_in_by_http(
-    realm: Kerberos, running: Running, holdfast: Holdfast, tmp_path: Path
-) -> None:
+def test_spnego_login_over_http(realm: Kerberos, running: Running, holdfast: Holdfast, tmp_path: Path) -> None:
     holdfast("auth enable kerberos")
     holdfast(
         "write auth/kerberos/config token_policies=staff keytab=-",

@@ -86,7 +86,7 @@ def test_a_rekey_survives_its_leaders_and_the_new_shares_unseal_everything(
 
 
 @pytest.mark.slow
-def test_a_rotation_and_the_re_encryption_go_on_when_the_leader_is_killed(
+def test_rotation_and_the_re_encryption_continue_when_the_leader_is_killed(
     running: Running, writers: list[Writer]
 ) -> None:
     with running.client(timeout_s=60) as client:
@@ -134,7 +134,7 @@ def last_share(give: Callable[..., str], shares: Sequence[str], name: str) -> di
     raise AssertionError(answer)
 
 
-def test_operators_do_all_of_it_with_the_command(running: Running, holdfast: Holdfast) -> None:
+def test_key_operations_through_cli(running: Running, holdfast: Holdfast) -> None:
     command = partial(holdfast, "operator")
     shares = running.shares
     threshold = running.seal_status(running.cluster.nodes[0]).threshold

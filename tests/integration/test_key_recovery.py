@@ -28,7 +28,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
         yield cluster
 
 
-def test_a_provider_and_a_token_make_a_new_set_when_the_shares_are_lost(running: Running, holdfast: Holdfast) -> None:
+def test_seal_provider_and_token_recover_lost_shares(running: Running, holdfast: Holdfast) -> None:
     add(holdfast, "old")
     lost = running.shares
     flags = ("-init", "-key-shares=3", "-key-threshold=2", "-recover-from=old", "-yes", "-format=json")
@@ -51,7 +51,7 @@ def test_a_provider_and_a_token_make_a_new_set_when_the_shares_are_lost(running:
 
 
 @pytest.mark.slow
-def test_a_cluster_changes_its_kind_of_seal_while_it_serves(running: Running, holdfast: Holdfast) -> None:
+def test_online_seal_migration(running: Running, holdfast: Holdfast) -> None:
     if "old" not in providers(holdfast):  # the test above adds it
         add(holdfast, "old")
     writers = running.writers("migrating", 2)

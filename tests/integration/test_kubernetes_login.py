@@ -51,7 +51,7 @@ async def test_a_pod_gets_the_policies_of_its_service_account(kubernetes: KubeSe
             await login(node, "kubernetes", token)
 
 
-async def test_the_same_token_counts_by_the_clusters_public_keys(kubernetes: KubeServer) -> None:
+async def test_service_account_token_is_verified_with_public_keys(kubernetes: KubeServer) -> None:
     node = await CoreNode(methods=[JwtMethod()]).bootstrap()
     await node.ask("update", "sys/auth/jwt", {"type": "jwt"})
     keys = kubernetes.ask("/openid/v1/jwks")["keys"]

@@ -57,7 +57,7 @@ def may_list_pods(server: KubeServer, namespace: str, token: str) -> bool:
         return False
 
 
-async def test_a_token_may_do_what_the_role_says_until_the_lease_ends(kubernetes: KubeServer) -> None:
+async def test_token_has_role_permissions_until_lease_expiry(kubernetes: KubeServer) -> None:
     rig = await MountedRig(KubernetesEngine()).begin(written(kubernetes, web=MADE))
     await rig.ask("read", "kubernetes/check")
     asked = {"kubernetes_namespace": "shop", "ttl": "20m", "audiences": "kubernetes"}
@@ -75,7 +75,7 @@ async def test_a_token_may_do_what_the_role_says_until_the_lease_ends(kubernetes
     assert await rig.lease_records() == 0
 
 
-async def test_tokens_of_accounts_that_are_there_and_bindings_everywhere(kubernetes: KubeServer) -> None:
+async def test_existing_service_accounts_and_cluster_role_bindings(kubernetes: KubeServer) -> None:
     there = {"allowed_kubernetes_namespaces": "default", "service_account_name": "reader", "token_default_ttl": "10m"}
     view = {"allowed_kubernetes_namespace_selector": '{"matchLabels": {"tier": "web"}}', "kubernetes_role_name": "view"}
     written_roles = written(kubernetes, there=there, view={**view, "kubernetes_role_type": "ClusterRole"})
@@ -94,7 +94,7 @@ async def test_tokens_of_accounts_that_are_there_and_bindings_everywhere(kuberne
     assert objects(kubernetes) == set()
 
 
-async def test_what_is_refused_leaves_nothing(kubernetes: KubeServer) -> None:
+async def test_rejected_request_leaves_no_objects(kubernetes: KubeServer) -> None:
     rig = await MountedRig(KubernetesEngine()).begin(written(kubernetes, web=MADE))
     with pytest.raises(FailedPrecondition, match="HTTP status 404"):
         await rig.ask("update", "kubernetes/creds/web", {"kubernetes_namespace": "nonsuch"})
@@ -109,7 +109,7 @@ async def test_what_is_refused_leaves_nothing(kubernetes: KubeServer) -> None:
         await rig.ask("read", "kubernetes/check")
 
 
-async def test_whatever_is_interrupted_leaves_nothing(kubernetes: KubeServer, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_interrupted_creation_leaves_no_objects(kubernetes: KubeServer, monkeypatch: pytest.MonkeyPatch) -> None:
     ask = ("update", "creds/web", {"kubernetes_namespace": "shop"})
     made = written(kubernetes, web=MADE)
     assert await nothing_is_left(monkeypatch, KubernetesEngine, made, ask, lambda: objects(kubernetes)) >= 4

@@ -64,7 +64,7 @@ def people(directory: Slapd) -> set[str]:
         return found | {f"member {value}" for value in manager.entries[0].member.values}
 
 
-async def test_an_account_logs_in_until_its_lease_ends(directory: Slapd) -> None:
+async def test_dynamic_account_expires_with_lease(directory: Slapd) -> None:
     rig, before = await started(directory, web=ROLE), people(directory)
     given = await rig.whole("read", "ldap/creds/web")
     [dn] = given.data["distinguished_names"]
@@ -78,7 +78,7 @@ async def test_an_account_logs_in_until_its_lease_ends(directory: Slapd) -> None
     assert await rig.lease_records() == 0
 
 
-async def test_an_account_that_is_made_halfway_is_removed(directory: Slapd) -> None:
+async def test_partially_created_account_is_deleted(directory: Slapd) -> None:
     broken = {**ROLE, "creation_ldif": CREATION + JOINING.replace("add: member", "add: nonsuch").replace("\nmember:", "\nnonsuch:")}  # noqa: E501  # fmt: skip
     rig, before = await started(directory, web=broken, back={**broken, "rollback_ldif": DELETION}), people(directory)
     with pytest.raises(FailedPrecondition, match="undefinedAttributeType") as refused:
@@ -92,7 +92,7 @@ async def test_an_account_that_is_made_halfway_is_removed(directory: Slapd) -> N
     assert people(directory) == before
 
 
-async def test_what_is_put_into_an_ldif_stays_one_value(directory: Slapd) -> None:
+async def test_ldif_values_cannot_inject_attributes(directory: Slapd) -> None:
     """A password policy may allow everything, and a display name is anybody's."""
     rig = await started(directory, web=ROLE)
     rule = 'length = 24\nrule "charset" { charset = "ab :<\\\\,=+#\\"\'" min-chars = 24 }'
@@ -104,7 +104,7 @@ async def test_what_is_put_into_an_ldif_stays_one_value(directory: Slapd) -> Non
     await rig.keep()
 
 
-async def test_the_password_of_a_static_role_is_the_one_that_holds(directory: Slapd) -> None:
+async def test_static_role_returns_current_password(directory: Slapd) -> None:
     rig, dn = await started(directory), f"uid=ada,{PEOPLE}"
     await rig.ask("update", "ldap/static-role/team/ada", {"username": "ada", "rotation_period": "1h"})
     first = await rig.ask("read", "ldap/static-cred/team/ada")
@@ -120,7 +120,7 @@ async def test_the_password_of_a_static_role_is_the_one_that_holds(directory: Sl
     await rig.ask("delete", "ldap/static-role/team/ada")
 
 
-async def test_an_account_is_lent_to_one_at_a_time(directory: Slapd) -> None:
+async def test_library_checkout_is_exclusive(directory: Slapd) -> None:
     rig, dn = await started(directory), f"uid=bob,{PEOPLE}"
     await rig.ask("update", "ldap/library/team", {"service_account_names": "bob", "ttl": "1h", "max_ttl": "2h"})
     mine = await rig.whole("update", "ldap/library/team/check-out")
@@ -144,7 +144,7 @@ async def test_an_account_is_lent_to_one_at_a_time(directory: Slapd) -> None:
     assert await rig.ask("read", "ldap/library/team/status") == {"bob": {"available": True}}
 
 
-async def test_the_engines_own_password_is_changed_and_it_goes_on(directory: Slapd) -> None:
+async def test_engine_works_after_root_rotation(directory: Slapd) -> None:
     dn = f"uid=engine,{PEOPLE}"
     with ldap3.Connection(directory.plain, MANAGER, PASSWORDS["manager"]) as manager:
         manager.add(dn, "inetOrgPerson", {"cn": "engine", "sn": "engine", "userPassword": "first"})
@@ -167,7 +167,7 @@ async def test_the_engines_own_password_is_changed_and_it_goes_on(directory: Sla
         ({"certificate": ""}, "cannot be reached"),
     ],
 )
-async def test_a_wrong_configuration_says_so_and_leaves_no_lease(
+async def test_wrong_configuration_reports_it_and_leaves_no_lease(
     directory: Slapd, change: dict[str, str], message: str
 ) -> None:
     rig = await started(directory, web=ROLE)
@@ -178,7 +178,7 @@ async def test_a_wrong_configuration_says_so_and_leaves_no_lease(
     assert await rig.lease_records() == 0
 
 
-async def test_whatever_is_interrupted_leaves_no_account(directory: Slapd, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_interrupted_creation_leaves_no_account(directory: Slapd, monkeypatch: pytest.MonkeyPatch) -> None:
     written = {"config": config(directory), "role/web": ROLE}
     ask = ("read", "creds/web", {})
     assert await nothing_is_left(monkeypatch, LdapEngine, written, ask, lambda: people(directory)) >= 3

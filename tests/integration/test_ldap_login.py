@@ -61,7 +61,7 @@ async def test_groups_and_users_give_policies(directory: Slapd) -> None:
 
 
 @pytest.mark.parametrize("how", ["ldaps", "starttls", "without searching"])
-async def test_other_ways_to_the_directory(directory: Slapd, how: str) -> None:
+async def test_alternative_connection_and_bind_settings(directory: Slapd, how: str) -> None:
     config = searching(directory, certificate=directory.certificate)
     config |= {
         "ldaps": {"url": f"ldaps://127.0.0.1:1,{directory.secure}"},  # the first one is down
@@ -87,13 +87,13 @@ async def test_other_ways_to_the_directory(directory: Slapd, how: str) -> None:
         ("\uff41da", "correct horse"),  # a wide a
     ],
 )
-async def test_nobody_else_gets_in_and_all_are_refused_alike(directory: Slapd, name: str, password: str) -> None:
+async def test_invalid_logins_get_identical_errors(directory: Slapd, name: str, password: str) -> None:
     node = await node_with(searching(directory))
     with pytest.raises(Unauthenticated, match="invalid username or password"):
         await login(node, name, password)
 
 
-async def test_the_password_of_who_searches_goes_to_no_other_server(directory: Slapd) -> None:
+async def test_bind_password_is_not_sent_to_another_server(directory: Slapd) -> None:
     node = await node_with(searching(directory))
     config = {name: value for name, value in searching(directory).items() if name != "bindpass"}
     await node.ask("update", "auth/ldap/config", config)
@@ -103,21 +103,21 @@ async def test_the_password_of_who_searches_goes_to_no_other_server(directory: S
             await node.ask("update", "auth/ldap/config", {**config, **change})
 
 
-async def test_a_refusal_of_another_kind_looks_like_a_wrong_password(directory: Slapd) -> None:
+async def test_rejection_of_another_kind_looks_like_a_wrong_password(directory: Slapd) -> None:
     """This directory takes no names in the form of Active Directory, and says so."""
     node = await node_with(searching(directory, binddn="", bindpass="", upndomain="example.com"))
     with pytest.raises(Unauthenticated, match="invalid username or password"):
         await login(node, "ada")
 
 
-async def test_an_empty_password_is_no_login(directory: Slapd) -> None:
+async def test_empty_password_is_rejected(directory: Slapd) -> None:
     """Directories answer a bind without a password with success, for nobody in particular."""
     node = await node_with(searching(directory, binddn="", bindpass="", groupdn=""))
     with pytest.raises((Unauthenticated, InvalidArgument)):
         await login(node, "ada", "")
 
 
-async def test_what_is_wrong_with_the_directory_is_said_without_a_password(directory: Slapd) -> None:
+async def test_directory_errors_omit_passwords(directory: Slapd) -> None:
     node = await node_with(searching(directory, bindpass="not that"))
     with pytest.raises(Unavailable, match="rejected binddn") as wrong:
         await login(node, "ada")

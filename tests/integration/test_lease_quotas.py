@@ -13,7 +13,7 @@ MOST = 12
 running = own_cluster(prepare=with_leases)
 
 
-def test_never_more_leases_live_than_may_whichever_nodes_are_asked_and_whoever_leads(running: Running) -> None:
+def test_lease_quota_holds_across_nodes_and_leaders(running: Running) -> None:
     with running.client(*running.cluster.addresses, timeout_s=60) as client:
         begin(client, "lease")
         given = fill(running, client, "lease")
@@ -29,7 +29,7 @@ def test_never_more_leases_live_than_may_whichever_nodes_are_asked_and_whoever_l
 
 
 @pytest.mark.slow
-def test_never_more_leases_live_than_may_while_leaders_are_killed_under_those_who_ask(running: Running) -> None:
+def test_lease_quota_holds_during_leader_kills(running: Running) -> None:
     with running.client(*running.cluster.addresses, timeout_s=60) as client:
         begin(client, "stormy")
         for _ in range(2):

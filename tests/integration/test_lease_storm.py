@@ -152,7 +152,7 @@ def give(running: Running, count: int) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(300 + COUNT // GIVEN_PER_S_MIN + COUNT // REVOKED_PER_S_MIN)
 @pytest.mark.exhaustive
-def test_leases_that_end_together_leave_reads_as_fast_as_they_were(
+def test_mass_lease_expiry_does_not_slow_reads(
     running: Running, server: Postgres, bystander: subprocess.Popen[bytes], capsys: pytest.CaptureFixture[str]
 ) -> None:
     began_s = time.time()

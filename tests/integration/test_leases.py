@@ -196,7 +196,7 @@ def holdfast_list(holdfast: Holdfast) -> str:
         return ""
 
 
-def test_an_answer_is_handed_on_wrapped_and_had_once_by_the_command(holdfast: Holdfast) -> None:
+def test_cli_wraps_and_unwraps_response_once(holdfast: Holdfast) -> None:
     holdfast("kv", "put", "secret/wrapped", "password=s3cr3t")
     token = holdfast("read", "-wrap-ttl=5m", "-field=wrapping_token", "secret/data/wrapped")
     assert token.startswith("hfs.")

@@ -17,7 +17,7 @@ def strangers(running: Running, index: int) -> Client:
     return running.cluster.client(running.cluster.nodes[index].api_address, token="", timeout_s=30)
 
 
-def test_what_vaults_users_type_works(running: Running, tmp_path: Path) -> None:
+def test_vault_login_commands_work(running: Running, tmp_path: Path) -> None:
     holdfast = Holdfast(running, tmp_path)
     policy = tmp_path / "web.hcl"
     policy.write_text('path "secret/data/web/*" {\n  capabilities = ["read"]\n}\n')
@@ -74,7 +74,7 @@ def test_a_machine_logs_in_by_approle_at_every_node_and_uses_are_exact_over_all_
     assert holdfast("token", "lookup", "-field=display_name", HOLDFAST_TOKEN="") == "approle"
 
 
-def test_guesses_lock_a_name_on_every_node_until_an_operator_unlocks_it(running: Running, tmp_path: Path) -> None:
+def test_lockout_applies_on_every_node_until_unlocked(running: Running, tmp_path: Path) -> None:
     holdfast = Holdfast(running, tmp_path)
     holdfast("auth", "enable", "-path=staff", "userpass")
     holdfast("write", "auth/staff/users/alice", f"password={PASSWORD}")
@@ -103,7 +103,7 @@ def test_guesses_lock_a_name_on_every_node_until_an_operator_unlocks_it(running:
         client.login_userpass("alice", PASSWORD, mount="staff")
 
 
-def test_a_batch_token_serves_on_every_node_and_ends_with_its_parent(running: Running, tmp_path: Path) -> None:
+def test_batch_token_works_on_every_node_and_is_revoked_with_parent(running: Running, tmp_path: Path) -> None:
     holdfast = Holdfast(running, tmp_path)
     parent = holdfast("token", "create", "-field=token", "-policy=root")
     with running.cluster.client(token=parent) as client:

@@ -105,7 +105,7 @@ def plain(value: Any) -> Any:
     return value or None
 
 
-async def test_requests_and_answers_are_vaults(vault: hvac.Client) -> None:
+async def test_login_requests_and_responses_match_vault(vault: hvac.Client) -> None:
     node = await CoreNode(methods=[method() for method in METHODS]).bootstrap()
     for kind in ("cert", "aws", "azure", "gcp", "github", "radius", "kerberos"):
         vault.sys.enable_auth_method(kind)

@@ -51,7 +51,7 @@ def add(served: Running, to: LocalNode, node: LocalNode) -> None:
 
 
 @pytest.mark.slow
-def test_two_of_five_survive_and_the_cluster_goes_on_from_the_better_one(served: Running, tmp_path: Path) -> None:
+def test_two_of_five_survivors_recover_from_best_log(served: Running, tmp_path: Path) -> None:
     cluster = served.cluster
     leader = cluster.wait_serving()
     others = [node for node in cluster.nodes if node is not leader]

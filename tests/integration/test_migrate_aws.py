@@ -111,7 +111,7 @@ def test_the_aws_api_serves_the_same_names_versions_labels_and_values(
     target.close()
 
 
-def test_what_an_aws_client_would_find_changed_is_named(holdfast: Holdfast, aws: Any) -> None:
+def test_changes_visible_to_aws_clients_are_reported(holdfast: Holdfast, aws: Any) -> None:
     first = aws.create_secret(Name="app", SecretString="text")["VersionId"]
     aws.put_secret_value(SecretId="app", SecretString="next", VersionStages=["AWSPENDING"])
     command = "migrate aws -to=secret/changed -text-field=password"

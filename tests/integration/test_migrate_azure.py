@@ -55,7 +55,7 @@ def test_secrets_arrive_with_versions_tags_and_times(holdfast: Holdfast, vault: 
     assert "site" not in holdfast("kv list secret/azure")
 
 
-def test_a_refused_identity_and_a_wrong_address_are_reported(
+def test_rejected_identity_and_a_wrong_address_are_reported(
     holdfast: Holdfast, vault: KeyVault, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert "https://NAME.vault.azure.net" in holdfast("migrate azure -source=shop", code=1)

@@ -282,7 +282,7 @@ def _write_log(file: Path, *requests: dict[str, Any], **auth: Any) -> Path:
     return file
 
 
-def test_what_the_cluster_does_not_serve_is_found(estate: Estate, tmp_path: Path) -> None:
+def test_unsupported_routes_are_reported(estate: Estate, tmp_path: Path) -> None:
     log = _write_log(
         tmp_path / "audit.log",
         {"path": "plugin/creds/a"},

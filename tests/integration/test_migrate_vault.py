@@ -374,7 +374,7 @@ def test_a_rule_never_grants_more_in_the_target(running: Running, moving: Holdfa
     )
 
 
-def test_what_the_source_deleted_is_named_and_pruned(moving: Holdfast, empty_vault: VaultServer) -> None:
+def test_source_deletions_are_reported_and_pruned(moving: Holdfast, empty_vault: VaultServer) -> None:
     vault = empty_vault
     put(vault, "sys/auth/userpass", type="userpass")
     for name in ("amy", "bob"):
@@ -422,7 +422,7 @@ def test_what_the_source_deleted_is_named_and_pruned(moving: Holdfast, empty_vau
     moving("kv get unused/a")
 
 
-def test_a_run_that_was_killed_goes_on(running: Running, moving: Holdfast, vault: VaultServer, tmp_path: Path) -> None:
+def test_killed_copy_resumes(running: Running, moving: Holdfast, vault: VaultServer, tmp_path: Path) -> None:
     for number in range(300):
         vault.client.secrets.kv.v2.create_or_update_secret(f"many/{number}", {"n": number})
     environment = {
@@ -451,7 +451,7 @@ def test_a_run_that_was_killed_goes_on(running: Running, moving: Holdfast, vault
         assert len(list(client.kv.list("many"))) == 300
 
 
-def test_other_contents_stay_unless_they_are_to_be_overwritten(moving: Holdfast, vault: VaultServer) -> None:
+def test_existing_secrets_are_preserved_without_overwrite(moving: Holdfast, vault: VaultServer) -> None:
     kv = vault.client.secrets.kv.v2
     kv.create_or_update_secret("both/other", {"from": "vault"})
     kv.create_or_update_secret("both/equal", {"a": "1"})
@@ -469,7 +469,7 @@ def test_other_contents_stay_unless_they_are_to_be_overwritten(moving: Holdfast,
 
 
 @pytest.mark.parametrize("flags", ["", "-resume"])
-def test_what_was_added_since_is_added(moving: Holdfast, vault: VaultServer, flags: str) -> None:
+def test_incremental_copy_adds_new_data(moving: Holdfast, vault: VaultServer, flags: str) -> None:
     kv, path = vault.client.secrets.kv.v2, f"grows{flags}"
     kv.create_or_update_secret(f"{path}/a", {"n": 1})
     assert counts(moving, f"{flags} -path=secret/{path}")["secret copied"] == 1
@@ -480,7 +480,7 @@ def test_what_was_added_since_is_added(moving: Holdfast, vault: VaultServer, fla
     assert counts(moving, f"{flags} -path=secret/{path}") == {"mount same": 1, "secret same": 1}
 
 
-def test_a_part_goes_elsewhere(moving: Holdfast, vault: VaultServer) -> None:
+def test_subtree_is_copied_to_another_path(moving: Holdfast, vault: VaultServer) -> None:
     for path in ("part/a", "part/old/b", "part/old/c/d", "party"):
         vault.client.secrets.kv.v2.create_or_update_secret(path, {"path": path})
     assert counts(moving, "-path=secret/part -to=shop/kv/moved -exclude='secret/part/old/c'") == {
@@ -493,7 +493,7 @@ def test_a_part_goes_elsewhere(moving: Holdfast, vault: VaultServer) -> None:
     assert moving("kv get -field=path one/kv/b") == "part/a"
 
 
-def test_a_source_that_changes_meanwhile_is_noticed(running: Running, vault: VaultServer) -> None:
+def test_concurrent_source_change_is_detected(running: Running, vault: VaultServer) -> None:
     kv = vault.client.secrets.kv.v2
     for name in ("a", "b"):
         kv.create_or_update_secret(f"busy/{name}", {"n": 1})
@@ -536,7 +536,7 @@ def test_a_token_for_one_mount_of_the_target_is_enough(moving: Holdfast, vault: 
     assert "no KV mount" in moving("migrate vault -path=secret/theirs -to=secret/theirs", HOLDFAST_TOKEN=token, code=2)
 
 
-def test_namespaces_come_along(running: Running, holdfast: Holdfast) -> None:
+def test_namespaces_are_copied(running: Running, holdfast: Holdfast) -> None:
     """From another cluster of Holdfast, by the same API."""
     holdfast("namespace create from")
     holdfast("namespace create from/team")
@@ -564,11 +564,11 @@ def test_namespaces_come_along(running: Running, holdfast: Holdfast) -> None:
         ({"VAULT_CACERT": "/nowhere"}, "PEM"),
     ],
 )
-def test_a_source_that_is_not_described_is_asked_for(moving: Holdfast, environment: dict[str, str], told: str) -> None:
+def test_missing_source_settings_are_reported(moving: Holdfast, environment: dict[str, str], told: str) -> None:
     assert told in moving("migrate vault", code=1, **environment)
 
 
-def test_the_lines_of_the_page_work_as_typed(moving: Holdfast, vault: VaultServer) -> None:
+def test_documented_commands_work(moving: Holdfast, vault: VaultServer) -> None:
     vault.client.secrets.kv.v2.create_or_update_secret("team/db", {"n": 1})
     lines = "".join(re.findall(r"<!-- try: vault -->\n```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)).splitlines()
     assert len(lines) == 3

@@ -9,7 +9,7 @@ from support.running import Running, eventually
 from holdfast.client import errors
 
 
-def test_two_teams_share_a_cluster_and_see_nothing_of_each_other(running: Running, tmp_path: Path) -> None:
+def test_namespaces_isolate_two_teams(running: Running, tmp_path: Path) -> None:
     root = Holdfast(running)
     policy = tmp_path / "admin.hcl"
     policy.write_text('path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "sudo"] }')

@@ -38,7 +38,7 @@ def refused(running: Running, address: str, path: str = "ruled") -> bool:
         return eventually(answer, "the node answers, though it may look for a leader first") == "refused"
 
 
-def test_a_staged_rule_reports_on_every_node_and_refuses_when_it_is_promoted(
+def test_staged_rule_reports_on_every_node_and_rejects_when_it_is_promoted(
     running: Running, holdfast: Holdfast
 ) -> None:
     with running.client() as client:
@@ -63,9 +63,7 @@ def test_a_staged_rule_reports_on_every_node_and_refuses_when_it_is_promoted(
     assert not any(refused(running, node.api_address) for node in running.cluster.nodes)
 
 
-def test_share_holders_let_everybody_in_again_for_a_time_and_it_is_audited(
-    running: Running, logs: Path, holdfast: Holdfast
-) -> None:
+def test_break_glass_access_is_temporary_and_audited(running: Running, logs: Path, holdfast: Holdfast) -> None:
     with running.client() as client:
         client.kv.put("ruled", {"n": 1})
     rule = ("network-rule", "write", "all", f"-cidr={ELSEWHERE}", "-enforce")

@@ -140,7 +140,7 @@ def test_a_secret_is_put_and_got_over_tls(served: Served) -> None:
     assert json.loads(got.data) == json.loads(data)
 
 
-def test_wrong_input_is_refused_by_field(served: Served) -> None:
+def test_wrong_input_is_rejected_by_field(served: Served) -> None:
     def put(**fields: Any) -> tuple[str, str]:
         return refused(lambda: served.kv.Put(kv_pb2.PutRequest(**fields), metadata=served.metadata))
 
@@ -155,13 +155,13 @@ def test_wrong_input_is_refused_by_field(served: Served) -> None:
     assert refused(lambda: served.kv.Get(kv_pb2.GetRequest(path="a"), metadata=age))[1] == "x-holdfast-request-age-ms"
 
 
-def test_a_message_over_the_limit_is_refused_before_it_is_read(served: Served) -> None:
+def test_message_over_the_limit_is_rejected_before_it_is_read(served: Served) -> None:
     with pytest.raises(grpc.RpcError) as caught:
         served.kv.Put(kv_pb2.PutRequest(path="a", data=b"x" * (33 * 2**20)), metadata=served.metadata)
     assert caught.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
 
 
-def test_a_sealed_node_says_so_everywhere_and_serves_again_when_unsealed(served: Served) -> None:
+def test_sealed_node_reports_it_everywhere_and_serves_again_when_unsealed(served: Served) -> None:
     served.sys.Seal(sys_pb2.SealRequest(), metadata=served.metadata)
     assert refused(lambda: served.kv.Get(kv_pb2.GetRequest(path="a"), metadata=served.metadata))[0] == "SEALED"
     health = served.sys.Health(sys_pb2.HealthRequest())
@@ -198,7 +198,7 @@ def test_metrics_count_without_naming_anything_secret(served: Served) -> None:
     assert not any(marker in body for marker in MARKERS)
 
 
-def test_the_ports_speak_no_plaintext_and_the_wrong_ca_is_refused(served: Served, tmp_path: Path) -> None:
+def test_ports_speak_no_plaintext_and_the_wrong_ca_is_rejected(served: Served, tmp_path: Path) -> None:
     with grpc.insecure_channel(served.node.api_address) as channel, pytest.raises(grpc.RpcError) as caught:
         sys_pb2_grpc.SysServiceStub(channel).Health(sys_pb2.HealthRequest(), timeout=DEADLINE_S)
     assert caught.value.code() is grpc.StatusCode.UNAVAILABLE
@@ -215,7 +215,7 @@ def start_once(config: Path) -> subprocess.CompletedProcess[str]:
     )
 
 
-def test_a_second_process_on_the_same_data_is_refused(served: Served) -> None:
+def test_second_process_on_the_same_data_is_rejected(served: Served) -> None:
     result = start_once(served.node.config_file)
     assert result.returncode == 1
     assert "data_dir" in result.stderr
@@ -242,7 +242,7 @@ def test_a_port_that_is_taken_is_named(served: Served, tmp_path: Path, section: 
     assert "Traceback" not in result.stderr
 
 
-def test_sigterm_ends_the_node_with_exit_code_0_and_damage_with_70(served: Served) -> None:
+def test_exit_code_is_0_on_sigterm_and_70_on_corruption(served: Served) -> None:
     assert served.node.stop() == 0
     log = served.node.log_file.read_text()
     assert [json.loads(line)["event"] for line in log.splitlines()][-1] == "stopped"
@@ -270,7 +270,7 @@ def test_a_node_whose_data_folder_is_replaced_stops_and_leaves_the_new_one_alone
         assert [path.name for path in node.data_dir.rglob("*") if path.is_file()] == []
 
 
-def test_an_interrupt_is_a_graceful_end_too() -> None:
+def test_sigint_shuts_down_gracefully() -> None:
     with started_cluster(1) as cluster:
         node = cluster.nodes[0]
         node.signal(signal.SIGINT)

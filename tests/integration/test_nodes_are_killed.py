@@ -44,9 +44,7 @@ def trims(running: Running) -> int:
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("kills", [3, pytest.param(20, marks=[pytest.mark.slow, pytest.mark.exhaustive])])
-def test_leader_is_killed_again_and_again_under_load(
-    running: Running, capsys: pytest.CaptureFixture[str], kills: int
-) -> None:
+def test_repeated_leader_kills_under_load(running: Running, capsys: pytest.CaptureFixture[str], kills: int) -> None:
     writers = running.writers(f"leader{kills}", WRITERS)
     reconverged_s: list[float] = []
     slowest_s: list[float] = []
@@ -108,7 +106,7 @@ def test_all_nodes_are_killed_at_once_ten_times_under_load(
         )
 
 
-def test_replicas_answer_the_same_afterwards(running: Running) -> None:
+def test_replicas_agree_after_kills(running: Running) -> None:
     assert_all_equal(running)
     answers = []
     for node in running.cluster.nodes:

@@ -91,7 +91,7 @@ async def back(node: CoreNode, brought: dict[str, str], **data: str) -> dict[str
     return answer.auth
 
 
-async def test_who_logs_in_at_the_provider_gets_the_roles_policies(provider: str) -> None:
+async def test_provider_login_gets_role_policies(provider: str) -> None:
     node = await node_with(provider)
     brought = followed(await begun(node), "ada")
     found = await back(node, brought)
@@ -101,7 +101,7 @@ async def test_who_logs_in_at_the_provider_gets_the_roles_policies(provider: str
         await back(node, brought)  # the code counts once
 
 
-async def test_a_login_that_somebody_else_began_or_that_took_too_long_is_refused(provider: str) -> None:
+async def test_foreign_or_expired_login_is_rejected(provider: str) -> None:
     node = await node_with(provider)
     brought = followed(await begun(node), "ada")
     for other in ({"client_nonce": "theirs"}, {"state": brought["state"][:-8] + "AAAAAAA="}, {"state": "x"}):
@@ -112,7 +112,7 @@ async def test_a_login_that_somebody_else_began_or_that_took_too_long_is_refused
         await back(node, brought)
 
 
-async def test_a_browser_is_sent_only_where_the_role_says(provider: str) -> None:
+async def test_redirect_uri_must_be_allowed_by_role(provider: str) -> None:
     node = await node_with(provider)
     assert "localhost%3A9999" in await begun(
         node, redirect_uri="http://localhost:9999/oidc/callback"
@@ -145,7 +145,7 @@ def typed_elsewhere(url: str, name: str) -> None:
         raise AssertionError("the provider leads nowhere")
 
 
-async def test_somebody_logs_in_on_another_device(provider: str) -> None:
+async def test_device_flow_login(provider: str) -> None:
     node = await node_with(provider, callback_mode="device", allowed_redirect_uris="")
     asked = {"client_nonce": "mine"}
     begun = await node.ask("update", "auth/oidc/oidc/auth_url", asked, token="")

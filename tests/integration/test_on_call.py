@@ -21,7 +21,7 @@ def holdfast(running: Running, tmp_path: Path) -> Command:
     return commands(base, tmp_path)
 
 
-def test_a_refusal_leads_to_the_rule_that_is_missing(holdfast: Command) -> None:
+def test_permission_error_leads_to_missing_rule(holdfast: Command) -> None:
     holdfast("kv put secret/billing/db a=1")
     holdfast("policy write billing -", stdin='path "secret/billing/*" { capabilities = ["read"] }')
     token = holdfast("token create -policy=billing -field=token").out
@@ -41,7 +41,7 @@ def test_a_refusal_leads_to_the_rule_that_is_missing(holdfast: Command) -> None:
     assert "read sys/mounts: DENIED" in holdfast("policy why-denied -policies=billing sys/mounts").out
 
 
-def test_the_members_are_shown_by_vaults_word(holdfast: Command) -> None:
+def test_members_command_lists_nodes(holdfast: Command) -> None:
     assert holdfast("operator members").out.splitlines()[0] == holdfast("operator raft list-peers").out.splitlines()[0]
 
 
@@ -57,12 +57,12 @@ def test_the_hash_of_a_leaked_token_is_found_however_it_is_piped(holdfast: Comma
         holdfast("audit disable on-call")
 
 
-def test_a_node_is_added_by_addresses_as_people_write_them(holdfast: Command) -> None:
+def test_node_is_added_with_common_address_formats(holdfast: Command) -> None:
     refused = holdfast("operator raft join node-9 https://127.0.0.1:1/ https://127.0.0.1:2/", code=2)
     assert "cannot connect to 127.0.0.1:1," in refused.err
 
 
-def test_a_path_without_a_secret_leads_to_those_that_are_there(holdfast: Command) -> None:
+def test_missing_secret_suggests_existing_paths(holdfast: Command) -> None:
     holdfast("kv put secret/shop/db a=1")
     assert "`holdfast kv get secret/shop/db`" in holdfast("kv get secret/data/shop/db", code=2).err
     for mistyped in ("secret/shop/bd", "secret/shop/"):
@@ -72,6 +72,6 @@ def test_a_path_without_a_secret_leads_to_those_that_are_there(holdfast: Command
     assert "secret/shop/bd, if it existed" in holdfast("kv delete secret/shop/bd").out
 
 
-def test_a_login_by_a_method_that_is_not_enabled_leads_to_those_that_are(holdfast: Command) -> None:
+def test_login_to_disabled_method_suggests_enabled_methods(holdfast: Command) -> None:
     told = holdfast("login -method=userpass -path=nowhere username=amy password=-", stdin="long enough", code=2)
     assert "see `holdfast auth list`" in told.err

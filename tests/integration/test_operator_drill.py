@@ -52,7 +52,7 @@ def hold(production: FakeNode, tmp_path: Path, *arguments: str, stdin: str = "")
 
 @pytest.mark.slow
 @pytest.mark.exhaustive
-def test_people_end_an_incident_and_cannot_reach_the_configured_cluster(production: FakeNode, tmp_path: Path) -> None:
+def test_operator_resolves_drill_without_reaching_configured_cluster(production: FakeNode, tmp_path: Path) -> None:
     plain = " ".join(HOLDFAST)  # not the drill's own command, which refuses before it says anything
     script = f"""
         holdfast status
@@ -86,7 +86,7 @@ def test_people_end_an_incident_and_cannot_reach_the_configured_cluster(producti
 
 
 @pytest.mark.slow
-def test_a_rehearsal_does_what_the_runbook_says(production: FakeNode, tmp_path: Path) -> None:
+def test_rehearsal_follows_runbook(production: FakeNode, tmp_path: Path) -> None:
     config = tmp_path / "node.yaml"
     config.write_text("seal: {quorum_loss_grace: 4s, on_quorum_return: manual}\n")
     done = hold(production, tmp_path, "seal", "-rehearse", f"-config={config}")

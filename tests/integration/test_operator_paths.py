@@ -70,7 +70,7 @@ def test_keys_are_rotated_and_their_policy_is_set_by_path(running: Running) -> N
         assert read(client, "storage/raft/autopilot/configuration")["last_contact_threshold"] == "1.5s"
 
 
-def test_the_holders_of_shares_make_a_root_token_without_a_token(running: Running) -> None:
+def test_generate_root_with_shares_needs_no_token(running: Running) -> None:
     with running.cluster.client(token="") as client:
         began = write(client, "generate-root/attempt")
         done = complete(lambda key: write(client, "generate-root/update", nonce=began["nonce"], key=key), running)
@@ -79,7 +79,7 @@ def test_the_holders_of_shares_make_a_root_token_without_a_token(running: Runnin
             write(client, "rotate")
 
 
-def test_leadership_is_handed_on_and_a_node_is_sealed_and_unsealed_by_path(running: Running) -> None:
+def test_step_down_seal_and_unseal_over_http(running: Running) -> None:
     with running.client(follower(running)) as client:
         before = read(client, "leader")["leader_id"]
         eventually(lambda: write(client, "step-down")["new_leader_id"] != before, "another node takes over")

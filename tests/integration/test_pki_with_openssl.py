@@ -37,9 +37,7 @@ def openssl(*arguments: str | Path) -> str:
     return done.stdout + done.stderr
 
 
-def test_a_certificate_serves_tls_is_verified_strictly_and_counts_no_more_when_revoked(
-    client: hvac.Client, tmp_path: Path
-) -> None:
+def test_certificate_passes_strict_tls_verification_until_revoked(client: hvac.Client, tmp_path: Path) -> None:
     pki = client.secrets.pki
     made = pki.generate_certificate("web", "localhost", {"ttl": "1h", "format": "pem_bundle"})["data"]
     root = client.session.get(f"{client.url}/v1/root/ca/pem", verify=client.session.verify).text

@@ -37,7 +37,7 @@ def test_an_engine_named_in_the_configuration_is_mounted_and_serves(running: Run
         assert listed == "support.other_engines:NotesEngine"
 
 
-def test_a_node_does_not_start_with_a_plug_in_that_cannot_be_loaded(running: Running, tmp_path) -> None:
+def test_node_does_not_start_with_a_plugin_that_cannot_be_loaded(running: Running, tmp_path) -> None:
     config = yaml.safe_load(running.cluster.nodes[0].config_file.read_text())
     config["plugins"] = ["support.other_engines:Nothing"]
     file = running.cluster.nodes[0].directory / "wrong.yaml"
@@ -54,14 +54,14 @@ def test_a_node_does_not_start_with_a_plug_in_that_cannot_be_loaded(running: Run
     assert "plugins[0]: 'support.other_engines:Nothing': the module has no 'Nothing'" in ran.stderr
 
 
-def test_what_an_engine_refuses_names_the_member_and_repeats_nothing(running: Running) -> None:
+def test_engine_error_names_field_without_echoing_value(running: Running) -> None:
     with running.client() as client, pytest.raises(errors.InvalidArgument) as refused:
         client.logical.write("notes/x", {"text": ["canary"]})
     assert refused.value.field == "text"
     assert "canary" not in str(refused.value)
 
 
-def test_path_help_shows_what_the_engine_declares(holdfast: Holdfast) -> None:
+def test_path_help_shows_engine_declarations(holdfast: Holdfast) -> None:
     shown = holdfast("path-help secret/data/x")
     assert "## PATCH" in shown
     assert "data (object, secret)" in shown

@@ -15,7 +15,7 @@ from holdfast.storage.keys import KeyClass
 running = own_cluster()
 
 
-def test_an_operator_gives_an_application_what_it_needs_and_no_more(running: Running, tmp_path: Path) -> None:
+def test_least_privilege_policy_for_application(running: Running, tmp_path: Path) -> None:
     root = Holdfast(running)
     policy = tmp_path / "web.hcl"
     policy.write_text('path "secret/data/web/*" {\n  capabilities = ["read"]\n}\n')

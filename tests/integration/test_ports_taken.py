@@ -11,14 +11,14 @@ from holdfast.client.local_node import LOOPBACK, PortTaken, free_ports
 
 
 @pytest.mark.parametrize("which", [0, 5])
-def test_a_new_cluster_draws_other_ports(tmp_path: Path, which: int) -> None:
+def test_new_cluster_retries_with_other_ports(tmp_path: Path, which: int) -> None:
     ports = free_ports(6)
     with socket.create_server((LOOPBACK, ports[which])), new_cluster(tmp_path / "demo", 2, ports) as cluster:
         assert all(node.running for node in cluster.nodes)
         assert not {node.api_port for node in cluster.nodes} & set(ports)
 
 
-def test_the_port_that_is_taken_is_named_and_no_other(tmp_path: Path) -> None:
+def test_error_names_only_the_port_in_use(tmp_path: Path) -> None:
     with LocalCluster.create(tmp_path / "local", 2) as cluster:
         port = cluster.nodes[1].metrics_port
         with socket.create_server((LOOPBACK, port)):

@@ -160,7 +160,7 @@ def test_a_node_that_slept_longer_than_the_grace_serves_no_stale_read_after_waki
             await_serving(running, [sleeper])
 
 
-def test_switched_off_a_node_without_quorum_keeps_its_keys() -> None:
+def test_node_keeps_keys_when_seal_on_quorum_loss_is_disabled() -> None:
     seal = {"quorum_loss_grace": 1, "seal_on_quorum_loss": False}
     with running_cluster(3, prepare=configured(seal=seal)) as running:
         put_kept(running)
@@ -175,7 +175,7 @@ def test_switched_off_a_node_without_quorum_keeps_its_keys() -> None:
 
 
 @pytest.mark.slow
-def test_with_peers_the_minority_comes_back_without_a_person_and_so_does_a_restarted_node() -> None:
+def test_peer_unseal_recovers_minority_and_restarted_node() -> None:
     seal = {"quorum_loss_grace": GRACE_S, "on_quorum_return": "peers"}
     with partitionable_cluster(5, seal) as (running, partition):
         put_kept(running)
@@ -199,7 +199,7 @@ def test_with_peers_the_minority_comes_back_without_a_person_and_so_does_a_resta
 
 
 @pytest.mark.slow
-def test_with_manual_one_ceremony_unseals_every_node_that_can_be_reached() -> None:
+def test_manual_unseal_reaches_every_connected_node() -> None:
     seal = {"quorum_loss_grace": GRACE_S, "on_quorum_return": "manual"}
     with partitionable_cluster(5, seal, lambda cluster: patient(cluster.nodes)) as (running, partition):
         put_kept(running)

@@ -39,7 +39,7 @@ def _rejected(running: Running, address: str, path: str = "limited") -> errors.O
     return None
 
 
-def test_a_client_waits_as_long_as_it_is_asked_to_and_does_not_ask_when_that_is_too_long(running: Running) -> None:
+def test_client_honors_retry_after_within_deadline(running: Running) -> None:
     node = running.cluster.wait_serving()
     with running.client(node.api_address) as client:
         client.kv.put("paced", {"n": 1})

@@ -30,7 +30,7 @@ def written(broker: RabbitMq, **role: Any) -> dict[str, dict[str, Any]]:
     return {"config/connection": connection, "config/lease": {"ttl": "1h", "max_ttl": "2h"}, "roles/web": ROLE | role}
 
 
-async def test_a_user_may_do_what_the_role_says_until_the_lease_ends(broker: RabbitMq) -> None:
+async def test_user_has_role_permissions_until_lease_expiry(broker: RabbitMq) -> None:
     rig = await MountedRig(RabbitmqEngine()).begin(written(broker))
     given = await rig.whole("read", "rabbitmq/creds/web")
     name, password = given.data["username"], given.data["password"]
@@ -48,7 +48,7 @@ async def test_a_user_may_do_what_the_role_says_until_the_lease_ends(broker: Rab
     assert await rig.lease_records() == 0
 
 
-async def test_what_is_refused_leaves_nothing_and_quotes_nothing(broker: RabbitMq) -> None:
+async def test_rejected_request_leaves_no_user_and_echoes_nothing(broker: RabbitMq) -> None:
     rig = await MountedRig(RabbitmqEngine()).begin(written(broker, vhosts={"nonsuch-s3cr3t": {"read": ".*"}}))
     with pytest.raises(FailedPrecondition, match="HTTP status 400") as refused:
         await rig.ask("read", "rabbitmq/creds/web")
@@ -61,6 +61,6 @@ async def test_what_is_refused_leaves_nothing_and_quotes_nothing(broker: RabbitM
     assert "s3cr3t" not in repr(refused.value)
 
 
-async def test_whatever_is_interrupted_leaves_no_user(broker: RabbitMq, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_interrupted_creation_leaves_no_user(broker: RabbitMq, monkeypatch: pytest.MonkeyPatch) -> None:
     ask = ("read", "creds/web", {})
     assert await nothing_is_left(monkeypatch, RabbitmqEngine, written(broker), ask, broker.users) >= 4

@@ -33,7 +33,7 @@ async def login(node: CoreNode, name: str, password: str = PASSWORD) -> dict[str
     return answer.auth
 
 
-async def test_who_is_known_there_gets_in_and_is_locked_out_after_guessing(port: int) -> None:
+async def test_radius_login_and_lockout(port: int) -> None:
     node = await node_with(port, nas_identifier="holdfast")
     found = await login(node, "Ada")
     assert found["policies"] == ["default", "guest", "staff"]
@@ -57,7 +57,7 @@ async def test_who_is_known_there_gets_in_and_is_locked_out_after_guessing(port:
         await login(node, "ada")
 
 
-async def test_another_secret_is_no_wrong_password_and_is_not_shown(port: int) -> None:
+async def test_wrong_shared_secret_is_distinct_error_and_hidden(port: int) -> None:
     node = await node_with(port, secret="of another server", read_timeout=1)
     with pytest.raises(Unavailable, match="check host, port and secret"):
         await login(node, "ada")

@@ -69,7 +69,7 @@ def status(running: Running, kind: str = "dr") -> dict:
         return client.logical.read(f"sys/replication/{kind}/status").data
 
 
-def test_a_performance_secondary_serves_under_its_own_tokens_and_passes_writes_on(
+def test_performance_secondary_uses_own_tokens_and_forwards_writes(
     both: tuple[Running, Running], rome: Running
 ) -> None:
     london, _ = both
@@ -119,9 +119,7 @@ def test_a_performance_secondary_serves_under_its_own_tokens_and_passes_writes_o
         there.logical.delete(f"{base}/primary/paths-filter/rome")
 
 
-def test_a_performance_secondary_has_a_secondary_of_its_own_that_takes_its_place(
-    both: tuple[Running, Running], rome: Running
-) -> None:
+def test_dr_secondary_replaces_performance_secondary(both: tuple[Running, Running], rome: Running) -> None:
     london, _ = both
     assert status(rome, "performance")["mode"] == "secondary", "the test before has left it so"
     with running_cluster(1) as milan, london.client() as there:
@@ -178,7 +176,7 @@ def test_a_secondary_is_promoted_by_the_commands_of_the_page_and_the_old_primary
         eventually(lambda: status(paris)["secondaries"][0]["connection_status"] == "connected", "paris knows of london")
 
 
-def test_what_the_old_primary_had_not_sent_is_kept_there_for_people_to_read(
+def test_old_primary_retains_unsent_writes_for_review(
     both: tuple[Running, Running], paste: Callable[[str], str]
 ) -> None:
     london, paris = both

@@ -211,7 +211,7 @@ def test_a_restriction_is_added_although_vault_omits_it_from_a_read(returned: Re
     assert returned.vault.read("auth/gcp/role/app")["bound_zones"] == ["zone-a"]
 
 
-def test_a_version_written_to_vault_after_the_cutover_is_kept(returned: Returned) -> None:
+def test_version_written_to_vault_after_cutover_is_preserved(returned: Returned) -> None:
     assert returned.vault.read("secret/data/late")["data"] == {"v": "only in Vault"}
     assert [item.name for item in returned.report.findings if item.severity == "failed"] == ["secret/late"]
 
@@ -234,7 +234,7 @@ def test_uses_and_mfa_secrets_do_not_return(returned: Returned) -> None:
     assert vault.write("identity/mfa/method/totp/admin-generate", **enrolment)["data"]["url"]  # only without a secret
 
 
-def test_restrictions_that_vault_lacks_disable_what_they_govern(returned: Returned) -> None:
+def test_restrictions_that_vault_lacks_disable_their_objects(returned: Returned) -> None:
     def allows(token: str, path: str) -> bool:
         method, body = ("POST", {"plaintext": "eA=="}) if path.startswith("transit") else ("GET", None)
         return returned.vault.request(method, path, body, token=returned.held["tokens"][token]).ok

@@ -360,7 +360,7 @@ def test_a_network_rule_denies_the_other_routes_of_a_built_in_path(returned: Ret
     assert not returned.denies("GET", "identity/group/name/admins", "everything")
 
 
-def test_what_a_network_rule_cannot_close_is_reported(returned: Returned) -> None:
+def test_unenforceable_network_rule_is_reported(returned: Returned) -> None:
     assert returned.severities("mount that is not carried", "auth/okta/") == {"open"}
     assert [item.name for item in returned.report.findings if item.kind == "paths without a token"] == ["pki/"]
 

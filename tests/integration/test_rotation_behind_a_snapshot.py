@@ -15,7 +15,7 @@ WRITES = 400
 
 
 @pytest.mark.slow
-def test_a_node_that_missed_rotations_reads_what_they_encrypted() -> None:
+def test_node_that_missed_key_rotations_decrypts_new_records() -> None:
     seal = {"quorum_loss_grace": "24h"}
     with partitionable_cluster(3, seal, raft={"log_tail": LOG_TAIL}) as (running, partition):
         leader = running.cluster.wait_serving()

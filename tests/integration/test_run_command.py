@@ -38,9 +38,7 @@ def command(running: Running, home: Path, *words: str, **environment: str) -> su
     )
 
 
-def test_a_program_takes_the_place_of_the_command_with_secrets_in_its_environment(
-    running: Running, tmp_path: Path
-) -> None:
+def test_run_execs_program_with_secrets_in_environment(running: Running, tmp_path: Path) -> None:
     words = ["-secret=secret/run/db", "-env=PGPASSWORD=secret/run/db#password", "--", sys.executable, "-c"]
     with command(
         running, tmp_path, *words, f"{SHOW}; raise SystemExit(7)", DB="holdfast://secret/run/db#user-name"
@@ -66,7 +64,7 @@ def test_a_program_takes_the_place_of_the_command_with_secrets_in_its_environmen
         ([], "no secret was specified"),
     ],
 )
-def test_what_cannot_be_had_is_said_and_nothing_runs(
+def test_unavailable_secret_is_reported_and_program_does_not_start(
     running: Running, tmp_path: Path, words: list[str], reason: str
 ) -> None:
     with command(running, tmp_path, *words, "--", sys.executable, "-c", "print('ran')") as process:
@@ -75,7 +73,7 @@ def test_what_cannot_be_had_is_said_and_nothing_runs(
     assert reason in told
 
 
-def test_a_change_starts_the_program_anew_and_its_end_ends_the_command(running: Running, tmp_path: Path) -> None:
+def test_secret_change_restarts_program_and_program_exit_stops_run(running: Running, tmp_path: Path) -> None:
     words = ["-secret=secret/run/db", "-on-change=restart", "--", sys.executable, "-c", WAIT]
     with command(running, tmp_path, *words) as process, running.client() as client:
         assert process.stdout is not None
@@ -94,9 +92,7 @@ def leasing(running: Running, **role: str) -> None:
         client.logical.write("run-lease/config/web", role)
 
 
-def test_a_token_and_a_database_user_live_as_long_as_the_program_that_has_them(
-    running: Running, tmp_path: Path
-) -> None:
+def test_token_and_database_lease_are_renewed_while_program_runs(running: Running, tmp_path: Path) -> None:
     """Two commands at the same time: both wait until most of 15 seconds is over, and have the rest to be late in."""
     leasing(running, ttl="15s", max_ttl="1h")
     program = ["--", sys.executable, "-c", f"{WAIT}; raise SystemExit(7)"]
@@ -126,9 +122,7 @@ def test_a_token_and_a_database_user_live_as_long_as_the_program_that_has_them(
                 assert process.wait(30) == 7
 
 
-def test_a_program_is_started_anew_with_another_user_when_its_own_cannot_live_longer(
-    running: Running, tmp_path: Path
-) -> None:
+def test_program_restarts_with_new_credentials_at_max_ttl(running: Running, tmp_path: Path) -> None:
     leasing(running, ttl="3s", max_ttl="3s")
     words = ["-secret=run-lease/creds/web", "-env=P=secret/run/db#password", "-on-change=restart", "--", sys.executable]
     with command(running, tmp_path, *words, "-c", WAIT) as process:
@@ -153,7 +147,7 @@ while True:
 """
 
 
-def test_who_ends_the_command_while_it_starts_the_program_anew_ends_both(running: Running, tmp_path: Path) -> None:
+def test_signal_during_restart_stops_run_and_program(running: Running, tmp_path: Path) -> None:
     words = ["-secret=secret/run/db", "-on-change=restart", "--", sys.executable, "-c", SLOW]
     with command(running, tmp_path, *words) as process, running.client() as client:
         assert process.stdout is not None
@@ -186,7 +180,7 @@ print(len(got), "signals")
 """
 
 
-def test_a_key_of_the_terminal_reaches_the_program_once(running: Running, tmp_path: Path) -> None:
+def test_terminal_signal_reaches_program_once(running: Running, tmp_path: Path) -> None:
     words = ["run", "-secret=secret/run/db", "-on-change=restart", "--", sys.executable, "-c", COUNTS]
     environment = {
         "HOME": str(tmp_path),

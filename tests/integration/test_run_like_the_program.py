@@ -52,7 +52,7 @@ def started(running: Running, home: Path, *words: str, before: tuple[str, ...] =
 
 @KINDS
 @pytest.mark.parametrize("before", [(), ("nohup",)], ids=["plain", "nohup"])
-def test_it_ignores_the_same_signals(
+def test_program_inherits_ignored_signals(
     running: Running, tmp_path: Path, kind: list[str], before: tuple[str, ...]
 ) -> None:
     plain = [*before, "grep", "SigIgn", "/proc/self/status"]
@@ -62,7 +62,7 @@ def test_it_ignores_the_same_signals(
 
 
 @KINDS
-def test_it_has_the_descriptors_that_the_shell_gave_it(running: Running, tmp_path: Path, kind: list[str]) -> None:
+def test_program_inherits_file_descriptors(running: Running, tmp_path: Path, kind: list[str]) -> None:
     shell = ("bash", "-c", 'exec "$@" 9< <(echo given)', "-")
     with started(running, tmp_path, *kind, "--", "cat", "/dev/fd/9", before=shell) as process:
         assert process.communicate(timeout=60)[0] == "given\n"
@@ -80,7 +80,7 @@ while not select.select([0], [], [], 0.05)[0]:  # a signal just before a blockin
 
 @KINDS
 @pytest.mark.parametrize("name", ["SIGUSR1", "SIGUSR2", "SIGHUP", "SIGWINCH"])
-def test_it_is_sent_what_is_sent_to_the_command(running: Running, tmp_path: Path, kind: list[str], name: str) -> None:
+def test_signals_are_forwarded_to_program(running: Running, tmp_path: Path, kind: list[str], name: str) -> None:
     with started(running, tmp_path, *kind, "--", sys.executable, "-c", ECHO.format(name)) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == "ready\n"
@@ -91,13 +91,13 @@ def test_it_is_sent_what_is_sent_to_the_command(running: Running, tmp_path: Path
 
 
 @KINDS
-def test_the_command_ends_by_the_signal_that_ended_it(running: Running, tmp_path: Path, kind: list[str]) -> None:
+def test_run_exits_with_signal_of_program(running: Running, tmp_path: Path, kind: list[str]) -> None:
     with started(running, tmp_path, *kind, "--", "sh", "-c", "kill -TERM $$") as process:
         assert process.wait(60) == -signal.SIGTERM
 
 
 @KINDS
-def test_it_ends_when_the_command_is_killed(running: Running, tmp_path: Path, kind: list[str]) -> None:
+def test_program_exits_when_run_is_killed(running: Running, tmp_path: Path, kind: list[str]) -> None:
     program = "import os; print(os.getpid(), flush=True)" + ECHO.format("SIGUSR1")
     with started(running, tmp_path, *kind, "--", sys.executable, "-c", program) as process:
         assert process.stdout is not None
@@ -116,7 +116,7 @@ def _is_dead(number: int) -> bool:
         return True
 
 
-def test_the_agents_program_ignores_what_the_agent_was_started_to_ignore(running: Running, tmp_path: Path) -> None:
+def test_agent_child_inherits_ignored_signals(running: Running, tmp_path: Path) -> None:
     (tmp_path / "agent.hcl").write_text("""
 env_template "A" { contents = "x" }
 exec { command = ["grep", "SigIgn", "/proc/self/status"] }
@@ -147,7 +147,7 @@ def at_a_shell(
 
 
 @KINDS
-def test_a_shell_hears_that_it_has_stopped_itself(running: Running, tmp_path: Path, kind: list[str]) -> None:
+def test_shell_sees_program_suspend_itself(running: Running, tmp_path: Path, kind: list[str]) -> None:
     program = ["sh", "-c", "kill -STOP $$; echo went $((1 + 1)) on"]
     code, shown = at_a_shell(running, tmp_path, kind, program, [("Stopped", "fg")])
     assert (code, "went 2 on" in shown) == (0, True), shown
@@ -170,7 +170,7 @@ while True:
 
 
 @KINDS
-def test_it_has_the_terminal_until_it_stops(running: Running, tmp_path: Path, kind: list[str]) -> None:
+def test_program_owns_terminal_until_it_stops(running: Running, tmp_path: Path, kind: list[str]) -> None:
     (tmp_path / "tidies.py").write_text(TIDIES)
     program = [sys.executable, str(tmp_path / "tidies.py")]
     answers = [("ready", "\x1a"), ("tidy?", "tidied"), ("Stopped", "fg")]

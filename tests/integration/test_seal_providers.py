@@ -80,9 +80,7 @@ def await_health(running: Running, expected: dict[str, str]) -> None:
 
 
 @pytest.mark.slow
-def test_restarted_nodes_are_unsealed_by_whichever_provider_lives_and_by_the_shares_when_none_does(
-    kms: MotoKms, tmp_path: Path
-) -> None:
+def test_restart_unseals_with_any_live_provider_or_shares(kms: MotoKms, tmp_path: Path) -> None:
     key_file = Path(identity(tmp_path))
     seal = section({"kms": {"type": "awskms"}, "dev": {"type": "age", "identity_file": str(key_file)}})
     with running_cluster(3, prepare=configured(seal=seal)) as running:
@@ -154,7 +152,7 @@ def test_restarted_nodes_are_unsealed_by_whichever_provider_lives_and_by_the_sha
 
 
 @pytest.mark.slow
-def test_the_minority_of_a_healed_split_comes_back_by_itself_and_what_people_sealed_does_not(tmp_path: Path) -> None:
+def test_healed_minority_auto_unseals_unless_sealed_manually(tmp_path: Path) -> None:
     seal = section({"dev": {"type": "age", "identity_file": identity(tmp_path)}}, quorum_loss_grace="5s")
     with partitionable_cluster(5, seal) as (running, partition):
         put_kept(running)
@@ -177,7 +175,7 @@ def test_the_minority_of_a_healed_split_comes_back_by_itself_and_what_people_sea
 
 
 @pytest.mark.slow
-def test_a_hardware_module_and_another_cluster_s_transit_key_unseal_nodes(
+def test_pkcs11_and_transit_providers_unseal_nodes(
     vault: TransitServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     hsm: SoftHsm = make_softhsm(tmp_path / "hsm")
@@ -225,7 +223,7 @@ def test_a_hardware_module_and_another_cluster_s_transit_key_unseal_nodes(
         assert not any(secret in logs for secret in (PIN, "s.token", "s.renewed"))
 
 
-def test_when_no_provider_answers_a_node_asks_its_peers_where_they_share(tmp_path: Path) -> None:
+def test_peer_unseal_is_fallback_when_providers_fail(tmp_path: Path) -> None:
     key_file = Path(identity(tmp_path))
     seal = section({"dev": {"type": "age", "identity_file": str(key_file)}}, share_with_peers=True)
     with running_cluster(3, prepare=configured(seal=seal)) as running:

@@ -28,7 +28,7 @@ def service() -> configparser.SectionProxy:
 
 
 @pytest.mark.requires("systemd-analyze")
-def test_systemd_takes_the_unit(tmp_path: Path) -> None:
+def test_systemd_accepts_unit_file(tmp_path: Path) -> None:
     here = tmp_path / UNIT.name
     here.write_text(UNIT.read_text().replace("/opt/holdfast/bin", str(PROGRAMS)))
     checked = subprocess.run(

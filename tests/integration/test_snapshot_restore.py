@@ -60,7 +60,7 @@ def restored(client: Client, file: Path) -> RestoredState:
     return eventually(lambda: client.snapshots.restore(file), "the snapshot is restored")
 
 
-def test_the_state_of_the_snapshot_is_back_on_every_node(running: Running, tmp_path: Path) -> None:
+def test_restore_applies_on_every_node(running: Running, tmp_path: Path) -> None:
     with running.client() as client:
         eventually(lambda: client.keys.status().encryptions, "the snapshot will have a count that can go back")
     fill(running, 1)
@@ -81,7 +81,7 @@ def test_the_state_of_the_snapshot_is_back_on_every_node(running: Running, tmp_p
         eventually(lambda: client.keys.status().term > term, "the data key, whose count went back, was replaced")
 
 
-def test_a_restart_of_all_nodes_after_a_restore_keeps_it(running: Running, tmp_path: Path) -> None:
+def test_restore_survives_restart_of_all_nodes(running: Running, tmp_path: Path) -> None:
     fill(running, 3)
     file = saved(running, tmp_path / "three.hfsnap")
     fill(running, 4)
@@ -95,7 +95,7 @@ def test_a_restart_of_all_nodes_after_a_restore_keeps_it(running: Running, tmp_p
     all_equal(running)
 
 
-def test_a_flipped_byte_is_refused_by_the_client_and_by_the_node_before_anything_changes(
+def test_flipped_byte_is_rejected_by_the_client_and_by_the_node_before_anything_changes(
     running: Running, tmp_path: Path
 ) -> None:
     fill(running, 5)
@@ -115,9 +115,7 @@ def test_a_flipped_byte_is_refused_by_the_client_and_by_the_node_before_anything
 
 @pytest.mark.parametrize("who", ["a follower", "the leader", "all"])
 @pytest.mark.slow
-def test_whoever_is_killed_while_the_state_is_replaced_it_is_the_old_or_the_new_one_everywhere(
-    running: Running, tmp_path: Path, who: str
-) -> None:
+def test_restore_is_atomic_under_node_kills(running: Running, tmp_path: Path, who: str) -> None:
     fill(running, 7, size=20_000, count=60)
     file = saved(running, tmp_path / "seven.hfsnap")
     fill(running, 8, size=20_000, count=60)
@@ -158,7 +156,7 @@ def test_whoever_is_killed_while_the_state_is_replaced_it_is_the_old_or_the_new_
 
 
 @pytest.mark.slow
-def test_a_node_that_was_away_fetches_the_snapshot_when_it_is_back(running: Running, tmp_path: Path) -> None:
+def test_offline_node_fetches_snapshot_on_return(running: Running, tmp_path: Path) -> None:
     fill(running, 9)
     file = saved(running, tmp_path / "nine.hfsnap")
     fill(running, 10)

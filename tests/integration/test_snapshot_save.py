@@ -70,7 +70,7 @@ def test_damage_is_reported_with_exit_code_1(running: Running, tmp_path: Path) -
         inspect(path)
 
 
-def test_nobody_without_a_token_saves(running: Running, tmp_path: Path) -> None:
+def test_snapshot_save_requires_token(running: Running, tmp_path: Path) -> None:
     with running.cluster.client(token="") as client, pytest.raises(Exception, match="token"):
         client.snapshots.save(tmp_path / "no.hfsnap")
     assert not list(tmp_path.iterdir())

@@ -25,7 +25,7 @@ def saving(**snapshots: object) -> Callable[[LocalCluster], None]:
     return configured(snapshots={"interval": f"{INTERVAL_S}s", **snapshots})
 
 
-def test_the_leader_saves_by_the_clock_and_keeps_so_many_whoever_leads(tmp_path: Path) -> None:
+def test_schedule_and_retention_survive_leader_change(tmp_path: Path) -> None:
     with running_cluster(prepare=saving(target=str(tmp_path / "kept"), keep=2)) as running:
         with running.client() as client:
             client.kv.put("scheduled/one", {"value": 1})
@@ -68,7 +68,7 @@ def s3(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     server.stop()
 
 
-def test_snapshots_go_to_an_s3_store_and_failures_are_counted_until_they_do(s3: str, tmp_path: Path) -> None:
+def test_s3_upload_failures_are_counted_until_success(s3: str, tmp_path: Path) -> None:
     place = {"endpoint": s3, "region": "us-east-1", "path_style": True}
     with running_cluster(1, prepare=saving(target="s3://vault/nightly", s3=place)) as running:
         node = running.cluster.nodes[0]

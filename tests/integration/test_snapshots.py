@@ -23,7 +23,7 @@ def reads_everything(running: Running, node: LocalNode, name: str) -> None:
 
 @pytest.mark.timeout(600)
 @pytest.mark.slow
-def test_a_node_that_was_away_until_the_log_was_trimmed_returns_by_a_snapshot(running: Running) -> None:
+def test_offline_node_catches_up_by_snapshot_after_log_compaction(running: Running) -> None:
     away = away_until_trimmed(running, "first", writes=WRITES)
     before = len(events(away, "snapshot_installed"))
     running.restart([away])

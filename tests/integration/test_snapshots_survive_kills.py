@@ -21,7 +21,7 @@ running = own_cluster(prepare=prepare)
 
 
 @pytest.mark.timeout(900)
-def test_everybody_and_then_the_sender_is_killed_while_a_snapshot_is_sent(
+def test_snapshot_transfer_survives_cluster_and_sender_kills(
     running: Running, capsys: pytest.CaptureFixture[str]
 ) -> None:
     away = away_until_trimmed(running, "large", writes=WRITES, size=SIZE)

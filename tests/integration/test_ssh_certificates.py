@@ -89,7 +89,7 @@ def login_at(folder: Path, port: int) -> Login:
 
 
 @pytest.mark.parametrize("authority", ["ed25519", "rsa", "ecdsa-sha2-nistp384"])
-async def test_openssh_takes_the_users_and_hosts_that_were_signed(tmp_path: Path, authority: str) -> None:
+async def test_openssh_accepts_user_and_host_certificates(tmp_path: Path, authority: str) -> None:
     node = await CoreNode(engines=[SshEngine()]).bootstrap()
     node.time = time.time()
     await node.ask("update", "sys/mounts/ssh", {"type": "ssh"})

@@ -10,7 +10,7 @@ from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import daemon_command
 
 
-def test_a_node_starts_from_vaults_file_and_its_seal_opens_it_again(tmp_path: Path) -> None:
+def test_node_starts_from_vault_config_and_auto_unseals(tmp_path: Path) -> None:
     token = tmp_path / "token"
     token.write_text("s.token")
     token.chmod(0o600)

@@ -18,7 +18,7 @@ from holdfast.proto.v1 import kv_pb2, kv_pb2_grpc
 running = own_cluster()
 
 
-def test_every_node_reads_at_once_what_any_node_wrote(running: Running) -> None:
+def test_read_after_write_on_every_node(running: Running) -> None:
     clients = [running.client(node.api_address) for node in running.cluster.nodes]
     try:
         for round_ in range(30):
@@ -90,7 +90,7 @@ def answered(call: Callable[[], kv_pb2.PutResponse]) -> kv_pb2.PutResponse:
     return eventually(answer, "the call is answered")
 
 
-def test_a_write_sent_again_under_its_request_id_is_done_once_at_any_node(running: Running) -> None:
+def test_retried_write_is_idempotent_on_any_node(running: Running) -> None:
     metadata = [("x-holdfast-token", running.token), ("x-holdfast-request-id", "ab" * 16 + "-1")]
     request = kv_pb2.PutRequest(path="once", data=b'{"a": 1}')
     credentials = grpc.ssl_channel_credentials(running.cluster.ca_file.read_bytes())
@@ -149,7 +149,7 @@ def test_step_down_moves_leadership_and_loses_no_write(running: Running) -> None
         assert client.kv.get("stepping").data == {"n": 2}
 
 
-def test_without_quorum_nothing_is_acknowledged_or_read_and_the_error_says_so(running: Running) -> None:
+def test_without_quorum_nothing_is_acknowledged_or_read_and_the_error_reports_it(running: Running) -> None:
     survivor, *rest = running.cluster.nodes
     for node in rest:
         node.kill()

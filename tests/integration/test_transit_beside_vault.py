@@ -34,7 +34,7 @@ async def made_here(node: CoreNode, name: str) -> list[tuple[str, dict[str, Any]
     return made
 
 
-async def test_what_was_made_here_opens_in_vault(vault: Any) -> None:
+async def test_holdfast_transit_output_is_accepted_by_vault(vault: Any) -> None:
     node = await CoreNode(engines=[TransitEngine()]).bootstrap()
     await node.ask("update", "sys/mounts/transit", {"type": "transit"})
     wrapping_key = vault("GET", "wrapping_key")[1]["data"]["public_key"]
@@ -56,7 +56,7 @@ async def test_what_was_made_here_opens_in_vault(vault: Any) -> None:
             assert answer["data"] in ({"plaintext": TEXT}, {"valid": True}), (key, undoes, data)
 
 
-async def test_keys_of_vault_come_here_by_its_own_export(vault: Any) -> None:
+async def test_keys_exported_from_vault_are_imported(vault: Any) -> None:
     node = await CoreNode(engines=[TransitEngine()]).bootstrap()
     await node.ask("update", "sys/mounts/transit", {"type": "transit"})
     assert vault("POST", "keys/moving", {"exportable": True, "allow_plaintext_backup": True, "derived": True})[0] == 200
@@ -67,7 +67,7 @@ async def test_keys_of_vault_come_here_by_its_own_export(vault: Any) -> None:
     assert await node.ask("update", "transit/decrypt/moving", back) == {"plaintext": TEXT}
 
 
-async def test_keys_go_to_vault_wrapped_for_it(vault: Any) -> None:
+async def test_wrapped_keys_are_imported_into_vault(vault: Any) -> None:
     node = await CoreNode(engines=[TransitEngine()]).bootstrap()
     await node.ask("update", "sys/mounts/transit", {"type": "transit"})
     there = vault("GET", "wrapping_key")[1]["data"]["public_key"]

@@ -51,7 +51,7 @@ def test_secrets_are_written_as_json_or_as_a_form_and_listed_either_way(curl: Cu
     assert curl("secret/data/app", "-X", "DELETE")[0] == 204
 
 
-def test_a_token_is_given_either_way_and_missed(curl: Curl, running: Running) -> None:
+def test_token_headers_and_missing_token(curl: Curl, running: Running) -> None:
     path = "auth/token/lookup-self"
     assert data(curl(path, "-H", f"Authorization: Bearer {running.token}", token=""))["id"] == running.token
     assert data(curl("auth/token/lookup", "-d", f"token={running.token}"))["id"] == running.token
@@ -62,7 +62,7 @@ def test_a_token_is_given_either_way_and_missed(curl: Curl, running: Running) ->
     assert json.loads(body)["errors"][0].startswith("permission denied")
 
 
-def test_what_is_missing_is_reported_by_its_status(curl: Curl) -> None:
+def test_missing_resource_returns_error_status(curl: Curl) -> None:
     assert curl("nowhere/at/all")[0] == 404
     assert curl("secret/data/app", "-X", "TRACE")[0] == 405
     assert curl("sys/mounts/db", "-d", '{"type": "nomad"}')[0] == 400
@@ -79,7 +79,7 @@ def test_prometheus_scrapes_with_a_token(curl: Curl) -> None:
     assert curl("sys/metrics", token="")[0] == 403
 
 
-def test_a_snapshot_is_an_archive_that_ends_as_vaults(curl: Curl, tmp_path: Path) -> None:
+def test_snapshot_archive_ends_like_vault_archive(curl: Curl, tmp_path: Path) -> None:
     assert curl("sys/storage/raft/snapshot", "-o", str(tmp_path / "state.snap")) == (200, "")
     with tarfile.open(tmp_path / "state.snap") as archive:
         assert archive.getnames()[-1] == "SHA256SUMS.sealed"

@@ -151,7 +151,7 @@ def test_policies_tokens_and_logins(clients) -> None:
         client.auth.userpass.login("amy", "wrong")
 
 
-def test_an_answer_is_wrapped_and_unwrapped_once(clients) -> None:
+def test_response_is_wrapped_and_unwrapped_once(clients) -> None:
     clients[0].secrets.kv.v2.create_or_update_secret("wrapped", {"a": "1"})
     wrapped = clients[1].adapter.get("/v1/secret/data/wrapped", wrap_ttl="60s")
     assert wrapped["data"] is None
@@ -180,7 +180,7 @@ def test_random_bytes_and_hashes(clients) -> None:
     assert digest == hashlib.sha256(b"abc").hexdigest()
 
 
-def test_the_state_is_saved_and_restored(clients) -> None:
+def test_snapshot_save_and_restore(clients) -> None:
     kv = clients[0].secrets.kv.v2
     kv.create_or_update_secret("saved", {"a": "before"})
     snapshot = eventually(lambda: _answered(clients[1].sys.take_raft_snapshot), "it is saved").content
@@ -205,7 +205,7 @@ def _read(kv, path):
         return None
 
 
-def test_a_follower_sends_to_the_leader_who_asks_for_that(clients) -> None:
+def test_follower_redirects_to_leader_on_request(clients) -> None:
     def sent() -> None:
         leader = eventually(lambda: next(filter(leads, clients), None), "a node leads")
         follower = next(client for client in clients if client is not leader)
@@ -223,7 +223,7 @@ def test_a_follower_sends_to_the_leader_who_asks_for_that(clients) -> None:
     eventually_passes(sent, "a follower names the leader")
 
 
-def test_a_sealed_node_says_so(clients) -> None:
+def test_sealed_node_reports_it(clients) -> None:
     client = next(client for client in clients if not leads(client))
     client.sys.seal()
     assert health(client).status_code == 503

@@ -27,7 +27,7 @@ def command_of(client: str) -> list[str]:
 
 
 @pytest.mark.parametrize("client", ["node-vault", "go"])
-def test_a_client_finds_everything_where_vault_has_it(client: str) -> None:
+def test_third_party_client_works_unchanged(client: str) -> None:
     command = command_of(client)
 
     def prepare(cluster: LocalCluster) -> None:

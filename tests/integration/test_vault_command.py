@@ -158,7 +158,7 @@ def _works(vault: Vault, name: str, then: Callable[[], None]) -> None:
     assert "wrapping token is not valid or does not exist" in vault("unwrap", wrapped, code=2)
 
 
-def test_what_there_is_nothing_of_is_answered_as_vault_does(vault: Vault) -> None:
+def test_missing_objects_are_reported_as_in_vault(vault: Vault) -> None:
     vault("secrets enable -path=odd kv-v2")
     assert "unrecognized parameters: [colour]" in vault("write odd/config max_versions=5 colour=red")
     assert "events endpoint not found" in vault("events subscribe kv*", code=1)
@@ -166,7 +166,7 @@ def test_what_there_is_nothing_of_is_answered_as_vault_does(vault: Vault) -> Non
     assert len(peers) == len(vault.json("operator members")["Nodes"]) == 3
 
 
-def test_a_cluster_is_made_a_primary(vault: Vault) -> None:
+def test_enable_replication_primary(vault: Vault) -> None:
     vault("write -f sys/replication/dr/primary/enable")
     assert vault("write -field=token sys/replication/dr/primary/secondary-token id=paris").startswith("hfr1.")
     status = vault.json("read sys/replication/status")["data"]
@@ -185,7 +185,7 @@ def test_a_local_mount_is_shown_as_one(vault: Vault) -> None:
     vault("secrets disable home")
 
 
-def test_a_snapshot_brings_a_secret_back(vault: Vault) -> None:
+def test_snapshot_restore_recovers_secret(vault: Vault) -> None:
     vault("kv put secret/kept a=1")
     vault("operator raft snapshot save state.snap")
     vault("kv metadata delete secret/kept")
@@ -242,7 +242,7 @@ def home(vault: Vault) -> Path:
     return home
 
 
-def test_the_agent_keeps_a_file_as_the_secret_is_and_logs_in_again_when_it_must(vault: Vault, home: Path) -> None:
+def test_vault_agent_updates_template_and_reauthenticates(vault: Vault, home: Path) -> None:
     rendered = home / "rendered"
     (home / "agent.hcl").write_text(LOGS_IN.replace("ADDRESS", vault.environment["VAULT_ADDR"]) + RENDERS)
 
@@ -260,7 +260,7 @@ def test_the_agent_keeps_a_file_as_the_secret_is_and_logs_in_again_when_it_must(
         eventually(lambda: shows("2"), "it logs in again, and the file follows")
 
 
-def test_the_proxy_answers_programs_that_have_no_token(vault: Vault, home: Path) -> None:
+def test_vault_proxy_serves_clients_without_token(vault: Vault, home: Path) -> None:
     [port] = free_ports(1)
     config = LOGS_IN.replace("ADDRESS", vault.environment["VAULT_ADDR"]) + ANSWERS.replace("PORT", str(port))
     (home / "proxy.hcl").write_text(config)
@@ -277,7 +277,7 @@ def test_the_proxy_answers_programs_that_have_no_token(vault: Vault, home: Path)
         eventually(answers, "the proxy answers")
 
 
-def test_a_days_work_goes_as_with_vault_although_the_node_that_leads_is_killed(vault: Vault) -> None:
+def test_cli_workflow_matches_vault_during_leader_kill(vault: Vault) -> None:
     leader = vault.cluster.wait_serving()
     assert vault.json("read sys/leader")["data"]["leader_address"].startswith("https://")
     other = next(node for node in vault.cluster.nodes if node is not leader)

@@ -71,7 +71,7 @@ def test_every_node_reports_a_change(running: Running) -> None:
             assert listener.watch.age_s < 60
 
 
-def test_a_node_forgets_the_watches_of_clients_that_are_gone(running: Running) -> None:
+def test_watches_of_disconnected_clients_are_removed(running: Running) -> None:
     node = running.cluster.nodes[0]
 
     def watches() -> float | None:
@@ -86,7 +86,7 @@ def test_a_node_forgets_the_watches_of_clients_that_are_gone(running: Running) -
     eventually(lambda: not watches(), "the watch is forgotten")
 
 
-def test_a_watch_goes_on_at_another_node_and_misses_nothing(running: Running) -> None:
+def test_watch_fails_over_without_missing_events(running: Running) -> None:
     first, *others = running.cluster.nodes
     writer = running.client(*(node.api_address for node in others))
     watcher = running.client(first.api_address, *(node.api_address for node in others))
@@ -138,7 +138,7 @@ def test_a_revoked_token_gets_nothing_more(running: Running) -> None:
 
 
 @pytest.mark.parametrize("node", [0, 1, 2])
-def test_a_cache_sees_a_change_without_asking(running: Running, node: int) -> None:
+def test_cache_is_invalidated_by_watch(running: Running, node: int) -> None:
     writer = running.client()
     path, numbers = f"cached/{node}", itertools.count(1)
     writer.kv.put(path, {"n": 0})
@@ -180,7 +180,7 @@ def test_the_asyncio_client_watches_and_caches_as_well(running: Running) -> None
     asyncio.run(asyncio.wait_for(main(), 60))
 
 
-def test_a_watch_whose_client_is_closed_ends_and_its_task_goes_on(running: Running) -> None:
+def test_closing_client_stops_watch_without_cancelling_task(running: Running) -> None:
     async def main() -> None:
         client = AsyncClient(running.client()._state.config)
         events = client.kv.watch(["closed"]).events()
@@ -198,7 +198,7 @@ def test_a_watch_whose_client_is_closed_ends_and_its_task_goes_on(running: Runni
     asyncio.run(asyncio.wait_for(main(), 60))
 
 
-def test_malformed_watches_are_refused(running: Running) -> None:
+def test_malformed_watches_are_rejected(running: Running) -> None:
     client = running.client()
     for paths in ([f"x{number}" for number in range(101)], ["a//b"]):
         with pytest.raises(errors.InvalidArgument):

@@ -74,9 +74,7 @@ def phone(holdfast: Holdfast, method: str, request: pytest.FixtureRequest) -> Ph
     return Phone(name, url)
 
 
-def test_people_are_asked_for_the_code_by_vaults_command_and_by_this_one(
-    running: Running, phone: Phone, tmp_path: Path
-) -> None:
+def test_both_clis_prompt_for_mfa_code(running: Running, phone: Phone, tmp_path: Path) -> None:
     node = running.cluster.nodes[1].api_address
     environment = {"HOME": str(tmp_path), "PATH": os.environ["PATH"], "TERM": "dumb", "CHECKPOINT_DISABLE": "1"}
     environment |= {"VAULT_ADDR": f"https://{node}", "VAULT_CACERT": str(running.cluster.ca_file.resolve())}
@@ -91,7 +89,7 @@ def test_people_are_asked_for_the_code_by_vaults_command_and_by_this_one(
     assert (tmp_path / ".holdfast-token").exists()
 
 
-def test_scripts_bring_the_code_with_the_password(running: Running, phone: Phone) -> None:
+def test_single_phase_mfa_login(running: Running, phone: Phone) -> None:
     ada = Holdfast(running, HOLDFAST_TOKEN="")
     refused = ada(f"login -method=userpass username={phone.owner} password=-", code=1, stdin=PASSWORD)
     assert "without a terminal" in refused
@@ -135,9 +133,7 @@ def agent(running: Running, config: Path, *flags: str) -> Iterator[subprocess.Po
             process.terminate()
 
 
-def test_an_agent_logs_in_and_keeps_a_file_and_a_program_up_to_date(
-    running: Running, holdfast: Holdfast, tmp_path: Path
-) -> None:
+def test_agent_auto_auth_updates_file_and_child_process(running: Running, holdfast: Holdfast, tmp_path: Path) -> None:
     holdfast("kv put secret/app/db password=pw-1")
     holdfast("policy write app -", stdin='path "secret/data/app/*" { capabilities = ["read"] }')
     holdfast("auth enable approle")
@@ -166,7 +162,7 @@ def test_an_agent_logs_in_and_keeps_a_file_and_a_program_up_to_date(
     assert not re.search("pw-|hfs", log)
 
 
-def test_an_agent_that_is_to_end_writes_all_files_once(running: Running, holdfast: Holdfast, tmp_path: Path) -> None:
+def test_agent_renders_all_templates_once_before_exit(running: Running, holdfast: Holdfast, tmp_path: Path) -> None:
     holdfast("kv put secret/once/one key=value")
     (tmp_path / "root").write_text(running.token)
     config = tmp_path / "agent.json"
@@ -183,7 +179,7 @@ def test_an_agent_that_is_to_end_writes_all_files_once(running: Running, holdfas
 
 
 @pytest.mark.requires("node")
-def test_an_application_logs_people_in_by_a_standard_client(running: Running, holdfast: Holdfast, phone: Phone) -> None:
+def test_oidc_provider_works_with_standard_client(running: Running, holdfast: Holdfast, phone: Phone) -> None:
     address, ca = running.cluster.nodes[1].api_address, str(running.cluster.ca_file.resolve())
     holdfast(f"write identity/oidc/config issuer=https://{address}")
     holdfast("write identity/oidc/scope/profile", 'template={"name": {{identity.entity.name}}}')
@@ -227,7 +223,7 @@ def test_an_application_logs_people_in_by_a_standard_client(running: Running, ho
         assert info == {"name": phone.owner, "sub": said["sub"]}
 
 
-def test_approval_by_vaults_command(running: Running, holdfast: Holdfast, tmp_path: Path) -> None:
+def test_control_group_approval_with_vault_cli(running: Running, holdfast: Holdfast, tmp_path: Path) -> None:
     holdfast("kv put secret/prod/db password=hunter-2")
     holdfast("auth enable -path=people userpass")
     group = 'control_group = { factor "ops" { identity { group_names = ["ops"] approvals = 1 } } }'
@@ -263,7 +259,7 @@ def test_approval_by_vaults_command(running: Running, holdfast: Holdfast, tmp_pa
     assert "wrapping_token" in eve("kv get secret/prod/db")
 
 
-def test_a_node_answers_once_others_have_approved(running: Running, holdfast: Holdfast) -> None:
+def test_node_operation_runs_after_approval(running: Running, holdfast: Holdfast) -> None:
     holdfast("auth enable -path=crew userpass")
     group = 'control_group = { factor "crew" { identity { group_names = ["crew"] approvals = 1 } } }'
     rules = f'path "sys/loggers" {{ capabilities = ["read", "update"]\n{group} }}'

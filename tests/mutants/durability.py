@@ -58,7 +58,7 @@ MUTANTS = (
         "        self.synced = min(self.synced, self.last_index)\n",
         "",
         (
-            "tests/property/raft/test_raft_properties.py::test_the_journal_behaves_as_a_list_of_which_a_crash_keeps_what_was_synced",
+            "tests/property/raft/test_raft_properties.py::test_journal_matches_list_model_and_crash_keeps_synced_entries",
         ),
     ),
     Mutant(

@@ -73,7 +73,7 @@ MUTANTS = (
         raft("divergence"),
         "    if own != agreed.digest:\n",
         "    if own != own:\n",
-        (_DIVERGENCE + "a_replica_that_applies_an_entry_otherwise_finds_that_a_majority_has_another_state",),
+        (_DIVERGENCE + "replica_that_applies_differently_detects_divergence_from_majority",),
     ),
     Mutant(
         "the_leaders_word_is_enough",
@@ -82,8 +82,8 @@ MUTANTS = (
         "        needed = len(voters) // 2 + 1\n",
         "        needed = 1\n",
         (
-            _DIVERGENCE + "without_a_majority_that_agrees_nobody_stops_who_cannot_be_shown_to_be_wrong",
-            _DIVERGENCE + "a_replica_that_applies_an_entry_otherwise_finds_that_a_majority_has_another_state",
+            _DIVERGENCE + "without_agreeing_majority_only_provably_wrong_replica_stops",
+            _DIVERGENCE + "replica_that_applies_differently_detects_divergence_from_majority",
         ),
     ),
     Mutant(
@@ -92,7 +92,7 @@ MUTANTS = (
         raft("divergence"),
         "                check(StateMark(sample.index, digest), sample.digests[self._self_id])\n",
         "",
-        (_DIVERGENCE + "a_replica_that_applies_an_entry_otherwise_finds_that_a_majority_has_another_state",),
+        (_DIVERGENCE + "replica_that_applies_differently_detects_divergence_from_majority",),
     ),
     Mutant(
         "followers_do_not_compare",
@@ -100,7 +100,7 @@ MUTANTS = (
         raft("divergence"),
         "            check(self._agreed, own.digest)\n",
         "",
-        (_DIVERGENCE + "a_replica_that_applies_an_entry_otherwise_finds_that_a_majority_has_another_state",),
+        (_DIVERGENCE + "replica_that_applies_differently_detects_divergence_from_majority",),
     ),
     Mutant(
         "the_condemned_come_back",
@@ -110,7 +110,7 @@ MUTANTS = (
         "            pass\n",
         (
             unit("divergence", "a_node_whose_records_are_wrong_does_not_start_with_them_again"),
-            _DIVERGENCE + "a_replica_that_applies_an_entry_otherwise_finds_that_a_majority_has_another_state",
+            _DIVERGENCE + "replica_that_applies_differently_detects_divergence_from_majority",
         ),
     ),
     Mutant(
@@ -127,7 +127,7 @@ MUTANTS = (
         raft("scrub"),
         "    if found.encoded() != kept:\n",
         "    if not kept:\n",
-        (_DIVERGENCE + "a_replica_whose_record_was_altered_where_it_lies_finds_it_when_it_reads_its_records_again",),
+        (_DIVERGENCE + "scrub_detects_record_altered_on_disk",),
     ),
     Mutant(
         "what_a_record_replaces_still_counts",
@@ -136,8 +136,8 @@ MUTANTS = (
         "            self._sum -= record_hash(key, before)\n",
         "            self._sum -= 0\n",
         (
-            _DIVERGENCE + "without_a_majority_that_agrees_nobody_stops_who_cannot_be_shown_to_be_wrong",
-            "tests/property/raft/test_raft_state_digest_properties.py::test_kept_and_worked_out_anew_are_the_same",
+            _DIVERGENCE + "without_agreeing_majority_only_provably_wrong_replica_stops",
+            "tests/property/raft/test_raft_state_digest_properties.py::test_incremental_digest_equals_recomputed",
         ),
     ),
 )

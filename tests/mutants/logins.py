@@ -14,7 +14,7 @@ MUTANTS = (
         "auth/approle/engine.py",
         "        await remove(view, role, hashed, secret)\n",
         "        pass\n",
-        _approle("of_many_logins_at_once_exactly_as_many_succeed_as_there_are_uses"),
+        _approle("concurrent_logins_respect_secret_id_num_uses"),
     ),
     Mutant(
         "logins_uses_are_not_counted",
@@ -22,7 +22,7 @@ MUTANTS = (
         "auth/approle/engine.py",
         "uses_left=secret.uses_left - 1",
         "uses_left=secret.uses_left",
-        _approle("of_many_logins_at_once_exactly_as_many_succeed_as_there_are_uses"),
+        _approle("concurrent_logins_respect_secret_id_num_uses"),
     ),
     Mutant(
         "logins_one_decision_does_for_all_networks",
@@ -30,6 +30,6 @@ MUTANTS = (
         "core/reads/decision_cache.py",
         "if target.is_guarded or admitted.token",
         "if admitted.token",
-        _approle("network_rules_look_at_each_login"),
+        _approle("network_rules_apply_to_each_login"),
     ),
 )

@@ -31,7 +31,7 @@ class Mutant:
 
 def scene(name: str) -> str:
     """The test that plays a golden scene."""
-    return f"tests/simulation/test_raft_scripts.py::test_the_scene_goes_as_its_script_says[{name}]"
+    return f"tests/simulation/test_raft_scripts.py::test_scenario_matches_its_script[{name}]"
 
 
 def safety(name: str) -> str:

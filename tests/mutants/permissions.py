@@ -6,7 +6,7 @@ _SEALED_NODE = "test_a_node_that_is_sealed_while_an_answer_is_audited_gives_it_t
 _AUDITED_SEAL = (f"tests/unit/core/test_core_audit.py::{_SEALED_NODE}",)
 _UNRECORDED = "tests/unit/core/test_core_audit.py::test_nothing_is_proposed_or_refused_before_a_device_has_the_decision"
 
-_KEPT = ("tests/property/core/test_core_decision_cache.py::test_nothing_outlives_what_allowed_it",)
+_KEPT = ("tests/property/core/test_core_decision_cache.py::test_cached_decision_never_outlives_its_grant",)
 
 
 def _settled(name: str) -> tuple[str, ...]:
@@ -26,7 +26,7 @@ def _cache(name: str) -> tuple[str, ...]:
 
 
 _KINDS_OF_WRITE = "test_a_decision_on_a_write_is_not_taken_for_one_on_the_other_kind_of_write"
-_MODEL = ("tests/property/core/test_core_permissions_model.py::test_every_request_is_answered_as_the_model_answers_it",)
+_MODEL = ("tests/property/core/test_core_permissions_model.py::test_authorization_matches_reference_model",)
 
 MUTANTS = (
     Mutant(
@@ -35,7 +35,7 @@ MUTANTS = (
         "core/policy/patterns.py",
         "        if folder in self._folders:\n            return False\n",
         "",
-        ("tests/property/core/test_core_equal_reads.py::test_a_read_comes_to_the_same_as_if_nothing_were_kept",),
+        ("tests/property/core/test_core_equal_reads.py::test_cached_read_equals_uncached",),
     ),
     Mutant(
         "permissions_deny_is_ignored",

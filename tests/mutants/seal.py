@@ -23,7 +23,7 @@ MUTANTS = (
         "        if lost and gap_s < 0:\n",
         (
             _GUARD + "contact_lost_for_the_grace_seals_with_a_reason_and_is_counted_once",
-            _PROPERTIES + "lost_contact_seals_at_the_first_look_after_the_grace_and_once",
+            _PROPERTIES + "lost_contact_seals_once_at_first_check_after_grace_period",
         ),
     ),
     Mutant(
@@ -34,7 +34,7 @@ MUTANTS = (
         "        slept = gap_s < 0 and not alone",
         (
             _GUARD + "the_first_request_after_a_long_sleep_finds_no_keys_whatever_the_contact_claims",
-            _PROPERTIES + "no_message_read_after_a_long_sleep_excuses_it",
+            _PROPERTIES + "message_buffered_during_pause_does_not_prevent_seal",
         ),
     ),
     Mutant(
@@ -43,7 +43,7 @@ MUTANTS = (
         "cluster/seal/quorum_guard.py",
         "        self._armed = fresh and not slept",
         "        self._armed = fresh",
-        (_PROPERTIES + "the_verdict_is_what_the_history_of_contact_says",),
+        (_PROPERTIES + "verdict_matches_contact_history",),
     ),
     Mutant(
         "watch_is_never_armed",

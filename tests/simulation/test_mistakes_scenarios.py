@@ -43,7 +43,7 @@ def test_cluster_rebuilt_from_a_promoted_primary_rotates_its_data_key_once() -> 
 
 
 @pytest.mark.parametrize("joins_by", ["announcement", "update-primary"])
-def test_secondary_promoted_before_its_first_report_tells_the_former_primary(joins_by: str) -> None:
+def test_secondary_promoted_before_first_report_notifies_former_primary(joins_by: str) -> None:
     async def scenario(world: MistakesWorld) -> None:
         london, paris, berlin = world.clusters
         await replicate(world, paris, london)

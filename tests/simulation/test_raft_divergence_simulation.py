@@ -89,7 +89,7 @@ def test_a_replica_whose_altered_records_are_written_over_is_found_by_comparison
 
 
 @pytest.mark.parametrize("leads", [True, False])
-def test_a_replica_whose_record_was_altered_where_it_lies_finds_it_when_it_reads_its_records_again(leads: bool) -> None:
+def test_scrub_detects_record_altered_on_disk(leads: bool) -> None:
     for seed in SEEDS:
         scene = Scene(seed)
         victim = scene.victim(leads=leads)
@@ -99,7 +99,7 @@ def test_a_replica_whose_record_was_altered_where_it_lies_finds_it_when_it_reads
 
 
 @pytest.mark.parametrize("leads", [True, False])
-def test_a_replica_that_applies_an_entry_otherwise_finds_that_a_majority_has_another_state(
+def test_replica_that_applies_differently_detects_divergence_from_majority(
     leads: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for seed in SEEDS:
@@ -118,7 +118,7 @@ def test_a_replica_that_applies_an_entry_otherwise_finds_that_a_majority_has_ano
         scene.only_this_one_stops(victim, Diverged)
 
 
-def test_without_a_majority_that_agrees_nobody_stops_who_cannot_be_shown_to_be_wrong() -> None:
+def test_without_agreeing_majority_only_provably_wrong_replica_stops() -> None:
     scene = Scene(3)
     scene.world.crash(scene.victim(leads=False))
     leader = scene.world.leader()

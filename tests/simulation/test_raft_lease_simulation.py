@@ -126,7 +126,7 @@ class Life:
 
 
 @pytest.mark.slow
-def test_nobody_is_elected_while_a_lease_holds() -> None:
+def test_no_election_during_leader_lease() -> None:
     reads = 0
     for seed in range(LIVES):
         life = Life(seed)
@@ -136,7 +136,7 @@ def test_nobody_is_elected_while_a_lease_holds() -> None:
 
 
 @pytest.mark.slow
-def test_nobody_is_elected_while_a_lease_holds_with_mixed_election_timeouts() -> None:
+def test_no_election_during_leader_lease_with_mixed_timeouts() -> None:
     """Every start draws another timeout. A tolerance of 0 is the timing of 0.2.0; `released` nodes are 0.1.0."""
     reads = elections = 0
     for seed in range(LIVES // 2):
@@ -192,7 +192,9 @@ def reads_see_what_happens_to_be_applied(patch: pytest.MonkeyPatch) -> None:
         a_leader_keeps_its_lease_when_it_asks_a_successor_to_stand,
     ],
 )
-def test_a_broken_lease_is_seen(broken: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_leader_lease_violation_is_detected(
+    broken: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch
+) -> None:
     broken(monkeypatch)
     with pytest.raises(Violation):  # noqa: PT012 - which seed sees it is open
         for seed in range(LIVES):

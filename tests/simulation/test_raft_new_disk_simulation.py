@@ -52,7 +52,7 @@ def whole(world: World) -> bool:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_replaced_disk_elects_nobody_who_lacks_what_was_acknowledged(seed: int) -> None:
+def test_replaced_disk_elects_no_leader_without_acknowledged_writes(seed: int) -> None:
     world = World(seed, initial="abc", pool="abc", limits=Limits())
     assert world.run(5.0, until=lambda: ready(world))
     world.run(0.5)
@@ -115,7 +115,7 @@ def test_a_disk_that_goes_back_to_an_earlier_image_costs_no_write(seed: int, die
 
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("pair", list(itertools.combinations("abc", 2)))
-def test_any_majority_founds_a_cluster_however_often_all_are_killed(pair: tuple[str, str], seed: int) -> None:
+def test_any_majority_bootstraps_despite_repeated_kills(pair: tuple[str, str], seed: int) -> None:
     """The third node starts late, after all were killed again and again right after an election."""
     world = World(seed, initial="abc", pool="abc", limits=Limits())
     for node_id in sorted(set("abc") - set(pair)):
@@ -135,7 +135,7 @@ def test_any_majority_founds_a_cluster_however_often_all_are_killed(pair: tuple[
 
 @pytest.mark.parametrize("lost_leader", [False, True])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_founding_survives_the_loss_of_either_of_its_first_two(seed: int, lost_leader: bool) -> None:
+def test_bootstrap_survives_loss_of_either_first_voter(seed: int, lost_leader: bool) -> None:
     """A leader is elected and nothing is committed; then one of the two is gone, and the third starts."""
     world = World(seed, initial="abc", pool="abc", limits=Limits())
     world.crash("c")
@@ -151,7 +151,7 @@ def test_a_founding_survives_the_loss_of_either_of_its_first_two(seed: int, lost
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_world_in_which_a_disk_is_replaced_now_and_then_loses_nothing(seed: int) -> None:
+def test_periodic_disk_replacement_loses_no_write(seed: int) -> None:
     """One disk at a time, and the next only when the cluster is whole again."""
     world = World(seed, initial="abcde", pool="abcde", limits=Limits())
     keys = [b"turn-%d" % turn for turn in range(6)]

@@ -14,12 +14,12 @@ SCRIPTS = sorted((Path(__file__).parent / "scripts").glob("*.txt"))
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_the_scene_goes_as_its_script_says(path: Path) -> None:
+def test_scenario_matches_its_script(path: Path) -> None:
     play(path, rewrite=bool(os.environ.get("HOLDFAST_REWRITE_SCRIPTS")))
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_every_script_says_what_it_shows_and_expects_something_by_name(path: Path) -> None:
+def test_every_script_has_description_and_named_expectation(path: Path) -> None:
     """A trace alone could be rewritten without a thought."""
     text = path.read_text()
     assert text.startswith("# ")
@@ -27,7 +27,7 @@ def test_every_script_says_what_it_shows_and_expects_something_by_name(path: Pat
     assert render(parse(text)) == text
 
 
-def test_a_scene_that_goes_otherwise_is_reported_and_can_be_rewritten(tmp_path: Path) -> None:
+def test_scenario_mismatch_is_reported_and_can_be_rewritten(tmp_path: Path) -> None:
     script = tmp_path / "scene.txt"
     script.write_text("# A scene.\nnodes a b c\ncampaign a\n    a: something else\nexpect a role=follower\n")
     with pytest.raises(Mismatch, match=r"scene\.txt:3"):

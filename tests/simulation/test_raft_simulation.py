@@ -26,7 +26,7 @@ def quiet() -> Iterator[None]:
 
 
 @pytest.mark.parametrize("part", range(PARTS))
-def test_no_seed_breaks_a_promise(part: int) -> None:
+def test_no_seed_breaks_an_invariant(part: int) -> None:
     """Too few lives to ask that everything occurs in them; `make simulate` does."""
     sim_runs.live(sim_runs.part_of(sim_runs.chosen(os.environ.get("HOLDFAST_SIM_SEEDS", SEEDS)), part, PARTS))
 
@@ -41,7 +41,7 @@ print(story.world.trace.digest)
 """
 
 
-def test_a_seed_lives_the_same_life_in_every_process() -> None:
+def test_seed_is_deterministic_across_processes() -> None:
     """Whatever order Python gives its sets in."""
     digests = []
     for hash_seed in ("1", "2"):
@@ -54,7 +54,7 @@ def test_a_seed_lives_the_same_life_in_every_process() -> None:
     assert len(digests[0]) == 32
 
 
-def test_a_life_that_breaks_a_promise_is_reported_with_the_command_that_replays_it() -> None:
+def test_invariant_violation_is_reported_with_replay_command() -> None:
     story = Story(17)
     story.play(seconds=2.0)
     told = story.told(AssertionError("something broke"), last=20).splitlines()

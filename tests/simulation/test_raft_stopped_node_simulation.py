@@ -19,7 +19,7 @@ def quiet() -> Iterator[None]:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_write_that_waited_in_a_stopped_node_is_not_done_again(seed: int) -> None:
+def test_write_buffered_in_paused_node_is_not_applied_twice(seed: int) -> None:
     """The client had its answer from another node long ago, and somebody has written something newer since. The node
     keeps its keys, as it does where it is not to seal itself."""
     story = Story(seed * 4, grace_s=LONG_GRACE_S)  # three members that stay

@@ -144,7 +144,9 @@ RARE = [fault for fault in SEEN_BY if fault not in COMMON]
 @pytest.mark.parametrize(
     "broken", [*COMMON, *(pytest.param(fault, marks=[pytest.mark.slow, pytest.mark.exhaustive]) for fault in RARE)]
 )
-def test_what_is_broken_is_seen(broken: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulator_detects_injected_bugs(
+    broken: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch
+) -> None:
     broken(monkeypatch)
     with pytest.raises((AssertionError, Fatal)) as seen:  # noqa: PT012 - which seed sees it is open
         for seed in (SEEN_BY.get(broken, 0), *range(SEEDS)):

@@ -34,7 +34,7 @@ NOT_COMPARED = {
 }
 
 
-def test_no_class_of_hvac_is_forgotten() -> None:
+def test_every_hvac_class_is_covered() -> None:
     client = hvac.Client(NOWHERE)
     for module, category in (
         (auth_methods, client.auth),

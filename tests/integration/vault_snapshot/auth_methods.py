@@ -335,7 +335,7 @@ class TestAuthMethods:
         token = held["issued"][name]["client_token"]
         assert cluster.request("GET", "auth/token/lookup-self", token=token).status_code == 403
 
-    def test_the_report_names_what_is_withheld_and_nothing_else(self, imported: Any) -> None:
+    def test_report_names_exactly_the_withheld_objects(self, imported: Any) -> None:
         findings = [item for item in imported.findings("auth/old-") if item["severity"] != "note"]
         assert sorted((item["severity"], item["kind"], item["name"].partition(" ")[0]) for item in findings) == [
             ("withheld", "auth role", "auth/old-approle/labelled"),

@@ -135,7 +135,7 @@ class TestDatabase:
         assert not cluster.request("PUT", "sys/leases/revoke", {"lease_id": held["expired"]["lease_id"]}).ok
         assert held["server"].users() == held["users"]
 
-    def test_what_cannot_be_imported_is_reported(self, imported: Any, held: Any) -> None:
+    def test_unimportable_objects_are_reported(self, imported: Any, held: Any) -> None:
         assert sorted((finding["name"], finding["severity"]) for finding in imported.findings(f"{MOUNT}/")) == [
             (held["of_withheld"]["lease_id"], "note"),
             (f"{MOUNT}/mssql", "left_out"),

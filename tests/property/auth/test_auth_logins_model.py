@@ -87,7 +87,7 @@ async def play(sequence: list[Any]) -> None:
 
 @settings(max_examples=examples(40), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(steps)
-def test_logins_and_locks_are_those_of_the_model(sequence: list[Any]) -> None:
+def test_logins_and_lockouts_match_model(sequence: list[Any]) -> None:
     real = passwords.MEMORY_KIB
     passwords.MEMORY_KIB = 64  # what is modelled is who gets in, not what a hash costs
     try:
@@ -98,7 +98,7 @@ def test_logins_and_locks_are_those_of_the_model(sequence: list[Any]) -> None:
 
 @settings(max_examples=examples(25), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.integers(1, 6), st.lists(st.integers(1, 5), min_size=1, max_size=5))
-def test_uses_of_a_secret_id_are_exact_however_logins_come(uses: int, waves: list[int]) -> None:
+def test_secret_id_use_count_is_exact_in_any_login_order(uses: int, waves: list[int]) -> None:
     async def main() -> None:
         node = await CoreNode().bootstrap()
         await node.ask("update", "sys/auth/approle")

@@ -25,7 +25,7 @@ def told(body: bytes, chunks: int) -> bytes:
 
 @settings(max_examples=examples(50))
 @given(st.binary(max_size=300), st.integers(0, 5), st.lists(st.integers(1, 60), max_size=6))
-def test_an_answer_comes_whole_and_once(body: bytes, chunks: int, cuts: list[int]) -> None:
+def test_response_is_delivered_complete_and_once(body: bytes, chunks: int, cuts: list[int]) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         connection = Http1Connection(f"127.0.0.1:{server.getsockname()[1]}", None)
         peer, _ = server.accept()

@@ -59,7 +59,7 @@ def received(connection: Http2Connection, count: int) -> list[tuple[int, WireRes
 
 @settings(max_examples=examples(40))
 @given(st.lists(st.binary(max_size=50), min_size=1, max_size=4), st.sampled_from([0, 5, 14]), st.integers(1, 40))
-def test_a_grpc_answer_comes_whole_with_its_status(parts: list[bytes], status: int, cut: int) -> None:
+def test_grpc_response_is_complete_with_status(parts: list[bytes], status: int, cut: int) -> None:
     with connected() as (connection, peer):
         numbers = [connection.send(CALL), connection.send(CALL)]
         connection.flush()
@@ -82,7 +82,7 @@ def test_a_grpc_answer_comes_whole_with_its_status(parts: list[bytes], status: i
     assert answers == [(number, WireResponse(failure, b"".join(parts), status == 14)) for number in numbers]
 
 
-def test_no_more_is_sent_than_the_server_has_room_for() -> None:
+def test_sender_respects_flow_control_window() -> None:
     """A server grants 65,535 bytes at first."""
     body = bytes(30_000)
     with connected() as (connection, peer):

@@ -26,7 +26,7 @@ def test_a_percentile_is_that_of_the_sorted_values_within_the_precision(values: 
 
 
 @given(st.lists(NANOSECONDS), st.lists(NANOSECONDS))
-def test_adding_histograms_is_counting_everything_in_one(left: list[int], right: list[int]) -> None:
+def test_merged_histograms_equal_single_histogram(left: list[int], right: list[int]) -> None:
     both = Histogram.of(left) + Histogram.of(right)
     assert both == Histogram.of(left + right)
     assert len(both) == len(left) + len(right) == sum(count for _, count in both.buckets())
@@ -42,7 +42,7 @@ def test_requests_are_due_in_order_and_within_the_time(seed: int, per_second: fl
 
 
 @given(st.integers(min_value=0, max_value=2**32))
-def test_as_many_requests_are_due_as_the_rate_says(seed: int) -> None:
+def test_scheduled_request_count_matches_rate(seed: int) -> None:
     expected = 100 * 100
     counted = sum(1 for _ in due_times_ns(100, 100, Random(seed).random))
     assert abs(counted - expected) < 8 * expected**0.5  # eight standard deviations of a Poisson process

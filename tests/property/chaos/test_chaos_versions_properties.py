@@ -79,7 +79,7 @@ def test_both_checks_give_one_verdict(steps: list[Step]) -> None:
 
 
 @given(st.integers(0, 2**32), st.integers(1, 40))
-def test_what_a_real_register_did_is_never_refuted(seed: int, count: int) -> None:
+def test_real_register_history_is_linearizable(seed: int, count: int) -> None:
     from random import Random
 
     chance = Random(seed)

@@ -18,7 +18,7 @@ long_valued = st.sampled_from(["field", "format", "cas", "address", "key-shares"
 
 
 @given(st.lists(positionals, max_size=8))
-def test_words_that_are_no_flags_are_left_alone(words: list[str]) -> None:
+def test_positional_arguments_are_unchanged(words: list[str]) -> None:
     assert normalize(words, WORDS) == words
 
 
@@ -28,7 +28,7 @@ def test_nothing_after_a_double_dash_is_touched(words: list[str]) -> None:
 
 
 @given(dashes, long_valued, values, positionals)
-def test_one_or_two_dashes_and_any_value_say_the_same(dash: str, name: str, value: str, after: str) -> None:
+def test_single_and_double_dash_flags_are_equivalent(dash: str, name: str, value: str, after: str) -> None:
     assert normalize([f"{dash}{name}={value}", after], WORDS) == [f"--{name}={value}", after]
     assert normalize([after, f"{dash}{name}", value], WORDS) == [after, f"--{name}", value]
 
@@ -41,7 +41,7 @@ def test_a_switch_may_be_given_its_value(dash: str, true: str, after: str) -> No
 
 
 @given(st.lists(st.text(max_size=10), max_size=8))
-def test_normalising_twice_changes_nothing_more(words: list[str]) -> None:
+def test_normalization_is_idempotent(words: list[str]) -> None:
     once = normalize(words, WORDS)
     assert normalize(once, WORDS) == once
 

@@ -124,7 +124,7 @@ _steps = st.one_of(
 
 @settings(max_examples=examples(500))
 @given(st.lists(_steps, min_size=10, max_size=60))
-def test_nothing_is_given_that_was_replaced_longer_ago_than_its_age(steps: list[tuple]) -> None:
+def test_cache_staleness_is_bounded_by_max_age(steps: list[tuple]) -> None:
     world = World()
     for name, *arguments in steps:
         getattr(world, name)(*arguments)

@@ -22,7 +22,7 @@ JSON = st.recursive(
 
 
 @given(JSON)
-def test_json_is_written_as_it_was_read(text: str) -> None:
+def test_json_round_trips(text: str) -> None:
     assert json_codec.dumps(json_codec.loads(text)) == text
 
 
@@ -38,7 +38,7 @@ def test_text_stays_text_in_yaml(text: str) -> None:
     assert yaml.safe_load(to_yaml({"a": text}) + "\n") == {"a": text}
 
 
-def test_text_is_quoted_where_any_parser_takes_it_for_something_else() -> None:
+def test_ambiguous_yaml_strings_are_quoted() -> None:
     for text in ("17e3", "0o17", "1_000", "yes", "N", "2024-01-02", "12:30", "3.10"):
         assert to_yaml([text]) == f"- '{text}'"
     assert to_yaml(["v10.0.0.1", "db-1", json_codec.loads("3.10")]) == "- v10.0.0.1\n- db-1\n- 3.10"

@@ -61,7 +61,7 @@ def comments(text: str) -> list[str]:
 
 
 @given(texts())
-def test_a_formatted_policy_means_the_same_and_is_formatted_once_for_all(text: str) -> None:
+def test_policy_format_preserves_meaning_and_is_idempotent(text: str) -> None:
     formatted = format_policy(text)
     assert meaning(formatted) == meaning(text)
     assert comments(formatted) == comments(text)
@@ -75,7 +75,7 @@ def test_a_formatted_policy_means_the_same_and_is_formatted_once_for_all(text: s
         max_size=20,
     ).map("".join)
 )
-def test_what_is_no_policy_is_refused_with_its_place_or_formatted(text: str) -> None:
+def test_invalid_policy_is_formatted_or_rejected_with_position(text: str) -> None:
     try:
         formatted = format_policy(text)
     except NotHcl as error:
@@ -86,7 +86,7 @@ def test_what_is_no_policy_is_refused_with_its_place_or_formatted(text: str) -> 
 
 
 @pytest.mark.parametrize("text", ['path "a" {', "path = ", 'path "a" { capabilities = ["read" }', '"a', "a = = 1"])
-def test_what_the_server_refuses_to_parse_is_refused_by_fmt(text: str) -> None:
+def test_fmt_rejects_policies_that_server_rejects(text: str) -> None:
     with pytest.raises(InvalidArgument):
         read(text)
     with pytest.raises(NotHcl, match="line 1, column"):

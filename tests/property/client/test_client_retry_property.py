@@ -70,9 +70,7 @@ def test_a_call_ends_within_its_deadline_and_its_number_of_retries(
 
 
 @given(policies, failures(retryable=True), st.randoms(use_true_random=False))
-def test_a_wait_is_what_the_node_asked_for_plus_full_jitter(
-    policy: RetryPolicy, failure: Failure, rng: random.Random
-) -> None:
+def test_backoff_is_retry_hint_plus_full_jitter(policy: RetryPolicy, failure: Failure, rng: random.Random) -> None:
     if isinstance(failure.error, errors.Sealed):
         return
     calls = session(policy, 1, Effect.READ, 1e9, rng)
@@ -85,7 +83,7 @@ def test_a_wait_is_what_the_node_asked_for_plus_full_jitter(
 
 
 @given(failures(), effects)
-def test_what_is_not_retryable_is_never_repeated_at_the_same_node(failure: Failure, effect: Effect) -> None:
+def test_non_retryable_error_is_not_retried_on_same_node(failure: Failure, effect: Effect) -> None:
     if failure.error.retryable:
         return
     calls = session(RetryPolicy(), 1, effect, 30.0)
@@ -95,15 +93,13 @@ def test_what_is_not_retryable_is_never_repeated_at_the_same_node(failure: Failu
 
 
 @given(failures())
-def test_what_could_happen_twice_is_not_repeated_when_it_may_have_happened(failure: Failure) -> None:
+def test_non_idempotent_call_is_not_retried_after_unknown_outcome(failure: Failure) -> None:
     if failure.may_have_applied and not isinstance(failure.error, TlsFailed):
         assert verdict(failure, Effect.ONCE) is Verdict.FINAL
 
 
 @given(st.lists(failures(retryable=True), min_size=1, max_size=30), policies)
-def test_a_write_that_may_have_happened_never_ends_as_one_that_did_not(
-    sequence: list[Failure], policy: RetryPolicy
-) -> None:
+def test_unknown_outcome_is_never_reported_as_not_applied(sequence: list[Failure], policy: RetryPolicy) -> None:
     calls = session(policy, 3, Effect.WRITE, 1e9)
     for index, failure in enumerate(sequence):
         _, error = outcome(calls, 0.0, failure)
@@ -114,7 +110,7 @@ def test_a_write_that_may_have_happened_never_ends_as_one_that_did_not(
 
 
 @given(st.floats(1, 500), st.integers(1, 3))
-def test_a_write_is_not_repeated_when_its_record_may_have_been_forgotten(step_s: float, addresses: int) -> None:
+def test_write_is_not_retried_after_idempotency_window(step_s: float, addresses: int) -> None:
     calls = session(RetryPolicy(max_retries=1000), addresses, Effect.WRITE, 1e9)
     failure = Failure(errors.OutcomeUnknown("?"), may_have_applied=True)
     now, error = 0.0, None
@@ -126,7 +122,7 @@ def test_a_write_is_not_repeated_when_its_record_may_have_been_forgotten(step_s:
     assert isinstance(error, errors.OutcomeUnknown)
 
 
-def test_one_nodes_fault_sends_the_call_on_at_once_and_back_only_after_a_wait() -> None:
+def test_node_failure_fails_over_immediately_and_returns_after_backoff() -> None:
     calls = session(RetryPolicy(), 3, Effect.READ, 30.0)
     down = Failure(errors.Unavailable("down"), may_have_applied=False)
     visited = [calls.slot(0.0).address]
@@ -138,7 +134,7 @@ def test_one_nodes_fault_sends_the_call_on_at_once_and_back_only_after_a_wait() 
     assert delays == [False, False, True, False, False]
 
 
-def test_a_sealed_node_is_left_for_the_others_and_when_all_are_sealed_nobody_waits() -> None:
+def test_sealed_node_is_skipped_and_sealed_cluster_fails_fast() -> None:
     calls = session(RetryPolicy(), 3, Effect.READ, 30.0)
     sealed = Failure(errors.Sealed("sealed"), may_have_applied=False)
     assert calls.failed(0.0, sealed) == 0
@@ -161,5 +157,5 @@ def test_a_silent_node_is_left_soon_and_a_slow_cluster_is_given_more_time() -> N
 
 
 @pytest.mark.parametrize(("addresses", "effect"), [(1, Effect.READ), (1, Effect.WRITE), (3, Effect.ONCE)])
-def test_where_no_other_attempt_could_follow_the_first_gets_all_the_time(addresses: int, effect: Effect) -> None:
+def test_only_attempt_gets_whole_deadline(addresses: int, effect: Effect) -> None:
     assert session(RetryPolicy(), addresses, effect, 30.0).slot(0.0).timeout_s == 30.0

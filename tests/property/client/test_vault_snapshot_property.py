@@ -72,7 +72,7 @@ def test_records_are_split_alike_for_every_chunk_size(records: list[bytes], size
 
 
 @given(st.integers(-(2**63), 2**63 - 1), st.text(), st.lists(st.binary()), st.integers(4, 2**29 - 1))
-def test_a_message_returns_what_was_encoded(integer: int, text: str, blobs: list[bytes], number: int) -> None:
+def test_message_round_trips(integer: int, text: str, blobs: list[bytes], number: int) -> None:
     message = Message(encode_message({1: integer, 2: text, number: blobs}))
     assert (message.integer(1), message.string(2), message.blobs(number), message.blob(3)) == (
         integer,

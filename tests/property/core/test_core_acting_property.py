@@ -30,7 +30,7 @@ WOKEN_S = st.sampled_from([LATE_S - 1, LATE_S - 15, CONFIRMED_S, 0])
 
 @settings(max_examples=examples(60), deadline=None)
 @given(st.lists(st.tuples(STEPS, WOKEN_S), min_size=1, max_size=4))
-def test_what_is_made_outside_has_a_lease_and_what_has_a_lease_is_there(lives: list[tuple[object, int]]) -> None:
+def test_external_credentials_and_leases_correspond(lives: list[tuple[object, int]]) -> None:
     async def main() -> None:
         outside = Outside()
         rig = await LeaseRig(AccountsEngine(outside), CrashingConsensus()).start(ttl="1h", max_ttl="2h")

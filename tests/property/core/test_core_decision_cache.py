@@ -67,7 +67,7 @@ STEPS = st.lists(st.sampled_from(["write", "write", "read", "turn", "turn", "tur
 
 @settings(max_examples=examples(50), deadline=None)
 @given(before=STEPS, after=STEPS, way=st.sampled_from(sorted(WAYS)))
-def test_nothing_outlives_what_allowed_it(before: list[str], after: list[str], way: str) -> None:
+def test_cached_decision_never_outlives_its_grant(before: list[str], after: list[str], way: str) -> None:
     async def main() -> None:
         log = Log()
         node = await CoreNode(log).bootstrap()

@@ -83,7 +83,7 @@ class Device:
     steps=st.lists(st.sampled_from(sorted(HAPPENS)), min_size=1, max_size=8),
     ttl_h=st.sampled_from([1, 3, 24]),
 )
-def test_a_read_comes_to_the_same_as_if_nothing_were_kept(steps: list[str], ttl_h: int) -> None:
+def test_cached_read_equals_uncached(steps: list[str], ttl_h: int) -> None:
     async def main() -> None:
         device = Device()
         node = await CoreNode(audit=AuditBroker([device])).bootstrap()

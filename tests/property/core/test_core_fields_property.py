@@ -44,7 +44,7 @@ json_values = st.recursive(
 
 @pytest.mark.parametrize(("form", "type_"), FORMS, ids=lambda value: getattr(value, "help", None))
 @given(value=json_values)
-def test_a_member_is_read_as_declared_or_refused_by_name(form: Field, type_: type, value: Any) -> None:
+def test_parameter_is_parsed_as_declared_or_rejected_by_name(form: Field, type_: type, value: Any) -> None:
     refused: InvalidArgument | None = None
     parsed: dict[str, Any] = {}
     try:
@@ -63,7 +63,7 @@ def test_a_member_is_read_as_declared_or_refused_by_name(form: Field, type_: typ
 
 @pytest.mark.parametrize(("form", "type_"), FORMS, ids=lambda value: getattr(value, "help", None))
 @given(value=json_values)
-def test_what_was_read_is_read_as_the_same_again(form: Field, type_: type, value: Any) -> None:
+def test_parameter_parsing_is_idempotent(form: Field, type_: type, value: Any) -> None:
     try:
         parsed = parse({"member": value}, {"member": form})["member"]
     except InvalidArgument:
@@ -74,7 +74,7 @@ def test_what_was_read_is_read_as_the_same_again(form: Field, type_: type, value
 
 
 @given(data=st.dictionaries(st.text(max_size=5) | st.just(MARKED), json_values, max_size=4))
-def test_a_member_that_is_not_declared_is_refused_unnamed(data: dict[str, Any]) -> None:
+def test_undeclared_parameter_is_rejected_without_its_name(data: dict[str, Any]) -> None:
     declared = {"known": Json("A member.")}
     if not any(value for name, value in data.items() if name not in declared):  # what asks for nothing is left out
         return
@@ -86,13 +86,13 @@ def test_a_member_that_is_not_declared_is_refused_unnamed(data: dict[str, Any]) 
 
 
 @pytest.mark.parametrize("sent", [{}, {"member": None}, {"member": ""}])
-def test_what_is_required_is_refused_when_it_is_missing_or_empty(sent: dict[str, Any]) -> None:
+def test_missing_or_empty_required_parameter_is_rejected(sent: dict[str, Any]) -> None:
     with pytest.raises(InvalidArgument, match="member is missing: the thing") as refused:
         parse(sent, {"member": Text("The thing.", required=True)})
     assert refused.value.field == "member"
 
 
-def test_what_is_not_sent_takes_its_default_and_a_nested_member_is_named_by_its_place() -> None:
+def test_omitted_parameter_gets_default_and_nested_field_is_named_by_path() -> None:
     options = Object("Options.", members={"cas": Integer("The version."), "mode": Text("How.", default="fast")})
     assert parse({}, {"options": options, "n": Integer("N.", default=3)}) == {"options": None, "n": 3}
     assert parse({"options": {}}, {"options": options}) == {"options": {"cas": None, "mode": "fast"}}
@@ -104,7 +104,7 @@ def test_what_is_not_sent_takes_its_default_and_a_nested_member_is_named_by_its_
     assert refused.value.field == "options"
 
 
-def test_the_schema_shows_what_is_required_secret_deprecated_and_the_default() -> None:
+def test_schema_shows_required_secret_deprecated_and_default() -> None:
     declared = {
         "password": Text("The password.", required=True, secret=True),
         "old": Integer("A number.", default=2, deprecated="send nothing"),

@@ -34,13 +34,13 @@ def same(left: Any, right: Any) -> bool:
 
 @settings(deadline=None)
 @given(JSON)
-def test_json_comes_back_as_it_was(value: Any) -> None:
+def test_json_round_trips(value: Any) -> None:
     assert same(json_codec.loads(json_codec.encode(value, field="data")), value)
 
 
 @settings(deadline=None)
 @given(ANYTHING)
-def test_any_python_value_is_kept_exactly_or_refused_with_the_field(value: Any) -> None:
+def test_python_value_round_trips_or_is_rejected_with_field(value: Any) -> None:
     try:
         encoded = json_codec.encode(value, field="data")
     except InvalidArgument as refusal:
@@ -51,7 +51,7 @@ def test_any_python_value_is_kept_exactly_or_refused_with_the_field(value: Any) 
 
 @settings(deadline=None)
 @given(st.text(st.characters(), max_size=40) | st.text("ab/.\0\n", max_size=20), st.sampled_from(Operation))
-def test_a_path_is_split_into_clean_segments_or_refused(path: str, operation: Operation) -> None:
+def test_path_is_split_into_clean_segments_or_rejected(path: str, operation: Operation) -> None:
     try:
         segments = split(path, operation)
     except InvalidArgument as refusal:
@@ -85,14 +85,14 @@ def test_patterns_match_as_a_naive_matcher_does(parts: list[str], rest: bool, pa
 
 @settings(deadline=None)
 @given(st.integers(0, DURATION_S_MAX))
-def test_durations_come_back_from_the_form_they_are_shown_in(seconds: int) -> None:
+def test_durations_round_trip(seconds: int) -> None:
     for form in (go_duration(seconds), seconds, str(seconds)):
         assert Duration("How long.").read(form, "d") == seconds
 
 
 @settings(deadline=None)
 @given(JSON, st.sampled_from([Base64, Boolean, Duration, Integer, Integers, Object, Text, Texts]))
-def test_readers_of_members_read_or_refuse_and_never_break(value: Any, form: type[Field]) -> None:
+def test_parameter_parsers_accept_or_reject_without_crashing(value: Any, form: type[Field]) -> None:
     try:
         parse({"member": value}, {"member": form("A member.")})
     except InvalidArgument as refusal:
@@ -129,9 +129,7 @@ def test_subkeys_hold_names_only(document: dict[str, Any], depth: int) -> None:
 
 @settings(deadline=None)
 @given(OBJECTS, OBJECTS)
-def test_requests_have_one_fingerprint_exactly_when_they_ask_the_same(
-    left: dict[str, Any], right: dict[str, Any]
-) -> None:
+def test_fingerprints_are_equal_only_for_equal_requests(left: dict[str, Any], right: dict[str, Any]) -> None:
     def print_of(data: dict[str, Any], path: str = "p", token: str = "t") -> bytes:
         return fingerprint(Request(operation=Operation.UPDATE, path=path, data=data, token=token))
 

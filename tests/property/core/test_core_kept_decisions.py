@@ -212,7 +212,7 @@ def _said(answer: Any) -> Any:
 
 @settings(max_examples=examples(30), deadline=None)
 @given(st.integers(0, 2**32))
-def test_a_node_that_keeps_decisions_answers_as_one_that_keeps_nothing(seed: int) -> None:
+def test_cached_decisions_equal_uncached(seed: int) -> None:
     async def main() -> None:
         random, keeps, forgets = Random(seed), Life(keeps=True), Life(keeps=False)
         policies = [a_policy(random), a_policy(random)]

@@ -129,9 +129,7 @@ segments = st.lists(st.sampled_from(["a", "ab", "b"]), max_size=3).map("/".join)
     segments.filter(bool),
     st.sampled_from(["", "team/"]),
 )
-def test_a_lease_is_in_the_place_of_the_quota_that_decides_and_in_no_other(
-    quotas: dict[str, str], path: str, namespace: str
-) -> None:
+def test_lease_counts_only_against_its_deciding_quota(quotas: dict[str, str], path: str, namespace: str) -> None:
     counts = {f"q{path}": LeaseCount(path=path + (end if path else ""), max_leases=1) for path, end in quotas.items()}
     compiled, scope = _Compiled(Quotas(lease_counts=counts).encode()), Scope("x", "u", namespace)
     deciding = compiled.deciding(path)

@@ -9,6 +9,6 @@ from holdfast.core.plugin.forms import matches
 
 
 @given(st.text("ab*", max_size=8), st.text("ab", max_size=8))
-def test_each_star_stands_for_anything(pattern: str, text: str) -> None:
+def test_glob_wildcard_matches_any_text(pattern: str, text: str) -> None:
     wanted = ".*".join(map(re.escape, pattern.split("*")))
     assert matches(pattern, text) == bool(re.fullmatch(wanted, text))

@@ -397,7 +397,7 @@ def same(expected: Any, actual: Any) -> bool:
 
 @pytest.mark.hypothesis  # as its plugin marks the others: `make test-all` lives more lives
 @pytest.mark.timeout(3600)  # one that fails takes minutes to find the shortest life that does
-def test_every_request_is_answered_as_the_model_answers_it() -> None:
+def test_authorization_matches_reference_model() -> None:
     with capture_logs():
         run_state_machine_as_test(
             Permissions,

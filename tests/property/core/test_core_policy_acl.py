@@ -124,7 +124,7 @@ def test_compiled_and_naive_policies_decide_alike(
 
 
 @given(st.lists(rules(), max_size=5))
-def test_hcl_and_json_say_the_same(listed: list[dict[str, Any]]) -> None:
+def test_hcl_and_json_policies_are_equivalent(listed: list[dict[str, Any]]) -> None:
     def meaning(text: str) -> list[Any]:
         return [
             (r.pattern, r.capabilities, r.allowed, r.denied, r.required, r.min_wrapping_s, r.max_wrapping_s)
@@ -135,7 +135,7 @@ def test_hcl_and_json_say_the_same(listed: list[dict[str, Any]]) -> None:
 
 
 @given(st.lists(patterns(), max_size=12, unique=True), PATHS)
-def test_the_trie_finds_what_a_scan_finds(listed: list[str], path: str) -> None:
+def test_trie_lookup_equals_linear_scan(listed: list[str], path: str) -> None:
     trie: Trie[None] = Trie()
     for pattern in listed:
         trie.add(pattern, None)
@@ -145,7 +145,7 @@ def test_the_trie_finds_what_a_scan_finds(listed: list[str], path: str) -> None:
 
 
 @given(st.lists(patterns(), max_size=6, unique=True), PATHS, st.sampled_from(["a", "b", "ab", "abcd", "+", "x"]))
-def test_what_is_said_to_hold_for_a_whole_folder_does(listed: list[str], path: str, name: str) -> None:
+def test_folder_wide_decision_holds_for_every_child(listed: list[str], path: str, name: str) -> None:
     trie: Trie[None] = Trie()
     for pattern in listed:
         trie.add(pattern, None)
@@ -155,7 +155,7 @@ def test_what_is_said_to_hold_for_a_whole_folder_does(listed: list[str], path: s
         assert sorted(trie.matches(path)) == sorted(trie.matches(other))
 
 
-def test_a_rule_for_a_folder_holds_for_the_whole_of_it_and_one_for_a_name_does_not() -> None:
+def test_prefix_rule_is_folder_wide_and_exact_rule_is_not() -> None:
     trie: Trie[None] = Trie()
     for pattern in ("a/*", "a/+/c/*", "a/b/c/d", "e/f*"):
         trie.add(pattern, None)

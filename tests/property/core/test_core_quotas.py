@@ -35,9 +35,7 @@ class NaiveBucket:
 
 
 @given(limits, st.lists(st.tuples(st.integers(0, 3), st.integers(0, 20)), max_size=80))
-def test_a_bucket_lets_through_what_the_model_lets_through_and_its_wait_is_honest(
-    limit: Limit, steps: list[tuple[int, int]]
-) -> None:
+def test_token_bucket_and_retry_delay_match_model(limit: Limit, steps: list[tuple[int, int]]) -> None:
     buckets, models, now = Buckets(), {}, Fraction(100)
     for client, ticks in steps:
         now += ticks * TICK
@@ -91,7 +89,7 @@ def test_memory_is_bounded_and_no_client_gets_more_for_the_number_of_others(
     assert buckets.take([("victim", limit)], 62.0) is None
 
 
-def test_clients_that_came_too_late_to_be_kept_are_limited_together_and_let_in_again() -> None:
+def test_overflow_clients_share_a_bucket_and_recover() -> None:
     buckets, limit = Buckets(1), Limit(1.0, 10.0)
     assert buckets.take([("first", limit)], 0.0) is None
     let_in = sum(buckets.take([(stranger, limit)], 0.0) is None for stranger in range(100_000))

@@ -54,7 +54,7 @@ def naive(mounts: dict[str, str], path: str) -> tuple[str, str] | None:
 )
 @example(["a", "a/b", "ab"], [], ["a", "a/b/c", "a/bc", "ab/c", "abc"], Operation.READ, ROOT)
 @example(["a", "a/b/c"], ["a/b"], ["a/b/c/d", "a/b", "a/c"], Operation.LIST, ROOT)
-def test_the_longest_mount_that_a_path_begins_with_serves_it_and_those_of_the_core_before_others(
+def test_longest_mount_prefix_wins_and_core_mounts_take_precedence(
     stored: list[str], fixed: list[str], asked: list[str], operation: Operation, scope: Scope
 ) -> None:
     engine: Any = Everything()

@@ -13,7 +13,7 @@ paths = st.lists(st.sampled_from(["a", "b", "c", "aa"]), min_size=1, max_size=4)
 
 
 @given(stored=st.sets(paths, max_size=12), limit=st.integers(1, 5), below=st.just("") | paths)
-def test_every_record_is_met_once_and_pages_are_full(stored: set[str], limit: int, below: str) -> None:
+def test_walk_visits_every_record_once_in_full_pages(stored: set[str], limit: int, below: str) -> None:
     async def main() -> None:
         node = CoreNode()
         txn = Transaction(node.consensus, node.barrier)

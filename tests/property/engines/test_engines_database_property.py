@@ -65,7 +65,7 @@ FAULTS = ("", "late", "crash before", "crash after", "down", "answer lost", "out
 @example([("rotate-role/app", "late"), ("rotate-role/app", "")])
 @example([("rotate-root/db", "late"), ("rotate-root/db", "")])
 @example([("rotate-role/app", "outage"), ("rotate-role/app", "")])
-def test_the_password_that_is_shown_is_the_one_that_holds(steps: list[tuple[str, object]]) -> None:
+def test_returned_password_matches_database(steps: list[tuple[str, object]]) -> None:
     async def main() -> None:
         database = Unsteady()
         rig = await DatabaseRig(Connections({"fake": database}), CrashingConsensus()).start(db=CONFIG)

@@ -78,5 +78,5 @@ async def play(sequence: list[tuple[str, Any]]) -> None:
 
 @settings(max_examples=examples(40), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(steps)
-def test_what_is_revoked_stands_in_every_list_until_it_ends(sequence: list[tuple[str, Any]]) -> None:
+def test_revoked_certificate_stays_in_every_crl_until_expiry(sequence: list[tuple[str, Any]]) -> None:
     asyncio.run(play(sequence))

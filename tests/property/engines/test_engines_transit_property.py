@@ -38,7 +38,7 @@ def after(key: Key, step: str, argument: object, now: datetime) -> Key:
 
 
 @given(STEPS)
-def test_what_a_key_encrypts_it_can_decrypt_whatever_was_done_to_it(steps: list[tuple[str, object]]) -> None:
+def test_encryption_round_trips_after_any_key_operations(steps: list[tuple[str, object]]) -> None:
     key, now = Key(id="x", type="aes256-gcm96", latest=1, versions={1: Version(created=BEGAN)}), BEGAN
     for step, argument in steps:
         now += timedelta(hours=1)

@@ -32,7 +32,7 @@ def pieces(stream: bytes, lengths: list[int]) -> list[bytes]:
 
 @settings(deadline=None, max_examples=examples(300))
 @given(payloads, cuts)
-def test_frames_come_out_as_they_went_in_however_the_stream_is_split(frames: list[bytes], lengths: list[int]) -> None:
+def test_frames_round_trip_however_stream_is_split(frames: list[bytes], lengths: list[int]) -> None:
     decoder = FrameDecoder(limit=LIMIT)
     stream = b"".join(encode(frame, limit=LIMIT) for frame in frames)
     found = [frame for piece in pieces(stream, lengths) for frame in decoder.feed(piece)]
@@ -42,7 +42,7 @@ def test_frames_come_out_as_they_went_in_however_the_stream_is_split(frames: lis
 
 @settings(deadline=None, max_examples=examples(300))
 @given(payloads, cuts, st.integers(min_value=LIMIT + 1, max_value=2**32 - 1), st.binary(max_size=50))
-def test_an_oversized_frame_is_refused_at_its_header_after_the_frames_before_it(
+def test_oversized_frame_is_rejected_at_its_header_after_the_frames_before_it(
     frames: list[bytes], lengths: list[int], size: int, rest: bytes
 ) -> None:
     decoder = FrameDecoder(limit=LIMIT)
@@ -75,7 +75,7 @@ def test_a_frame_over_the_limit_is_not_encoded() -> None:
 
 @settings(deadline=None, max_examples=examples(300))
 @given(st.lists(st.one_of(st.binary(min_size=1, max_size=40), st.integers(min_value=1, max_value=60)), max_size=60))
-def test_an_outbox_gives_out_what_was_put_in_and_counts_it(steps: list[bytes | int]) -> None:
+def test_outbox_returns_and_counts_queued_data(steps: list[bytes | int]) -> None:
     outbox = Outbox(limit=10**9)
     put, taken = b"", b""
     for step in steps:
@@ -141,7 +141,7 @@ def test_every_error_of_the_tree_survives_the_wire(
 
 
 @given(st.lists(st.floats(min_value=0, max_value=1, exclude_max=True), min_size=1, max_size=30))
-def test_back_off_doubles_within_its_bounds_and_starts_anew_after_a_reset(draws: list[float]) -> None:
+def test_backoff_doubles_within_bounds_and_resets(draws: list[float]) -> None:
     numbers = iter(draws)
     backoff = Backoff(minimum_s=0.05, maximum_s=1.0, jitter=lambda: next(numbers))
     for step in range(len(draws) - 1):
@@ -164,6 +164,6 @@ def test_addresses_are_host_and_port(address: str, expected: tuple[str, int]) ->
 
 
 @pytest.mark.parametrize("address", ["", "host", ":1", "host:", "host:x", "host:-1", "host:65536", "::1:80", "host:٣"])
-def test_what_is_not_an_address_is_refused(address: str) -> None:
+def test_invalid_address_is_rejected(address: str) -> None:
     with pytest.raises(ValueError, match="host:port"):
         split_address(address)

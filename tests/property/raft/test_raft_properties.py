@@ -87,7 +87,7 @@ STEP = st.tuples(
 
 @settings(deadline=None, max_examples=examples(200))
 @given(st.lists(STEP, max_size=40))
-def test_the_journal_behaves_as_a_list_of_which_a_crash_keeps_what_was_synced(steps: list[tuple[str, int]]) -> None:
+def test_journal_matches_list_model_and_crash_keeps_synced_entries(steps: list[tuple[str, int]]) -> None:
     store = MemoryStore()
     journal = Journal(store, initial=INITIAL)
     model: list[Entry | Position] = [Position(), journal.entry(1)]

@@ -24,7 +24,7 @@ BATCHES = st.builds(
 
 
 @given(st.lists(BATCHES, max_size=12), st.lists(st.integers(1, 4)), st.integers(0, 12))
-def test_kept_and_worked_out_anew_are_the_same(batches: list[Batch], cuts: list[int], restart: int) -> None:
+def test_incremental_digest_equals_recomputed(batches: list[Batch], cuts: list[int], restart: int) -> None:
     store = MemoryStore()
     whole, machine = StateMachine(MemoryStore()), StateMachine(store)
     entries = list(entries_of(whole.applied, *batches, term=1))

@@ -23,7 +23,7 @@ steps = st.lists(
 
 @settings(max_examples=examples(400), deadline=None)
 @given(steps=steps)
-def test_the_verdict_is_what_the_history_of_contact_says(steps: list[tuple[float, float, bool, str]]) -> None:
+def test_verdict_matches_contact_history(steps: list[tuple[float, float, bool, str]]) -> None:
     watch = QuorumWatch(grace_s=GRACE_S, start_s=START_S)
     now, contact, believed = START_S, START_S, False
     for elapsed, share, has_contact, action in steps:
@@ -67,7 +67,7 @@ def test_a_node_that_never_had_a_quorum_is_never_sealed(gaps: list[float]) -> No
 
 @settings(max_examples=examples(200), deadline=None)
 @given(lead=st.floats(0.1, 500.0), gaps=st.lists(st.floats(0.001, 3.0), min_size=1, max_size=80))
-def test_lost_contact_seals_at_the_first_look_after_the_grace_and_once(lead: float, gaps: list[float]) -> None:
+def test_lost_contact_seals_once_at_first_check_after_grace_period(lead: float, gaps: list[float]) -> None:
     watch, contact = QuorumWatch(grace_s=GRACE_S, start_s=START_S), START_S + lead
     watch.observe(contact, 0.0)
     now, sealed = contact, False
@@ -81,7 +81,7 @@ def test_lost_contact_seals_at_the_first_look_after_the_grace_and_once(lead: flo
 
 @settings(max_examples=examples(200), deadline=None)
 @given(slept=st.floats(GRACE_S + 0.001, 1e6), claimed=st.floats(0.0, 1.0))
-def test_no_message_read_after_a_long_sleep_excuses_it(slept: float, claimed: float) -> None:
+def test_message_buffered_during_pause_does_not_prevent_seal(slept: float, claimed: float) -> None:
     watch = QuorumWatch(grace_s=GRACE_S, start_s=START_S)
     watch.observe(START_S + 1, 0.0)
     assert watch.observe(START_S + 1 + slept, claimed) is WatchResult.SLEPT

@@ -21,7 +21,7 @@ characters = st.sampled_from(string.ascii_letters + string.digits + "-_")
 
 @settings(max_examples=examples(300), deadline=None)
 @given(shares, st.text(" \t\r\n", max_size=3), st.text(" \t\r\n", max_size=3))
-def test_what_is_encoded_is_decoded(share: Share, before: str, after: str) -> None:
+def test_share_encoding_round_trips(share: Share, before: str, after: str) -> None:
     text = share.encode()
     assert len(text) == 61
     read = decode(before + text + after)
@@ -43,7 +43,7 @@ def test_some_mistyped_characters_are_reported(share: Share, mistakes: list[tupl
 
 @settings(max_examples=examples(300), deadline=None)
 @given(st.text() | st.text().map(lambda text: "hfs1." + text) | st.binary().map(lambda raw: raw.decode("latin-1")))
-def test_any_other_text_is_refused_without_being_echoed(text: str) -> None:
+def test_any_other_text_is_rejected_without_being_echoed(text: str) -> None:
     with pytest.raises(ShareRejected) as caught:
         decode(text)
     assert caught.value.details["kind"] in ("not_a_share", "mistyped", "unknown_version")

@@ -21,7 +21,7 @@ def refused(data: bytes) -> bool:
 
 
 @given(contents, st.integers(1, 4))
-def test_what_was_written_comes_back(records: list[tuple[bytes, bytes]], per_block: int) -> None:
+def test_snapshot_file_round_trips(records: list[tuple[bytes, bytes]], per_block: int) -> None:
     data = file_of(records, per_block=per_block)
     reader = SnapshotReader(io.BytesIO(data))
     assert list(reader.records()) == records
@@ -30,24 +30,24 @@ def test_what_was_written_comes_back(records: list[tuple[bytes, bytes]], per_blo
 
 
 @given(contents, st.data())
-def test_any_truncation_is_refused(records: list[tuple[bytes, bytes]], data: st.DataObject) -> None:
+def test_any_truncation_is_rejected(records: list[tuple[bytes, bytes]], data: st.DataObject) -> None:
     file = file_of(records)
     assert refused(file[: data.draw(st.integers(0, len(file) - 1))])
 
 
 @given(contents, st.data())
-def test_any_flipped_bit_is_refused(records: list[tuple[bytes, bytes]], data: st.DataObject) -> None:
+def test_any_flipped_bit_is_rejected(records: list[tuple[bytes, bytes]], data: st.DataObject) -> None:
     file = bytearray(file_of(records))
     file[data.draw(st.integers(0, len(file) - 1))] ^= 1 << data.draw(st.integers(0, 7))
     assert refused(bytes(file))
 
 
 @given(contents, st.binary(min_size=1, max_size=5))
-def test_anything_behind_the_end_is_refused(records: list[tuple[bytes, bytes]], more: bytes) -> None:
+def test_trailing_bytes_are_rejected(records: list[tuple[bytes, bytes]], more: bytes) -> None:
     assert refused(file_of(records) + more)
 
 
 @given(st.binary(max_size=200))
-def test_other_bytes_are_refused(data: bytes) -> None:
+def test_other_bytes_are_rejected(data: bytes) -> None:
     assert refused(data)
     assert refused(file_of([])[:14] + data)

@@ -64,7 +64,7 @@ def test_the_second_version_gives_the_vector_of_rfc_5297_a_1() -> None:
 
 @settings(deadline=None, max_examples=examples(200))
 @given(key=st.binary(min_size=64, max_size=64), parent=st.binary(min_size=1, max_size=60), name=NAMES)
-def test_a_name_is_encrypted_as_the_rfc_says_and_comes_back(key: bytes, parent: bytes, name: str) -> None:
+def test_name_encryption_matches_rfc_and_round_trips(key: bytes, parent: bytes, name: str) -> None:
     cipher = AESSIV(key)
     segment = encrypt_segment(cipher, parent, name)
     assert segment == keys.frame(siv_by_the_rfc(key, parent, name.encode()))
@@ -85,13 +85,13 @@ def test_a_path_can_be_read_back_from_its_key(names: list[str]) -> None:
 
 @settings(deadline=None, max_examples=examples(200))
 @given(key=st.binary(min_size=1, max_size=100), value=st.binary(max_size=400))
-def test_a_value_comes_back_from_its_place(key: bytes, value: bytes) -> None:
+def test_value_round_trips_under_its_storage_key(key: bytes, value: bytes) -> None:
     assert BARRIER.decrypt(key, BARRIER.encrypt(key, value)) == value
 
 
 @settings(deadline=None, max_examples=examples(200))
 @given(prefix=st.binary(max_size=4), other=st.binary(max_size=6))
-def test_successor_divides_what_begins_with_a_prefix_from_what_follows(prefix: bytes, other: bytes) -> None:
+def test_successor_is_upper_bound_of_prefix(prefix: bytes, other: bytes) -> None:
     end = keys.successor(prefix)
     assert end is None or end > prefix
     inside = other >= prefix and (end is None or other < end)

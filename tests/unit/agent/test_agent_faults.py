@@ -45,7 +45,7 @@ def _signals() -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("_signals")
-def test_an_agent_ends_at_once_while_no_node_answers(tmp_path: Path) -> None:
+def test_agent_stops_immediately_during_outage(tmp_path: Path) -> None:
     settings = read(template(tmp_path / "a", "{{ secret `db/creds` }}"))
     with socket.create_server(("127.0.0.1", 0)) as silent:
 
@@ -82,7 +82,7 @@ def test_a_signal_that_arrives_while_the_program_starts_is_forwarded(monkeypatch
     assert child._process.wait() == -signal.SIGUSR1
 
 
-def test_while_the_cluster_is_away_it_is_asked_once_a_round(tmp_path: Path) -> None:
+def test_agent_sends_one_request_per_round_during_outage(tmp_path: Path) -> None:
     text = "".join(template(tmp_path / name, f"{{{{ secret `db/{name}` }}}}") for name in "abc")
     agent = Agent(read(text), ClientConfig(token="hfs.t"), {})
     agent._secrets._client = mock.Mock()
@@ -93,7 +93,7 @@ def test_while_the_cluster_is_away_it_is_asked_once_a_round(tmp_path: Path) -> N
         assert agent._secrets._client.logical.read.call_count == rounds
 
 
-def test_a_full_disk_leaves_a_file_and_what_it_held_before(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_disk_preserves_previous_file_content(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = tmp_path / "app.env"
     for text in ("first", "second"):
         files.write(path, text, backup=True)
@@ -103,7 +103,7 @@ def test_a_full_disk_leaves_a_file_and_what_it_held_before(tmp_path: Path, monke
     assert {one.name: one.read_text() for one in tmp_path.iterdir()} == {"app.env": "second", "app.env.bak": "first"}
 
 
-def test_what_a_shells_line_has_started_ends_with_it(tmp_path: Path) -> None:
+def test_shell_command_children_are_terminated_with_it(tmp_path: Path) -> None:
     line = f"sleep 600 & echo $! > {tmp_path}/pid; wait; true"
     child = Child(Program(["/bin/sh", "-c", line], grouped=True), os.environ, lambda: None)
     child.have({})
@@ -132,7 +132,7 @@ def _runs(pid: int) -> bool:
         return False
 
 
-def test_who_can_read_a_new_file_is_said_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_new_file_permissions_are_reported_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     tmp_path.chmod(0o755)
     text = template(tmp_path / "open", "{{ env `A` }}") + template(tmp_path / "closed", "{{ env `A` }}", perms="0600")
     environment = {"A": "1"}
@@ -147,7 +147,7 @@ def test_who_can_read_a_new_file_is_said_once(tmp_path: Path, caplog: pytest.Log
     assert not files.is_public(tmp_path / "open")
 
 
-def test_lines_end_as_in_the_template_and_in_what_it_includes(tmp_path: Path) -> None:
+def test_template_line_endings_are_preserved(tmp_path: Path) -> None:
     (tmp_path / "t").write_bytes(f"\ufeffa\r\n{{{{ file `{tmp_path}/i` -}}}}\r\n\r\nb\r\n".encode())
     (tmp_path / "i").write_bytes(b"c\r\n")
     agent = Agent(
@@ -158,13 +158,13 @@ def test_lines_end_as_in_the_template_and_in_what_it_includes(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_configuration_is_read_whatever_program_has_saved_it(tmp_path: Path, encoding: str) -> None:
+def test_config_is_read_in_any_editor_encoding(tmp_path: Path, encoding: str) -> None:
     text = 'pid_file = "x"\r\ntemplate {\r\n  contents = <<EOT\r\na\r\nEOT\r\n  destination = "ä"\r\n}\r\n'
     (tmp_path / "agent.hcl").write_bytes(text.encode(encoding))
     assert run(["agent", f"-config={tmp_path}/agent.hcl", "-check"], App({"HOLDFAST_TOKEN": "t"}, home=tmp_path)) == 0
 
 
-def test_signals_and_refusals_are_heard_by_the_listeners_and_the_login(tmp_path: Path) -> None:
+def test_signals_and_rejections_reach_listeners_and_auto_auth(tmp_path: Path) -> None:
     agent = Agent(read(template(tmp_path / "a", "a")), ClientConfig(token="t"), {})
     agent._proxy = mock.Mock()
     agent._token_due_s = float("inf")
@@ -179,7 +179,7 @@ def test_signals_and_refusals_are_heard_by_the_listeners_and_the_login(tmp_path:
     assert agent._token_due_s == 0
 
 
-def test_a_token_that_ended_while_the_cluster_was_away_is_replaced(tmp_path: Path) -> None:
+def test_token_that_expired_during_outage_is_replaced(tmp_path: Path) -> None:
     text = f'auto_auth {{ method "token_file" {{ config = {{ token_file_path = "{tmp_path}/t" }} }} }}\n'
     agent = Agent(read(text + template(tmp_path / "a", "a")), ClientConfig(), {})
     agent._login, agent._client, agent._token_s = mock.Mock(), mock.Mock(token="old"), 60.0
@@ -238,7 +238,7 @@ def test_a_signal_may_come_at_any_moment() -> None:
         (True, False, signal.SIGTERM, True),
     ],
 )
-def test_a_program_that_the_terminal_has_told_to_end_is_not_told_twice(
+def test_terminal_signal_is_not_forwarded_twice(
     monkeypatch: pytest.MonkeyPatch, *, in_front: bool, grouped: bool, number: int, sent: bool
 ) -> None:
     monkeypatch.setattr(program, "is_in_foreground", lambda: in_front)
@@ -255,7 +255,7 @@ IGNORES = "import signal, sys; signal.signal(signal.SIGTERM, signal.SIG_IGN); op
 
 
 @pytest.mark.parametrize("grouped", [True, False])
-def test_a_program_that_ignores_signals_is_ended_by_force(
+def test_program_that_ignores_signals_is_killed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, grouped: bool
 ) -> None:
     monkeypatch.setattr(program, "STOP_S", 0.2)

@@ -30,7 +30,7 @@ def sent(type_: str, **config: Any) -> tuple[str, dict[str, str]]:
         ("cert", {"name": "web"}, "login", {"name": "web"}),
     ],
 )
-def test_a_login_sends_what_its_files_hold(
+def test_login_sends_credentials_from_files(
     tmp_path: Path, type_: str, config: dict[str, str], path: str, data: dict[str, str]
 ) -> None:
     file = tmp_path / "file"
@@ -39,7 +39,7 @@ def test_a_login_sends_what_its_files_hold(
     assert sent(type_, **given) == (path, data)
 
 
-def test_a_file_that_is_removed_once_read_is_remembered(tmp_path: Path) -> None:
+def test_deleted_credential_file_is_cached(tmp_path: Path) -> None:
     role, secret = tmp_path / "role", tmp_path / "secret"
     role.write_text("r")
     config = {"role_id_file_path": str(role), "secret_id_file_path": str(secret)}
@@ -55,7 +55,7 @@ def test_a_file_that_is_removed_once_read_is_remembered(tmp_path: Path) -> None:
     assert data(login, config)[1]["secret_id"] == "two"
 
 
-def test_a_principal_of_aws_signs_a_request() -> None:
+def test_aws_iam_login_signs_request() -> None:
     path, data = sent("aws", role="web", access_key="AKIAEXAMPLE", secret_key="x", header_value="vault.example")
     headers = json.loads(base64.b64decode(data["iam_request_headers"]))
     assert (path, data["role"], headers["X-Vault-AWS-IAM-Server-ID"]) == ("login", "web", "vault.example")

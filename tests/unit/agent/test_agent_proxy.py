@@ -85,7 +85,7 @@ class Cluster:
         return [self.ask(path, token, method).age_s for _ in range(2)][1] is not None
 
 
-def test_what_has_a_lease_is_kept_for_tokens_that_are_known() -> None:
+def test_leased_response_is_cached_for_known_tokens() -> None:
     cluster = Cluster()
     assert cluster.ask().response == cluster.ask().response
     cluster.now = 7
@@ -103,7 +103,7 @@ def test_what_has_a_lease_is_kept_for_tokens_that_are_known() -> None:
     assert not cluster.keeps("team/sys/leases/renew/db/creds/web/1", "own", "PUT")
 
 
-def test_another_namespace_body_or_token_is_another_request() -> None:
+def test_cache_key_includes_namespace_body_and_token() -> None:
     cluster = Cluster()
     path = "/v1/db/creds/web"
     asked = [
@@ -132,9 +132,7 @@ def test_another_namespace_body_or_token_is_another_request() -> None:
         ("auth/token/revoke-self", {}, ["login", "child", "lease"]),
     ],
 )
-def test_what_is_revoked_through_the_proxy_is_kept_no_longer(
-    path: str, data: dict[str, str], ends: Sequence[str]
-) -> None:
+def test_revocation_through_proxy_evicts_cache_entry(path: str, data: dict[str, str], ends: Sequence[str]) -> None:
     cluster = Cluster()
     kept = {
         "login": ("auth/approle/login", "", "POST"),
@@ -147,7 +145,7 @@ def test_what_is_revoked_through_the_proxy_is_kept_no_longer(
     assert [name for name, one in kept.items() if cluster.ask(*one).age_s is None] == list(ends)
 
 
-def test_a_lease_is_renewed_until_it_nears_the_longest_it_may_live() -> None:
+def test_lease_is_renewed_until_near_max_ttl() -> None:
     cluster = Cluster()
     cluster.ask()
     for cluster.now in (39, 41, 79, 82):
@@ -167,7 +165,7 @@ def down() -> ProxyResponse:
 
 
 @pytest.mark.parametrize("refusal", [down, lambda: ProxyResponse(429)])
-def test_what_is_kept_outlives_an_outage_or_a_quota_that_is_shorter_than_it(
+def test_cache_entry_survives_short_outage_or_rate_limit(
     refusal: Callable[[], ProxyResponse],
 ) -> None:
     cluster = Cluster()
@@ -180,7 +178,7 @@ def test_what_is_kept_outlives_an_outage_or_a_quota_that_is_shorter_than_it(
     assert cluster.ask().age_s is None
 
 
-def test_a_token_that_cannot_be_renewed_takes_its_leases_along() -> None:
+def test_failed_token_renewal_evicts_its_leases() -> None:
     cluster = Cluster()
     cluster.ask("auth/approle/login", "", "POST")
     cluster.ask(by="t1")
@@ -190,7 +188,7 @@ def test_a_token_that_cannot_be_renewed_takes_its_leases_along() -> None:
     assert cluster.ask(by="t1").age_s is None
 
 
-def test_of_those_who_ask_the_same_at_once_one_asks_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_identical_concurrent_requests_are_coalesced(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Cluster()
     asked, go_on = threading.Event(), threading.Event()
     send = cluster.send
@@ -213,7 +211,7 @@ def test_of_those_who_ask_the_same_at_once_one_asks_the_cluster(monkeypatch: pyt
     assert len({one.response.body for one in found}) == len(cluster.asked) == 1
 
 
-def test_there_is_a_limit_to_what_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cache_size_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lease_cache, "KEPT_MAX", 1)
     cluster = Cluster()
     assert cluster.keeps()
@@ -306,7 +304,7 @@ def proxy(
         (AutoAuthTokenMode.ALWAYS, {"X_Vault_Token": "mine", "Authorization": "Bearer mine"}, "own"),
     ],
 )
-def test_the_agents_token_is_lent_as_configured(
+def test_auto_auth_token_is_used_as_configured(
     tmp_path: Path, node: Node, token_mode: AutoAuthTokenMode, headers: dict[str, str], token: str
 ) -> None:
     with proxy(tmp_path, node.address, token_mode=token_mode) as ask:
@@ -318,14 +316,14 @@ def test_the_agents_token_is_lent_as_configured(
     )
 
 
-def test_who_uses_the_agents_token_is_not_shown_it(tmp_path: Path, node: Node) -> None:
+def test_auto_auth_token_is_hidden_from_clients(tmp_path: Path, node: Node) -> None:
     node.responses = [answer(data={"id": "own", "accessor": "a", "ttl": 5}), answer(data={"id": "mine"})]
     with proxy(tmp_path, node.address, token_mode=AutoAuthTokenMode.MISSING) as ask:
         assert json.loads(ask("/v1/auth/token/lookup-self")[1]) == {"data": {"ttl": 5}}
         assert json.loads(ask("/v1/auth/token/lookup-self", X_Vault_Token="mine")[1]) == {"data": {"id": "mine"}}
 
 
-def test_a_token_that_has_ended_is_reported_to_the_agent(tmp_path: Path, node: Node) -> None:
+def test_expired_token_is_reported_to_agent(tmp_path: Path, node: Node) -> None:
     reported: list[int] = []
     node.responses = [
         ProxyResponse(403, JSON, b'{"errors":["permission denied"]}'),
@@ -337,7 +335,7 @@ def test_a_token_that_has_ended_is_reported_to_the_agent(tmp_path: Path, node: N
         assert (ask()[0], reported) == (403, [1])
 
 
-def test_a_request_is_passed_on_as_it_came(tmp_path: Path, node: Node) -> None:
+def test_request_is_forwarded_unchanged(tmp_path: Path, node: Node) -> None:
     (tmp_path / "long").write_bytes(b"x" * 100_000)
     with proxy(tmp_path, node.address, prepends=True) as ask:
         ask("/v1/a%2Fb/c%20d?x=%26&y", "PATCH", b'{"a": "b"}', X_Vault_Namespace="web/", X_Vault_MFA="m:1")
@@ -352,14 +350,14 @@ def test_a_request_is_passed_on_as_it_came(tmp_path: Path, node: Node) -> None:
     assert len(third.body) == 100_000
 
 
-def test_long_answers_pass_in_pieces(tmp_path: Path, node: Node) -> None:
+def test_large_responses_are_streamed(tmp_path: Path, node: Node) -> None:
     node.responses = [ProxyResponse(200, (), iter([b"a" * 70_000] * 200))]
     with proxy(tmp_path, node.address) as ask:
         status, found, _ = ask("/v1/sys/storage/raft/snapshot")
     assert (status, len(found)) == (200, 14_000_000)
 
 
-def test_another_node_is_asked_and_a_write_keeps_its_id(tmp_path: Path, node: Node, authority: Authority) -> None:
+def test_failover_preserves_write_request_id(tmp_path: Path, node: Node, authority: Authority) -> None:
     down = closed_port()
     node.responses = [ProxyResponse(503, (), b'{"errors":["no leader"]}'), answer(data={})]
     with proxy(tmp_path, down, node.address) as ask:
@@ -374,13 +372,13 @@ def test_another_node_is_asked_and_a_write_keeps_its_id(tmp_path: Path, node: No
         assert b"no node is available" in found
 
 
-def test_a_cluster_that_waits_for_somebody_is_not_waited_for(tmp_path: Path, node: Node) -> None:
+def test_error_that_needs_an_operator_is_not_retried(tmp_path: Path, node: Node) -> None:
     node.responses = [ProxyResponse(503, (), b'{"errors":["Vault is sealed"]}')]
     with proxy(tmp_path, node.address) as ask:
         assert (ask()[0], len(node.asked)) == (503, 1)
 
 
-def test_a_node_that_is_not_the_clusters_gets_nothing(tmp_path: Path, node: Node) -> None:
+def test_untrusted_node_receives_no_request(tmp_path: Path, node: Node) -> None:
     (tmp_path / "ca.pem").write_text(Authority("Another").pem)
     with proxy(tmp_path, node.address) as ask:
         status, found, _ = ask(X_Vault_Token="mine")
@@ -388,7 +386,7 @@ def test_a_node_that_is_not_the_clusters_gets_nothing(tmp_path: Path, node: Node
     assert b"certificate that is not trusted" in found
 
 
-def test_the_agent_answers_for_itself(tmp_path: Path, node: Node) -> None:
+def test_agent_serves_its_own_endpoints(tmp_path: Path, node: Node) -> None:
     reported: list[int] = []
     node.responses = [lease(1)]
     with proxy(
@@ -436,7 +434,7 @@ def test_the_agent_quits_only_after_it_has_sent_the_response(tmp_path: Path, nod
         assert quitting.wait(60)
 
 
-def test_who_may_ask_and_for_what_is_configured(tmp_path: Path, node: Node) -> None:
+def test_listener_access_restrictions_are_configurable(tmp_path: Path, node: Node) -> None:
     with proxy(tmp_path, node.address, needs_header=True) as ask:
         assert (ask()[0], ask(X_Vault_Request="true")[0], ask("/agent/v1/quit", "POST")[0]) == (412, 200, 404)
         assert stat.S_IMODE((tmp_path / "sock").stat().st_mode) == 0o600
@@ -461,7 +459,7 @@ def test_who_may_ask_and_for_what_is_configured(tmp_path: Path, node: Node) -> N
         (b"POST /v1/x HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n-5\r\n", 400),
     ],
 )
-def test_what_is_no_request_is_refused_as_json(tmp_path: Path, node: Node, sent: bytes, status: int) -> None:
+def test_malformed_request_gets_json_error(tmp_path: Path, node: Node, sent: bytes, status: int) -> None:
     with proxy(tmp_path, node.address), socket.socket(socket.AF_UNIX) as asking:
         asking.settimeout(30)
         asking.connect(str(tmp_path / "sock"))
@@ -472,7 +470,7 @@ def test_what_is_no_request_is_refused_as_json(tmp_path: Path, node: Node, sent:
     assert node.asked == []
 
 
-def test_a_listener_may_want_certificates_and_reads_its_own_again(tmp_path: Path, authority: Authority) -> None:
+def test_listener_requires_client_certificates_and_reloads_its_own(tmp_path: Path, authority: Authority) -> None:
     (tmp_path / "ca.pem").write_text(authority.pem)
     node = Node(tmp_path, authority)
     node.listener.close()
@@ -504,7 +502,7 @@ def test_a_listener_may_want_certificates_and_reads_its_own_again(tmp_path: Path
         listener.close()
 
 
-def test_a_write_is_not_repeated_when_nodes_may_have_forgotten_it(
+def test_write_is_not_retried_after_idempotency_window(
     tmp_path: Path, node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """However long calls may take, and while the machine sleeps: the clock of the ages counts that."""
@@ -531,7 +529,7 @@ def test_a_write_is_not_repeated_when_nodes_may_have_forgotten_it(
         ("127.0.0.1", "", AutoAuthTokenMode.MISSING, False),
     ],
 )
-def test_rights_that_others_get_are_warned_of(
+def test_access_granted_to_other_users_causes_warning(
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
     host: str,

@@ -67,7 +67,7 @@ def turn(secrets: Secrets, path: str = "db/creds") -> Any:
     return found
 
 
-def test_a_lease_is_renewed_until_it_nears_the_longest_it_may_live() -> None:
+def test_lease_is_renewed_until_near_max_ttl() -> None:
     cluster = Cluster(**{"db/creds": lease(90), "sys/leases/renew": lease(90)})
     secrets = cluster.secrets()
     turn(secrets)
@@ -81,7 +81,7 @@ def test_a_lease_is_renewed_until_it_nears_the_longest_it_may_live() -> None:
     assert cluster.count("db/creds") == 2
 
 
-def test_who_asks_for_nothing_new_hears_once_what_cannot_live_longer() -> None:
+def test_lease_at_max_ttl_is_reported_once_without_refetch() -> None:
     cluster = Cluster(**{"db/creds/web": lease(90), "sys/leases/renew": lease(90), "kv/a": LogicalResponse({"b": "c"})})
     secrets = cluster.secrets()
     assert secrets.fields("kv", "a", versioned=False) == {"b": "c"}
@@ -98,7 +98,7 @@ def test_who_asks_for_nothing_new_hears_once_what_cannot_live_longer() -> None:
 
 
 @pytest.mark.parametrize("problem", [Unavailable("down"), OutcomeUnknown("was it done?")])
-def test_a_lease_outlives_an_outage_that_is_shorter(problem: HoldfastError) -> None:
+def test_lease_survives_short_outage(problem: HoldfastError) -> None:
     cluster = Cluster(**{"db/creds": lease(90), "sys/leases/renew": problem})
     secrets = cluster.secrets()
     turn(secrets)
@@ -113,7 +113,7 @@ def test_a_lease_outlives_an_outage_that_is_shorter(problem: HoldfastError) -> N
     assert cluster.count("db/creds") == 2
 
 
-def test_a_lease_outlives_a_quota_that_refuses_its_renewal() -> None:
+def test_lease_outlives_a_quota_that_rejects_its_renewal() -> None:
     cluster = Cluster(**{"db/creds": lease(90), "sys/leases/renew": Overloaded("quota")})
     secrets = cluster.secrets()
     turn(secrets)
@@ -130,13 +130,13 @@ def test_a_lease_outlives_a_quota_that_refuses_its_renewal() -> None:
         ({"password": "x", "rotation_period": 60, "ttl": 20}, 21),
     ],
 )
-def test_what_has_no_lease_is_read_again_in_its_own_time(data: dict[str, Any], due_s: float) -> None:
+def test_static_secret_is_refreshed_at_its_interval(data: dict[str, Any], due_s: float) -> None:
     secrets = Cluster(**{"db/creds": LogicalResponse(data)}).secrets()
     turn(secrets)
     assert secrets.due_s == due_s
 
 
-def test_one_template_that_cannot_be_filled_keeps_no_other_waiting(tmp_path: Path) -> None:
+def test_failing_template_does_not_block_others(tmp_path: Path) -> None:
     def template(path: str, name: str) -> str:
         text = f'{{{{ with secret \\"{path}\\" }}}}{{{{ .Data.password }}}}{{{{ end }}}}'
         return f'template {{ contents = "{text}" destination = "{tmp_path}/{name}" }}\n'
@@ -153,7 +153,7 @@ def test_one_template_that_cannot_be_filled_keeps_no_other_waiting(tmp_path: Pat
     assert cluster.count("db/creds") == 1  # what it holds is not given up meanwhile
 
 
-def test_what_could_not_be_written_is_made_up_for(tmp_path: Path) -> None:
+def test_failed_file_write_is_retried(tmp_path: Path) -> None:
     """A sink, and the command that goes with a file beside one that cannot be written."""
     text = f"""
 auto_auth {{

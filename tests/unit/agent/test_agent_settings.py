@@ -69,7 +69,7 @@ template_config { static_secret_render_interval = "10m" exit_on_retry_failure = 
 """
 
 
-def test_a_file_of_vaults_agent_is_taken_as_it_is() -> None:
+def test_vault_agent_config_is_accepted_unchanged() -> None:
     settings = read(HCL)
     assert settings.method is not None
     assert (settings.method.type, settings.method.mount) == ("approle", "machines")
@@ -90,7 +90,7 @@ def test_a_file_of_vaults_agent_is_taken_as_it_is() -> None:
     assert (settings.interval_s, settings.exits, settings.retries, settings.pid_file) == (600, True, 5, "./pidfile")
 
 
-def test_what_is_left_empty_is_not_set() -> None:
+def test_empty_setting_counts_as_unset() -> None:
     given = read('vault { address = "" client_cert = "" } template { contents = "" destination = "b" perms = "" }')
     assert (given.client, given.templates[0].mode, given.templates[0].contents) == ({}, None, "")
 
@@ -100,7 +100,7 @@ def test_retries_are_counted_as_vault_does() -> None:
     assert [read(text % said).retries for said in (3, 0, -1)] == [3, 12, 0]
 
 
-def test_json_says_the_same() -> None:
+def test_json_config_equals_hcl() -> None:
     config = {
         "auto_auth": {
             "method": [{"type": "kubernetes", "config": {"role": "web"}}],
@@ -170,12 +170,12 @@ def test_listeners_are_those_of_vaults_agent() -> None:
         ('listener "tcp" { tls_disable = true x_forwarded_for_authorized_addrs = "::1" }', "is not supported"),
     ],
 )
-def test_a_listener_that_would_not_be_as_it_says_is_refused(text: str, words: str) -> None:
+def test_unenforceable_listener_setting_is_rejected(text: str, words: str) -> None:
     with pytest.raises(LocalError, match=words):
         read(text)
 
 
-def test_everything_that_is_wrong_is_said_at_once_and_by_name() -> None:
+def test_all_config_errors_are_reported_together_by_name() -> None:
     with pytest.raises(LocalError) as raised:
         read(
             'listener "tcp" { address = "0.0.0.0:1" tls_disable = 1 }\napi_proxy { use_auto_auth_token = "x" }\n'
@@ -209,7 +209,7 @@ def test_everything_that_is_wrong_is_said_at_once_and_by_name() -> None:
         ('template { destination = "x" contents = "a" source = "b" }', "either source or contents"),
     ],
 )
-def test_a_file_that_does_not_fit_together_is_refused(text: str, words: str) -> None:
+def test_inconsistent_config_is_rejected(text: str, words: str) -> None:
     with pytest.raises(LocalError, match=words):
         read(text)
 
@@ -222,19 +222,19 @@ def test_a_file_that_does_not_fit_together_is_refused(text: str, words: str) -> 
         ("", "no token is set"),
     ],
 )
-def test_a_login_that_is_not_supported_is_refused_before_anything_begins(text: str, words: str) -> None:
+def test_unsupported_auth_method_is_rejected_at_startup(text: str, words: str) -> None:
     settings = read(text + '\ntemplate { contents = "a" destination = "b" }')
     with pytest.raises(LocalError, match=words):
         Agent(settings, ClientConfig(), {})
 
 
-def test_files_that_a_listener_needs_are_looked_at_before_anything_begins() -> None:
+def test_listener_files_are_checked_at_startup() -> None:
     text = 'listener "tcp" { address = "127.0.0.1:1" tls_cert_file = "/none" tls_key_file = "/none" }'
     with pytest.raises(LocalError, match="listener's TLS files: No such file"):
         Agent(read(text), ClientConfig(), {})
 
 
-def test_a_template_that_is_not_supported_is_refused_before_anything_begins(tmp_path: Path) -> None:
+def test_unsupported_template_is_rejected_at_startup(tmp_path: Path) -> None:
     source = tmp_path / "t"
     source.write_text('\n{{ service "web" }}')
     settings = read(f'template {{ source = "{source}" destination = "{tmp_path}/out" }}')
@@ -245,7 +245,7 @@ def test_a_template_that_is_not_supported_is_refused_before_anything_begins(tmp_
     assert AgentSettings().templates == ()
 
 
-def test_a_file_is_never_readable_by_others_on_the_way(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_file_is_never_world_readable_while_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     seen: list[int] = []
     real = os.fchmod
 

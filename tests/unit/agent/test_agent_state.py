@@ -90,7 +90,7 @@ def test_the_two_readings_of_an_address(
 
 
 @pytest.mark.parametrize(("responses", "port"), [([None, True], 2), ([None, False], 1), ([None, None, None], 1)])
-def test_the_agent_asks_until_the_other_cluster_tells_its_mode(responses: list[bool | None], port: int) -> None:
+def test_agent_retries_until_other_cluster_reports_its_mode(responses: list[bool | None], port: int) -> None:
     first, second = (ClientConfig(f"127.0.0.1:{number}", token="t") for number in (1, 2))
     agent = Agent(read(TEMPLATE % ""), first, {}, like_vault=second)
     with mock.patch.object(agent, "_ask_vault_mode", side_effect=responses) as ask:

@@ -70,7 +70,7 @@ def test_a_template_is_filled_as_in_consul_template(source: str, text: str) -> N
     assert rendered(source) == text
 
 
-def test_other_marks_may_stand_around_actions() -> None:
+def test_custom_delimiters() -> None:
     assert rendered("<< 1 >>{{ x }}", left="<<", right=">>") == "1{{ x }}"
 
 
@@ -93,7 +93,7 @@ def test_other_marks_may_stand_around_actions() -> None:
         ("{{ if true }}" * 70, "64 levels"),
     ],
 )
-def test_what_cannot_be_is_refused_before_anything_is_read(source: str, words: str) -> None:
+def test_invalid_template_is_rejected_before_reading_secrets(source: str, words: str) -> None:
     with pytest.raises(TemplateError, match=words):
         parse_template(source, {})
 

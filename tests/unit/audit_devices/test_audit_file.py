@@ -52,7 +52,7 @@ async def test_entries_are_lines_in_order_and_the_file_is_private(tmp_path: Path
     assert_one_chain(path)
 
 
-async def test_a_device_that_is_opened_again_goes_on_with_its_chain(tmp_path: Path) -> None:
+async def test_reopened_device_continues_hash_chain(tmp_path: Path) -> None:
     for number in range(3):
         sink = await opened(tmp_path / "audit.log")
         await sink.write(entry(number))
@@ -61,7 +61,7 @@ async def test_a_device_that_is_opened_again_goes_on_with_its_chain(tmp_path: Pa
     assert_one_chain(tmp_path / "audit.log")
 
 
-async def test_half_a_line_of_a_crash_is_cut_off(tmp_path: Path) -> None:
+async def test_partial_line_after_crash_is_truncated(tmp_path: Path) -> None:
     path = tmp_path / "audit.log"
     sink = await opened(path)
     await sink.write(entry(0))
@@ -94,7 +94,7 @@ async def test_files_are_rotated_by_size_and_the_oldest_removed(tmp_path: Path) 
     assert all(file.stat().st_size < 1024 + 300 for file in kept)
 
 
-async def test_the_chain_goes_on_over_rotated_files_and_a_restart_right_after_a_rotation(tmp_path: Path) -> None:
+async def test_chain_continues_over_rotated_files_and_a_restart_right_after_a_rotation(tmp_path: Path) -> None:
     path = tmp_path / "audit.log"
     sink = await opened(path, rotate_bytes="1KiB")
     for number in range(20):
@@ -119,7 +119,7 @@ async def test_files_are_rotated_by_age(tmp_path: Path, monkeypatch: pytest.Monk
     assert [numbers(file) for file in [*sorted(tmp_path.glob("audit.log.*")), path]] == [[0, 1], [2, 3]]
 
 
-async def test_a_file_that_another_program_moves_away_is_followed_by_a_new_one(tmp_path: Path) -> None:
+async def test_externally_rotated_file_is_recreated(tmp_path: Path) -> None:
     path = tmp_path / "audit.log"
     sink = await opened(path)
     await sink.write(entry(0))
@@ -131,7 +131,7 @@ async def test_a_file_that_another_program_moves_away_is_followed_by_a_new_one(t
     assert_one_chain(tmp_path / "moved", path)
 
 
-async def test_a_failed_write_leaves_whole_lines_and_the_chain_goes_on(
+async def test_failed_write_leaves_whole_lines_and_the_chain_continues(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = tmp_path / "audit.log"
@@ -160,9 +160,7 @@ async def test_a_failed_write_leaves_whole_lines_and_the_chain_goes_on(
 
 
 @pytest.mark.parametrize("works", [True, False])
-async def test_the_disk_begins_early_with_what_was_written(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, works: bool
-) -> None:
+async def test_writeback_starts_early(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, works: bool) -> None:
     begun: list[tuple[int, int]] = []
 
     def advise(_descriptor: int, start: int, length: int, advice: int) -> None:
@@ -204,7 +202,7 @@ async def test_two_devices_never_share_a_file(tmp_path: Path) -> None:
         lambda path: os.mkfifo(path),  # without a reader
     ],
 )
-async def test_what_is_not_a_regular_file_is_refused(tmp_path: Path, make: Callable[[Path], None]) -> None:
+async def test_non_regular_file_is_rejected(tmp_path: Path, make: Callable[[Path], None]) -> None:
     make(tmp_path / "audit.log")
     with pytest.raises((OSError, HoldfastError)):
         await opened(tmp_path / "audit.log")
@@ -225,17 +223,17 @@ async def test_what_is_not_a_regular_file_is_refused(tmp_path: Path, make: Calla
         ({"file_path": "/a", "sync": "perhaps"}, "sync"),
     ],
 )
-def test_options_that_make_no_device_are_refused_by_name(options: Mapping[str, str], field: str) -> None:
+def test_invalid_options_are_rejected_by_name(options: Mapping[str, str], field: str) -> None:
     with pytest.raises(InvalidArgument) as refused:
         FileDevice().check(options)
     assert refused.value.field == field
 
 
-def test_a_first_line_says_that_it_is_the_first() -> None:
+def test_first_line_is_marked_as_chain_start() -> None:
     assert json.loads(Chain(MAC).line(b'{"n":0}'))["chain"]["prev"] == FIRST
 
 
-async def test_a_file_that_opens_too_late_is_let_go_of(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_file_opened_after_timeout_is_closed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     go_on, opened_late = threading.Event(), threading.Event()
     open_file = file_module._FileSink._open_file
 
@@ -264,7 +262,7 @@ async def test_a_file_that_opens_too_late_is_let_go_of(tmp_path: Path, monkeypat
     assert numbers(tmp_path / "audit.log") == [1]
 
 
-async def test_while_a_disk_hangs_the_queue_is_bounded_and_who_gave_up_is_left_out(
+async def test_hung_disk_bounds_queue_and_drops_cancelled_entries(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     begun, go_on = threading.Event(), threading.Event()
@@ -295,7 +293,7 @@ async def test_while_a_disk_hangs_the_queue_is_bounded_and_who_gave_up_is_left_o
     assert_one_chain(tmp_path / "audit.log")
 
 
-def test_a_forged_last_line_is_not_gone_on_after(tmp_path: Path) -> None:
+def test_chain_does_not_continue_from_forged_last_line(tmp_path: Path) -> None:
     path = tmp_path / "audit.log"
 
     async def write(number: int) -> None:

@@ -108,7 +108,7 @@ async def test_lines_reach_a_tcp_receiver_in_order_as_one_named_chain(tmp_path: 
     assert [(seen.first, seen.last) for seen in read.named.values()] == [(1, 500)]
 
 
-async def test_a_receiver_that_comes_back_gets_what_it_may_have_missed_and_no_gap(tmp_path: Path) -> None:
+async def test_reconnected_receiver_gets_resent_entries_without_gap(tmp_path: Path) -> None:
     receiver = Receiver()
     await receiver.start()
     sink = await SocketDevice().open({"address": f"127.0.0.1:{receiver.port}"}, chain(), node_id="node-1")
@@ -139,7 +139,7 @@ async def test_a_receiver_that_comes_back_gets_what_it_may_have_missed_and_no_ga
     assert [seen.first for seen in read.named.values()] == [1]
 
 
-async def test_an_entry_is_not_recorded_by_a_receiver_that_takes_nothing() -> None:
+async def test_stalled_receiver_fails_the_entry() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listening:  # accepts and reads nothing
         listening.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         options = {"address": f"127.0.0.1:{listening.getsockname()[1]}"}
@@ -153,7 +153,7 @@ async def test_an_entry_is_not_recorded_by_a_receiver_that_takes_nothing() -> No
             await sink.write(entry(0))
 
 
-async def test_lines_reach_udp_and_unix_receivers_and_too_long_ones_are_refused(tmp_path: Path) -> None:
+async def test_lines_reach_udp_and_unix_receivers_and_too_long_ones_are_rejected(tmp_path: Path) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
         udp.bind(("127.0.0.1", 0))
         udp.settimeout(20)
@@ -285,7 +285,7 @@ def collector(
         made.server.server_close()
 
 
-def test_http_entries_that_arrive_together_go_together_and_end_after_their_answer(tmp_path: Path) -> None:
+def test_http_entries_are_batched_and_complete_after_response(tmp_path: Path) -> None:
     async def main(made: Collector) -> None:
         sink = await HttpDevice().open({"uri": made.uri}, chain(), node_id="node-1")
 
@@ -303,7 +303,7 @@ def test_http_entries_that_arrive_together_go_together_and_end_after_their_answe
         assert not checked(tmp_path, b"\n".join(made.kept) + b"\n").problems
 
 
-def test_http_one_refused_entry_takes_no_other_with_it_and_leaves_no_gap(tmp_path: Path) -> None:
+def test_http_one_rejected_entry_takes_no_other_with_it_and_leaves_no_gap(tmp_path: Path) -> None:
     def answer(lines: list[bytes]) -> int:
         return 413 if any(b'"n": 7,' in line for line in lines) else 200
 
@@ -319,7 +319,7 @@ def test_http_one_refused_entry_takes_no_other_with_it_and_leaves_no_gap(tmp_pat
         assert not checked(tmp_path, b"\n".join(made.kept) + b"\n").problems
 
 
-def test_http_a_renewed_authorization_is_read_when_the_old_one_is_refused(tmp_path: Path) -> None:
+def test_http_a_renewed_authorization_is_read_when_the_old_one_is_rejected(tmp_path: Path) -> None:
     tmp_path.chmod(0o700)
     create_ca(tmp_path, "test")
     issued = issue_node(tmp_path, "node-1", [], ["127.0.0.1"])
@@ -348,7 +348,7 @@ def test_http_a_renewed_authorization_is_read_when_the_old_one_is_refused(tmp_pa
         assert numbers(b"\n".join(made.kept)) == [1, 3]
 
 
-def test_http_lines_without_an_answer_are_sent_again_the_same(tmp_path: Path) -> None:
+def test_http_unacknowledged_lines_are_resent_unchanged(tmp_path: Path) -> None:
     answers = [200, 503, 503]
 
     async def main(made: Collector) -> None:
@@ -373,7 +373,7 @@ def test_http_lines_without_an_answer_are_sent_again_the_same(tmp_path: Path) ->
         assert numbers(b"\n".join(made.kept)) == [0, 1, 2]
 
 
-def test_http_a_connection_that_the_receiver_ended_is_made_anew_at_once() -> None:
+def test_http_closed_connection_is_reopened_immediately() -> None:
     hang_up = [False]
 
     def answer(_: list[bytes]) -> int:
@@ -394,7 +394,7 @@ def test_http_a_connection_that_the_receiver_ended_is_made_anew_at_once() -> Non
         assert numbers(b"\n".join(made.kept)) == [0, 1]
 
 
-def test_what_was_lost_or_changed_on_the_way_is_seen_in_any_order_and_twice_is_not(tmp_path: Path) -> None:
+def test_verification_detects_loss_and_tampering_and_tolerates_duplicates(tmp_path: Path) -> None:
     made, other = chain(), chain("node-2/bbbbbbbb/2026")
     lines = []
     for maker in (made, other):
@@ -439,13 +439,13 @@ def test_what_was_lost_or_changed_on_the_way_is_seen_in_any_order_and_twice_is_n
         (HttpDevice(), {"uri": "https://h/", "ca_file": "ca.pem"}, "ca_file"),
     ],
 )
-def test_options_that_make_no_device_are_refused_by_name(device: Any, options: dict[str, str], field: str) -> None:
+def test_invalid_options_are_rejected_by_name(device: Any, options: dict[str, str], field: str) -> None:
     with pytest.raises(InvalidArgument) as refused:
         device.check(options)
     assert refused.value.field == field
 
 
-def test_options_that_make_a_device_are_taken() -> None:
+def test_valid_options_are_accepted() -> None:
     SocketDevice().check({"address": "[::1]:9000", "write_timeout": "2s"})
     SyslogDevice().check({})
     SyslogDevice().check({"address": "tls://logs.example:6514", "facility": "local0", "ca_file": "/etc/ca.pem"})

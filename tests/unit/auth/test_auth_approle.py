@@ -58,7 +58,7 @@ async def test_a_machine_logs_in_with_role_id_and_secret_id() -> None:
     assert (shown["display_name"], shown["path"]) == ("approle", "auth/approle/login")
 
 
-async def test_what_is_wrong_with_a_login_is_not_distinguished() -> None:
+async def test_login_failures_are_indistinguishable() -> None:
     node = await started(secret_id_bound_cidrs="10.0.0.0/8")
     good = (await secret_id(node))["secret_id"]
     ended = (await secret_id(node, {"ttl": "1h"}))["secret_id"]
@@ -85,7 +85,7 @@ async def test_what_is_wrong_with_a_login_is_not_distinguished() -> None:
 
 
 @pytest.mark.parametrize(("uses", "at_once"), [(0, 20), (30, 1)])
-async def test_logins_wait_for_each_other_only_where_they_count_uses(uses: int, at_once: int) -> None:
+async def test_logins_are_serialized_only_with_use_limits(uses: int, at_once: int) -> None:
     node = await started(secret_id_num_uses=uses)
     made = await secret_id(node)
     await login(node, made["secret_id"])  # makes the entity that the others share
@@ -94,14 +94,14 @@ async def test_logins_wait_for_each_other_only_where_they_count_uses(uses: int, 
     assert node.consensus.most_at_once == at_once
 
 
-async def test_a_deployment_logs_in_at_once() -> None:
+async def test_concurrent_logins_of_a_deployment_succeed() -> None:
     node = await started()
     made = await secret_id(node)
     assert len(await asyncio.gather(*(login(node, made["secret_id"]) for _ in range(300)))) == 300
 
 
 @pytest.mark.parametrize("uses", [1, 3, 7])
-async def test_of_many_logins_at_once_exactly_as_many_succeed_as_there_are_uses(uses: int) -> None:
+async def test_concurrent_logins_respect_secret_id_num_uses(uses: int) -> None:
     node = await started(secret_id_num_uses=uses)
     made = await secret_id(node)
     outcomes = await asyncio.gather(*(login(node, made["secret_id"]) for _ in range(20)), return_exceptions=True)
@@ -111,7 +111,7 @@ async def test_of_many_logins_at_once_exactly_as_many_succeed_as_there_are_uses(
         await node.ask("list", "auth/approle/role/web/secret-id")
 
 
-async def test_uses_are_exact_when_no_login_waits_for_another(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_use_count_is_exact_without_serialization(monkeypatch: pytest.MonkeyPatch) -> None:
     async def nobody(*_: object) -> str:
         return ""
 
@@ -137,7 +137,7 @@ async def test_uses_are_exact_when_no_login_waits_for_another(monkeypatch: pytes
         ("delete", "auth/approle/role/web", {}, Unauthenticated),
     ],
 )
-async def test_a_login_like_one_before_is_refused_when_what_allowed_it_is_gone(
+async def test_repeated_login_is_rejected_after_its_grant_is_removed(
     operation: str, path: str, data: dict[str, Any], error: type[HoldfastError]
 ) -> None:
     team = {"namespace": "team"}
@@ -156,7 +156,7 @@ async def test_a_login_like_one_before_is_refused_when_what_allowed_it_is_gone(
         await node.auth("auth/approle/login", shown, token="", **team, **ELSEWHERE)
 
 
-async def test_network_rules_look_at_each_login() -> None:
+async def test_network_rules_apply_to_each_login() -> None:
     node = await started()
     made = await secret_id(node)
     rule = {"cidrs": "10.0.0.0/8", "path": "auth/approle", "mode": "enforced"}
@@ -168,7 +168,7 @@ async def test_network_rules_look_at_each_login() -> None:
         await login(node, made["secret_id"], role=role, **ELSEWHERE)
 
 
-async def test_guesses_and_secret_ids_for_one_use_leave_nothing_in_memory() -> None:
+async def test_invalid_and_single_use_secret_ids_are_not_cached() -> None:
     node = await started()
     made = await secret_id(node)
     for _ in range(2):
@@ -199,7 +199,7 @@ async def test_a_retried_login_takes_one_use() -> None:
     assert shown["secret_id_num_uses"] == 1
 
 
-async def test_a_role_that_is_bound_closer_binds_the_secret_ids_that_it_has() -> None:
+async def test_narrowed_role_binding_applies_to_existing_secret_ids() -> None:
     node = await started()
     made = await secret_id(node, {"token_bound_cidrs": "10.0.0.0/8,192.168.0.0/24"})
     await node.ask("update", "auth/approle/role/web", {"token_bound_cidrs": "10.1.0.0/16,192.168.0.0/16"})
@@ -242,7 +242,7 @@ async def test_secret_ids_are_listed_looked_up_and_destroyed_by_themselves_and_b
             await node.ask("update", f"{base}/secret-id/lookup", {"secret_id": made["secret_id"]})
 
 
-async def test_a_secret_id_stays_within_what_its_role_allows() -> None:
+async def test_secret_id_cannot_exceed_role_limits() -> None:
     node = await started(
         secret_id_ttl="1h", secret_id_num_uses=5, secret_id_bound_cidrs="10.0.0.0/8", token_bound_cidrs="10.0.0.0/8"
     )
@@ -269,7 +269,7 @@ async def test_a_secret_id_stays_within_what_its_role_allows() -> None:
         await node.ask("read", "auth/token/lookup-self", token=token, **ELSEWHERE)
 
 
-async def test_secret_ids_of_ones_own_and_role_ids_of_ones_own() -> None:
+async def test_custom_secret_ids_and_role_ids() -> None:
     node = await started(role_id="web-role")
     path = "auth/approle/role/web/custom-secret-id"
     response = await node.core.handle(node.request("update", path, {"secret_id": "short"}))
@@ -289,7 +289,7 @@ async def test_secret_ids_of_ones_own_and_role_ids_of_ones_own() -> None:
         await login(node, "short", role="web-role")
 
 
-async def test_a_role_without_secret_ids_needs_networks() -> None:
+async def test_role_without_secret_id_requires_bound_cidrs() -> None:
     node = await started()
     with pytest.raises(InvalidArgument) as refusal:
         await node.ask("update", "auth/approle/role/open", {"bind_secret_id": False})
@@ -327,7 +327,7 @@ async def test_every_parameter_has_a_path_of_its_own() -> None:
             await node.ask("update", f"{base}/{path}", {})
 
 
-async def test_a_deleted_role_lets_nobody_in_and_its_name_finds_nothing_of_it() -> None:
+async def test_deleted_role_rejects_logins_and_leaves_no_state_under_its_name() -> None:
     node = await started()
     base, old = "auth/approle/role/web", await role_id(node)
     secret = (await secret_id(node))["secret_id"]
@@ -342,7 +342,7 @@ async def test_a_deleted_role_lets_nobody_in_and_its_name_finds_nothing_of_it() 
             await node.ask(operation, f"auth/approle/role{path}")
 
 
-async def test_tidying_removes_what_has_ended_and_nothing_else() -> None:
+async def test_tidy_removes_only_expired_secret_ids() -> None:
     node = await started()
     kept, ended = await secret_id(node), await secret_id(node, {"ttl": 60})
     await node.ask("update", "auth/approle/role/gone")
@@ -354,7 +354,7 @@ async def test_tidying_removes_what_has_ended_and_nothing_else() -> None:
     assert ended["secret_id_accessor"] != kept["secret_id_accessor"]
 
 
-async def test_tidying_goes_on_by_itself_past_what_is_in_use(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_automatic_tidy_continues_past_live_secret_ids(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tidy, "PAGE", 5)
     node = await started()
     await node.ask("update", "auth/approle/role/ci")
@@ -380,7 +380,7 @@ async def test_tidying_goes_on_by_itself_past_what_is_in_use(monkeypatch: pytest
     assert await view.get("tidied") is None
 
 
-async def test_nothing_stored_holds_a_secret_id() -> None:
+async def test_secret_id_is_not_stored_in_plaintext() -> None:
     node = await started()
     secret = (await secret_id(node))["secret_id"]
     uuid = (await node.ask("read", "sys/auth"))["approle/"]["uuid"]
@@ -411,7 +411,7 @@ async def test_nothing_stored_holds_a_secret_id() -> None:
         ({"colour": "red"}, "data"),
     ],
 )
-async def test_what_makes_no_role_is_refused_by_name_and_changes_nothing(data: Any, field: str) -> None:
+async def test_invalid_role_is_rejected_by_field_and_changes_nothing(data: Any, field: str) -> None:
     node = await started()
     before = await node.ask("read", "auth/approle/role/web")
     for name in ("web", "new"):
@@ -422,7 +422,7 @@ async def test_what_makes_no_role_is_refused_by_name_and_changes_nothing(data: A
     assert (await node.ask("list", "auth/approle/role"))["keys"] == ["web"]
 
 
-async def test_a_damaged_record_is_no_refusal() -> None:
+async def test_corrupt_record_is_not_a_login_failure() -> None:
     node = await started()
     uuid = (await node.ask("read", "sys/auth"))["approle/"]["uuid"]
     txn = Transaction(node.consensus, node.barrier)

@@ -26,7 +26,7 @@ async def login(node: CoreNode, path: str, **data: str) -> dict[str, Any]:
     return await node.auth(f"auth/{path}", data, token="")
 
 
-async def test_an_id_that_comes_from_a_file_may_end_with_its_line() -> None:
+async def test_id_may_have_trailing_newline() -> None:
     node = await node_with()
     await node.ask("update", "auth/approle/role/ci", {"token_policies": "ci"})
     role_id = (await node.ask("read", "auth/approle/role/ci/role-id"))["role_id"]
@@ -38,7 +38,7 @@ async def test_an_id_that_comes_from_a_file_may_end_with_its_line() -> None:
         await login(node, "approle/login", role_id=role_id, secret_id="of my own")
 
 
-async def test_a_password_is_the_same_on_every_keyboard() -> None:
+async def test_password_is_unicode_normalized() -> None:
     node, typed = await node_with(), "Grüße aus Łódź"
     await node.ask("update", "auth/userpass/users/ada", {"password": unicodedata.normalize("NFD", typed)})
     for form in ("NFC", "NFD"):
@@ -49,7 +49,7 @@ async def test_a_password_is_the_same_on_every_keyboard() -> None:
     assert passwords.matches(apart, older), "a hash from before is of what was sent"
 
 
-async def test_an_account_of_aws_is_the_one_that_its_console_shows(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_aws_account_id_is_accepted_in_console_format(monkeypatch: pytest.MonkeyPatch) -> None:
     document = documents.Document("i-1", "123456789012", "eu-west-1", "ami-1", "2027-01-01T00:00:00Z")
     monkeypatch.setattr(documents, "verify_document", lambda *_: document)
     monkeypatch.setattr(api, "instance", lambda *_: api.Instance("i-1", "123456789012", "ami-1", "", "", ""))

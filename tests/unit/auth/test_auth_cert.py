@@ -54,7 +54,7 @@ async def refused(node: CoreNode, held: Held | None, name: str = "web") -> str:
     return str(line["reason"])
 
 
-async def test_who_holds_a_certificate_of_the_roles_authority_gets_its_policies(authority: Authority) -> None:
+async def test_certificate_from_role_ca_gets_role_policies(authority: Authority) -> None:
     node = await node_with(authority)
     held = authority.issue()
     for name in ("", "web", "WEB"):
@@ -71,7 +71,7 @@ async def test_who_holds_a_certificate_of_the_roles_authority_gets_its_policies(
     assert (await login(node, below))["entity_id"] == found["entity_id"], "the alias is the common name"
 
 
-async def test_nobody_else_is_let_in(authority: Authority) -> None:
+async def test_untrusted_certificate_is_rejected(authority: Authority) -> None:
     node = await node_with(authority, token_bound_cidrs="127.0.0.0/8")
     local = {"remote_address": "127.0.0.1:4000"}
     held = authority.issue()
@@ -102,7 +102,7 @@ async def test_nobody_else_is_let_in(authority: Authority) -> None:
         ),
     ],
 )
-async def test_a_role_takes_only_what_it_is_bound_to(
+async def test_role_constraints_are_enforced(
     authority: Authority, binding: dict[str, Any], fits: dict[str, Any]
 ) -> None:
     node = await node_with(authority, **binding)
@@ -111,7 +111,7 @@ async def test_a_role_takes_only_what_it_is_bound_to(
     await login(node, authority.issue(**fits))
 
 
-async def test_what_a_certificate_says_is_kept_where_the_configuration_wants_it(authority: Authority) -> None:
+async def test_certificate_metadata_is_stored_when_configured(authority: Authority) -> None:
     node = await node_with(authority, allowed_metadata_extensions="1.2.3.4")
     held = authority.issue(more=[x509.UnrecognizedExtension(x509.ObjectIdentifier("1.2.3.4"), b"\x13\x03red")])
     for kept in (False, True):
@@ -122,21 +122,21 @@ async def test_what_a_certificate_says_is_kept_where_the_configuration_wants_it(
         assert ("1-2-3-4" in (entity["aliases"][0]["metadata"] or {})) == kept
 
 
-async def test_a_name_that_is_missing_is_not_anything(authority: Authority) -> None:
+async def test_missing_name_does_not_match_wildcard(authority: Authority) -> None:
     node = await node_with(authority, allowed_common_names="*")
     await login(node, authority.issue())
     nameless = authority.issue("", names=[x509.DNSName("web-1")])
     assert "allowed_common_names" in await refused(node, nameless)
 
 
-async def test_a_role_may_name_one_certificate_only(authority: Authority) -> None:
+async def test_role_can_pin_one_certificate(authority: Authority) -> None:
     held = authority.issue()
     node = await node_with(authority, certificate=held.pem + authority.pem)
     await login(node, held)
     assert "not the role's certificate" in await refused(node, authority.issue())
 
 
-async def test_a_renewal_wants_the_certificate_and_the_role_as_they_are_now(authority: Authority) -> None:
+async def test_renewal_rechecks_certificate_and_role(authority: Authority) -> None:
     node = await node_with(authority)
     held = authority.issue()
     token = (await login(node, held))["client_token"]
@@ -164,7 +164,7 @@ async def test_a_renewal_wants_the_certificate_and_the_role_as_they_are_now(auth
         await renew(held)
 
 
-async def test_a_revoked_certificate_lets_nobody_in(authority: Authority) -> None:
+async def test_revoked_certificate_is_rejected(authority: Authority) -> None:
     node = await node_with(authority)
     taken_back, good = authority.issue("lost"), authority.issue("kept")
     office = Authority("Office CA", NOW, authority)
@@ -210,7 +210,7 @@ async def test_concurrent_writes_do_not_exceed_the_crl_limit(
     assert len((await node.ask("list", "auth/cert/crls/"))["keys"]) == 3
 
 
-async def test_an_overdue_list_refuses_by_choice(authority: Authority) -> None:
+async def test_expired_crl_rejects_logins_when_configured(authority: Authority) -> None:
     node = await node_with(authority)
     held, old = authority.issue(), authority.revoke(days=0)
     node.time += 3600
@@ -220,7 +220,7 @@ async def test_an_overdue_list_refuses_by_choice(authority: Authority) -> None:
     assert "past its next update" in await refused(node, held)
 
 
-async def test_a_list_is_fetched_from_where_it_is_named_and_again_when_it_is_old(authority: Authority) -> None:
+async def test_crl_is_fetched_from_url_and_refreshed(authority: Authority) -> None:
     held = authority.issue()
     said = [authority.revoke()]
     with answering(lambda _: (200, said[0].encode())) as url:
@@ -241,7 +241,7 @@ async def test_a_list_is_fetched_from_where_it_is_named_and_again_when_it_is_old
         assert "was revoked" in await refused(node, held), "a list that cannot be read takes no other's place"
 
 
-async def test_a_list_that_does_not_come_keeps_no_other_waiting(authority: Authority) -> None:
+async def test_hanging_crl_fetch_does_not_block_others(authority: Authority) -> None:
     held = authority.issue()
     said = {"/a": authority.revoke(), "/b": authority.revoke()}
     with answering(lambda asked: (200, said[asked.path].encode())) as url:
@@ -262,7 +262,7 @@ async def test_a_list_that_does_not_come_keeps_no_other_waiting(authority: Autho
             await login(node, held)
 
 
-async def test_a_list_from_before_takes_no_newer_ones_place() -> None:
+async def test_older_crl_does_not_replace_newer() -> None:
     authority = Authority(now=NOW)
     held, older = authority.issue(), authority.revoke()
     said = [older]
@@ -281,7 +281,7 @@ async def test_a_list_from_before_takes_no_newer_ones_place() -> None:
 
 
 @pytest.mark.parametrize("with_root", [False, True])
-async def test_a_revoked_intermediate_that_the_role_names_lets_nobody_in(authority: Authority, with_root: bool) -> None:
+async def test_revoked_intermediate_in_role_rejects_logins(authority: Authority, with_root: bool) -> None:
     office = Authority("Office CA", NOW, authority)
     node, held = await node_with(office, certificate=office.pem + (authority.pem if with_root else "")), office.issue()
     await node.ask("update", "auth/cert/crls/main", {"crl": authority.revoke()})
@@ -308,7 +308,7 @@ async def test_a_fetched_crl_of_another_ca_replaces_nothing(
         assert "was revoked" in await refused(node, held)
 
 
-def test_an_ocsp_answer_about_another_authority_says_nothing() -> None:
+def test_ocsp_response_for_another_ca_is_ignored() -> None:
     authority, other, responder = Authority(), Authority("Other CA"), Authority("Responder")
     held, now, found = authority.issue(), datetime.now(UTC), []
     for issuer in (authority, other):
@@ -344,7 +344,7 @@ def ocsp_answers(authority: Authority, folder: Path, *, good: Sequence[Held], re
 
 
 @pytest.mark.requires("openssl")
-async def test_an_ocsp_server_is_asked_and_its_silence_refuses_by_choice(tmp_path: Path) -> None:
+async def test_ocsp_is_queried_and_fails_closed_when_configured(tmp_path: Path) -> None:
     authority = Authority()
     held, lost, unknown = (authority.issue() for _ in range(3))
     with answering(ocsp_answers(authority, tmp_path, good=[held], revoked=[lost])) as url:
@@ -374,7 +374,7 @@ async def test_an_ocsp_server_is_asked_and_its_silence_refuses_by_choice(tmp_pat
         ({"ocsp_servers_override": "http://"}, "ocsp_servers_override"),
     ],
 )
-async def test_a_role_that_cannot_work_is_refused(authority: Authority, role: dict[str, Any], field: str) -> None:
+async def test_invalid_role_is_rejected(authority: Authority, role: dict[str, Any], field: str) -> None:
     with pytest.raises(InvalidArgument) as wrong:
         await node_with(authority, **role)
     assert wrong.value.field == field

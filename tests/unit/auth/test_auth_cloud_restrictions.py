@@ -68,7 +68,7 @@ async def test_a_restriction_on_a_gcp_role_covers_the_paths_that_edit_its_lists(
         (LdapMethod, "groups/dev/ops", {"policies": "app"}),
     ],
 )
-async def test_what_an_older_node_would_misread_needs_level_3(method: Any, path: str, data: dict[str, Any]) -> None:
+async def test_settings_that_older_nodes_misread_need_level_3(method: Any, path: str, data: dict[str, Any]) -> None:
     node = await mounted(method())
     await set_level(node, FeatureLevel.V0_3)
     with pytest.raises(FailedPrecondition, match="feature level"):
@@ -90,7 +90,7 @@ async def test_what_an_older_node_would_misread_needs_level_3(method: Any, path:
         (AwsMethod, "role/web", {"bound_iam_principal_arn": [""], "resolve_aws_unique_ids": False}, "it is empty"),
     ],
 )
-async def test_what_no_login_can_use_is_warned_of_and_diagnosed(
+async def test_unusable_config_causes_warning_and_diagnostic(
     method: Any, path: str, data: dict[str, Any], problem: str
 ) -> None:
     node = await mounted(method())

@@ -109,7 +109,7 @@ def identity(node: CoreNode, resource: str = "Compute/virtualMachines/vm-1", **c
     return token(node, **{**said, **claims})
 
 
-async def test_a_managed_identity_of_azure_logs_in(cloud: Cloud) -> None:
+async def test_azure_managed_identity_login(cloud: Cloud) -> None:
     node = await azure(cloud, bound_subscription_ids="SUB-1", bound_resource_groups="shop")
     found = await login(node, "azure", identity(node), vm_name="vm-1", subscription_id="sub-1")
     assert found["policies"] == ["default", "web"]
@@ -124,7 +124,7 @@ async def test_a_managed_identity_of_azure_logs_in(cloud: Cloud) -> None:
     await check_renewal(node, "azure", found, bound_resource_groups="other")
 
 
-async def test_identities_of_azure_are_bound_by_themselves_groups_and_scale_sets(cloud: Cloud) -> None:
+async def test_azure_role_binds_principals_groups_and_scale_sets(cloud: Cloud) -> None:
     node = await azure(cloud, bound_service_principal_ids="O-1", bound_group_ids="g-1,G-2")
     found = await login(node, "azure", identity(node, groups=["g-2", "g-3"]))
     assert "bound_group_ids" in await refused(node, "azure", identity(node))
@@ -137,7 +137,7 @@ async def test_identities_of_azure_are_bound_by_themselves_groups_and_scale_sets
         await azure(cloud)
 
 
-async def test_azure_is_asked_where_a_machine_runs(cloud: Cloud) -> None:
+async def test_azure_vm_location_is_looked_up(cloud: Cloud) -> None:
     node = await azure(cloud, bound_locations="West Europe")
     assert "write client_id" in await refused(node, "azure", identity(node))
     config = {"tenant_id": TENANT, "resource": "https://vault.example.com", "jwks_url": f"{cloud.url}/keys"}
@@ -180,7 +180,7 @@ def instance(node: CoreNode, **claims: Any) -> str:
     return token(node, **{**said, **claims})
 
 
-async def test_an_instance_of_google_logs_in(cloud: Cloud) -> None:
+async def test_gce_instance_login(cloud: Cloud) -> None:
     node = await gcp(cloud, type="gce", bound_projects="shop", bound_regions="europe-west3")
     found = await login(node, "gcp", instance(node))
     assert found["policies"] == ["default", "web"]
@@ -193,7 +193,7 @@ async def test_an_instance_of_google_logs_in(cloud: Cloud) -> None:
     assert cloud.asked == ["/oauth2/v3/certs"]
 
 
-async def test_google_is_asked_for_labels_and_groups_of_an_instance(cloud: Cloud) -> None:
+async def test_gce_labels_and_instance_groups_are_looked_up(cloud: Cloud) -> None:
     node = await gcp(cloud, type="gce", bound_projects="shop", bound_labels="env:prod,team:web")
     assert "write credentials" in await refused(node, "gcp", instance(node))
     pem = KEYS["account"].private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
@@ -254,7 +254,7 @@ async def test_a_service_account_logs_in_with_a_token_that_it_has_signed(cloud: 
         {"type": "iam", "bound_service_accounts": ACCOUNT, "bound_zones": "a"},
     ],
 )
-async def test_a_role_of_google_that_cannot_work_is_refused(cloud: Cloud, role: dict[str, Any]) -> None:
+async def test_invalid_gcp_role_is_rejected(cloud: Cloud, role: dict[str, Any]) -> None:
     with pytest.raises(InvalidArgument):
         await gcp(cloud, **role)
 

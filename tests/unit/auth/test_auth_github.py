@@ -94,7 +94,7 @@ async def test_members_get_the_policies_of_their_teams(github: GitHub) -> None:
         await node.core.handle(node.request("update", "auth/token/renew-self", token=token))
 
 
-async def test_an_organisation_is_known_by_its_id_however_many_somebody_is_in(github: GitHub) -> None:
+async def test_organization_is_matched_by_id_among_many_memberships(github: GitHub) -> None:
     node = await node_with(github)
     assert (await node.ask("read", "auth/github/config"))["organization_id"] == 7
     many = [{"login": f"o-{number}", "id": 1000 + number} for number in range(150)]
@@ -125,7 +125,7 @@ def test_a_token_that_cannot_list_its_teams_is_rejected() -> None:
 
 
 @pytest.mark.parametrize("body", [b'{"login": "ada"}', b'"ada"', b"7"])
-def test_a_server_that_is_not_githubs_lets_nobody_in(body: bytes) -> None:
+def test_non_github_server_rejects_logins(body: bytes) -> None:
     with answering(lambda _: (200, body)) as url, pytest.raises(Unavailable, match="check base_url"):
         member(url, 1, "x")
 

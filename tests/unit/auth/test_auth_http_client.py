@@ -32,7 +32,7 @@ async def login(node: CoreNode, token: str) -> Any:
     return await node.ask("update", "auth/kubernetes/login", {"role": "web", "jwt": token}, token="")
 
 
-async def test_a_server_that_is_slow_keeps_no_password_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_slow_server_does_not_block_password_logins(monkeypatch: pytest.MonkeyPatch) -> None:
     answers = threading.Event()
     monkeypatch.setattr(kubernetes, "reviewed", lambda *_: answers.wait(60) and None)
     node = await node_with("http://127.0.0.1:1")
@@ -48,7 +48,7 @@ async def test_a_server_that_is_slow_keeps_no_password_waiting(monkeypatch: pyte
     assert all(isinstance(one, Unauthenticated) for one in await asyncio.gather(*waiting, return_exceptions=True))
 
 
-async def test_a_token_that_reviews_itself_and_does_not_count_is_a_wrong_token() -> None:
+async def test_failed_self_review_means_invalid_token() -> None:
     with issuer() as server:
         server.status = 401
         with pytest.raises(Unauthenticated):
@@ -57,7 +57,7 @@ async def test_a_token_that_reviews_itself_and_does_not_count_is_a_wrong_token()
             await login(await node_with(server.url, token_reviewer_jwt="ended, too"), "ended")
 
 
-def test_an_error_of_aws_quotes_no_text_of_the_server() -> None:
+def test_aws_error_omits_server_text() -> None:
     body = b"<Response><Errors><Error><Code>key AKIA1 of ada</Code><Message>x</Message></Error></Errors></Response>"
     with answering(lambda _: (403, body)) as url, pytest.raises(Unavailable, match="check the credentials") as raised:
         api.instance(api.Access("ec2", url, "x", "x", "eu-west-1"), "i-1")
@@ -72,7 +72,7 @@ def test_an_error_of_aws_quotes_no_text_of_the_server() -> None:
         ("ldap3", lambda: authenticate_user(Directory(url="ldap://127.0.0.1:1", userdn="dc=example"), "ada", "x")),
     ],
 )
-def test_a_library_that_is_missing_is_named_with_what_to_install(
+def test_missing_library_error_names_package(
     monkeypatch: pytest.MonkeyPatch, library: str, ask: Callable[[], Any]
 ) -> None:
     monkeypatch.setitem(sys.modules, library, None)

@@ -45,7 +45,7 @@ async def login(node: CoreNode, shown: str, role: str = "ci") -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("source", ["jwks_url", "oidc_discovery_url", "jwt_validation_pubkeys"])
-async def test_who_has_a_signed_token_gets_the_roles_policies(signer: Issuer, source: str) -> None:
+async def test_signed_jwt_gets_role_policies(signer: Issuer, source: str) -> None:
     values = {
         "jwks_url": f"{signer.url}/keys",
         "oidc_discovery_url": signer.url,
@@ -58,7 +58,7 @@ async def test_who_has_a_signed_token_gets_the_roles_policies(signer: Issuer, so
     assert (await node.ask("read", "auth/jwt/config"))["bound_issuer"] == signer.url
 
 
-async def test_many_log_in_at_once_with_one_token(signer: Issuer) -> None:
+async def test_concurrent_logins_with_one_jwt(signer: Issuer) -> None:
     node = await node_with(signer)
     shown = token(node, signer)
     await login(node, shown)
@@ -82,7 +82,7 @@ class Tickets:
         return Login(alias="somebody")
 
 
-async def test_a_proof_that_counts_once_does_so_when_it_is_shown_many_times_at_once() -> None:
+async def test_single_use_proof_admits_one_concurrent_login() -> None:
     node = await CoreNode(methods=[Tickets()]).bootstrap()
     await node.ask("update", "sys/auth/tickets", {"type": "tickets"})
     shown = [node.auth("auth/tickets/login", {"ticket": "t"}, token="") for _ in range(20)]
@@ -113,7 +113,7 @@ async def test_a_proof_that_counts_once_does_so_when_it_is_shown_many_times_at_o
         ({}, {"token_bound_cidrs": "10.9.0.0/16"}, "token_bound_cidrs"),
     ],
 )
-async def test_a_token_that_is_not_for_the_role_is_refused_and_only_operators_learn_why(
+async def test_token_that_is_not_for_the_role_is_rejected_and_only_operators_learn_why(
     signer: Issuer, claims: dict[str, Any], role: dict[str, Any], reason: str
 ) -> None:
     node = await node_with(signer, CI | role, jwks_url=f"{signer.url}/keys", bound_issuer=signer.url)
@@ -146,7 +146,7 @@ async def test_signatures_count_and_no_algorithm_is_confused_with_another(signer
     await login(node, right)
 
 
-async def test_claims_name_the_holder_groups_and_metadata(signer: Issuer) -> None:
+async def test_claims_map_to_alias_groups_and_metadata(signer: Issuer) -> None:
     role = {
         "user_claim": "/user/mail",
         "groups_claim": "groups",
@@ -217,7 +217,7 @@ async def test_logins_with_known_keys_do_not_wait_for_a_slow_server(
     await first
 
 
-async def test_nobody_makes_a_node_ask_and_ask(signer: Issuer) -> None:
+async def test_key_fetches_are_rate_limited(signer: Issuer) -> None:
     node = await node_with(signer)
     other = Issuer()
     other.keys = {"strange": other.keys["key-1"]}
@@ -241,21 +241,21 @@ async def test_nobody_makes_a_node_ask_and_ask(signer: Issuer) -> None:
         {"jwks_url": "https://keys.example.com", "jwt_validation_pubkeys": "no key"},
     ],
 )
-async def test_a_configuration_that_cannot_work_is_refused(signer: Issuer, config: dict[str, Any]) -> None:
+async def test_invalid_config_is_rejected(signer: Issuer, config: dict[str, Any]) -> None:
     node = await node_with(signer)
     with pytest.raises(InvalidArgument):
         await node.ask("update", "auth/jwt/config", config)
     await login(node, token(node, signer))
 
 
-async def test_a_role_that_would_take_anybody_is_refused(signer: Issuer) -> None:
+async def test_unbound_role_is_rejected(signer: Issuer) -> None:
     node = await node_with(signer)
     for role in ({"user_claim": "sub"}, {"bound_audiences": "holdfast"}):
         with pytest.raises(InvalidArgument):
             await node.ask("update", "auth/jwt/role/new", role)
 
 
-async def test_a_role_takes_the_names_that_guides_to_vault_use(signer: Issuer) -> None:
+async def test_role_accepts_vault_parameter_names(signer: Issuer) -> None:
     older = {"policies": "app", "ttl": "1h", "max_ttl": "2h", "num_uses": 3, "bound_cidrs": "127.0.0.0/8"}
     node = await node_with(signer, {"user_claim": "sub", "bound_audiences": "holdfast"} | older)
     role = await node.ask("read", "auth/jwt/role/ci")

@@ -200,7 +200,7 @@ async def test_a_token_reviews_itself_if_the_pod_may_not_review_tokens(monkeypat
 
 
 @pytest.mark.parametrize(("vault_mode", "error"), [(False, Unavailable), (True, Unauthenticated)])
-async def test_a_host_that_is_no_url_is_reported_and_fails_logins(vault_mode: bool, error: type[Exception]) -> None:
+async def test_invalid_host_url_is_reported_and_fails_logins(vault_mode: bool, error: type[Exception]) -> None:
     node = await node_with("kubernetes.invalid")
     await node.ask("update", "sys/config/vault-mode", {"enabled": vault_mode})
     await write_role(node, {NAMES: "web", NAMESPACES: "shop"})

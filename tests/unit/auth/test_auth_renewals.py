@@ -33,7 +33,7 @@ async def login(node: CoreNode, method: str, **data: str) -> dict[str, Any]:
     return await node.auth(f"auth/{method}/login", data, token="")
 
 
-async def test_a_role_of_kubernetes_that_leaves_an_account_out_renews_none_of_its_tokens(
+async def test_kubernetes_renewal_fails_for_unbound_service_account(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(kubernetes, "reviewed", lambda *_: ("shop", "web", "uid-1"))
@@ -51,7 +51,7 @@ async def test_a_role_of_kubernetes_that_leaves_an_account_out_renews_none_of_it
         await renewed(node, found)
 
 
-async def test_who_has_a_name_in_another_realm_is_another(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_same_name_in_another_realm_is_another_user(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(kerberos, "verify_ticket", lambda *_: TicketVerification(who="ada@EXAMPLE.COM", known_by="t-1"))
     node = await CoreNode(methods=[KerberosMethod()]).bootstrap()
     await node.ask("update", "sys/auth/kerberos", {"type": "kerberos"})
@@ -83,7 +83,7 @@ async def node_with(method: Engine) -> CoreNode:
         ({"bound_issuer": "https://elsewhere.example.com"}, False),
     ],
 )
-async def test_a_signed_token_is_held_against_the_role_as_it_is_now(change: dict[str, Any], counts: bool) -> None:
+async def test_jwt_renewal_checks_current_role(change: dict[str, Any], counts: bool) -> None:
     role = {"user_claim": "sub", "bound_audiences": "holdfast", "bound_claims": {"env": ["prod", "stage"]}}
     with issuer() as signer:
         node = await node_with(JwtMethod())
@@ -105,7 +105,7 @@ async def test_a_signed_token_is_held_against_the_role_as_it_is_now(change: dict
         await renewed(node, found)
 
 
-async def test_a_directory_is_asked_again_who_is_in_which_group(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_ldap_renewal_rechecks_groups(monkeypatch: pytest.MonkeyPatch) -> None:
     def says(answer: Callable[[], Person | None]) -> None:
         monkeypatch.setattr(ldap_renewal, "look_up", lambda *_: answer())
 
@@ -139,7 +139,7 @@ async def test_a_directory_is_asked_again_who_is_in_which_group(monkeypatch: pyt
     await renewed(node, answer)
 
 
-async def test_an_instance_that_does_not_run_renews_no_token(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_stopped_instance_cannot_renew_token(monkeypatch: pytest.MonkeyPatch) -> None:
     runs = api.Instance("i-1", "123456789012", "ami-1", "vpc-1", "subnet-1", "")
     document = documents.Document("i-1", "123456789012", "eu-west-1", "ami-1", "2027-01-01T00:00:00Z")
     monkeypatch.setattr(documents, "verify_document", lambda *_: document)
@@ -169,7 +169,7 @@ async def test_an_instance_that_does_not_run_renews_no_token(monkeypatch: pytest
         await renewed(node, found)
 
 
-async def test_a_token_is_bound_to_the_networks_that_its_login_has_by_now() -> None:
+async def test_renewal_applies_current_bound_cidrs() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
 
@@ -194,7 +194,7 @@ async def test_a_token_is_bound_to_the_networks_that_its_login_has_by_now() -> N
         await use("auth/token/renew-self")
 
 
-async def test_who_logs_in_by_radius_has_to_log_in_again_for_other_policies(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_radius_policy_change_requires_new_login(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
         radius, "accepted", lambda _, name, password: name if (name, password) == ("ada", "right") else ""
     )

@@ -60,7 +60,7 @@ async def made(node: CoreNode, **tag: Any) -> str:
     return str(answer["tag_value"])
 
 
-async def test_a_tag_leaves_an_instance_less_than_its_role(machine: Machine) -> None:
+async def test_role_tag_narrows_role(machine: Machine) -> None:
     node = await node_with(token_max_ttl="2h")
     assert "not created for this role" in await refused(node), "it has none"
     machine.tagged(value := await made(node, policies="web", max_ttl="1h", instance_id="i-1"))
@@ -79,7 +79,7 @@ async def test_a_tag_leaves_an_instance_less_than_its_role(machine: Machine) -> 
         await node.core.handle(node.request("update", "auth/token/renew-self", token=found["client_token"]))
 
 
-async def test_a_tag_is_taken_back_and_counts_for_its_role_alone(machine: Machine) -> None:
+async def test_role_tag_is_revocable_and_valid_only_for_its_role(machine: Machine) -> None:
     node = await node_with()
     machine.tagged(value := await made(node))
     await login(node)

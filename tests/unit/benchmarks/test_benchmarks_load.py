@@ -69,14 +69,14 @@ def connect() -> Iterator[Callable[[Callable[[int], WireResponse | None]], Echo]
 Connect = Callable[[Callable[[int], WireResponse | None]], Echo]
 
 
-def test_a_wrong_answer_and_a_refusal_are_failures_and_have_no_latency(connect: Connect) -> None:
+def test_wrong_response_and_rejection_are_failures_without_latency(connect: Connect) -> None:
     answers = {1: RIGHT, 2: WireResponse("", b""), 3: WireResponse("refused", b"right")}
     done = run_closed_loop([connect(lambda number: answers[number])], repeat(CALL, 3), in_flight=2)
     assert (done.operations, len(done.latencies), done.failed) == (1, 1, 2)
     assert done.failures == {WRONG: 1, "refused": 1}
 
 
-def test_every_request_is_sent_once_and_no_more_than_asked_for_are_under_way(connect: Connect) -> None:
+def test_requests_are_sent_once_within_concurrency_limit(connect: Connect) -> None:
     one, other = connect(lambda _: RIGHT), connect(lambda _: RIGHT)
     done = run_closed_loop([one, other], repeat(CALL, 101), in_flight=10)
     assert done.operations == one.sent + other.sent == 101
@@ -99,7 +99,7 @@ def test_only_patient_clients_try_again_when_the_server_is_busy(connect: Connect
     assert (impatient.operations, impatient.failures) == (0, {"too many": 1})
 
 
-def test_a_lost_connection_fails_what_was_under_way_and_the_others_go_on(connect: Connect) -> None:
+def test_lost_connection_fails_only_its_in_flight_requests(connect: Connect) -> None:
     lost, kept = connect(lambda _: None), connect(lambda _: RIGHT)
     done = run_closed_loop([lost, kept], repeat(CALL, 20), in_flight=2)
     assert (done.operations, done.failures) == (19, {"connection lost: closed": 1})

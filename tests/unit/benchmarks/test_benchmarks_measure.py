@@ -23,7 +23,7 @@ def test_figures_are_in_milliseconds_and_per_second() -> None:
     assert (made.operations, made.failures, made.p50_ms, made.p99_ms, made.per_second) == (3, 1, 2.0, 4.0, 1.5)
 
 
-def test_a_target_is_reached_from_one_on_whichever_way_it_runs() -> None:
+def test_target_is_met_at_ratio_one_in_either_direction() -> None:
     assert Target("ops", 30.0, 15.0, more_is_better=True).ratio == 2
     assert Target("ms", 1.0, 2.0, more_is_better=False).ratio == 2
     assert Target("ms", 4.0, 2.0, more_is_better=False).ratio == pytest.approx(0.5)
@@ -35,7 +35,7 @@ def test_the_file_system_of_a_folder_is_reported() -> None:
     assert " on " in file_system(Path("/"))
 
 
-def test_the_time_of_each_thread_is_known() -> None:
+def test_cpu_time_is_measured_per_thread() -> None:
     me, before = threading.get_native_id(), threads_s([os.getpid()])
     until_s = time.thread_time() + 0.05
     while time.thread_time() < until_s:

@@ -27,7 +27,7 @@ class Server:
         pass
 
 
-def test_first_gets_are_of_secrets_that_nobody_asked_for_before_and_the_rest_of_the_same_ones() -> None:
+def test_cold_reads_use_new_secrets_and_warm_reads_repeat_them() -> None:
     servers, plan = {secrets: Server() for secrets in (scale.FIRST, 1_000_000)}, Plan(3, 1.0, 1.0, 1, 0.0, 1, 1)
     for workload in scale._workloads(servers):  # type: ignore[arg-type]  # they have what is asked of them
         for number in range(1 + plan.rounds):

@@ -34,7 +34,7 @@ def comparison(*found: Series) -> Record:
 BESIDE = Target("cpu", "get", "cpu_us", beside={"vault-http": 0.25, "holdfast@old": 0.5})
 
 
-def test_the_first_yardstick_that_ran_is_used_and_named() -> None:
+def test_first_available_baseline_is_used_and_named() -> None:
     mine, old, vault = series("get", "holdfast", 1), series("get", "holdfast@old", 2.5), series("get", "vault-http", 3)
     (only_old,) = evaluate([BESIDE], comparison(mine, old))
     assert (only_old.yardstick, only_old.measured, only_old.reached) == ("holdfast@old", pytest.approx(0.4), True)
@@ -49,7 +49,7 @@ def test_cpu_times_are_compared_round_by_round() -> None:
     assert verdict.measured == pytest.approx(0.25)
 
 
-def test_what_was_not_measured_is_neither_reached_nor_failed() -> None:
+def test_unmeasured_target_has_no_verdict() -> None:
     (verdict,) = evaluate([BESIDE], comparison(series("get", "holdfast", 1)))
     assert verdict.measured is None
     assert "not measured" in targets.markdown([verdict])
@@ -95,13 +95,13 @@ def test_the_targets_of_the_project_can_be_read() -> None:
     "content",
     ["- {name: a, workload: get, figure: speed, at_most: 1}", "- {name: a, workload: get, figure: p95_ms}", "a: ["],
 )
-def test_targets_that_say_nothing_are_refused(tmp_path: Path, content: str) -> None:
+def test_empty_targets_are_rejected(tmp_path: Path, content: str) -> None:
     (tmp_path / "targets.yaml").write_text(content)
     with pytest.raises(TargetsError, match=r"targets\.yaml"):
         targets.read(tmp_path / "targets.yaml")
 
 
-def test_a_record_is_read_as_it_was_written() -> None:
+def test_record_round_trips() -> None:
     found = comparison(series("get", "holdfast", 1, 2))
     assert record.to_json(record.from_json(record.to_json(found))) == record.to_json(found)
 

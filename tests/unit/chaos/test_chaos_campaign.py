@@ -46,7 +46,7 @@ CAMPAIGN = Campaign(
         (["a fault could not be injected"], ["b"], Result.FAIL),
     ],
 )
-def test_a_self_check_passes_only_when_every_checker_that_must_notice_said_no(
+def test_self_check_passes_only_if_all_expected_checkers_fail(
     problems: list[str], must: list[str], expected: Result
 ) -> None:
     assert decide(problems, [YES, NO, OPEN], must) is expected
@@ -76,7 +76,7 @@ def test_every_checker_that_a_scenario_holds_a_cluster_to_is_proved_by_a_bug() -
     assert held <= proved
 
 
-def test_what_did_not_notice_a_bug_is_reported() -> None:
+def test_checker_that_missed_a_bug_is_reported() -> None:
     one = made("self-check-x", Result.FAIL, judgements=[YES, NO], caught_by=["a", "b"])
     assert one.missed == ["a"]
     assert report.failure_reasons(one) == ["a did not notice the bug"]
@@ -85,7 +85,7 @@ def test_what_did_not_notice_a_bug_is_reported() -> None:
     assert "| b | no (detected the bug) |" in page
 
 
-def test_the_longest_begin_first_and_what_runs_alone_comes_last(tmp_path: Path) -> None:
+def test_longest_runs_start_first_and_exclusive_runs_last(tmp_path: Path) -> None:
     def job(name: str, duration_s: float, *tags: str) -> Job:
         scenario = dataclasses.replace(catalogue.load("brief"), name=name, duration_s=duration_s, tags=frozenset(tags))
         return Job(scenario, Settings(1, tmp_path))
@@ -122,7 +122,7 @@ def test_parts_are_combined_only_if_they_ran_the_same_commit(tmp_path: Path) -> 
         campaign.read_parts([tmp_path / "a", tmp_path / "other"])
 
 
-def test_the_page_names_seed_machine_and_commit_and_says_what_did_not_pass() -> None:
+def test_results_page_names_seed_machine_commit_and_failures() -> None:
     page = campaign_report.page(
         CAMPAIGN,
         [
@@ -164,7 +164,7 @@ def test_a_report_is_exported_for_jepsen_and_porcupine(tmp_path: Path) -> None:
     assert "no readable history" in CliRunner().invoke(cli.main, ["export", str(tmp_path), "--format", "jepsen"]).output
 
 
-def test_a_command_is_kept_without_the_place_of_the_older_installation() -> None:
+def test_recorded_command_omits_old_installation_path() -> None:
     arguments = ["run", "--all", "--from", "/home/me/old one/.venv", "--out", "reports"]
     assert (
         cli.command_line(arguments, Path("/home/me/old one/.venv"))
@@ -173,7 +173,7 @@ def test_a_command_is_kept_without_the_place_of_the_older_installation() -> None
     assert cli.command_line(["run", "--all"]) == "holdfast-chaos run --all"
 
 
-def test_an_unknown_bug_is_refused_with_those_that_there_are() -> None:
+def test_unknown_bug_error_lists_known_bugs() -> None:
     shown = CliRunner().invoke(cli.main, ["self-check", "no-such-bug"])
     assert shown.exit_code == 1
     assert "ack-before-commit" in shown.output
@@ -188,7 +188,7 @@ def test_the_command_of_a_run_is_enclosed_unless_its_host_needs_nothing(tmp_path
     assert "holdfast.chaos.hosts.sandbox" in campaign.command("brief", settings, "netns")
 
 
-def test_a_run_of_everything_leaves_out_upgrades_from_nowhere_and_says_so(capsys: pytest.CaptureFixture[str]) -> None:
+def test_run_all_skips_upgrades_without_old_installation(capsys: pytest.CaptureFixture[str]) -> None:
     everything = {one.name for one in cli._select_scenarios([], None, everything=True, upgrades=True)}
     without = {one.name for one in cli._select_scenarios([], None, everything=True, upgrades=False)}
     assert everything - without == {"rolling-upgrade", "rolling-upgrade-behind-proxy"}

@@ -21,12 +21,12 @@ def test_a_scenario_can_be_loaded_and_judges_something(name: str) -> None:
     assert all(step.until_s is None or step.until_s <= scenario.duration_s for step in scenario.timeline)
 
 
-def test_an_unknown_scenario_is_refused() -> None:
+def test_unknown_scenario_is_rejected() -> None:
     with pytest.raises(ScenarioError, match="holdfast-chaos list"):
         catalogue.load("no-such-scenario")
 
 
-def test_the_table_of_faults_names_scenarios_that_there_are() -> None:
+def test_fault_table_names_existing_scenarios() -> None:
     page = (Path(__file__).parents[3] / "chaos" / "nemesis" / "DESIGN.md").read_text()
     table = page.split("## Which scenario has it", 1)[1].split("\n## ", 1)[0]
     rows = [line.split("|") for line in table.splitlines() if line.startswith("| ")][1:]

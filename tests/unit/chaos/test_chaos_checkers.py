@@ -117,7 +117,7 @@ def test_a_good_history_passes(checker: Checker) -> None:
 
 
 @pytest.mark.parametrize("checker", [Linearizable(), NothingLost(), NothingStale(), RevokedStaysRevoked()])
-def test_a_history_with_nothing_to_look_at_is_no_pass(checker: Checker) -> None:
+def test_empty_history_does_not_pass(checker: Checker) -> None:
     assert Told().judged(checker) is None
 
 
@@ -139,7 +139,7 @@ BAD: dict[str, Callable[[Told], Told]] = {
 
 
 @pytest.mark.parametrize("what", BAD)
-def test_a_register_that_is_not_one_is_refuted(what: str) -> None:
+def test_non_linearizable_register_is_detected(what: str) -> None:
     verdict = BAD[what](good()).verdict(Linearizable())
     assert verdict.ok is False
     assert verdict.details["k"]["entries"]
@@ -165,7 +165,7 @@ def test_an_unknown_write_fills_no_gap_before_it_began() -> None:
     assert told.judged(Linearizable()) is False
 
 
-def test_a_write_that_is_not_there_in_the_end_is_lost() -> None:
+def test_write_missing_from_final_read_is_lost() -> None:
     told = Told().op("write", 0, 1, value="x1", version=1).op("write", 2, 3, value="x2", version=2)
     assert told.op("read", 4, 5, value="x1", version=1, process="final-a").judged(NothingLost()) is False
 
@@ -175,7 +175,7 @@ def test_a_write_that_was_replaced_by_another_under_its_version_is_lost() -> Non
     assert told.op("read", 4, 5, value="y", version=1, process="final-a").judged(NothingLost()) is False
 
 
-def test_without_final_reads_nothing_is_said_of_loss() -> None:
+def test_loss_check_is_inconclusive_without_final_reads() -> None:
     assert Told().op("write", 0, 1, value="x1", version=1).judged(NothingLost()) is None
 
 
@@ -184,12 +184,12 @@ def test_a_stale_read_is_found_across_clients() -> None:
     assert told.op("read", 4, 5, value="x1", version=1, process="two").judged(NothingStale()) is False
 
 
-def test_a_read_that_began_before_the_newer_write_was_answered_is_not_stale() -> None:
+def test_read_concurrent_with_write_is_not_stale() -> None:
     told = Told().op("write", 0, 1, value="x1", version=1).op("write", 2, 9, value="x2", version=2)
     assert told.op("read", 4, 5, value="x1", version=1, process="two").judged(NothingStale()) is True
 
 
-def test_an_answer_of_a_sealed_node_is_found() -> None:
+def test_response_from_sealed_node_is_detected() -> None:
     def told(began: float, ended: float) -> Told:
         told = Told().state(0, "a", sealed=False).state(2, "a", sealed=True)
         return told.op("read", began, ended, value=None, version=0).state(6, "a", sealed=True)
@@ -219,7 +219,7 @@ def lease(ttl_s: float = 10) -> Told:
     return Told().op("lease", 0, 1, key="l", ttl_s=ttl_s)
 
 
-def test_leases_that_outlive_their_time_and_ones_that_end_early_are_found() -> None:
+def test_late_and_early_lease_expiry_are_detected() -> None:
     checker = LeasesKeepTime(bound_s=2)
     assert lease().op("probe", 9, 9.5, key="l", value=True).judged(checker) is True
     assert lease().op("probe", 12.5, 12.6, key="l", value=True).judged(checker) is True, "within the bound"
@@ -245,7 +245,7 @@ def test_time_without_a_leader_and_the_grace_of_a_new_one_count_for_no_lease() -
     assert led((0, 12, 1), (13, 40, 2)).op("probe", 17, 18, **alive).judged(checker) is True, "a new term, a new grace"
 
 
-def test_renewed_and_ended_leases() -> None:
+def test_renewed_and_revoked_leases() -> None:
     checker = LeasesKeepTime(bound_s=2)
     renewed = lease().op("renew", 5, 6, key="l", ttl_s=10)
     assert renewed.op("probe", 14, 14.5, key="l", value=True).judged(checker) is True
@@ -276,7 +276,7 @@ def test_replicas_that_differ_are_found_and_silent_ones_decide_nothing(tmp_path:
     assert Told().judged(ReplicasAgree(), evidence(same, {})) is None
 
 
-def test_ends_that_nobody_asked_for_are_found(tmp_path: Path) -> None:
+def test_unexpected_exits_are_detected(tmp_path: Path) -> None:
     evidence = Evidence(tmp_path, {"a": node(tmp_path, "a"), "b": node(tmp_path, "b", exit_codes=[70])})
     assert Told().judged(NoUnexpectedEnd(), evidence) is False
     assert Told().judged(NoUnexpectedEnd(allowed=frozenset("b")), evidence) is True
@@ -332,14 +332,14 @@ def test_a_pause_in_the_middle_of_a_fault_is_found(again: float, pause_s: float 
 @pytest.mark.parametrize(
     ("outcome", "error", "expected"), [("fail", "NoSpace", True), ("fail", "Sealed", False), ("ok", "", False)]
 )
-def test_a_write_that_is_not_refused_as_it_must_be_is_found(outcome: str, error: str, expected: bool) -> None:
+def test_write_that_is_not_rejected_as_it_must_be_is_found(outcome: str, error: str, expected: bool) -> None:
     told = Told().fault(5, "full").op("write", 6, 7, value="x", version=1)  # the node need not know yet
     assert told.judged(RejectsWrites("full", "NoSpace", after_s=4)) is None
     told.op("write", 10, 11, outcome=outcome, value="y", version=2, error=error).healing(20, "full")
     assert told.judged(RejectsWrites("full", "NoSpace", after_s=4)) is expected
 
 
-def test_without_markers_nothing_is_said_of_what_is_readable(tmp_path: Path) -> None:
+def test_plaintext_check_is_inconclusive_without_markers(tmp_path: Path) -> None:
     assert Told().judged(NothingReadable(), Evidence(tmp_path, {"a": node(tmp_path, "a")})) is None
 
 
@@ -349,7 +349,7 @@ def test_a_marker_across_two_parts_of_a_file_is_found(tmp_path: Path) -> None:
     assert Told().judged(NothingReadable(), evidence) is False
 
 
-def test_an_answer_without_its_line_is_found(tmp_path: Path) -> None:
+def test_response_without_audit_entry_is_detected(tmp_path: Path) -> None:
     log = tmp_path / "audit.log"
     line = {"type": "response", "request": {"path": "secret/data/one"}}
     log.write_text(json.dumps(line) + "\n" + '{"type": "resp')

@@ -81,7 +81,7 @@ def perform(timeline: list[Step], total_s: float, *, time_scale: float = 1.0) ->
     return conductor
 
 
-def test_faults_come_and_go_at_their_times_and_the_rest_is_healed_the_latest_first() -> None:
+def test_faults_follow_schedule_and_heal_in_reverse_order() -> None:
     told: list[str] = []
     a, b, c = (recorded(name, told) for name in "abc")
     conductor = perform([at(1, a, until=3), at(2, b), at(4, c)], 5)
@@ -126,7 +126,7 @@ def test_a_fault_that_cannot_be_healed_keeps_no_other_from_being_healed() -> Non
     assert conductor.problems == ["b could not be healed: gone"]
 
 
-def test_what_an_action_returns_stands_in_the_history() -> None:
+def test_action_result_is_recorded_in_history() -> None:
     conductor = perform([at(1, do("a holder comes late", lambda _world: {"late_s": 40}))], 2)
     [entry] = [entry for entry in conductor.world.history.entries if entry.f == "inject"]
     assert entry.value == "a holder comes late"

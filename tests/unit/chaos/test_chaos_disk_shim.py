@@ -82,7 +82,7 @@ def disk(tmp_path: Path, library: Path) -> Disk:
     return Disk(tmp_path, library)
 
 
-def test_unsynced_appends_are_taken_back_and_synced_ones_stay(disk: Disk) -> None:
+def test_power_loss_discards_only_unsynced_appends(disk: Disk) -> None:
     disk.run(["open", "log", "APPEND"], ["append", "log", "kept "], ["sync", "log"], ["append", "log", "lost"])
     assert disk.text("log") == "kept lost", "SIGKILL alone loses nothing"
     assert disk.shim.lose_unsynced() == {"log": 1}
@@ -143,7 +143,7 @@ def test_a_new_file_does_not_inherit_the_undo_log_of_a_removed_one(disk: Disk) -
     assert disk.text("b") == "6"
 
 
-def test_a_failed_sync_fails_and_no_later_one_saves_what_it_lost(disk: Disk) -> None:
+def test_later_fsync_does_not_recover_data_of_failed_fsync(disk: Disk) -> None:
     disk.shim.set(sync_errno=errno.EIO)
     assert disk.run(["open", "f", "CREAT"], ["append", "f", "x"], ["sync", "f"]) == f"sync {errno.EIO}\n"
     assert disk.shim.counters()["syncs_failed"] == 1

@@ -15,5 +15,5 @@ TRUE = "127.0.0.1 localhost\n10.0.0.1 node-1.test\n10.0.0.2 node-2.test\n"
         ("swapped", "127.0.0.1 localhost\n10.0.0.2 node-1.test\n10.0.0.1 node-2.test\n"),
     ],
 )
-def test_a_lie_leaves_localhost_and_nobody_else(how: str, told: str) -> None:
+def test_dns_fault_spares_only_localhost(how: str, told: str) -> None:
     assert falsify_hosts(TRUE, how) == told

@@ -41,7 +41,7 @@ def folder(tmp_path: Path) -> Folder:
         ("hvs.token", ""),
     ],
 )
-def test_of_a_command_only_names_are_written_down(line: str, written: str) -> None:
+def test_command_log_records_only_names(line: str, written: str) -> None:
     assert words(line.split()) == written
 
 
@@ -55,7 +55,7 @@ def test_of_a_command_only_names_are_written_down(line: str, written: str) -> No
         ("server -config=/etc/holdfast/node.yaml", True),
     ],
 )
-def test_commands_that_change_the_machine_are_refused_in_a_drill(folder: Folder, line: str, refused: bool) -> None:
+def test_commands_that_change_the_machine_are_rejected_in_a_drill(folder: Folder, line: str, refused: bool) -> None:
     assert modifies_machine(words(line.split())) is refused
     if refused:
         done = subprocess.run(
@@ -72,7 +72,7 @@ def test_commands_that_change_the_machine_are_refused_in_a_drill(folder: Folder,
 
 
 @pytest.mark.parametrize(("configured", "here"), [("manual", "manual"), ("peers", "peers"), ("auto", "manual")])
-def test_people_unseal_where_a_provider_would(configured: str, here: str) -> None:
+def test_manual_unseal_replaces_seal_provider(configured: str, here: str) -> None:
     """A drill has no provider, and a node with `auto` and without one does not start."""
     assert DrillSettings(on_quorum_return=configured).node_config()["seal"]["on_quorum_return"] == here
 
@@ -118,7 +118,7 @@ def test_the_commands_of_each_runbook_exist() -> None:
 
 
 @pytest.mark.parametrize("shell", ["sh", "bash"])
-def test_a_terminal_that_takes_part_forgets_every_other_cluster(folder: Folder, shell: str) -> None:
+def test_drill_terminal_clears_other_cluster_settings(folder: Folder, shell: str) -> None:
     line = f". {shlex.quote(str(folder.environment_file))}; env"
     told = subprocess.run(
         [shell, "-c", line], env={**os.environ, **FOREIGN}, capture_output=True, text=True, check=True
@@ -135,7 +135,7 @@ def test_the_drills_own_shell_knows_no_other_cluster(folder: Folder, monkeypatch
     assert not [name for name in made if name.startswith("VAULT_") or name == "HOLDFAST_NAMESPACE"]
 
 
-def test_a_command_of_a_drill_refuses_every_node_that_is_not_the_drills(folder: Folder) -> None:
+def test_command_of_a_drill_rejects_every_node_that_is_not_the_drills(folder: Folder) -> None:
     app = DrillApp(environment=folder.environment(), home=folder.home)
     assert app.config().targets == ("127.0.0.1:12001",)
     app.settings["addresses"] = "127.0.0.1:12001,vault.example.org:8200"

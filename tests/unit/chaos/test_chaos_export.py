@@ -34,7 +34,7 @@ def test_jepsens_form_has_every_operation_once_with_values_in_the_place_of_versi
     assert failed == ['{:index 8, :time 90, :type :fail, :process 2, :f :cas, :value ["k" ["x" "w"]]}']
 
 
-def test_porcupines_form_is_what_its_parser_takes(tmp_path: Path) -> None:
+def test_porcupine_export_matches_its_parser(tmp_path: Path) -> None:
     [file] = porcupine(history(), tmp_path)
     forms = (
         r":(invoke|ok)\t:read\t(nil|\d+)",

@@ -25,7 +25,7 @@ class FakeClock:
         self.ns += int(seconds * 1e9)
 
 
-def test_what_was_recorded_is_read_back(tmp_path: Path) -> None:
+def test_history_round_trips(tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"
     with History(path, FakeClock()) as recorder:
         asked = recorder.invoke("client-0", "cas", node="node-1", key="r0", value=7, version=3)
@@ -53,7 +53,7 @@ def test_operations_are_paired_and_unknown_outcomes_stay_open() -> None:
 @pytest.mark.parametrize(
     "line", ['{"index":0}', "{", '{"index":4,"time_ns":1,"wall_s":1,"process":"a","type":"info","f":"x"}']
 )
-def test_a_damaged_history_is_refused_with_the_line(tmp_path: Path, line: str) -> None:
+def test_damaged_history_is_rejected_with_the_line(tmp_path: Path, line: str) -> None:
     path = tmp_path / "history.jsonl"
     path.write_text(line + "\n")
     with pytest.raises(HistoryError, match="line 1"):

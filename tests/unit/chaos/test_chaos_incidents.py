@@ -79,7 +79,7 @@ def outage() -> Story:
     return story
 
 
-def test_what_happened_stands_beside_what_happened_there_in_scaled_time() -> None:
+def test_timeline_is_compared_with_original_incident_in_scaled_time() -> None:
     back = healed("cut", "the network is back")
     incident = Incident(
         "There",
@@ -125,7 +125,7 @@ def test_what_happened_stands_beside_what_happened_there_in_scaled_time() -> Non
     assert "| 00:06 | it never happens |  | did not happen |  |  |" in page
 
 
-def test_a_run_that_never_came_to_its_faults_has_a_table_all_the_same() -> None:
+def test_run_without_injected_faults_still_has_table() -> None:
     rows = compare_timelines(
         Incident("There", "00:00", (TimelineEntry("00:00", "it", remark("so")), TimelineEntry("", "", step("a")))),
         [],
@@ -134,7 +134,7 @@ def test_a_run_that_never_came_to_its_faults_has_a_table_all_the_same() -> None:
     assert [row.here for row in rows] == ["did not happen", "did not happen"]
 
 
-def test_the_figures_of_people_and_of_requests_that_failed() -> None:
+def test_operator_and_failed_request_statistics() -> None:
     entries, none = outage().entries, Evidence(SimpleNamespace(), {})
     assert operator_steps.RUNBOOK_STEPS.measure(entries, none) == 2
     assert operator_steps.SHARE_INPUTS.measure(entries, none) == 2
@@ -179,19 +179,19 @@ def give(holder: int, *, takes: bool, wrong: bool):
     return operator_steps.submits_share(holder, "node-1", "node-2", wrong=wrong).inject(world).details
 
 
-def test_who_gave_what_is_reported_and_no_share_is() -> None:
+def test_share_submissions_are_reported_without_shares() -> None:
     told = give(2, takes=True, wrong=False)
     assert told == {"person": "share holder 2", "inputs": 2, "said": "node-1: 1 of 3; node-2: 1 of 3"}
     assert give(1, takes=False, wrong=True)["said"] == "node-1: rejected as mistyped; node-2: rejected as mistyped"
 
 
 @pytest.mark.parametrize(("takes", "wrong"), [(True, True), (False, False)])
-def test_a_right_share_that_is_refused_and_a_wrong_one_that_is_taken_end_the_run(takes: bool, wrong: bool) -> None:
+def test_right_share_that_is_rejected_and_a_wrong_one_that_is_taken_end_the_run(takes: bool, wrong: bool) -> None:
     with pytest.raises(FaultError):
         give(1, takes=takes, wrong=wrong)
 
 
-def test_services_that_start_are_counted_with_what_refused_them() -> None:
+def test_service_starts_are_counted_with_rejection_reasons() -> None:
     story = Story()
     story.does(1, incident_throttling.BEGINS)
     for name in ("service-1", "service-2"):
@@ -211,7 +211,7 @@ def test_services_that_start_are_counted_with_what_refused_them() -> None:
     assert incident_throttling.EverythingStarts(at_once=True).check(entries[:5], none).ok is False
 
 
-def test_when_applications_were_out_and_when_somebody_was_alarmed() -> None:
+def test_outage_and_alert_times() -> None:
     story = Story()
     story.does(1, "cut")
     story.asks(1, 2, "audited", "fail", "PermissionDenied")

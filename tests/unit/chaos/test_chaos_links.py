@@ -22,7 +22,7 @@ def test_healing_one_fault_never_heals_another() -> None:
     assert applied[-1] == LinkState()
 
 
-def test_the_latest_shape_of_a_link_holds_until_it_is_let_go() -> None:
+def test_latest_link_shaping_applies_until_released() -> None:
     links = Links(lambda _state: None)
     links.shape({A: LinkImpairment(delay_ms=5)})
     later = links.shape({A: LinkImpairment(loss=0.1), B: LinkImpairment(loss=0.2)})

@@ -23,7 +23,7 @@ def test_every_frame_is_late_by_the_delay_and_some_of_the_jitter() -> None:
     assert max(late) - min(late) > 0.005
 
 
-def test_the_share_that_is_lost_and_doubled_is_about_what_was_asked() -> None:
+def test_loss_and_duplication_rates_match_settings() -> None:
     assert 150 < sum(not copies for copies in (link_.pass_on(FRAME, 0) for link_ in [link(loss=0.2)] * 1000)) < 250
     assert sum(len(copies) for copies in (one.pass_on(FRAME, 0) for one in [link(duplicate=1)] * 10)) == 20
 
@@ -43,7 +43,7 @@ def test_bandwidth_spaces_frames_out_and_drops_what_would_wait_too_long() -> Non
 
 
 @given(st.integers(), st.floats(0, 1), st.floats(0, 1), st.floats(0, 1))
-def test_the_same_seed_does_the_same(seed: int, loss: float, duplicate: float, reorder: float) -> None:
+def test_same_seed_is_deterministic(seed: int, loss: float, duplicate: float, reorder: float) -> None:
     quality = LinkImpairment(delay_ms=3, jitter_ms=9, loss=loss, duplicate=duplicate, reorder=reorder, corrupt=0.5)
     first, second = (ImpairedLink(quality, seeded(seed, "a", "b")) for _ in range(2))
     for number in range(20):

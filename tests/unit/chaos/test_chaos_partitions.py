@@ -26,7 +26,7 @@ def test_a_bridge_reaches_both_sides_that_do_not_reach_each_other() -> None:
     assert hears("n1", cut) == {"n2", "n3"}
 
 
-def test_the_deaf_are_heard_and_the_mute_hear() -> None:
+def test_one_way_partitions() -> None:
     deaf, mute = partitions.deaf(["n1"], EVERYONE), partitions.mute(["n1"], EVERYONE)
     assert hears("n1", deaf) == set()
     assert "n1" in hears("n2", deaf)
@@ -35,7 +35,7 @@ def test_the_deaf_are_heard_and_the_mute_hear() -> None:
 
 
 @given(st.sets(st.sampled_from(EVERYONE)))
-def test_who_is_isolated_hears_and_reaches_nobody(alone: set[str]) -> None:
+def test_isolated_node_is_cut_off_in_both_directions(alone: set[str]) -> None:
     cut = partitions.isolated(sorted(alone), EVERYONE)
     for node in EVERYONE:
         expected = set() if node in alone else set(EVERYONE) - alone - {node}

@@ -27,12 +27,12 @@ def test_every_bug_fits_the_source_exactly_once_and_leaves_it_readable(bug: Know
 
 
 @pytest.mark.parametrize("text", ["", "x = 1\nx = 1\n"])
-def test_a_patch_whose_text_is_not_there_exactly_once_is_refused(text: str) -> None:
+def test_patch_whose_text_is_not_there_exactly_once_is_rejected(text: str) -> None:
     with pytest.raises(DoesNotApply, match=r"core/core\.py: the text to be replaced occurs [02] times"):
         Patch("core/core.py", "x = 1", "x = 2").applied(text)
 
 
-def test_a_python_runs_the_copy_in_place_of_what_is_installed(tmp_path: Path) -> None:
+def test_patched_copy_shadows_installed_package(tmp_path: Path) -> None:
     before = (INSTALLED / "__init__.py").read_text()
     path = patched_source.copy(tmp_path / "copy", [VERSION], "bug.some")
     ran = subprocess.run(
@@ -52,7 +52,7 @@ def test_no_copy_is_made_of_source_that_a_patch_does_not_fit(tmp_path: Path) -> 
         patched_source.copy(tmp_path / "copy", [Patch("core/core.py", "no such text", "")], "bug.some")
 
 
-def test_what_another_python_compiles_meanwhile_is_left_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_concurrently_compiled_bytecode_is_not_copied(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     package = tmp_path / "installed" / "holdfast"
     (package / "core" / "__pycache__").mkdir(parents=True)
     (package / "__init__.py").touch()

@@ -57,7 +57,7 @@ STORY = [
         (["a fault could not be injected"], [True], Result.FAIL),
     ],
 )
-def test_only_a_run_in_which_all_went_well_and_all_was_decided_is_a_pass(
+def test_run_passes_only_if_all_checks_pass_conclusively(
     problems: list[str], oks: list[bool | None], expected: Result
 ) -> None:
     assert decide(problems, [Judgement("c", ok, "") for ok in oks]) is expected
@@ -73,7 +73,7 @@ def test_a_verdict_is_read_as_it_was_written(tmp_path: Path) -> None:
         outcome.read(tmp_path / "elsewhere")
 
 
-def test_the_page_says_what_failed_what_happened_when_and_how_to_run_it_again() -> None:
+def test_report_shows_failures_timeline_and_replay_command() -> None:
     page = report.page(MADE, STORY, picture=True)
     assert page.startswith("# kill-leader: FAIL\n")
     assert "holdfast-chaos run kill-leader --seed 7 --nodes 3 --time-scale 60" in page
@@ -84,7 +84,7 @@ def test_the_page_says_what_failed_what_happened_when_and_how_to_run_it_again() 
     assert "timeline.png" not in report.page(MADE, STORY, picture=False)
 
 
-def test_the_table_has_a_row_for_each_run_and_shows_what_there_is_none_of() -> None:
+def test_table_has_row_per_run_and_marks_missing_values() -> None:
     table = report.table([MADE, msgspec.structs.replace(MADE, result=Result.NOT_RUN, measures={})]).splitlines()
     assert len(table) == 4
     assert [cell.strip() for cell in table[2].split("|")] == [
@@ -106,12 +106,12 @@ def test_spans_of_faults_and_states_end_where_the_next_begins() -> None:
     }
 
 
-def test_a_check_and_set_that_does_not_match_is_an_answer_and_no_failure() -> None:
+def test_cas_mismatch_is_not_a_failure() -> None:
     [operation] = operations(STORY)
     assert plot.outcome_of(operation) == "answer"
     assert sum(plot.rates([operation], 0.0, 10.0)["answer"]) > 0
 
 
-def test_a_picture_is_drawn(tmp_path: Path) -> None:
+def test_chart_is_rendered(tmp_path: Path) -> None:
     assert plot.draw(MADE, STORY, tmp_path / "t.png")
     assert (tmp_path / "t.png").read_bytes().startswith(b"\x89PNG")

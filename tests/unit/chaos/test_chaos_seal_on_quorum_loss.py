@@ -36,16 +36,16 @@ def test_a_node_that_seals_itself_within_the_grace_is_in_time() -> None:
     assert verdict.ok is True
 
 
-def test_a_node_that_keeps_its_keys_for_longer_is_not() -> None:
+def test_seal_after_grace_period_fails_check() -> None:
     verdict = judged([(0, "node-2", False), (1, "", False), (8, "", False), (13.5, "", False), (20, "", False)])
     assert verdict.ok is False
     assert verdict.details["shown"] == [{"node": "node-1", "kept_keys_s": 19.0}]
 
 
 @pytest.mark.parametrize("between", [(9, "node-2", False), (9, "", None)], ids=["a leader was known", "it was down"])
-def test_the_time_begins_anew_when_something_came_between(between: tuple[float, str, bool | None]) -> None:
+def test_grace_period_restarts_after_interruption(between: tuple[float, str, bool | None]) -> None:
     assert judged([(1, "", False), between, (15, "", False), (20, "", False)]).ok is None
 
 
-def test_a_history_in_which_nobody_was_without_a_quorum_decides_nothing() -> None:
+def test_history_without_quorum_loss_is_inconclusive() -> None:
     assert judged([(0, "node-2", False), (60, "node-2", False)]).ok is None

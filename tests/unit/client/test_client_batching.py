@@ -13,7 +13,7 @@ def config_for(node: FakeNode) -> ClientConfig:
     return ClientConfig(addresses=node.address, token=TOKEN, ca_file=node.ca_file)
 
 
-async def test_reads_of_one_turn_of_the_loop_are_one_call_and_one_alone_is_a_get(node: FakeNode) -> None:
+async def test_reads_in_one_loop_iteration_are_batched_and_single_read_is_get(node: FakeNode) -> None:
     async with AsyncClient(config_for(node)) as client:
         for number in range(3):
             await client.kv.put(f"s{number}", {"n": number})
@@ -39,9 +39,7 @@ async def test_each_read_gets_its_own_error(node: FakeNode) -> None:
         assert {type(result) for result in found} == {errors.Unauthenticated}
 
 
-async def test_a_read_that_could_be_served_elsewhere_or_later_is_asked_again_alone(
-    node: FakeNode, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_retryable_batched_read_is_retried_alone(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
     serve, refused = FakeNode._Get, Counter[str]()
 
     def refusing(self, request, metadata):
@@ -67,7 +65,7 @@ async def test_stale_and_linearizable_reads_do_not_mix(node: FakeNode) -> None:
         assert sorted(stale) == ["", "stale"]
 
 
-async def test_more_reads_than_a_call_takes_are_several(node: FakeNode) -> None:
+async def test_oversized_batch_is_split(node: FakeNode) -> None:
     async with AsyncClient(config_for(node)) as client:
         await client.kv.put("a", {"n": 1})
         node.cluster.calls.clear()
@@ -76,7 +74,7 @@ async def test_more_reads_than_a_call_takes_are_several(node: FakeNode) -> None:
 
 
 @pytest.mark.parametrize("whose", [0, 1])
-async def test_who_waits_no_more_does_not_end_it_for_the_others(node: FakeNode, whose: int) -> None:
+async def test_cancelled_read_does_not_cancel_batch(node: FakeNode, whose: int) -> None:
     async with AsyncClient(config_for(node)) as client:
         await client.kv.put("a", {"n": 1})
         for turns in range(4):  # before it is sent, and after

@@ -103,7 +103,7 @@ def standing(cache: CachedKv, kv: Kv, clock: Clock) -> Watch:
     return watch
 
 
-def test_a_change_is_seen_when_it_is_reported(rig: Any) -> None:
+def test_watch_event_invalidates_cache(rig: Any) -> None:
     cache, kv, clock, _ = rig
     watch = standing(cache, kv, clock)
     assert cache.get("/a/").version == 2
@@ -113,7 +113,7 @@ def test_a_change_is_seen_when_it_is_reported(rig: Any) -> None:
     assert cache.get("a").version == 3
 
 
-def test_what_does_not_change_is_not_asked_for_again_while_heartbeats_come(rig: Any) -> None:
+def test_heartbeats_keep_unchanged_entries_fresh(rig: Any) -> None:
     cache, kv, clock, _ = rig
     watch = standing(cache, kv, clock)
     for _ in range(5):
@@ -124,7 +124,7 @@ def test_what_does_not_change_is_not_asked_for_again_while_heartbeats_come(rig: 
     assert cache.get("a").version == 3, "no heartbeat came, so nobody knows"
 
 
-def test_a_heartbeat_counts_for_the_moment_that_it_shows_of(rig: Any) -> None:
+def test_heartbeat_refreshes_only_to_its_timestamp(rig: Any) -> None:
     cache, kv, clock, _ = rig
     watch = standing(cache, kv, clock)
     clock.now += 5
@@ -134,7 +134,7 @@ def test_a_heartbeat_counts_for_the_moment_that_it_shows_of(rig: Any) -> None:
     assert cache.get("a").version == 3
 
 
-def test_what_was_asked_for_before_the_watch_stood_is_asked_for_once_more(rig: Any) -> None:
+def test_entry_cached_before_watch_started_is_refetched(rig: Any) -> None:
     cache, kv, clock, _ = rig
     cache.get("a")
     watch = kv.watched()
@@ -145,7 +145,7 @@ def test_what_was_asked_for_before_the_watch_stood_is_asked_for_once_more(rig: A
     assert cache.get("a").version == 2, "it may have changed in between"
 
 
-def test_an_answer_under_way_when_a_change_is_reported_is_not_kept(rig: Any) -> None:
+def test_response_in_flight_during_change_is_not_cached(rig: Any) -> None:
     cache, kv, clock, _ = rig
     watch = standing(cache, kv, clock)
     watch.tell(KvEventKind.WRITTEN, "a")
@@ -161,7 +161,7 @@ def test_an_answer_under_way_when_a_change_is_reported_is_not_kept(rig: Any) -> 
 
 
 @pytest.mark.parametrize("told", [KvEventKind.RESYNCHRONIZE, PermissionDenied("the policy is gone")])
-def test_everything_is_dropped_when_changes_were_missed_or_may_not_be_known(rig: Any, told: Any) -> None:
+def test_missed_or_forbidden_events_clear_cache(rig: Any, told: Any) -> None:
     cache, kv, clock, _ = rig
     standing(cache, kv, clock).tell(told)
     gc.collect()
@@ -170,7 +170,7 @@ def test_everything_is_dropped_when_changes_were_missed_or_may_not_be_known(rig:
     assert cache.get("a").version == 3
 
 
-def test_without_a_node_what_is_kept_has_its_age_from_the_last_heartbeat(rig: Any) -> None:
+def test_entry_ages_from_last_heartbeat_during_outage(rig: Any) -> None:
     cache, kv, clock, _ = rig
     watch = standing(cache, kv, clock)
     clock.now += 9
@@ -182,7 +182,7 @@ def test_without_a_node_what_is_kept_has_its_age_from_the_last_heartbeat(rig: An
     assert cache.get("a").version == 3
 
 
-def test_nodes_without_watch_leave_the_age(rig: Any) -> None:
+def test_nodes_without_watch_fall_back_to_max_age(rig: Any) -> None:
     cache, kv, clock, _ = rig
     kv.refusal = Unimplemented("this node serves no such method")
     for version in (1, 2, 3):
@@ -190,7 +190,7 @@ def test_nodes_without_watch_leave_the_age(rig: Any) -> None:
         clock.now += AGE_S
 
 
-def test_newly_kept_secrets_join_the_watch_that_stands_and_nothing_is_missed_meanwhile(rig: Any) -> None:
+def test_newly_cached_secrets_join_watch_without_gap(rig: Any) -> None:
     cache, kv, clock, _ = rig
     first = standing(cache, kv, clock)
     first.tell(KvEventKind.HEARTBEAT, revision=7)
@@ -207,7 +207,7 @@ def test_newly_kept_secrets_join_the_watch_that_stands_and_nothing_is_missed_mea
     assert (cache.get("a").version, cache.get("b").version) == (2, 3)
 
 
-def test_another_token_ends_the_watches_of_the_first(rig: Any) -> None:
+def test_token_change_closes_watches(rig: Any) -> None:
     cache, kv, clock, client = rig
     watch = standing(cache, kv, clock)
     client.token = "two"
@@ -217,7 +217,7 @@ def test_another_token_ends_the_watches_of_the_first(rig: Any) -> None:
 
 
 @pytest.mark.parametrize("how", ["closed", "dropped"])
-def test_a_cache_that_is_no_more_watches_no_more(how: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_discarded_cache_stops_watching(how: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("holdfast.client.cache_watchers.GATHER_S", 0.001)
     kv = Kv()
     cache = CachedKv(SimpleNamespace(kv=kv, token="one"))
@@ -241,7 +241,7 @@ def test_many_secrets_are_several_watches() -> None:
     assert coverage.on_cached(Key("other", "s0", 0), 0.0)
 
 
-def test_a_version_that_will_end_by_its_time_is_not_kept_beyond_its_age() -> None:
+def test_expiring_version_is_not_cached_beyond_max_age() -> None:
     entries = Entries(AGE_S, 0.0, 10)
     key = Key("secret", "a", 0)
     entries.keep(key, KvSecret(1, None, deletion_time=datetime.now(UTC), data={}), 5.0, entries.generation)
@@ -250,7 +250,7 @@ def test_a_version_that_will_end_by_its_time_is_not_kept_beyond_its_age() -> Non
     assert entries.fresh(key, 15.0) is None
 
 
-async def test_the_awaited_cache_does_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_async_cache_matches_sync_cache(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("holdfast.client.cache_watchers.GATHER_S", 0.0)
     kv, clock = Kv(), Clock()
     told: asyncio.Queue[KvEvent]

@@ -50,7 +50,7 @@ def number(cache: CachedKv, path: str = "a") -> int:
     return cache.get(path).data["n"]
 
 
-def test_an_answer_is_kept_until_it_has_its_age_and_not_longer() -> None:
+def test_response_is_cached_until_max_age() -> None:
     cache, kv, clock, _ = made(max_age_s=10)
     assert [number(cache), number(cache)] == [1, 1]
     clock.now += 9.9
@@ -73,20 +73,20 @@ def test_age_counts_from_when_the_request_left() -> None:
     assert number(cache) == 2
 
 
-def test_what_a_caller_changes_is_its_own() -> None:
+def test_caller_mutation_does_not_affect_cache() -> None:
     cache, *_ = made()
     cache.get("a").data["n"] = "changed"
     assert number(cache) == 1
 
 
-def test_versions_and_mounts_are_kept_apart() -> None:
+def test_cache_key_includes_version_and_mount() -> None:
     cache, kv, *_ = made()
     for version, mount in ((0, "secret"), (1, "secret"), (0, "other")):
         cache.get("a", version=version, mount=mount)
     assert kv.asked == 3
 
 
-def test_another_token_sees_nothing_of_the_first_ones() -> None:
+def test_cache_is_isolated_by_token() -> None:
     cache, _, _, client = made()
     number(cache)
     client.token = "two"
@@ -95,7 +95,7 @@ def test_another_token_sees_nothing_of_the_first_ones() -> None:
     assert number(cache) == 3
 
 
-def test_errors_are_not_kept() -> None:
+def test_errors_are_not_cached() -> None:
     cache, kv, *_ = made()
     kv.error = NotFound("nothing there")
     with pytest.raises(NotFound):
@@ -104,7 +104,7 @@ def test_errors_are_not_kept() -> None:
     assert number(cache) == 2
 
 
-def test_an_old_answer_is_given_only_where_it_was_asked_for_and_the_cluster_cannot_be() -> None:
+def test_stale_response_is_served_only_on_opt_in_during_outage() -> None:
     cache, kv, clock, _ = made(max_age_s=10, stale_if_unavailable_s=5)
     strict, strict_kv, strict_clock, _ = made(max_age_s=10)
     number(cache), number(strict)
@@ -148,20 +148,20 @@ def at_once(cache: CachedKv, kv: Kv, threads: int) -> list[object]:
     return answers
 
 
-def test_many_who_ask_at_once_are_one_request() -> None:
+def test_concurrent_reads_are_coalesced() -> None:
     cache, kv, *_ = made()
     assert at_once(cache, kv, 8) == [1] * 8
     assert (cache.counts.asked, cache.counts.waited) == (1, 7)
 
 
-def test_those_who_waited_get_the_error_too() -> None:
+def test_coalesced_reads_share_error() -> None:
     cache, kv, *_ = made()
     kv.error = NotFound("nothing there")
     assert at_once(cache, kv, 4) == [NotFound] * 4
 
 
 @pytest.mark.parametrize("what", ["token", "forget"])
-def test_an_answer_that_was_asked_for_before_the_token_changed_or_it_was_forgotten_is_not_kept(what: str) -> None:
+def test_response_in_flight_during_token_change_or_invalidation_is_not_cached(what: str) -> None:
     cache, kv, _, client = made()
     kv.gate.clear()
     first = threading.Thread(target=number, args=(cache,))
@@ -176,7 +176,7 @@ def test_an_answer_that_was_asked_for_before_the_token_changed_or_it_was_forgott
     assert number(cache) == 2
 
 
-def test_forgetting_drops_one_secret_or_all() -> None:
+def test_invalidation_drops_one_secret_or_all() -> None:
     cache, kv, *_ = made()
     for path in ("a", "b", "c"):
         number(cache, path)
@@ -188,7 +188,7 @@ def test_forgetting_drops_one_secret_or_all() -> None:
     assert kv.asked == 5
 
 
-def test_what_is_not_used_for_longest_goes_first() -> None:
+def test_least_recently_used_entry_is_evicted() -> None:
     cache, kv, *_ = made(entries_max=2)
     for path in ("a", "b", "a", "c", "a"):
         number(cache, path)
@@ -198,12 +198,12 @@ def test_what_is_not_used_for_longest_goes_first() -> None:
 
 
 @pytest.mark.parametrize("setting", [{"max_age_s": -1}, {"stale_if_unavailable_s": 1e9}, {"entries_max": 0}])
-def test_settings_that_cannot_be_are_refused(setting: dict) -> None:
+def test_invalid_settings_are_rejected(setting: dict) -> None:
     with pytest.raises(LocalError):
         made(**setting)
 
 
-def test_nothing_secret_is_shown() -> None:
+def test_cache_does_not_display_secrets() -> None:
     cache, *_ = made()
     number(cache, "path/of/secret")
     assert "path" not in repr(cache)
@@ -216,7 +216,7 @@ def test_nothing_secret_is_shown() -> None:
         st.tuples(st.sampled_from("abcd"), st.floats(0, 5), st.sampled_from(["one", "two"])), min_size=1, max_size=60
     )
 )
-def test_nothing_is_given_beyond_its_age_or_to_another_token(steps: list[tuple[str, float, str]]) -> None:
+def test_cache_never_serves_expired_entry_or_another_token(steps: list[tuple[str, float, str]]) -> None:
     entries, now, asked = Entries(6.0, 0.0, 2), 0.0, {}
     for path, later, token in steps:
         now += later
@@ -233,7 +233,7 @@ def test_nothing_is_given_beyond_its_age_or_to_another_token(steps: list[tuple[s
         assert len(entries._kept) <= 2
 
 
-async def test_the_awaited_cache_does_the_same() -> None:
+async def test_async_cache_matches_sync_cache() -> None:
     kv, clock = Kv(), Clock()
     asking = asyncio.Event()
 

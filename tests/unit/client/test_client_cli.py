@@ -146,7 +146,7 @@ def test_a_field_is_printed_bare_however_the_flags_are_written(command: Holdfast
     assert command(*arguments).out == "bare value"
 
 
-def test_a_secret_goes_through_its_whole_life(command: Holdfast, node: FakeNode) -> None:
+def test_kv_secret_lifecycle(command: Holdfast, node: FakeNode) -> None:
     assert command("kv", "put", "-cas=0", "secret/a/b", "x=1", "y=1").code == 0
     refused = command("kv", "put", "-cas=0", "secret/a/b", "x=2")
     assert refused.code == 2
@@ -211,7 +211,7 @@ def test_a_secret_on_the_command_line_is_warned_of_once_and_only_on_a_terminal(c
         (["kv", "metadata", "delete", "secret/a/b"], "all its versions"),
     ],
 )
-def test_what_destroys_data_is_asked_for_on_a_terminal_and_done_at_once_by_a_script(
+def test_destructive_command_prompts_only_on_terminal(
     command: Holdfast, node: FakeNode, arguments: list[str], question: str
 ) -> None:
     command("kv", "put", "secret/a/b", "x=1")
@@ -227,7 +227,7 @@ def test_what_destroys_data_is_asked_for_on_a_terminal_and_done_at_once_by_a_scr
     assert node.cluster.methods()[-1] != "Put", "it was done"
 
 
-def test_nothing_is_asked_for_where_that_is_forbidden(command: Holdfast) -> None:
+def test_no_prompt_when_prompts_are_disabled(command: Holdfast) -> None:
     for line in (["login"], ["operator", "unseal"], ["login", "-method=userpass", "username=amy"]):
         told = command(*line, "-non-interactive", terminal=True)
         assert (told.code, "without a terminal" in told.err) == (1, True), told
@@ -235,12 +235,12 @@ def test_nothing_is_asked_for_where_that_is_forbidden(command: Holdfast) -> None
 
 @pytest.mark.parametrize("arguments", [["operator", "seal"], ["operator", "raft", "remove-peer", "node-3", "-yes"]])
 @pytest.mark.parametrize("terminal", [True, False])
-def test_what_destroys_no_data_is_not_asked_for(command: Holdfast, arguments: list[str], *, terminal: bool) -> None:
+def test_non_destructive_command_does_not_prompt(command: Holdfast, arguments: list[str], *, terminal: bool) -> None:
     done = command(*arguments, terminal=terminal)
     assert (done.code, done.err) == (0, "")
 
 
-def test_status_ends_with_0_unsealed_2_sealed_and_1_on_an_error(command: Holdfast, node: FakeNode) -> None:
+def test_status_exits_0_unsealed_2_sealed_and_1_on_error(command: Holdfast, node: FakeNode) -> None:
     unsealed = command("status")
     assert unsealed.code == 0
     assert "Sealed          false" in unsealed.out
@@ -253,7 +253,7 @@ def test_status_ends_with_0_unsealed_2_sealed_and_1_on_an_error(command: Holdfas
     assert command("status", "-address=127.0.0.1:1").code == 1
 
 
-def test_errors_end_with_1_when_they_are_local_and_2_when_they_are_remote(command: Holdfast, tmp_path: Path) -> None:
+def test_local_errors_exit_1_and_remote_errors_exit_2(command: Holdfast, tmp_path: Path) -> None:
     for local in (
         ["kv"],
         ["kv", "get"],
@@ -288,7 +288,7 @@ def test_errors_end_with_1_when_they_are_local_and_2_when_they_are_remote(comman
     assert command("kv", "get", "secret/a", "-address=127.0.0.1:1", HOLDFAST_MAX_RETRIES="0").code == 2
 
 
-def test_an_error_says_what_happened_and_what_to_do_and_is_json_for_programs(command: Holdfast, node: FakeNode) -> None:
+def test_error_has_cause_hint_and_json_form(command: Holdfast, node: FakeNode) -> None:
     node.sealed = True
     told = command("kv", "get", "secret/a/b")
     assert told.out == ""
@@ -314,7 +314,7 @@ def test_an_error_says_what_happened_and_what_to_do_and_is_json_for_programs(com
     assert f"Tried: 127.0.0.1:1 (UNAVAILABLE), {node.address} (SEALED)." in sealed.err
 
 
-def test_what_the_message_says_to_do_is_not_said_twice() -> None:
+def test_error_hint_is_not_duplicated() -> None:
     for error in (
         errors.Uninitialized("add this node with `holdfast operator raft join`"),
         errors.OutcomeUnknown("It may have happened. Check the current state before retrying."),
@@ -334,19 +334,19 @@ def test_what_the_message_says_to_do_is_not_said_twice() -> None:
         ("tokn lookup", "`holdfast token`"),
     ],
 )
-def test_a_command_that_stands_elsewhere_or_is_mistyped_is_named(command: Holdfast, line: str, meant: str) -> None:
+def test_misplaced_or_mistyped_command_gets_suggestion(command: Holdfast, line: str, meant: str) -> None:
     told = command(*line.split())
     assert told.code == 1
     assert f"Did you mean {meant}" in told.err
 
 
-def test_a_refusal_for_another_reason_than_policies_is_not_blamed_on_them() -> None:
+def test_rejection_for_another_reason_than_policies_is_not_blamed_on_them() -> None:
     assert next_step(errors.PermissionDenied("permission denied: this code was taken already")) == ""
     assert next_step(errors.Unauthenticated("the role id or the secret id is wrong")) == ""
     assert "unseal" not in next_step(errors.ShareRejected("the share is mistyped")), "it may be given for a rekey"
 
 
-def test_the_way_vault_joins_a_node_is_answered_with_ours(command: Holdfast) -> None:
+def test_vault_raft_join_points_to_holdfast_equivalent(command: Holdfast) -> None:
     told = command("operator", "raft", "join", "https://vault-2:8200")
     assert told.code == 1
     assert "nothing was joined" in told.err
@@ -386,7 +386,7 @@ def test_grpc_writes_nothing_of_its_own(node: FakeNode, tmp_path: Path) -> None:
     assert ran.stderr.count("\n") == 1
 
 
-def test_a_cluster_is_initialised_unsealed_and_sealed(tmp_path: Path, command: Holdfast) -> None:
+def test_cluster_is_initialized_unsealed_and_sealed(tmp_path: Path, command: Holdfast) -> None:
     with FakeNode(tmp_path / "new-ca", FakeCluster(initialized=False)) as node:
         there = [f"-address={node.address}", f"-ca-cert={node.ca_file}"]
         made = command("operator", "init", "-key-shares", "5", "-t=3", "-format=json", *there)
@@ -435,7 +435,7 @@ def test_one_ceremony_unseals_the_cluster_and_reports_each_node(tmp_path: Path, 
         assert both.code == 1
 
 
-def test_init_prints_the_keys_the_token_and_what_they_are_for(tmp_path: Path, command: Holdfast) -> None:
+def test_init_prints_keys_token_and_instructions(tmp_path: Path, command: Holdfast) -> None:
     with FakeNode(tmp_path / "new-ca", FakeCluster(initialized=False)) as node:
         out = command("operator", "init", f"-address={node.address}", f"-ca-cert={node.ca_file}").out
     assert out.splitlines()[0] == f"Unseal Key 1: {SHARES[0]}"
@@ -454,7 +454,7 @@ def test_members_are_listed_added_and_removed(command: Holdfast) -> None:
     assert command("operator", "step-down").out == "node-2 is now the leader.\n"
 
 
-def test_a_member_that_never_answered_is_named_with_what_to_look_at() -> None:
+def test_unreachable_member_is_named_with_hint() -> None:
     silent = Peer("node-4", "10.0.0.4:8201", "10.0.0.4:8200", last_contact_ms=35_000)
     known = PeerList((silent,), index=9, term=2, commit_index=40, applied_index=40)
     assert "node-4 has never responded to this leader in 35s. Check that it is running" in _text(known)
@@ -521,7 +521,7 @@ def test_login_checks_a_token_and_keeps_it_for_the_owner_only(
     assert "Warning" in command("login", TOKEN, terminal=True).err
 
 
-def test_the_node_is_run_in_place_of_this_process_or_its_absence_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_server_command_execs_daemon_or_reports_it_missing(monkeypatch: pytest.MonkeyPatch) -> None:
     class Replaced(Exception):
         pass
 
@@ -573,7 +573,7 @@ def test_every_help_shows_an_example(command: Holdfast, path: tuple[str, ...]) -
         assert f"holdfast {' '.join(path)}".strip() in shown.out.split("Example")[1]
 
 
-def test_init_status_answers_with_its_exit_code(command: Holdfast, node: FakeNode) -> None:
+def test_init_status_sets_exit_code(command: Holdfast, node: FakeNode) -> None:
     assert command("operator", "init", "-status").code == 0
     node.cluster.initialized = False
     told = command("operator", "init", "-status", "-format=json")
@@ -590,7 +590,7 @@ def test_a_scheduler_may_have_closed_the_standard_streams(closed: str) -> None:
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_ctrl_c_ends_the_command_by_the_signal_so_that_a_shells_loop_ends_too(tmp_path: Path) -> None:
+def test_ctrl_c_exits_by_sigint(tmp_path: Path) -> None:
     os.mkfifo(value := tmp_path / "value")
     command = [sys.executable, "-m", "holdfast.client.cli.main", "kv", "put", "secret/a", f"a=@{value}"]
     before = signal.signal(signal.SIGINT, signal.default_int_handler)  # one that is ignored would be inherited

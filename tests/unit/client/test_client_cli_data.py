@@ -61,7 +61,7 @@ def test_only_a_literal_value_of_a_secret_key_name_counts_as_exposed(argument: s
         (b" " * (FILE_BYTES_MAX + 1), "1 MiB"),
     ],
 )
-def test_a_file_that_cannot_be_a_secret_is_refused(content: bytes, words: str, tmp_path: Path) -> None:
+def test_file_that_cannot_be_a_secret_is_rejected(content: bytes, words: str, tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(content)
     with pytest.raises(LocalError, match=words):
         parse_data([f"@{tmp_path}/file"], read_input=reader)
@@ -70,7 +70,7 @@ def test_a_file_that_cannot_be_a_secret_is_refused(content: bytes, words: str, t
 @pytest.mark.parametrize(
     "arguments", [["novalue"], ["=x"], ["a=1", "-", "whole=2"], ["@/no/such/file"], ["a=@/no/such/file"]]
 )
-def test_arguments_that_are_no_data_are_refused(arguments: list[str]) -> None:
+def test_invalid_data_arguments_are_rejected(arguments: list[str]) -> None:
     with pytest.raises(LocalError):
         parse_data(arguments, read_input=reader)
 

@@ -21,7 +21,7 @@ def health(name: str, word: str, **changes: object) -> SealProviderHealth:
     return SealProviderHealth(name=name, health=word, **{**given, **changes})  # type: ignore[arg-type]
 
 
-def test_every_provider_is_shown_as_every_node_finds_it() -> None:
+def test_provider_status_is_shown_per_node() -> None:
     kms = SealProvider("kms", "awskms", 1, {"key_id": "k"}, NOW, "node-1")
     members = (
         MemberSealProviders("node-1", (health("kms", "healthy", last_success=NOW),)),
@@ -43,7 +43,7 @@ def test_every_provider_is_shown_as_every_node_finds_it() -> None:
     assert "unsealed with key shares" in cli._list_text(SealProviderList((), members))
 
 
-def test_a_provider_for_development_says_so_everywhere() -> None:
+def test_development_provider_is_flagged_everywhere() -> None:
     age = SealProvider("dev", "age", 1, {}, NOW, "node-1", development=True)
     assert "for development only" in cli._list_text(SealProviderList((age,), ()))
     assert cli.health_text(health("dev", "healthy", development=True)).endswith("for development only")

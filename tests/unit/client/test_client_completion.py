@@ -65,7 +65,7 @@ def test_mounts_and_paths_of_secrets_come_from_the_node(completed: Completed, no
     assert completed('holdfast kv get "secret/my app/', "bash") == ["secret/my app/\\$x", "secret/my app/db"]
 
 
-def test_a_token_with_few_uses_is_left_alone(completed: Completed, node: FakeNode) -> None:
+def test_limited_use_token_is_not_used(completed: Completed, node: FakeNode) -> None:
     node.cluster.secrets["secret", "a"] = Secret()
     assert completed("holdfast kv get secret/") == ["secret/a"]
     node.cluster.token_uses_limited = True
@@ -75,7 +75,7 @@ def test_a_token_with_few_uses_is_left_alone(completed: Completed, node: FakeNod
         assert node.cluster.methods() == ["Execute"], "the question whether its uses are limited, which takes none"
 
 
-def test_without_a_node_there_is_nothing_and_no_word_of_it(completed: Completed, node: FakeNode) -> None:
+def test_completion_is_silent_without_node(completed: Completed, node: FakeNode) -> None:
     node.stop()
     assert completed("holdfast kv get secret/") == []
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("HOLDFAST", "VAULT"))}
@@ -96,7 +96,7 @@ _names = st.text(st.characters(blacklist_categories=("Cc", "Cs", "Zl", "Zp")), m
 
 
 @given(_names, st.sampled_from(["", "'", '"']))
-def test_what_bash_puts_in_is_read_again_as_the_name(name: str, quote: str) -> None:
+def test_bash_completion_is_quoted_to_round_trip(name: str, quote: str) -> None:
     typed = read_typed(f"holdfast kv get {quote}")
     assert read_typed(f"{quote}{typed.in_bash(name)}").word == name
 
@@ -140,7 +140,7 @@ def test_bash_reads_odd_names_as_they_are() -> None:
         ("x y ", "", 0),
     ],
 )
-def test_bash_replaces_what_follows_the_last_break(line: str, word: str, settled: int) -> None:
+def test_bash_replaces_text_after_last_word_break(line: str, word: str, settled: int) -> None:
     typed = read_typed(line)
     assert (typed.word, typed.prefix_length) == (word, settled)
 
@@ -151,7 +151,7 @@ def test_without_a_shell_to_set_up_nothing_is_claimed(tmp_path: Path, capsys: py
     assert not list(tmp_path.iterdir())
 
 
-def test_completion_is_installed_once_and_taken_back(tmp_path: Path) -> None:
+def test_completion_installs_once_and_uninstalls(tmp_path: Path) -> None:
     (tmp_path / ".bashrc").write_text("alias ll='ls -l'")
     (tmp_path / ".config" / "fish").mkdir(parents=True)
     environment = {"SHELL": "/bin/zsh"}

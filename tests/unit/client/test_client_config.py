@@ -23,14 +23,14 @@ from holdfast.client.config import TOKEN_FILE_NAME, parse_address, read_token_fi
         ("https://[fe80::1]", "[fe80::1]:8200"),
     ],
 )
-def test_addresses_are_taken_as_people_write_them(written: str, meant: str) -> None:
+def test_common_address_formats_are_accepted(written: str, meant: str) -> None:
     assert parse_address(written) == meant
 
 
 @pytest.mark.parametrize(
     "written", ["ftp://a:1", "a:0", "a:70000", "a:b", "a/b", "a b", "user@host:1", "::1", "https://"]
 )
-def test_what_is_no_address_is_refused(written: str) -> None:
+def test_invalid_address_is_rejected(written: str) -> None:
     with pytest.raises(LocalError) as raised:
         parse_address(written)
     assert raised.value.field == "addresses"
@@ -55,7 +55,7 @@ def test_holdfast_variables_win_over_their_vault_twins_and_empty_ones_count_as_u
     assert ClientConfig.from_environment(environment, home=tmp_path, addresses="d:4").targets == ("d:4",)
 
 
-def test_without_any_setting_the_node_on_this_machine_is_meant(tmp_path: Path) -> None:
+def test_default_address_is_local_node(tmp_path: Path) -> None:
     assert ClientConfig.from_environment({}, home=tmp_path) == ClientConfig()
 
 
@@ -74,12 +74,12 @@ def test_without_any_setting_the_node_on_this_machine_is_meant(tmp_path: Path) -
         {"HOLDFAST_WRAP_TTL": "soon"},
     ],
 )
-def test_a_setting_that_makes_no_sense_is_a_local_error(environment: dict[str, str], tmp_path: Path) -> None:
+def test_invalid_setting_is_local_error(environment: dict[str, str], tmp_path: Path) -> None:
     with pytest.raises(LocalError):
         ClientConfig.from_environment(environment, home=tmp_path)
 
 
-def test_the_time_to_keep_answers_wrapped_is_read_from_either_variable(tmp_path: Path) -> None:
+def test_wrap_ttl_is_read_from_either_variable(tmp_path: Path) -> None:
     for environment, seconds in (({"HOLDFAST_WRAP_TTL": "5m"}, 300), ({"VAULT_WRAP_TTL": "90"}, 90), ({}, 0)):
         assert ClientConfig.from_environment(environment, home=tmp_path).wrap_ttl_s == seconds
 
@@ -114,7 +114,7 @@ def test_a_token_file_that_others_can_touch_is_not_used(mode: int, tmp_path: Pat
     assert "hvs" not in str(raised.value)
 
 
-def test_a_token_file_that_is_none_is_refused_or_counts_as_absent(tmp_path: Path) -> None:
+def test_invalid_token_file_is_rejected_or_ignored(tmp_path: Path) -> None:
     assert read_token_file(tmp_path / "absent") == ""
     path = tmp_path / TOKEN_FILE_NAME
     path.mkdir()
@@ -133,7 +133,7 @@ def test_a_token_file_that_cannot_be_written_is_a_local_error(tmp_path: Path) ->
         write_token_file(tmp_path / "absent" / "file", "hvs.x")
 
 
-def test_an_address_without_a_port_has_the_one_of_its_purpose() -> None:
+def test_address_without_port_gets_default_port() -> None:
     assert [parse_address("https://node-4/"), parse_address("node-4", 8201)] == ["node-4:8200", "node-4:8201"]
 
 

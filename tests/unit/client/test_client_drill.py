@@ -43,9 +43,7 @@ def drill(node: FakeNode, tmp_path: Path, capsys: pytest.CaptureFixture[str]) ->
     return drill
 
 
-def test_the_size_is_read_and_nothing_else_is_asked_or_answered(
-    drill: Drill, node: FakeNode, handed_over: list[Any]
-) -> None:
+def test_drill_reads_only_cluster_size(drill: Drill, node: FakeNode, handed_over: list[Any]) -> None:
     assert drill("seal", VAULT_ADDR="other:8200") == (0, "")
     ((arguments, environment),) = handed_over
     assert arguments == ["--format", "table", "--nodes=3", "--shares=5", "--threshold=3", "--", "seal"]
@@ -54,7 +52,7 @@ def test_the_size_is_read_and_nothing_else_is_asked_or_answered(
     assert node.address not in json.dumps(handed_over)
 
 
-def test_a_cluster_that_is_there_already_is_refused_as_a_target(
+def test_cluster_that_is_there_already_is_rejected_as_a_target(
     drill: Drill, node: FakeNode, handed_over: list[Any]
 ) -> None:
     code, told = drill("seal", node.address)
@@ -63,9 +61,7 @@ def test_a_cluster_that_is_there_already_is_refused_as_a_target(
     assert (handed_over, node.cluster.calls) == ([], [])
 
 
-def test_a_configuration_says_what_seals_do_and_what_is_said_wins(
-    drill: Drill, tmp_path: Path, handed_over: list[Any]
-) -> None:
+def test_seal_settings_come_from_config_unless_overridden(drill: Drill, tmp_path: Path, handed_over: list[Any]) -> None:
     file = tmp_path / "node.yaml"
     file.write_text(
         "cluster: {initial_members: [{node_id: a}, {node_id: b}, {node_id: c}, {node_id: d}, {node_id: e}]}\n"
@@ -85,29 +81,27 @@ def test_a_configuration_says_what_seals_do_and_what_is_said_wins(
     assert (code, "is not a valid node configuration" in told) == (1, True)
 
 
-def test_a_cluster_that_does_not_answer_is_an_error_that_says_how_to_go_on(
-    drill: Drill, node: FakeNode, handed_over: list[Any]
-) -> None:
+def test_unreachable_cluster_error_has_hint(drill: Drill, node: FakeNode, handed_over: list[Any]) -> None:
     node.stop()
     code, told = drill("seal", "-timeout=2s")
     assert (code, "-nodes=3 -key-shares=5 -key-threshold=3" in told, handed_over) == (1, True, [])
     assert drill("seal", "-nodes=3", "-key-shares=5", "-key-threshold=3")[0] == 0
 
 
-def test_without_the_node_it_says_what_to_install(drill: Drill, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_server_package_is_named(drill: Drill, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(installation, "NODE", ("no_such_library",))
     code, told = drill()
     assert code == 1
     assert "holdfast-secrets[server]" in told
 
 
-def test_hints_are_for_a_terminal_that_takes_part(drill: Drill, tmp_path: Path) -> None:
+def test_hints_require_drill_terminal(drill: Drill, tmp_path: Path) -> None:
     assert "no drill is running" in drill("-hint")[1]
     assert "has ended" in drill("-hint", HOLDFAST_DRILL=str(tmp_path / "gone"))[1]
     assert "`exit` ends it" in drill("seal", HOLDFAST_DRILL=str(tmp_path))[1]
 
 
-def test_a_hint_waits_until_the_drill_has_seen_what_was_typed_before_it(
+def test_hint_waits_for_earlier_commands(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     folder, hint = Folder(tmp_path), ["operator", "drill", "-hint"]

@@ -60,9 +60,7 @@ def served_by(nodes: list[FakeNode]) -> list[str]:
     return [call.node for call in nodes[0].cluster.calls]
 
 
-def test_the_first_address_serves_until_it_fails_and_then_the_one_that_answered(
-    nodes: list[FakeNode], client: Client
-) -> None:
+def test_client_stays_with_address_until_it_fails(nodes: list[FakeNode], client: Client) -> None:
     client.kv.put("a", {"n": 1})
     nodes[0].stop()
     client.kv.put("a", {"n": 2})
@@ -72,9 +70,7 @@ def test_the_first_address_serves_until_it_fails_and_then_the_one_that_answered(
     assert served_by(nodes) == ["node-1", "node-2", "node-2", "node-2"]
 
 
-def test_a_write_whose_answer_was_lost_is_repeated_under_its_id_and_happens_once(
-    nodes: list[FakeNode], client: Client
-) -> None:
+def test_write_with_lost_response_is_retried_idempotently(nodes: list[FakeNode], client: Client) -> None:
     nodes[0].faults.append(AfterServing("?"))
     nodes[1].faults.append(grpc.StatusCode.INTERNAL)
     assert client.kv.put("a", {"n": 1}).version == 1
@@ -89,7 +85,7 @@ def test_a_write_whose_answer_was_lost_is_repeated_under_its_id_and_happens_once
     assert ages[3] == 0
 
 
-def test_a_wrong_password_is_reported_though_the_first_answer_was_late(nodes: list[FakeNode]) -> None:
+def test_wrong_password_is_reported_though_the_first_response_was_late(nodes: list[FakeNode]) -> None:
     for node in nodes[1:]:
         node.faults.extend([errors.Unauthenticated("the user name or the password is wrong")] * 20)
     with paused(nodes[0]), impatient(nodes) as client, pytest.raises(errors.Unauthenticated, match="wrong"):
@@ -100,7 +96,7 @@ def test_a_wrong_password_is_reported_though_the_first_answer_was_late(nodes: li
     "call",
     [logical.read("auth/sso/oidc/callback", {"code": "x"}, stale=False), logical.write("team/auth/sso/oidc/poll", {})],
 )
-def test_who_has_a_code_that_counts_once_is_waited_for(call: Call[LogicalResponse]) -> None:
+def test_call_with_single_use_mfa_code_waits_for_response(call: Call[LogicalResponse]) -> None:
     """A provider may take seconds to exchange it, and refuses to do so again for another node."""
     state = ClientState(ClientConfig(addresses=["a:1", "b:1"], timeout_s=20, attempt_timeout_s=1))
     attempt = state.begin(call, 0.0).attempt(0.0)
@@ -121,9 +117,7 @@ def test_a_node_killed_during_a_write_is_left_and_the_write_happens_once(nodes: 
     assert client.kv.get_metadata("a").current_version == 1
 
 
-def test_a_sealed_node_is_passed_over_and_when_all_are_sealed_the_error_comes_at_once(
-    nodes: list[FakeNode], client: Client
-) -> None:
+def test_sealed_node_is_skipped_and_sealed_cluster_fails_fast(nodes: list[FakeNode], client: Client) -> None:
     nodes[0].sealed = nodes[1].sealed = True
     client.kv.put("a", {})
     assert served_by(nodes) == ["node-1", "node-2", "node-3"]
@@ -132,7 +126,7 @@ def test_a_sealed_node_is_passed_over_and_when_all_are_sealed_the_error_comes_at
         client.kv.get("a")
 
 
-def test_a_node_that_has_not_caught_up_is_passed_over(nodes: list[FakeNode], client: Client) -> None:
+def test_lagging_node_is_skipped(nodes: list[FakeNode], client: Client) -> None:
     nodes[0].faults.append(errors.Uninitialized("the cluster has no keys yet."))
     client.kv.put("a", {})
     assert served_by(nodes) == ["node-1", "node-2"]
@@ -151,7 +145,7 @@ def test_a_node_that_has_not_caught_up_is_passed_over(nodes: list[FakeNode], cli
         errors.HoldfastError("internal error."),
     ],
 )
-def test_a_write_that_may_have_happened_is_not_denied_by_what_its_repetition_meets(
+def test_retry_error_does_not_hide_unknown_outcome(
     nodes: list[FakeNode], client: Client, answer: errors.HoldfastError
 ) -> None:
     nodes[0].faults.append(AfterServing("?"))
@@ -172,7 +166,7 @@ def test_an_election_is_waited_for(nodes: list[FakeNode]) -> None:
     assert all(wait >= 0.3 for wait in waits)
 
 
-def test_what_concerns_one_node_goes_to_no_other(nodes: list[FakeNode], client: Client) -> None:
+def test_node_specific_call_does_not_fail_over(nodes: list[FakeNode], client: Client) -> None:
     nodes[1].sealed = True
     nodes[0].stop()
     client.kv.put("a", {})
@@ -182,7 +176,7 @@ def test_what_concerns_one_node_goes_to_no_other(nodes: list[FakeNode], client: 
     assert not nodes[2].sealed
 
 
-def test_initialising_is_not_repeated_when_it_may_have_happened(nodes: list[FakeNode], client: Client) -> None:
+def test_init_is_not_retried_after_unknown_outcome(nodes: list[FakeNode], client: Client) -> None:
     nodes[0].cluster.initialized = False
     nodes[0].faults.append(grpc.StatusCode.UNAVAILABLE)
     with pytest.raises(errors.OutcomeUnknown):
@@ -190,14 +184,14 @@ def test_initialising_is_not_repeated_when_it_may_have_happened(nodes: list[Fake
     assert nodes[0].cluster.methods() == ["Init"]
 
 
-def test_a_refused_request_is_not_repeated(nodes: list[FakeNode], client: Client) -> None:
+def test_rejected_request_is_not_repeated(nodes: list[FakeNode], client: Client) -> None:
     client.token = "hvs.other"
     with pytest.raises(errors.Unauthenticated):
         client.kv.put("a", {})
     assert served_by(nodes) == ["node-1"]
 
 
-def test_when_nobody_listens_the_error_names_an_address_and_comes_after_the_retries(tmp_path: Path) -> None:
+def test_connection_error_names_address_after_retries(tmp_path: Path) -> None:
     with three_nodes(tmp_path / "ca") as nodes:
         config = replace(config_for(nodes), max_retries=2)
     waits: list[float] = []
@@ -216,7 +210,7 @@ def test_a_node_with_a_certificate_of_another_ca_gets_no_token(nodes: list[FakeN
         assert stranger.cluster.calls == []
 
 
-def test_a_certificate_for_another_name_is_refused(nodes: list[FakeNode]) -> None:
+def test_certificate_for_another_name_is_rejected(nodes: list[FakeNode]) -> None:
     config = replace(config_for(nodes[:1]), tls_server_name="node-9")
     with Client(config) as client, pytest.raises(TlsFailed, match="tls-server-name"):
         client.kv.get("a")
@@ -272,7 +266,7 @@ def test_threads_share_a_client_and_no_two_writes_have_the_same_id(nodes: list[F
     assert len(list(client.kv.list("a"))) == 16
 
 
-def test_a_forked_child_names_its_writes_differently() -> None:
+def test_forked_child_uses_distinct_request_ids() -> None:
     process = [1]
     randomness = iter([b"\x01" * 16, b"\x02" * 16])
     ids = RequestIds(lambda count: next(randomness), lambda: process[0])

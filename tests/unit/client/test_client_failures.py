@@ -46,14 +46,14 @@ def test_every_error_of_the_table_arrives_as_it_was_sent(cls: type[HoldfastError
     )
 
 
-def test_a_nodes_refusal_means_that_nothing_happened_except_where_it_says_it_does_not_know() -> None:
+def test_rejection_means_not_applied_unless_outcome_is_unknown() -> None:
     for cls in BY_REASON.values():
         failure = translate(told(cls("x")), "a:1")
         unsure = issubclass(cls, errors.OutcomeUnknown | errors.Fatal) or cls is HoldfastError
         assert failure.may_have_applied == unsure
 
 
-def test_a_reason_from_the_future_keeps_its_text() -> None:
+def test_unknown_error_reason_keeps_its_message() -> None:
     class Newer(HoldfastError):
         reason = "NEWER"
 
@@ -96,7 +96,7 @@ def test_a_call_that_never_left_names_the_address_and_may_be_repeated(text: str,
 
 
 @pytest.mark.parametrize(("text", "words"), TLS)
-def test_a_tls_failure_says_so_and_what_to_look_at(text: str, words: str) -> None:
+def test_tls_failure_is_reported_with_hint(text: str, words: str) -> None:
     failure = translate(Rpc(grpc.StatusCode.UNAVAILABLE, text), "a:1")
     assert type(failure.error) is TlsFailed
     assert words in failure.error.message
@@ -105,7 +105,7 @@ def test_a_tls_failure_says_so_and_what_to_look_at(text: str, words: str) -> Non
 
 
 @pytest.mark.parametrize("code", [grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.INTERNAL, grpc.StatusCode.CANCELLED])
-def test_a_call_that_broke_off_may_have_happened(code: grpc.StatusCode) -> None:
+def test_interrupted_call_has_unknown_outcome(code: grpc.StatusCode) -> None:
     failure = translate(Rpc(code, "Socket closed"), "a:1")
     assert type(failure.error) is errors.Unavailable
     assert failure.may_have_applied
@@ -113,14 +113,14 @@ def test_a_call_that_broke_off_may_have_happened(code: grpc.StatusCode) -> None:
     assert verdict(failure, Effect.WRITE) is Verdict.NEXT
 
 
-def test_a_silent_node_is_unavailable_and_may_have_acted() -> None:
+def test_timeout_is_unavailable_with_unknown_outcome() -> None:
     failure = translate(Rpc(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded"), "a:1")
     assert type(failure.error) is errors.Unavailable
     assert failure.may_have_applied
     assert failure.timed_out
 
 
-def test_silence_at_the_end_does_not_hide_what_a_node_said_before() -> None:
+def test_final_timeout_does_not_hide_earlier_error() -> None:
     call = RetrySession(
         RetryPolicy(), ["a:1", "b:1"], Effect.GIVING, now=0, timeout_s=30, uniform=lambda least, _most: least
     )

@@ -35,7 +35,7 @@ async def calls_arrived(nodes: list[FakeNode], count: int) -> None:
         await asyncio.sleep(0.001)
 
 
-def test_what_most_of_the_latest_reads_took_decides_how_long_to_wait() -> None:
+def test_hedge_delay_follows_recent_latency() -> None:
     hedging = Hedging()
     assert hedging.wait_s(GET) is None
     for number in range(32):
@@ -52,7 +52,7 @@ def test_what_most_of_the_latest_reads_took_decides_how_long_to_wait() -> None:
 
 
 @given(st.lists(st.booleans(), max_size=2000))
-def test_at_most_one_read_in_twenty_is_asked_twice(late: list[bool]) -> None:
+def test_at_most_one_read_in_twenty_is_hedged(late: list[bool]) -> None:
     hedging = Hedging()
     for _ in range(32):
         hedging.answered(GET, 0.001)
@@ -63,7 +63,7 @@ def test_at_most_one_read_in_twenty_is_asked_twice(late: list[bool]) -> None:
         assert asked_twice <= read * SHARE_MAX + 1e-6
 
 
-async def test_a_read_is_answered_by_the_second_node_when_the_first_is_silent(nodes: list[FakeNode]) -> None:
+async def test_hedged_read_uses_second_node_when_first_hangs(nodes: list[FakeNode]) -> None:
     silence = threading.Event()
     async with AsyncClient(config_for(nodes)) as client:
         await client.kv.put("a", {"n": 1})
@@ -77,7 +77,7 @@ async def test_a_read_is_answered_by_the_second_node_when_the_first_is_silent(no
         assert [call.node for call in nodes[0].cluster.calls if call.node != "node-1"] == ["node-2"]
 
 
-def test_a_node_that_is_overtaken_twice_in_a_row_is_not_asked_first_any_more() -> None:
+def test_node_overtaken_twice_loses_preference() -> None:
     state = ClientState(ClientConfig(addresses=["a:1", "b:1", "c:1"]))
 
     def first() -> str:
@@ -93,7 +93,7 @@ def test_a_node_that_is_overtaken_twice_in_a_row_is_not_asked_first_any_more() -
 
 
 @pytest.mark.parametrize("what", ["a write", "a read where that is switched off", "a read with a code"])
-async def test_nothing_else_is_asked_twice(nodes: list[FakeNode], what: str) -> None:
+async def test_only_reads_are_hedged(nodes: list[FakeNode], what: str) -> None:
     late = threading.Event()
     off, mfa = what == "a read where that is switched off", "phone:123456" if what == "a read with a code" else ""
     async with AsyncClient(config_for(nodes, hedged_reads=not off, mfa=mfa)) as client:
@@ -109,7 +109,7 @@ async def test_nothing_else_is_asked_twice(nodes: list[FakeNode], what: str) -> 
         assert len(nodes[0].cluster.calls) == 2
 
 
-async def test_a_first_node_that_fails_late_leaves_the_answer_to_the_second(nodes: list[FakeNode]) -> None:
+async def test_first_node_that_fails_late_leaves_the_response_to_the_second(nodes: list[FakeNode]) -> None:
     second_is_asked, first_has_failed = threading.Event(), threading.Event()
 
     def fail() -> None:

@@ -12,7 +12,7 @@ from holdfast.client.cli.login.browser import log_in_by_browser
 from holdfast.client.local import free_ports
 
 
-def test_only_the_login_that_was_begun_ends_the_wait() -> None:
+def test_callback_accepts_only_the_started_login() -> None:
     (port,) = free_ports(1)
     answers, shown = [], {}
 

@@ -71,7 +71,7 @@ def test_children_of_threads_that_start_together_live_on() -> None:
     assert done.stdout.strip() == "8", done.stderr
 
 
-def test_a_child_that_ended_before_and_its_number_are_left_alone() -> None:
+def test_exited_child_pid_is_not_signalled() -> None:
     children = [subprocess.Popen(["/bin/sleep", "60"]) for _ in range(2)]
     for child in children:
         kill_on_exit(child.pid)

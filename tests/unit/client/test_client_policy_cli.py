@@ -23,7 +23,7 @@ path "secret/data/web/*" {
 """
 
 
-def test_a_file_is_formatted_in_its_place(app: App, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_policy_file_is_formatted_in_place(app: App, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     file, link = tmp_path / "web.hcl", tmp_path / "link.hcl"
     file.write_text(ROUGH)
     file.chmod(0o640)
@@ -50,7 +50,7 @@ def test_standard_input_is_formatted_to_standard_output(
     ("text", "words"),
     [('path "a" {\n  capabilities == []\n}', "line 2, column 17"), ('{"path": {}}', "JSON"), ("path ?", "column 6")],
 )
-def test_what_is_no_policy_is_left_alone(
+def test_invalid_policy_file_is_unchanged(
     app: App, tmp_path: Path, capsys: pytest.CaptureFixture[str], text: str, words: str
 ) -> None:
     file = tmp_path / "web.hcl"

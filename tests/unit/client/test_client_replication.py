@@ -24,7 +24,7 @@ class Lost:
         return SimpleNamespace(data={"mode": self.mode})
 
 
-def test_a_change_took_place_if_the_cluster_is_what_it_was_to_become() -> None:
+def test_change_is_confirmed_by_resulting_cluster_state() -> None:
     assert change(Lost("secondary"), "secondary/enable", {})["mode"] == "secondary"  # type: ignore[arg-type]
     assert change(Lost("primary"), "secondary/promote", {})["mode"] == "primary"  # type: ignore[arg-type]
 
@@ -33,6 +33,6 @@ def test_a_change_took_place_if_the_cluster_is_what_it_was_to_become() -> None:
     ("path", "mode"),
     [("secondary/enable", "disabled"), ("secondary/promote", "secondary"), ("secondary/update-primary", "secondary")],
 )
-def test_nobody_is_told_that_a_change_took_place_where_that_is_not_known(path: str, mode: str) -> None:
+def test_unknown_outcome_is_not_reported_as_success(path: str, mode: str) -> None:
     with pytest.raises(OutcomeUnknown):
         change(Lost(mode), path, {})  # type: ignore[arg-type]

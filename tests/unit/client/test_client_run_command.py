@@ -26,7 +26,7 @@ def kept() -> run._Supervisor:
     return run._Supervisor(mock.Mock(), mock.Mock(due_s=0.0), mock.Mock(), threading.Event(), ["x"], "restart")
 
 
-def test_the_watch_begins_anew(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_watch_restarts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(secrets, "RETRY_S", 0.01)
     client, over, changed = mock.MagicMock(), threading.Event(), list[tuple[str, str]]()
 
@@ -64,7 +64,7 @@ def test_all_secrets_are_watched_however_many_of_a_mount() -> None:
 @pytest.mark.parametrize(
     ("error", "again_s"), [(Unavailable("away"), run.AGAIN_S), (PermissionDenied("no"), run.REJECTED_S)]
 )
-def test_a_change_that_could_not_be_read_is_looked_at_again(
+def test_failed_read_after_change_is_retried(
     kept: run._Supervisor, monkeypatch: pytest.MonkeyPatch, error: Exception, again_s: float
 ) -> None:
     monkeypatch.setattr(run, "elapsed_s", lambda: 100.0)
@@ -84,7 +84,7 @@ def _signals() -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("_signals")
-def test_the_programs_end_does_not_wait_for_the_cluster(tmp_path: Path) -> None:
+def test_program_exit_does_not_wait_for_cluster(tmp_path: Path) -> None:
     asked, over, answered = threading.Event(), threading.Event(), list[bool]()
     readers = list[threading.Thread]()
 
@@ -122,7 +122,7 @@ def test_a_signal_is_forwarded_whichever_thread_receives_it() -> None:
 
 
 @pytest.mark.usefixtures("_signals")
-def test_a_sandbox_may_lack_what_only_helps(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sandbox_may_lack_optional_features(monkeypatch: pytest.MonkeyPatch) -> None:
     for call in ("pidfd_open", "waitid"):
         monkeypatch.setattr(os, call, mock.Mock(side_effect=OSError(errno.ENOSYS, "Function not implemented")))
     app, known = mock.Mock(environment=os.environ), mock.Mock(due_s=math.inf)
@@ -175,23 +175,23 @@ def renewals(
     return rests, said
 
 
-def test_the_token_is_renewed_until_its_longest_life() -> None:
+def test_token_is_renewed_until_max_ttl() -> None:
     assert renewals(90, 90, 30, 0) == ([60, 60, 20], [])
     assert renewals(0) == ([], [])
 
 
 @pytest.mark.parametrize("kind", [{"uses": 5}, {"renewable": False}])
-def test_a_token_that_is_left_to_end_is_said_to_take_its_leases_along(kind: dict[str, int]) -> None:
+def test_unrenewed_token_warns_that_its_leases_expire(kind: dict[str, int]) -> None:
     rests, (said,) = renewals(90, **kind)
     assert (rests, "expires in 90 s, along with all its leases" in said) == ([], True)
 
 
-def test_a_token_that_could_not_be_renewed_has_another_try_before_it_ends() -> None:
+def test_failed_token_renewal_is_retried_before_expiry() -> None:
     for passing in (Unavailable("away"), OutcomeUnknown("was it done?"), Overloaded("quota")):
         assert renewals(90, passing, 90, 0) == ([60, 20, 60], [])
     assert renewals(90, *[Unavailable("away")] * 5) == ([60, 20, 6.667, 2.222, 0.741], [])
 
 
-def test_a_token_that_may_not_be_renewed_is_said_to_end() -> None:
+def test_non_renewable_token_warns_of_expiry() -> None:
     rests, (said,) = renewals(90, PermissionDenied("no"))
     assert (rests, "not renewed" in said) == ([60], True)

@@ -40,7 +40,7 @@ WHOLE = EnvBinding("", "db", ""), EnvBinding("", "api", "")
         ({"path": "/v1"}, "would overwrite the PATH variable"),
     ],
 )
-def test_a_field_that_would_replace_another_or_path_is_refused(api: Mapping[str, str], reason: str) -> None:
+def test_field_that_would_replace_another_or_path_is_rejected(api: Mapping[str, str], reason: str) -> None:
     with pytest.raises(LocalError, match=reason):
         variables(*WHOLE, db=DB, api=api)
 
@@ -55,12 +55,12 @@ def test_a_variable_that_is_named_wins() -> None:
     assert variables(*WHOLE, db=DB, api={"password": "one"}) == {"PASSWORD": "one", "USER_NAME": "ada"}
 
 
-def test_who_asks_for_several_secrets_hears_which_is_missing() -> None:
+def test_error_names_missing_secret_among_several() -> None:
     with pytest.raises(NotFound, match="api: no secret is stored"):
         variables(*WHOLE, db=DB, api={})
 
 
 @pytest.mark.parametrize("setting", [{"wrap_ttl_s": "60s"}, {"output_curl": True}])
-def test_no_answer_takes_the_place_of_the_program(setting: dict[str, Any]) -> None:
+def test_response_cannot_replace_the_program(setting: dict[str, Any]) -> None:
     """Which would end with code 0, without having run."""
     assert main.run(["run", "-secret=secret/db", "--", "true"], App(environment={}, settings=setting)) == 1

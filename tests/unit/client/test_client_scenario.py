@@ -189,18 +189,18 @@ async def mistakes(client: Any, node: FakeNode) -> None:
 
 
 @pytest.mark.parametrize("scenario", [secrets, many, any_engine, mistakes], ids=lambda scenario: scenario.__name__)
-def test_both_clients_carry_out(scenario: Any, kind: str, tmp_path: Path) -> None:
+def test_sync_and_async_clients_run_scenario(scenario: Any, kind: str, tmp_path: Path) -> None:
     with FakeNode(tmp_path / "ca") as node:
         carry_out(scenario, kind, node)
 
 
-def test_both_clients_lead_a_cluster_from_its_first_day(kind: str, tmp_path: Path) -> None:
+def test_sync_and_async_clients_operate_new_cluster(kind: str, tmp_path: Path) -> None:
     with FakeNode(tmp_path / "ca", FakeCluster(initialized=False)) as node:
         carry_out(keys_and_members, kind, node)
 
 
 @pytest.mark.parametrize("group", ["kv", "sys", "raft", "logical"])
-def test_both_clients_have_the_same_methods_with_the_same_words(group: str, tmp_path: Path) -> None:
+def test_sync_and_async_clients_have_same_interface(group: str, tmp_path: Path) -> None:
     async def groups() -> tuple[Any, Any]:
         async with AsyncClient(ClientConfig()) as client:
             return getattr(Client(ClientConfig()), group), getattr(client, group)
@@ -215,14 +215,14 @@ def test_both_clients_have_the_same_methods_with_the_same_words(group: str, tmp_
         assert "client." in (one.__doc__ or ""), f"{name} shows no example"
 
 
-def test_a_closed_client_says_so(tmp_path: Path) -> None:
+def test_closed_client_reports_it(tmp_path: Path) -> None:
     client = Client(ClientConfig())
     client.close()
     with pytest.raises(RuntimeError, match="closed"):
         client.kv.get("a")
 
 
-def test_a_file_that_is_missing_or_no_pem_is_a_local_error(tmp_path: Path) -> None:
+def test_missing_or_non_pem_file_is_local_error(tmp_path: Path) -> None:
     with pytest.raises(LocalError, match="CA file"):
         Client(ClientConfig(ca_file=tmp_path / "absent.crt"))
     (tmp_path / "text").write_text("no certificate")

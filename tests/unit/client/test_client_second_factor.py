@@ -20,7 +20,7 @@ def waiting(**constraints: list[dict[str, Any]]) -> LogicalResponse:
     )
 
 
-def test_each_method_is_asked_for_once_and_one_that_would_do_for_another_not_again() -> None:
+def test_each_mfa_method_is_prompted_once() -> None:
     asked: list[str] = []
     answer = waiting(a=[PHONE], b=[OTHER], c=[PHONE, OTHER])
     call = auth.mfa_validation_call(answer, lambda method: asked.append(method) or "123", {})
@@ -31,7 +31,7 @@ def test_each_method_is_asked_for_once_and_one_that_would_do_for_another_not_aga
     assert json_codec.loads(sent.data) == {"mfa_request_id": "r", "mfa_payload": {"1": ["123"], "2": ["123"]}}
 
 
-def test_a_new_factor_is_made_for_people_and_shown_with_the_question() -> None:
+def test_mfa_enrollment_is_shown_with_prompt() -> None:
     answer = waiting(a=[PHONE | {"self_enrollment_enabled": True}])
     assert not auth.enrolments(answer, "123")
     assert list(auth.enrolments(answer, str)) == ["1"]
@@ -40,7 +40,7 @@ def test_a_new_factor_is_made_for_people_and_shown_with_the_question() -> None:
     assert asked == ["phone, after you add this key to your authenticator app: otpauth://totp/x"]
 
 
-def test_a_login_that_waits_for_nothing_goes_on_and_one_without_a_code_does_not() -> None:
+def test_login_continues_without_mfa_and_fails_without_required_code() -> None:
     assert (
         auth.mfa_validation_call(LogicalResponse(None, auth={"client_token": "x", "mfa_requirement": None}), "", {})
         is None

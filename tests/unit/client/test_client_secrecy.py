@@ -21,7 +21,7 @@ def silent(text: str) -> bool:
     return not any(marker in text for marker in MARKERS)
 
 
-def test_nothing_that_holds_a_secret_shows_it() -> None:
+def test_objects_do_not_display_their_secrets() -> None:
     config = ClientConfig(token="hvs.planted-token")
     state = ClientState(config)
     put = kv.put("secret", "planted/name", {"x": "planted-value"}, None)
@@ -47,7 +47,7 @@ def test_nothing_that_holds_a_secret_shows_it() -> None:
 
 
 @pytest.mark.parametrize("token", ["hvs.planted-token\x00", "hvs.planted-token two", "hvs.planted-token\u00fc"])
-def test_a_token_that_cannot_be_one_is_refused_without_showing_it(token: str) -> None:
+def test_malformed_token_is_rejected_without_echo(token: str) -> None:
     client = Client(ClientConfig())
     for attempt in (lambda: ClientConfig(token=token), lambda: setattr(client, "token", token)):
         with pytest.raises(errors.InvalidArgument) as raised:

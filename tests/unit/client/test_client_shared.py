@@ -40,7 +40,7 @@ def test_a_client_says_that_it_belongs_to_another_event_loop() -> None:
         asyncio.run(ask())
 
 
-def test_one_path_in_place_of_a_list_is_refused_and_not_read_by_its_letters() -> None:
+def test_string_in_place_of_path_list_is_rejected() -> None:
     client = Client(ClientConfig(addresses="127.0.0.1:1", token="t"))
     for ask in (
         lambda: client.kv.get_many("db"),

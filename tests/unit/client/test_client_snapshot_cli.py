@@ -23,7 +23,7 @@ def test_inspect_shows_counts_and_hashes_without_a_cluster(
 
 
 @pytest.mark.parametrize("command", ["inspect", "restore"])
-def test_a_file_that_is_none_or_damaged_or_missing_is_a_local_error(
+def test_invalid_corrupt_or_missing_snapshot_is_local_error(
     app: App, tmp_path: Path, capsys: pytest.CaptureFixture[str], command: str
 ) -> None:
     damaged = bytearray(file_of([(b"s1", b"value")]))
@@ -39,7 +39,7 @@ def test_a_file_that_is_none_or_damaged_or_missing_is_a_local_error(
         assert words in capsys.readouterr().err
 
 
-def test_a_file_that_is_not_kept_leaves_nothing_and_replaces_nothing(tmp_path: Path) -> None:
+def test_discarded_download_leaves_destination_unchanged(tmp_path: Path) -> None:
     path = tmp_path / "file"
 
     def fails() -> None:
@@ -65,6 +65,6 @@ def test_a_file_that_is_not_kept_leaves_nothing_and_replaces_nothing(tmp_path: P
     assert [p.name for p in tmp_path.iterdir()] == ["file"]
 
 
-def test_a_folder_that_is_not_there_is_a_local_error(tmp_path: Path) -> None:
+def test_missing_directory_is_local_error(tmp_path: Path) -> None:
     with pytest.raises(LocalError, match="cannot write"), new_file(tmp_path / "no" / "file", replace=False):
         pass

@@ -57,7 +57,7 @@ def test_a_suspension_during_an_attempt_ends_a_write(nodes: list[FakeNode], mach
     assert [call.node for call in nodes[0].cluster.calls] == ["node-1", "node-1"]
 
 
-def test_what_was_kept_before_a_suspension_is_asked_for_anew(nodes: list[FakeNode], machine: Suspension) -> None:
+def test_cache_entry_is_refetched_after_suspension(nodes: list[FakeNode], machine: Suspension) -> None:
     with Client(config_for(nodes)) as client:
         client.kv.put("a", {"n": 1})
         cache = CachedKv(client, max_age_s=60)

@@ -11,7 +11,7 @@ from click.testing import CliRunner
 from holdfast.client import demo, local, local_node
 
 
-def test_a_demonstration_that_runs_is_not_started_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_running_demo_is_not_started_twice(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(local_node, "_spawn")
     monkeypatch.setattr(signal, "signal", lambda *_: None)  # it would stay with the other tests
     with socket.create_server(("127.0.0.1", 0)) as taken:

@@ -57,7 +57,7 @@ def source() -> Iterator[tuple[JsonApi, Waiting]]:
     server.server_close()
 
 
-def test_a_busy_source_is_waited_for_as_long_as_it_asks(source: tuple[JsonApi, Waiting]) -> None:
+def test_source_retry_after_is_honored(source: tuple[JsonApi, Waiting]) -> None:
     api, waiting = source
     Scripted.answers = [(200, b"{}", {}), (429, b"", {"Retry-After": "17"}), (503, b"", {}), (200, b'{"a": 3.10}', {})]
     api.get("/")
@@ -68,7 +68,7 @@ def test_a_busy_source_is_waited_for_as_long_as_it_asks(source: tuple[JsonApi, W
     assert waiting.reasons == ["waiting for the source: HTTP status 429", "waiting for the source: HTTP status 503"]
 
 
-def test_a_source_that_stays_away_ends_the_run(source: tuple[JsonApi, Waiting]) -> None:
+def test_persistent_source_outage_stops_migration(source: tuple[JsonApi, Waiting]) -> None:
     api, waiting = source
     Scripted.answers = [(503, b"", {})]
     with pytest.raises(Unavailable, match="503"):
@@ -90,7 +90,7 @@ def test_a_source_that_stays_away_ends_the_run(source: tuple[JsonApi, Waiting]) 
         ((200, b"<html>hunter2", {}), HoldfastError, "JSON"),
     ],
 )
-def test_other_answers_are_errors_that_quote_nothing(
+def test_unexpected_responses_are_errors_without_body(
     source: tuple[JsonApi, Waiting],
     answer: tuple[int, bytes, dict[str, str]],
     error: type[HoldfastError],
@@ -107,6 +107,6 @@ def test_other_answers_are_errors_that_quote_nothing(
 
 
 @pytest.mark.parametrize("address", ["", "https://", "ftp://a", "https://a:port", "https://user:pass@a", "http://a:0"])
-def test_what_is_no_address_is_refused(address: str) -> None:
+def test_invalid_address_is_rejected(address: str) -> None:
     with pytest.raises(LocalError):
         JsonApi(address, {})

@@ -13,7 +13,7 @@ import pytest
         (["migrate", "azure", "-source=https://x.invalid"], "azure.identity", "pip install azure-identity"),
     ],
 )
-def test_what_is_missing_is_named(line: list[str], missing: str, told: str) -> None:
+def test_missing_library_is_named(line: list[str], missing: str, told: str) -> None:
     code = f"import sys; sys.modules[{missing!r}] = None; from holdfast.client.cli.main import main; main()"
     ran = subprocess.run([sys.executable, "-c", code, *line], capture_output=True, text=True, check=False)
     assert (ran.returncode, told in ran.stderr) == (1, True), ran.stderr

@@ -37,11 +37,11 @@ def test_a_path_is_selected_and_mapped(selection: Selection, path: str, target: 
         (Selection("secret/team/db", "team/kv/db"), True, "team/kv/"),
     ],
 )
-def test_a_mount_is_made_where_the_secrets_go(selection: Selection, single: bool, made: str) -> None:
+def test_destination_mount_is_created(selection: Selection, single: bool, made: str) -> None:
     assert selection.mount("secret/", single=single) == made
 
 
-def test_a_folder_is_looked_into_only_where_something_may_be_selected() -> None:
+def test_only_selectable_folders_are_listed() -> None:
     selection = Selection("secret/team/web", exclude=("secret/team/web/old",))
     looked = ["secret/", "secret/team/", "secret/team/web/", "secret/team/web/new/"]
     assert [

@@ -31,7 +31,7 @@ def places(ended: Ended) -> list[str]:
     return [f"{one['file']}:{one['line']}" for one in ended.json["findings"]]
 
 
-def test_a_secret_is_shown_by_its_place_and_never_by_its_value(folder: Path) -> None:
+def test_finding_shows_location_without_value(folder: Path) -> None:
     (folder / "config").mkdir()
     (folder / "config/.env").write_text(f"A=1\nDB_PASSWORD={VALUE}\n")
     told = scan(".")
@@ -64,7 +64,7 @@ def test_every_encoding_is_read(folder: Path, encoding: str) -> None:
     assert scan("-extract settings.ini").json == {"password": VALUE}
 
 
-def test_what_is_no_text_is_counted(folder: Path) -> None:
+def test_binary_files_are_counted(folder: Path) -> None:
     (folder / "logo.png").write_bytes(b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR" + bytes(range(256)))
     (folder / "old.dat").write_bytes(bytes(range(1, 256)))
     with mock.patch.object(files, "FILE_BYTES_MAX", 1024**2):
@@ -76,7 +76,7 @@ def test_what_is_no_text_is_counted(folder: Path) -> None:
 
 @pytest.mark.requires("git")
 @pytest.mark.parametrize("repository", [True, False])
-def test_what_git_ignores_is_left_out_unless_git_has_it(folder: Path, repository: bool) -> None:
+def test_gitignored_files_are_skipped_unless_tracked(folder: Path, repository: bool) -> None:
     (folder / "sub").mkdir()
     (folder / ".gitignore").write_text("*.local\n!keep.local\n")
     (folder / "sub/.gitignore").write_text("/dist\n")
@@ -102,7 +102,7 @@ def test_a_program_that_a_repository_names_is_not_run(folder: Path) -> None:
     assert not (folder / "ran").exists()
 
 
-def test_the_lines_of_the_page_work_as_typed(folder: Path) -> None:
+def test_documented_commands_work(folder: Path) -> None:
     (folder / "config").mkdir()
     (folder / "config/.env").write_text(f"DB_PASSWORD={VALUE}\n")
     first, second = "".join(

@@ -86,7 +86,7 @@ def test_a_secret_is_found_by_its_name_in_every_format(file: str, text: str, nam
         (".env", f"DB_PASSWORD={VALUE} # holdfast:allow\n"),
     ],
 )  # fmt: skip
-def test_references_placeholders_and_words_are_no_secrets(file: str, text: str) -> None:
+def test_references_placeholders_and_words_are_not_findings(file: str, text: str) -> None:
     assert values(text, file) == []
 
 
@@ -104,14 +104,14 @@ def test_references_placeholders_and_words_are_no_secrets(file: str, text: str) 
         ("private key", PEM),
     ],
 )
-def test_tokens_and_keys_are_known_by_their_form(kind: str, value: str) -> None:
+def test_tokens_and_keys_are_detected_by_format(kind: str, value: str) -> None:
     for file, text in (("x.txt", f"see {value} there"), ("a.py", f'f("{value}")'), (".env", f"TOKEN={value}\n")):
         [found] = findings(text, file)
         assert (found.kind, found.value) == (kind, value)
         assert found.masked == f"{value[:4]}****"
 
 
-def test_where_it_is_and_how_it_is_called() -> None:
+def test_finding_has_location_and_name() -> None:
     text = f'ä = 1\nurl = "postgres://app:{VALUE}@db/x"\nkey = "{KEY}"\nAWS = "AKIA{"Z2J7QW3ERT5YUI4O"}"\n'
     found = findings(text, "app.py")
     assert [(one.line, one.column, one.kind) for one in found] == [
@@ -126,7 +126,7 @@ def test_where_it_is_and_how_it_is_called() -> None:
     }
 
 
-def test_a_key_inside_json_gets_its_lines_back() -> None:
+def test_newlines_of_key_in_json_are_restored() -> None:
     escaped = PEM.replace("\n", "\\n")
     assert values(f'{{"private_key": "{escaped}"}}', "account.json") == [("private_key", PEM)]
 
@@ -139,12 +139,12 @@ def test_a_value_with_a_line_for_itself_is_taken_as_it_is() -> None:
 
 
 @pytest.mark.timeout(120)
-def test_the_time_for_a_long_line_grows_with_its_length_only() -> None:
+def test_scan_time_is_linear_in_line_length() -> None:
     """It takes about a second; looking ahead to the end of the line for each name would take an hour."""
     assert values("a:1," * 200_000, "a.json") == []
 
 
-def test_two_of_one_name_are_both_kept() -> None:
+def test_findings_with_same_name_are_both_reported() -> None:
     found = findings("".join(f"[s{n}]\npassword={VALUE}{more}\n" for n, more in enumerate(("", "x", "", "y"))), "a.ini")
     assert by_name(found) == {"password": VALUE, "password_2": f"{VALUE}x", "password_3": f"{VALUE}y"}
 

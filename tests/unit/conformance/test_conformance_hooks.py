@@ -235,17 +235,17 @@ def test_a_fault_fails_its_check(engine: Callable[[], Any], check: str, message:
     assert message in str(found.value)
 
 
-def test_an_engine_that_undoes_what_it_did_outside_conforms() -> None:
+def test_engine_that_rolls_back_side_effects_conforms() -> None:
     Conformance(Accounts, SAMPLES, outside=lambda: set(Accounts.accounts)).check()
 
 
-def test_a_late_act_that_is_not_undone_is_found() -> None:
+def test_late_side_effect_without_rollback_is_detected() -> None:
     kit = Conformance(UndoingOnce, SAMPLES, outside=lambda: set(Accounts.accounts))
     with pytest.raises(NotConforming, match="revoke, act, revoke leaves something in the external system"):
         {one.__name__: one for one in kit.checks}["acts_are_undone_whatever_became_of_them"]()
 
 
-def test_hooks_that_no_sample_uses_are_no_proof() -> None:
+def test_unexercised_hooks_fail_conformance() -> None:
     checks = {one.__name__: one for one in Conformance(Keys, []).checks}
     with pytest.raises(NotConforming, match="no sample receives a lease"):
         checks["leases_are_given_on_terms_that_can_be_kept"]()

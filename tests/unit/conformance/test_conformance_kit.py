@@ -183,7 +183,7 @@ def test_a_fault_fails_its_check(engine: Callable[[], Any], check: str, message:
     assert check in {one.__name__ for one in kit.checks}
 
 
-def test_samples_that_use_nothing_or_expect_something_else_are_no_proof() -> None:
+def test_empty_or_mismatched_samples_fail_conformance() -> None:
     kit = Conformance(Counters, [Sample("update", "counters/a", answers={"value": 5})])
     with pytest.raises(NotConforming, match=r"read counters/\{name\}: no sample uses it"):
         kit.samples_use_every_operation()

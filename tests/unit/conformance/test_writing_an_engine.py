@@ -66,7 +66,7 @@ async def test_the_engine_of_the_document_is_loaded_and_serves(visitors: types.M
     assert await node.ask("update", "visitors/books/opening", {"visitor": "Ada Lovelace"}) == {"number": 1}
 
 
-def test_the_act_of_the_document_is_undone_whatever_becomes_of_it() -> None:
+def test_documented_side_effect_is_rolled_back_on_any_outcome() -> None:
     scope = {**vars(plugin), **vars(plugin.side_effects), "LeaseContext": plugin.leasing.LeaseContext}
     exec(ACTING, scope)
 
