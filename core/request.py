@@ -156,6 +156,8 @@ class SideEffect(Redacted, frozen=True, kw_only=True):
     do: Callable[[Any], Awaitable[Mapping[str, Any] | None]]
     record: Callable[[Any], Awaitable[None]] | None = None
     forget: Callable[[Any], Awaitable[None]] | None = None
+    lease_private: Callable[[], Mapping[str, Any]] | None = None
+    """Returns the lease's private data after `do`, if the external system chooses the name of what it creates."""
 
 
 class TokenType(enum.StrEnum):

@@ -157,7 +157,7 @@ class Node:
         self._plugin_host = PluginHost(
             binary_plugins.settings(config), read=self._read_plaintext, check=self._check_plugins_may_run
         )
-        self._plugins = plugins.load(config.plugins, self._hsm)
+        self._plugins = plugins.load(config.plugins, self._hsm, self._plugin_host)
         self.fatal: asyncio.Future[Fatal] = asyncio.get_running_loop().create_future()
         """Resolved when the node must stop immediately (fail-stop)."""
         self._is_stopping = False

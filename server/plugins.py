@@ -25,6 +25,7 @@ from holdfast.auth.radius import RadiusMethod
 from holdfast.auth.userpass import UserpassMethod
 from holdfast.core.mounts.paths import Pattern
 from holdfast.core.plugin import Engine, Field, PathSpec
+from holdfast.core.plugin.binary.host import PluginHost
 from holdfast.core.plugin.catalog import Plugin
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.engines.aws import AwsEngine
@@ -78,13 +79,19 @@ PLUGINS_MAX = 64
 _TYPE = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 
 
-def load(names: Sequence[str], hsm: Hsm | None = None) -> Sequence[Plugin]:
+def load(names: Sequence[str], hsm: Hsm | None = None, host: PluginHost | None = None) -> Sequence[Plugin]:
     """Return the built-in engines followed by the configured plug-ins. Raises ConfigError for the field "plugins[n]".
 
     names: "module:attribute" of an engine, or of a callable without arguments that returns one.
     hsm: the HSM for non-exportable keys, if configured.
+    host: runs binary database plug-ins.
     """
-    loaded = [Plugin(engine=make(hsm) if make in (TransitEngine, PkiEngine) else make()) for make in ENGINES]
+    arguments: Mapping[object, tuple[Any, ...]] = {
+        TransitEngine: (hsm,),
+        PkiEngine: (hsm,),
+        DatabaseEngine: (Connections(host=host),),
+    }
+    loaded = [Plugin(engine=make(*arguments.get(make, ()))) for make in ENGINES]
     if len(names) > PLUGINS_MAX:
         raise ConfigError(f"plugins: at most {PLUGINS_MAX} may be configured")
     for index, name in enumerate(names):

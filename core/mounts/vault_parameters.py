@@ -94,7 +94,6 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
         _SNAPSHOT_READ,
         _SNAPSHOT_RECOVERY,
         Rejected("self_managed_password", "static roles are rotated with the connection's account"),
-        Harmless("plugin_version", "a node has one version of each plug-in"),
     ),
     "gcp": (_ROOT_ROTATION, _WORKLOAD_IDENTITY),
     "kv": (

@@ -16,6 +16,7 @@ import structlog
 
 from holdfast.cluster.peer.stats import RateLimitedLog
 from holdfast.core.leases import store
+from holdfast.core.leases.engine_calls import private_bytes
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders, schedule_check
 from holdfast.core.leases.store import LEASES_PREFIX
@@ -26,7 +27,7 @@ from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.failures import attribute_to_mount
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, NothingDone, SideEffectContext
-from holdfast.core.request import Response, SideEffect
+from holdfast.core.request import NewLease, Response, SideEffect
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, Overloaded, Unavailable
 from holdfast.storage.transaction import Transaction
 
@@ -171,6 +172,9 @@ class SideEffectRunner:
         entry = await _load_unconfirmed(txn, intent)
         if entry is not None:
             confirmed = msgspec.structs.replace(entry, ttl_s=entry.first_ttl_s, unconfirmed_until=None)
+            if intent.side_effect.lease_private is not None:
+                private = private_bytes(NewLease(private=dict(intent.side_effect.lease_private())))
+                confirmed = msgspec.structs.replace(confirmed, private=private)
             ended, expires_at = await Holders(txn, now).token_expiration(entry)
             if not ended:
                 store.change(view, entry, schedule_check(confirmed, expires_at))

@@ -1,7 +1,4 @@
-"""The credential types of roles. As with Vault's PostgreSQL and MySQL plug-ins, only passwords can be issued.
-
-A dynamic role of another type is validated and stored, so that configurations written for Vault apply.
-"""
+"""The credential types of roles. The built-in drivers issue only passwords; a binary plugin may support the others."""
 
 from __future__ import annotations
 
@@ -13,7 +10,15 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from holdfast.core.plugin import Integer, Object, Text
+from holdfast.engines.database.records import Config
 from holdfast.proto.errors import InvalidArgument
+
+RSA_KEY, CERTIFICATE = "rsa_private_key", "client_certificate"
+TYPES = ("password", RSA_KEY, CERTIFICATE)
+"""In the order of their numbers in the plugin protocol."""
+
+SUPPORTED_TYPES = "supported_credential_types"
+"""The connection detail that a binary plugin adds if it supports more than passwords."""
 
 _PEM_BYTES_MAX = 64 * 1024
 
@@ -21,8 +26,8 @@ _KEY_BITS = {"rsa": (2048, 3072, 4096), "ec": (256, 224, 384, 521), "ed25519": (
 """The sizes of each key type. The first is the default."""
 
 CREDENTIAL_TYPE = Text(
-    "The type of credential. The PostgreSQL and MySQL plug-ins issue only passwords.",
-    choices=("password", "rsa_private_key", "client_certificate"),
+    "The type of credential. The built-in drivers issue only passwords.",
+    choices=TYPES,
     default=None,
 )
 CREDENTIAL_CONFIG = Object(
@@ -36,7 +41,7 @@ CREDENTIAL_CONFIG = Object(
         "common_name_template": Text("For client_certificate: the template of the common name.", bytes_max=2048),
         "ca_cert": Text("For client_certificate: the issuer's certificate, in PEM.", bytes_max=_PEM_BYTES_MAX),
         "ca_private_key": Text(
-            "For client_certificate: the issuer's private key, in PEM. It is validated, but not stored.",
+            "For client_certificate: the issuer's private key, in PEM. It is never returned.",
             bytes_max=_PEM_BYTES_MAX,
             secret=True,
         ),
@@ -44,18 +49,19 @@ CREDENTIAL_CONFIG = Object(
 )
 
 
-def check_issuable(credential_type: str) -> None:
-    """Raise InvalidArgument unless the drivers can issue credentials of this type."""
-    if credential_type not in ("", "password"):
+def check_issuable(config: Config, credential_type: str) -> None:
+    """Raise InvalidArgument unless a connection can issue credentials of this type."""
+    supported = config.settings.get(SUPPORTED_TYPES)
+    if (credential_type or "password") not in (supported if isinstance(supported, list) else ["password"]):
         raise InvalidArgument(
-            f'unsupported credential_type: "{credential_type}": the PostgreSQL and MySQL plug-ins issue only passwords',
+            f'unsupported credential_type: "{credential_type}": the plug-in {config.plugin_name} cannot issue it',
             field="credential_type",
         )
 
 
 def key_config(credential_type: str, sent: Mapping[str, Any]) -> dict[str, Any]:
     """Return the `credential_config` to store for a key or certificate, with defaults. Raises InvalidArgument."""
-    if credential_type == "rsa_private_key":
+    if credential_type == RSA_KEY:
         key_format = sent.get("format") or "pkcs8"
         if key_format.lower() != "pkcs8":
             raise _invalid("invalid format: use pkcs8")

@@ -11,11 +11,13 @@ from typing import Any
 from weakref import WeakValueDictionary
 
 from holdfast.common import insecure
+from holdfast.core.plugin.binary.host import PluginHost
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database import unused_details
+from holdfast.engines.database.binary.driver import PluginUsers
 from holdfast.engines.database.driver import Driver, Revocation, Target
 from holdfast.engines.database.records import Config
 from holdfast.engines.database.sql_users import SqlUsers
@@ -50,7 +52,8 @@ _CONNECTIONS_CEILING = 64
 class Connections:
     """Manages database users through the drivers. `drivers` are preloaded SQL drivers, by `plugin_name`."""
 
-    def __init__(self, drivers: Mapping[str, Driver] | None = None) -> None:
+    def __init__(self, drivers: Mapping[str, Driver] | None = None, host: PluginHost | None = None) -> None:
+        self.plugins = PluginUsers(host)
         self._drivers = dict(drivers or {})
         self._user_drivers: dict[str, UserDriver] = {}
         self._slots: WeakValueDictionary[tuple[str, int, bool], asyncio.Semaphore] = WeakValueDictionary()
@@ -64,13 +67,17 @@ class Connections:
             return self._drivers[plugin_name]
         if plugin_name not in DRIVERS:
             known = ", ".join(sorted([*DRIVERS, *USER_DRIVERS]))
-            raise InvalidArgument(f"plugin_name must be one of {known}", field="plugin_name")
+            raise InvalidArgument(
+                f"plugin_name must be a database plug-in in the catalog, or one of {known}", field="plugin_name"
+            )
         driver: Driver = await _load(*DRIVERS[plugin_name], "databases")
         self._drivers[plugin_name] = driver
         return driver
 
     async def user_driver(self, config: Config) -> UserDriver:
         """Return the driver that manages a connection's users. Raises as `driver` does."""
+        if config.binary is not None:
+            return self.plugins
         name = config.plugin_name
         if name not in USER_DRIVERS:
             return SqlUsers(await self.driver(name))
@@ -110,6 +117,18 @@ class Connections:
         driver = await self.user_driver(config)
         async with self._unreserved_slot(config, until):
             await driver.set_password(config, username, password, texts, until)
+
+    async def set_public_key(
+        self, config: Config, username: str, key: str, statements: Sequence[str], until: Deadline
+    ) -> None:
+        """Wait for a connection slot, then let a binary plugin change a user's public key."""
+        async with self._unreserved_slot(config, until):
+            await self.plugins.set_public_key(config, username, key, statements, until)
+
+    def close(self, config: Config | None) -> None:
+        """End the process of a connection's binary plugin, if there is one. The next use starts another."""
+        if config is not None and config.binary is not None:
+            self.plugins.processes.retire(config.binary.mount_uuid, config.binary.connection)
 
     async def set_expiration(
         self, config: Config, username: str, expires: datetime, statements: Sequence[str], until: Deadline
@@ -159,6 +178,7 @@ class Connections:
         limit = config.max_open_connections or CONNECTIONS_MAX
         limit = limit if 0 < limit < _CONNECTIONS_CEILING else _CONNECTIONS_CEILING
         address = config.connection_url or f"{config.settings.get('host')}:{config.settings.get('port')}"
+        address = address if config.binary is None else f"{config.binary.mount_uuid}/{config.binary.connection}"
         semaphore = self._slots.setdefault(
             (address, limit, reserve),
             asyncio.Semaphore(max(1, limit - 1) if reserve else limit),

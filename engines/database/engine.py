@@ -44,13 +44,20 @@ from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone, SideEffectContext
 from holdfast.core.plugin.usage import combine_reports
-from holdfast.engines.database import unused_details
-from holdfast.engines.database.credential_types import CREDENTIAL_CONFIG, CREDENTIAL_TYPE, check_issuable, key_config
+from holdfast.engines.database import credentials, unused_details
+from holdfast.engines.database.binary import configs as binary_configs
+from holdfast.engines.database.binary.details import readable
+from holdfast.engines.database.credential_types import (
+    CERTIFICATE,
+    CREDENTIAL_CONFIG,
+    CREDENTIAL_TYPE,
+    check_issuable,
+    key_config,
+)
 from holdfast.engines.database.diagnostics import diagnose_mount
 from holdfast.engines.database.driver import Revocation, Tls, redact_url
 from holdfast.engines.database.driver_parameters import DRIVER_PARAMETERS, pop_driver_parameters
 from holdfast.engines.database.drivers import USER_DRIVERS, Connections, check_allowed, is_allowed
-from holdfast.engines.database.passwords import new_password
 from holdfast.engines.database.records import (
     CONFIG,
     DELETED_ROLES,
@@ -64,7 +71,6 @@ from holdfast.engines.database.records import (
     credential_config,
     find,
     fits_in_lease,
-    for_role,
     save,
     with_credential_config,
 )
@@ -91,6 +97,7 @@ _PEM_BYTES_MAX = 256 * 1024
 
 _CONFIG: Mapping[str, Field] = {
     "plugin_name": Text("The database plugin, such as postgresql-database-plugin.", default=None),
+    "plugin_version": Text("The version of a binary plug-in in the catalog.", default=None),
     "connection_url": Text(
         "The connection URL, with the placeholders {{username}} and {{password}}.", bytes_max=4096, default=None
     ),
@@ -121,9 +128,7 @@ _CONFIG: Mapping[str, Field] = {
         "The default of skip_import_rotation for new static roles of this connection.", default=None
     ),
     "auth_type": Text(
-        "How the engine logs in. Cloud IAM authentication is not supported.",
-        choices=("usernamepassword",),
-        default=None,
+        "How the engine logs in. The built-in drivers support only usernamepassword, and no cloud IAM.", default=None
     ),
     "self_managed": Boolean("Must be false: static roles are rotated by the engine's own user.", default=None),
     "tls_ca": Text(
@@ -157,7 +162,8 @@ _CONFIG: Mapping[str, Field] = {
     "use_private_ip": Boolean(no_effect("it applies only to cloud IAM authentication")),
     **DRIVER_PARAMETERS,
     "other_details": OtherParameters(
-        no_effect("it holds the unknown parameters of a request, except those that look like credentials")
+        "The parameters of a driver or a binary plug-in. Vault's API also accepts them at the top level. A read omits"
+        " those that look like credentials."
     ),
     **parameters(Config),
 }
@@ -219,6 +225,11 @@ class _Connections(Folder[Config]):
             warnings = tuple(map(str, await self._connections.all_risks(config)))
         return Response(data=data, warnings=warnings)
 
+    async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Delete a connection, and close its sessions."""
+        self._connections.close(await self.find(ctx, view))
+        return await super().delete(ctx, view)
+
     def to_response(self, name: str, record: Config) -> dict[str, Any]:  # noqa: ARG002
         """Describe a connection in Vault's format, without the password."""
         details = {**record.details, "username": record.username}
@@ -227,8 +238,8 @@ class _Connections(Folder[Config]):
         details |= {name: value for name in _DETAILS if (value := getattr(record, name))}
         return {
             "plugin_name": record.plugin_name,
-            "plugin_version": "",
-            "connection_details": details,
+            "plugin_version": record.binary.version if record.binary else "",
+            "connection_details": readable(record) if record.binary else details,
             "allowed_roles": list(record.allowed_roles),
             "verify_connection": record.verify_connection,
             "root_credentials_rotate_statements": list(record.root_rotation_statements),
@@ -243,7 +254,7 @@ class _Roles(Folder[Role]):
     def to_response(self, name: str, record: Role) -> dict[str, Any]:
         """Describe a role in Vault's format."""
         data = super().to_response(name, record)
-        del data["password_policy"], data["key_config"]
+        del data["password_policy"], data["key_config"], data["ca_private_key"]
         return data | credential_config(record)
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -342,16 +353,26 @@ class DatabaseEngine:
         name = ctx.fields["name"]
         before = await find(view, CONFIG, name, Config)
         after = await self._build_config(ctx, view, before)
-        if not after.verify_connection:
+        if not after.verify_connection and after.binary is None:
             save(view, CONFIG, name, after)
             return Response()
+
+        async def verify(context: SideEffectContext) -> None:
+            nonlocal after
+            if after.binary is None:
+                await self._connections.verify(after, context.until)
+                return
+            processes = self._connections.plugins.processes
+            returned = await processes.initialize(after, context.until, verify=after.verify_connection)
+            after = binary_configs.with_details(after, returned or after.settings)
+            self._connections.close(before)
 
         async def record(view: StorageView) -> None:
             if await find(view, CONFIG, name, Config) != before:
                 raise Conflict("the connection was changed concurrently: read it, then retry")
             save(view, CONFIG, name, after)
 
-        return Response(act=SideEffect(do=self._tried(after), record=record))
+        return Response(act=SideEffect(do=verify, record=record))
 
     async def import_config(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Store a connection from a Vault snapshot without connecting, even if `verify_connection` is true."""
@@ -368,9 +389,32 @@ class DatabaseEngine:
         plugin_name = sent.get("plugin_name", before.plugin_name if before else "")
         if not plugin_name:
             raise InvalidArgument("plugin_name is missing", field="plugin_name")
+        if sent.get("self_managed"):
+            raise InvalidArgument(
+                "self_managed is not supported: send the username and password of an administrator",
+                field="self_managed",
+            )
+        sent.pop("plugin_version", None)
+        if binary := binary_configs.select_plugin(self._connections.plugins, ctx, plugin_name, before):
+            after = binary_configs.build(binary, sent, other, before)
+        else:
+            after = await self._build_built_in(view, sent | {"plugin_name": plugin_name}, other, before)
+        # A warning in the response would turn 204 into 200, for which clients such as hvac return another type.
+        for warning in insecure.accept(await self._connections.all_risks(after)):
+            log.warning("insecure_database_connection", connection=ctx.fields["name"], message=warning)
+        return after
+
+    async def _build_built_in(
+        self, view: StorageView, sent: dict[str, Any], other: Mapping[str, Any], before: Config | None
+    ) -> Config:
+        plugin_name = sent["plugin_name"]
         if plugin_name in USER_DRIVERS:
             (await view.feature_level()).require(FeatureLevel.V0_4, plugin_name)
         driver = await self._connections.user_driver(Config(plugin_name=plugin_name))
+        if before is not None and before.binary is not None:  # its TLS details would be lost
+            raise InvalidArgument(
+                "the connection uses a binary plug-in: delete it, and write all its details again", field="plugin_name"
+            )
         given = sent.get("details", {}) | other
         settings = before.settings if before and before.plugin_name == plugin_name else {}
         sent["settings"] = settings | {
@@ -384,11 +428,8 @@ class DatabaseEngine:
         unused_details.check_size(details)
         details |= {name: sent.pop(name) for name in _UNUSED_DETAILS if name in sent}
         sent["details"] = details | {name: type(sent[name])() for name in _DETAILS if name in sent}
-        if details.get("self_managed"):
-            raise InvalidArgument(
-                "self_managed is not supported: send the username and password of an administrator",
-                field="self_managed",
-            )
+        if details.get("auth_type", "") not in ("", "usernamepassword"):
+            raise InvalidArgument("auth_type must be usernamepassword: cloud IAM is not supported", field="auth_type")
         after = Config(**sent) if before is None else msgspec.structs.replace(before, **sent)
         if before and (before.address, before.username) != (after.address, after.username):
             after = msgspec.structs.replace(
@@ -405,16 +446,17 @@ class DatabaseEngine:
             (await view.feature_level()).require(FeatureLevel.V0_3, "skip_static_role_import_rotation")
         if after.max_open_connections < 0:
             (await view.feature_level()).require(FeatureLevel.V0_3, "a negative max_open_connections")
-        # A warning in the response would turn 204 into 200, for which clients such as hvac return another type.
-        for warning in insecure.accept(await self._connections.all_risks(after)):
-            log.warning("insecure_database_connection", connection=ctx.fields["name"], message=warning)
         return after
 
     async def reset(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Verify the configuration with a new connection. Idle connections are closed soon anyway, so none needs a
-        reset.
-        """
-        return Response(act=SideEffect(do=self._tried(await connection(view, ctx.fields["name"]))))
+        """Restart a binary plugin, and verify the configuration with a new connection."""
+        config = await connection(view, ctx.fields["name"])
+
+        async def verify(context: SideEffectContext) -> None:
+            self._connections.close(config)
+            await self._connections.verify(config, context.until)
+
+        return Response(act=SideEffect(do=verify))
 
     async def reload(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Reset each connection of a plugin, and return the connections' names."""
@@ -426,16 +468,12 @@ class DatabaseEngine:
 
         async def verify(context: SideEffectContext) -> None:
             for config in configs.values():
+                self._connections.close(config)
+            for config in configs.values():
                 if config.verify_connection:
                     await self._connections.verify(config, context.until)
 
         return Response(data={"connections": sorted(configs), "count": len(configs)}, act=SideEffect(do=verify))
-
-    def _tried(self, config: Config) -> Any:
-        async def do(context: SideEffectContext) -> None:
-            await self._connections.verify(config, context.until)
-
-        return do
 
     # --- roles
 
@@ -449,6 +487,7 @@ class DatabaseEngine:
         if credential_type not in ("", "password"):  # earlier versions would issue a password
             (await view.feature_level()).require(FeatureLevel.V0_4, f"credential_type={credential_type}")
             sent["key_config"] = key_config(credential_type, ctx.data["credential_config"] or {})
+            sent["ca_private_key"] = (ctx.data["credential_config"] or {}).get("ca_private_key", "")
         if not sent.get("db_name", before is not None and "db_name" not in sent):
             raise InvalidArgument("db_name is missing: send the name of a connection under config/", field="db_name")
         if not fits_in_lease(sent.get("revocation_statements", ())):
@@ -464,33 +503,48 @@ class DatabaseEngine:
         role = await _ROLES.load(ctx, view)
         config = await connection(view, role.db_name)
         check_allowed(config, role_name)
-        check_issuable(role.credential_type)
+        check_issuable(config, role.credential_type)
         driver = await self._connections.user_driver(config)
         driver.check_creation(role.creation_statements)
         template = config.username_template or driver.username_template
         template_data = usernames.TemplateData(ctx.caller.display_name or "token", role_name, ctx.now, ctx.random_bytes)
-        name, password = usernames.generate(template, template_data), await new_password(ctx, for_role(config, role))
+        name = usernames.generate(template, template_data)
+        credential = await credentials.generate(ctx, config, role, template_data)
+        private = {"username": "", "ticket": name} if config.binary else {"username": name}
+        private |= {"role": role_name, "db_name": role.db_name}
+        revocation = _lease_statements(role.revocation_statements) | {
+            "hosts": find_account_hosts(role.creation_statements)
+        }
 
-        async def make(context: SideEffectContext) -> None:
+        async def make(context: SideEffectContext) -> Mapping[str, str]:
             user = NewUser(
                 name=name,
-                password=password,
+                password=credential.password,
                 expires=_expiration(context.lease_expires_at or ctx.now),
                 statements=role.creation_statements,
                 rollback_statements=role.rollback_statements,
+                display_name=usernames.plain(template_data.display_name),
+                role_name=usernames.plain(role_name),
+                credential_type=role.credential_type or "password",
+                public_key=credential.public_key,
+                subject=credential.common_name and f"CN={credential.common_name}",
             )
             await self._connections.create(config, user, context.until)
+            if config.binary is None:
+                return {}
+            private["username"] = self._connections.plugins.created_name(name)
+            added = {"username": private["username"]}
+            if user.subject:
+                added[CERTIFICATE] = await asyncio.to_thread(
+                    credentials.certify, role, credential, ctx.now, user.expires
+                )
+            return added
 
-        private = {"username": name, "role": role_name, "db_name": role.db_name}
-        hosts = find_account_hosts(role.creation_statements)
+        ttl_s = min(role.default_ttl, role.max_ttl or role.default_ttl)
         return Response(
-            data={"username": name, "password": password},
-            lease=NewLease(
-                ttl_s=min(role.default_ttl, role.max_ttl or role.default_ttl),
-                max_ttl_s=role.max_ttl,
-                private={**private, **_lease_statements(role.revocation_statements), "hosts": hosts},
-            ),
-            act=SideEffect(do=make),
+            data={"username": name, **credential.data},
+            lease=NewLease(ttl_s=ttl_s, max_ttl_s=role.max_ttl, private=private | revocation),
+            act=SideEffect(do=make, lease_private=(lambda: private | revocation) if config.binary else None),
         )
 
     async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:
@@ -518,9 +572,18 @@ class DatabaseEngine:
         """Drop the users of several leases, in one batch per database."""
         outcomes: dict[str, HoldfastError | None] = {}
         databases: dict[str, tuple[Config, dict[str, Revocation]]] = {}
-        leases = {context.private["username"]: context.lease_id for context in contexts}
+        leases: dict[tuple[str, str], list[str]] = {}
         for context in contexts:
-            private, name = context.private, context.private["username"]
+            private = context.private
+            try:
+                name = self._connections.plugins.name_to_revoke(context)
+            except Unavailable as error:
+                outcomes[context.lease_id] = error
+                continue
+            if not name:
+                outcomes[context.lease_id] = None
+                continue
+            leases.setdefault((private["db_name"], name), []).append(context.lease_id)
             role = await find(view, ROLES, private["role"], Role)
             if role is None and private.get("has_long_statements"):
                 role = await find(view, DELETED_ROLES, private["role"], Role)
@@ -535,7 +598,7 @@ class DatabaseEngine:
                 hosts = private.get("hosts") or find_account_hosts(role.creation_statements if role else ())
                 databases.setdefault(private["db_name"], (config, {}))[1][name] = Revocation(revocation, hosts)
 
-        async def drop(config: Config, users: Mapping[str, Revocation]) -> None:
+        async def drop(db_name: str, config: Config, users: Mapping[str, Revocation]) -> None:
             results: Mapping[str, HoldfastError | None]
             try:
                 results = await self._connections.delete(config, users, Deadline(SIDE_EFFECT_S))
@@ -543,9 +606,12 @@ class DatabaseEngine:
                 results = dict.fromkeys(users, nothing.error)
             except HoldfastError as error:
                 results = dict.fromkeys(users, error)
-            outcomes.update({leases[name]: outcome for name, outcome in results.items()})
+            outcomes.update({lease: outcome for name, outcome in results.items() for lease in leases[db_name, name]})
 
-        await asyncio.gather(*(drop(*database) for database in databases.values()))
+        await asyncio.gather(*(drop(db_name, *database) for db_name, database in databases.items()))
+        for context in contexts:
+            if outcomes.get(context.lease_id, True) is None:
+                self._connections.plugins.mark_deleted(context.private.get("ticket", ""))
         return outcomes
 
     async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:

@@ -31,6 +31,14 @@ STATEMENTS_BYTES_MAX = 128 * 1024
 _LEASE_STATEMENTS_BYTES_MAX = 8 * 1024
 
 
+class Binary(msgspec.Struct, frozen=True):
+    """Identifies the process of a connection that uses a binary plugin."""
+
+    mount_uuid: str
+    connection: str
+    version: str = ""
+
+
 class Config(msgspec.Struct, frozen=True, kw_only=True):
     """A connection, with Vault's fields. `next_password` is the pending password during a rotation, otherwise empty."""
 
@@ -60,7 +68,8 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     details: dict[str, Any] = {}
     """The connection details that a read returns although they are empty or have no effect."""
     settings: dict[str, Any] = {}
-    """The driver's own parameters (`UserDriver.parameters`), including secret ones."""
+    """The driver's own parameters (`UserDriver.parameters`), or all details of a binary plugin. Some are secret."""
+    binary: Binary | None = None
 
     @property
     def target(self) -> Target:
@@ -97,6 +106,10 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
     password_policy: str = ""
     key_config: dict[str, Any] = {}
     """The `credential_config` of a type other than password."""
+    ca_private_key: str = ""
+
+    def __repr__(self) -> str:
+        return "<Role>"
 
 
 class StaticRole(Rotated, frozen=True, kw_only=True):
@@ -108,6 +121,8 @@ class StaticRole(Rotated, frozen=True, kw_only=True):
     credential_type: str = "password"
     password_policy: str = ""
     skip_import_rotation: bool = False
+    key_config: dict[str, Any] = msgspec.field(default_factory=dict)
+    """The `credential_config` of an RSA key, which is stored in place of the password."""
 
     def __repr__(self) -> str:
         return "<StaticRole>"
@@ -151,7 +166,7 @@ def credential_config(role: Role | StaticRole) -> dict[str, Any]:
     """Return a role's `credential_config` as response fields. Vault omits an empty one."""
     if role.password_policy and role.credential_type in ("", "password"):
         return {"credential_config": {"password_policy": role.password_policy}}
-    return {"credential_config": role.key_config} if isinstance(role, Role) and role.key_config else {}
+    return {"credential_config": role.key_config} if role.key_config else {}
 
 
 def fits_in_lease(statements: Sequence[str]) -> bool:

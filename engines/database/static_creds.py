@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -25,9 +25,17 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.helpers.credentials import schedule, static_roles
 from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.side_effects import Deadline
+from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.core.plugin.times import rfc3339_of
-from holdfast.engines.database.credential_types import CREDENTIAL_CONFIG, CREDENTIAL_TYPE, check_issuable
+from holdfast.engines.database.credential_types import (
+    CERTIFICATE,
+    CREDENTIAL_CONFIG,
+    CREDENTIAL_TYPE,
+    RSA_KEY,
+    check_issuable,
+    key_config,
+)
+from holdfast.engines.database.credentials import new_key, public_key
 from holdfast.engines.database.drivers import Connections, check_allowed
 from holdfast.engines.database.passwords import new_password
 from holdfast.engines.database.records import (
@@ -67,7 +75,13 @@ _PARAMETERS: Mapping[str, Field] = {
 }
 
 
-class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
+class _System(NamedTuple):
+    config: Config
+    key_bits: int
+    """The size of a role's RSA key; 0 for a password."""
+
+
+class StaticRoles(static_roles.StaticRoles[StaticRole, _System]):
     """Handles `static-roles`, `static-creds` and `rotate-role`."""
 
     def __init__(self, connections: Connections) -> None:
@@ -102,10 +116,26 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
 
     async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or update a static role."""
-        return await super().write(await with_credential_config(ctx, view), view)
+        return await super().write(await self._with_credentials(ctx, view), view)
 
     async def _import(self, ctx: HandlerContext, view: StorageView) -> Response:
-        return await super()._import(await with_credential_config(ctx, view), view)
+        return await super()._import(await self._with_credentials(ctx, view), view)
+
+    async def _with_credentials(self, ctx: HandlerContext, view: StorageView) -> HandlerContext:
+        """Return the context of a write with `credential_config` replaced by the role's fields."""
+        before, data = await self.find(ctx, view), dict((await with_credential_config(ctx, view)).data)
+        stored_type = (before.credential_type if before else "") or "password"
+        credential_type = data["credential_type"] or stored_type
+        if credential_type == CERTIFICATE or (before and credential_type != stored_type):
+            raise InvalidArgument(
+                f'unsupported credential_type: "{credential_type}": a static role has a password or an RSA key, and'
+                " keeps its type",
+                field="credential_type",
+            )
+        if credential_type == RSA_KEY:
+            options = ctx.data["credential_config"] or (before.key_config if before else {})
+            data |= {"credential_type": RSA_KEY, "key_config": key_config(RSA_KEY, options)}
+        return msgspec.structs.replace(ctx, data=data)
 
     async def creds(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Return the user's current credentials, if the connection still allows the role."""
@@ -122,10 +152,10 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
         rotation = dataclasses.replace(self._rotation, system=partial(self._allowed_connection, name))
         await rotation.run_step(context, view, name)
 
-    async def _allowed_connection(self, name: str, view: StorageView, role: StaticRole) -> Config:
-        config = await self._system(view, role)
-        check_allowed(config, name)
-        return config
+    async def _allowed_connection(self, name: str, view: StorageView, role: StaticRole) -> _System:
+        system = await self._system(view, role)
+        check_allowed(system.config, name)
+        return system
 
     async def names(self, ctx: HandlerContext, view: StorageView) -> Response:
         """List the static roles, with the error of each role whose rotation is failing."""
@@ -150,7 +180,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
     def _credentials_response(self, role: StaticRole, now: float) -> dict[str, Any]:
         return {
             "username": role.username,
-            "password": role.password,
+            role.credential_type or "password": role.password,
             "last_vault_rotation": rfc3339_of(role.rotated),
             "ttl": max(0, int(schedule.change_at(role, now) - now)),
             **_schedule_fields(role),
@@ -168,6 +198,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
     ) -> bool:
         config = await connection(view, after.db_name)
         check_allowed(config, ctx.fields["name"])
+        check_issuable(config, after.credential_type)
         if after.username == config.username:
             raise InvalidArgument(
                 "the engine itself connects as this user: use rotate-root/<name> instead", field="username"
@@ -179,26 +210,36 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
     def _account(self, role: StaticRole) -> str:
         return f"{role.db_name}/{role.username}"
 
-    async def _system(self, view: StorageView, role: StaticRole) -> Config:
+    async def _system(self, view: StorageView, role: StaticRole) -> _System:
         config = await find(view, CONFIG, role.db_name, Config)
         if config is None:
             raise FailedPrecondition("the role's connection no longer exists")
-        return for_role(config, role)
+        check_issuable(config, role.credential_type)
+        return _System(for_role(config, role), role.key_config.get("key_bits", 0))
 
-    async def _new(self, context: HandlerContext | PeriodicContext, system: Config) -> str:
-        return await new_password(context, system)
+    async def _new(self, context: HandlerContext | PeriodicContext, system: _System) -> str:
+        if system.key_bits:
+            return await context.compute(new_key, "rsa", system.key_bits)
+        return await new_password(context, system.config)
 
     async def _set(
         self,
-        system: Config,
+        system: _System,
         role: StaticRole,
         password: str,
         until: Deadline,
         /,
         *,
-        again: datetime | None,  # noqa: ARG002
+        again: datetime | None,
     ) -> None:
-        await self._connections.set_password(system, role.username, password, role.rotation_statements, until)
+        change = self._connections.set_public_key if system.key_bits else self._connections.set_password
+        credential = public_key(password) if system.key_bits else password
+        try:
+            await change(system.config, role.username, credential, role.rotation_statements, until)
+        except FailedPrecondition as error:
+            if system.config.binary and not role.rotated and again is None:  # as in Vault, the role is not created
+                raise NothingDone(error) from None
+            raise
 
 
 def _new_role(sent: Mapping[str, Any]) -> StaticRole:
@@ -214,7 +255,6 @@ def _new_role(sent: Mapping[str, Any]) -> StaticRole:
 
 def _changed(role: StaticRole, sent: Mapping[str, Any]) -> StaticRole:
     """Return the role with the request's parameters applied. Raises InvalidArgument."""
-    check_issuable(sent.get("credential_type", ""))
     if sent.get("username", role.username) != role.username:
         raise InvalidArgument("the username of a static role cannot be changed: create another role", field="username")
     if sent.get("rotation_period") and sent.get("rotation_schedule"):

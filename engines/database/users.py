@@ -27,6 +27,12 @@ class NewUser:
     expires: datetime
     statements: Sequence[str]
     rollback_statements: Sequence[str] = ()
+    display_name: str = ""
+    """This and the remaining fields are for binary plugins, which choose the name and may accept other credentials."""
+    role_name: str = ""
+    credential_type: str = "password"
+    public_key: str = ""
+    subject: str = ""
 
 
 class UserDriver(Protocol):

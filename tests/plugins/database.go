@@ -20,7 +20,8 @@ import (
 // database keeps its users in the JSON file that the setting "file" names.
 //
 // Words in FILE.fail make a call fail. A word is "initialize", "new", "update" or "delete", optionally after
-// "crash-", "hang-" or "after-". The last of these reports an error after the call has had its effect.
+// "crash-", "hang-", "after-" or "pause-". Once the call has had its effect, "after-" reports an error, and "pause-"
+// waits until FILE.fail is removed. The setting "all_types" enables keys and certificates as credentials.
 type database struct {
 	file, username, password string
 }
@@ -29,6 +30,10 @@ type databaseUser struct {
 	Password   string   `json:"password"`
 	Expiration int64    `json:"expiration"`
 	Statements []string `json:"statements"`
+	Type       string   `json:"type"`
+	PublicKey  string   `json:"public_key"`
+	Subject    string   `json:"subject"`
+	Version    string   `json:"version"`
 }
 
 type databaseUsers = map[string]*databaseUser
@@ -68,6 +73,10 @@ func (db *database) transact(call string, change func(databaseUsers) error) erro
 	if err := errors.Join(os.WriteFile(temporary, content, 0o644), os.Rename(temporary, db.file)); err != nil {
 		return err
 	}
+	for slices.Contains(switches, "pause-"+call) && err == nil {
+		time.Sleep(10 * time.Millisecond)
+		_, err = os.Stat(db.file + ".fail")
+	}
 	if slices.Contains(switches, "after-"+call) {
 		return failure
 	}
@@ -82,6 +91,11 @@ func (db *database) Initialize(_ context.Context, req dbplugin.InitializeRequest
 	if db.file == "" {
 		return response, errors.New("file is required")
 	}
+	if req.Config["all_types"] == true {
+		response.SetSupportedCredentialTypes([]dbplugin.CredentialType{
+			dbplugin.CredentialTypePassword, dbplugin.CredentialTypeRSAPrivateKey, dbplugin.CredentialTypeClientCertificate,
+		})
+	}
 	if !req.VerifyConnection {
 		return response, nil
 	}
@@ -91,7 +105,10 @@ func (db *database) Initialize(_ context.Context, req dbplugin.InitializeRequest
 func (db *database) NewUser(_ context.Context, req dbplugin.NewUserRequest) (dbplugin.NewUserResponse, error) {
 	name := fmt.Sprintf("v-%s-%s-%s", req.UsernameConfig.DisplayName, req.UsernameConfig.RoleName, rand.Text()[:8])
 	return dbplugin.NewUserResponse{Username: name}, db.transact("new", func(users databaseUsers) error {
-		users[name] = &databaseUser{req.Password, req.Expiration.Unix(), req.Statements.Commands}
+		users[name] = &databaseUser{
+			req.Password, req.Expiration.Unix(), append(req.Statements.Commands, req.RollbackStatements.Commands...),
+			req.CredentialType.String(), string(req.PublicKey), req.Subject, version,
+		}
 		return nil
 	})
 }
@@ -105,6 +122,10 @@ func (db *database) UpdateUser(_ context.Context, req dbplugin.UpdateUserRequest
 		if change := req.Password; change != nil {
 			account.Password, account.Statements = change.NewPassword, change.Statements.Commands
 		}
+		if change := req.PublicKey; change != nil {
+			account.PublicKey, account.Statements = string(change.NewPublicKey), change.Statements.Commands
+			account.Type = req.CredentialType.String()
+		}
 		if change := req.Expiration; change != nil {
 			account.Expiration, account.Statements = change.NewExpiration.Unix(), change.Statements.Commands
 		}
@@ -114,7 +135,11 @@ func (db *database) UpdateUser(_ context.Context, req dbplugin.UpdateUserRequest
 
 func (db *database) DeleteUser(_ context.Context, req dbplugin.DeleteUserRequest) (dbplugin.DeleteUserResponse, error) {
 	return dbplugin.DeleteUserResponse{}, db.transact("delete", func(users databaseUsers) error {
-		delete(users, req.Username)
+		if slices.Contains(req.Statements.Commands, "disable") {
+			users[req.Username] = &databaseUser{Statements: req.Statements.Commands}
+		} else {
+			delete(users, req.Username)
+		}
 		return nil
 	})
 }

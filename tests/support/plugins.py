@@ -1,8 +1,12 @@
 """The test plugins, built from tests/plugins. They are one program, whose file name selects its role."""
 
 import hashlib
+import json
 import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 from support.prerequisites import require
 
@@ -17,3 +21,32 @@ def install(directory: Path, name: str, program: str = "vault-test-plugin") -> s
     path.chmod(0o755)
     with path.open("rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+class FileDatabase:
+    """The database of the test plugin. It starts with an administrator and the users "static" and "keyed"."""
+
+    ROOT_PASSWORD = "first r00t+phrase"
+
+    def __init__(self, file: Path) -> None:
+        self.file = file
+        self.details = {"file": str(file), "username": "admin", "password": self.ROOT_PASSWORD}
+        file.write_text(json.dumps({"admin": {"password": self.ROOT_PASSWORD}, "static": {}, "keyed": {}}))
+
+    @property
+    def users(self) -> dict[str, Any]:
+        return json.loads(self.file.read_text())
+
+    @property
+    def dynamic_users(self) -> set[str]:
+        return {name for name in self.users if name.startswith("v-")}
+
+    @contextmanager
+    def failing(self, switches: str) -> Iterator[None]:
+        """Make calls fail as tests/plugins/database.go describes."""
+        file = Path(f"{self.file}.fail")
+        file.write_text(switches)
+        try:
+            yield
+        finally:
+            file.unlink()

@@ -66,13 +66,13 @@ class Api:
 class RaftVault(Api):
     """One Vault node. `keys` are its three unseal keys in base64, of which two are needed, or its recovery keys."""
 
-    def __init__(self, directory: Path, seal: str, storage: str) -> None:
+    def __init__(self, directory: Path, seal: str, storage: str, settings: str = "") -> None:
         self._ports = free_ports(2)
         super().__init__(f"http://{LOOPBACK}:{self._ports[0]}")
         self.directory = directory
         self.config_file = directory / "vault.hcl"
         self.keys: list[str] = []
-        self._seal = seal
+        self._seal, self._settings = seal, settings
         self._process: subprocess.Popen[bytes] | None = None
         self.configure(storage)
 
@@ -87,6 +87,7 @@ class RaftVault(Api):
         self.config_file.write_text(f"""
             disable_mlock = true
             raw_storage_endpoint = true
+            {self._settings}
             api_addr = "{self.url}"
             cluster_addr = "https://{LOOPBACK}:{cluster_port}"
             storage "{storage}" {self.storage_settings(storage)}
@@ -143,11 +144,11 @@ class RaftVault(Api):
 
 
 @contextlib.contextmanager
-def raft_vault(program: str = "", seal: str = "", storage: str = "raft") -> Iterator[RaftVault]:
-    """Yield an initialized and unsealed Vault. `seal` is a seal stanza for auto-unseal."""
+def raft_vault(program: str = "", seal: str = "", storage: str = "raft", settings: str = "") -> Iterator[RaftVault]:
+    """Yield an initialized and unsealed Vault. `seal` is a seal stanza for auto-unseal; `settings` is more HCL."""
     program = program or vault_command()
     with tempfile.TemporaryDirectory(prefix="holdfast-test-") as directory:
-        vault = RaftVault(Path(directory), seal, storage)
+        vault = RaftVault(Path(directory), seal, storage, settings)
         try:
             vault.start(program)
             yield vault

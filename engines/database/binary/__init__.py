@@ -1,0 +1,1 @@
+"""Vault's binary database plugins as drivers of the engine."""
