@@ -327,6 +327,8 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     auth_entry: Any = None
     follow_up: Any = None
     acme_identifiers: tuple[tuple[str, str], ...] = ()
+    used_undeclared: bool = False
+    """The handler used its `OtherParameters`, so no warning calls them ignored."""
     for_plugin: bool = False
     """The mount's binary plugin has yet to run the request (`pipeline/binary_requests.py`)."""
 

@@ -26,7 +26,8 @@ def record_path(key: str) -> str:
     return "/".join(("data", *names))
 
 
-def _key_of(name: str) -> str:
+def key_of(name: str) -> str:
+    """Return the segment of a key that has this name in `record_path`."""
     return name[1:] if name in ("%", "%/") else unquote(name, encoding="latin-1")
 
 
@@ -77,7 +78,7 @@ class PluginStorage:
         """Return the sorted names directly below a folder. Folder names end in "/"."""
         txn, folder = await self.transaction(), record_path(prefix.removesuffix("/")) if prefix else "data"
         roots = {self._prefix, local_path(self._prefix)}
-        return sorted({_key_of(name) for root in roots for name in await all_names(txn, f"{root}/{folder}")})
+        return sorted({key_of(name) for root in roots for name in await all_names(txn, f"{root}/{folder}")})
 
     async def write(self, key: str, value: bytes | None) -> None:
         """Store a value, or delete the key if it is None. Return once that is durable on a quorum."""

@@ -52,7 +52,8 @@ def catalog_mounts(
     """Return the system mounts. devices: the audit device types. settings: None without a plugin directory."""
     entries = [_entry(p.kind, p.type, p.origin, p.version) for p in plugins]
     entries += [_entry("audit", type_, "", "") for type_ in devices]
-    return [SystemMount("sys/plugins/catalog/", CatalogEngine(entries, settings), Scope.shared), _pins_mount()]
+    engine = CatalogEngine(entries, settings)
+    return [SystemMount("sys/plugins/catalog/", engine, Scope.shared), engine.import_mount(), _pins_mount()]
 
 
 class CatalogEngine:
@@ -85,6 +86,12 @@ class CatalogEngine:
             PathSpec("{kind}/{name}", plugin, "A plug-in in the catalog.", captures=_NAME, tree=True),
         )
 
+    def import_mount(self) -> SystemMount:
+        """Return `sys/import/plugin/`, which registers an entry of Vault's catalog even if its file is missing."""
+        operation = OperationSpec(self._import, "Import a catalog entry.", _REGISTER, imports=True)
+        spec = PathSpec("{kind}/{name}", {Operation.UPDATE: operation}, tree=True)
+        return SystemMount("sys/import/plugin/", Paths("import-plugin", "Imports the catalog.", (spec,)), "shared/core")
+
     async def _all(self, view: StorageView) -> list[dict[str, Any]]:
         stored = [
             _summary(registration.versions[version])
@@ -116,15 +123,22 @@ class CatalogEngine:
         details = {"name": name, "command": entry.command, "sha256": entry.sha256, "version": entry.version}
         return Response(data={**details, "args": list(entry.args), "builtin": False})
 
+    async def _import(self, ctx: HandlerContext, view: StorageView) -> Response:
+        await self._store(ctx, view)
+        return Response()
+
     async def _register(self, ctx: HandlerContext, view: StorageView) -> Response:
         _check_may_change(ctx)
+        if problem := await ctx.compute(find_problem, self._settings, await self._store(ctx, view)):
+            raise FailedPrecondition(problem)
+        return Response()
+
+    async def _store(self, ctx: HandlerContext, view: StorageView) -> Entry:
         entry = catalog.validated(_parse_entry(ctx))
         if self._loaded(entry.kind, entry.name):
             raise InvalidArgument("a plug-in in the node's process has this name: choose another one", field="name")
         await catalog.register(view, entry)
-        if problem := await ctx.compute(find_problem, self._settings, entry):
-            raise FailedPrecondition(problem)
-        return Response()
+        return entry
 
     def _loaded(self, kind: str, name: str) -> dict[str, Any] | None:
         return next((entry for entry in self._entries if (entry["type"], entry["name"]) == (kind, name)), None)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from holdfast.core.binary.imports import storage_import_mount
 from holdfast.core.client_count.engine import client_count_mounts
 from holdfast.core.http_settings import http_settings_mounts
 from holdfast.core.identity import IDENTITY_PATH, IdentityEngine
@@ -48,6 +49,7 @@ def system_mounts(
         SystemMount(IDENTITY_PATH, IdentityEngine(methods, batch), Scope.shared),
         *feature_mounts(),
         reload_mount(),
+        storage_import_mount(),
         _single_path("sys/decode-token/", "decode-token", DECODE_TOKEN),
         _single_path("sys/internal/counters/entities/", "counters", ENTITY_COUNTER),
         *client_count_mounts(),

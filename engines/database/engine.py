@@ -372,7 +372,7 @@ class DatabaseEngine:
                 raise Conflict("the connection was changed concurrently: read it, then retry")
             save(view, CONFIG, name, after)
 
-        return Response(act=SideEffect(do=verify, record=record))
+        return Response(act=SideEffect(do=verify, record=record), used_undeclared=after.binary is not None)
 
     async def import_config(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Store a connection from a Vault snapshot without connecting, even if `verify_connection` is true."""
@@ -549,7 +549,8 @@ class DatabaseEngine:
 
     async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:
         """Return the private data of an imported user's lease."""
-        if not is_sql_safe(lease.data["username"]):  # it would fail the revocation of a whole batch of users
+        config = await find(view, CONFIG, lease.data["db_name"], Config)
+        if not ((config and config.binary) or is_sql_safe(lease.data["username"])):  # it would fail a whole batch
             raise InvalidArgument("username contains a character that would need quoting in SQL", field="username")
         role = await find(view, ROLES, lease.data["role"], Role)
         statements = lease.data["revocation_statements"]

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import signal
 import subprocess
 import tempfile
 from collections.abc import Iterator, Mapping
@@ -125,6 +126,11 @@ class RaftVault(Api):
 
     def stop(self) -> None:
         if self._process is not None:
+            # Vault's plugins would outlive it.
+            threads = Path(f"/proc/{self._process.pid}/task").glob("*/children") if self._process.poll() is None else ()
+            with contextlib.suppress(OSError):
+                for child in [pid for file in threads for pid in file.read_text().split()]:
+                    os.kill(int(child), signal.SIGKILL)
             self._process.kill()
             self._process.wait()
 

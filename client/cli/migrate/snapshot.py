@@ -115,11 +115,10 @@ def vault_snapshot(
         stack.callback(line.end)
         stream = stack.enter_context(open_file(file))
         client = None if dry_run else stack.enter_context(_connect(app))
-        if client is not None:
-            importer.check_cluster(client)  # before several people enter their keys
+        plugins = {} if client is None else importer.check_cluster(client)  # before several people enter their keys
         vault = stack.enter_context(cutover.connect_to_vault(app, "", line)) if verify else None
         barrier = stack.enter_context(unlock(app, stream, key_files, seal_config, line))
-        report = importer.plan_import(barrier, line.print_message)
+        report = importer.plan_import(barrier, line.print_message, plugins)
         if client is not None:
             importer.begin_import(client, barrier)
             try:

@@ -79,7 +79,7 @@ def _compare(token: Token, decision: Decision) -> Finding | None:
         if token.renews is False:
             return None
         level, problem = Level.UNVERIFIED, f"the next renewal cannot be evaluated: {decision.detail}"
-        fix = "Renew one of these tokens at an imported cluster that is not activated."
+        fix = "Renew one of these tokens at an imported cluster that is not activated. A plug-in needs activation."
     elif is_allowed and token.renews is False:
         level, problem = Level.DIFFERENCE, "Holdfast would renew these tokens, and Vault would not"
         fix = "Revoke them before the cutover."

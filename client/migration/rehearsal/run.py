@@ -28,6 +28,7 @@ from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.snapshot.report import Finding as ImportFinding
 from holdfast.client.migration.snapshot.report import Severity
 from holdfast.client.migration.snapshot.seals import SealConfig
+from holdfast.client.migration.snapshot.translators.catalog import FILE_KIND
 from holdfast.client.migration.verification.checks import verify_snapshot
 from holdfast.proto.errors import FailedPrecondition
 
@@ -100,7 +101,8 @@ def _import(barrier: Barrier, node: ThrowawayNode, progress: importer.Progress) 
         fix = "Correct it in Vault, and rehearse with a new snapshot."
         yield Finding(accepted.make_id(IMPORT, error.message), IMPORT, Level.BLOCKER, "snapshot", error.message, fix)
         return "stopped"
-    yield from map(_from_import, result.findings)
+    # The node has no plug-in files. `check_mounts` reports what uses them.
+    yield from (_from_import(finding) for finding in result.findings if finding.kind != FILE_KIND)
     return f"objects: {result.imported.total():,}"
 
 

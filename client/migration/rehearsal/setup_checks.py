@@ -17,6 +17,7 @@ CONFIGURATION, MOUNTS = "configuration", "mounts"
 
 _BUILT_IN = ("system", "identity", "cubbyhole", "token", "agent_registry")
 _CATALOG = "core/plugin-catalog/"
+_INSTALL = "Install the plug-in on every node before the import, and test its clients after the activation."
 
 
 def check_configuration(node: ThrowawayNode, seal_type: str) -> Iterator[Finding]:
@@ -69,8 +70,8 @@ def _find_unverified(mount: Mount, catalog: Iterable[str]) -> Iterator[tuple[str
     elif mount.type in _BUILT_IN:
         return
     elif not registry.is_supported(mount):
-        problem = f"it uses the plug-in {mount.type}, which Holdfast cannot run"
-        yield "", problem, "Replace it with a Holdfast plug-in, or stop using it, and test its clients."
+        problem = f"it uses the plug-in {mount.type}, which a rehearsal does not run"
+        yield "", problem, _INSTALL
     elif mount.entry.get("running_sha256") or _is_registered(catalog, mount.table, mount.entry["type"]):
         problem = f"Vault may run an external plug-in in place of the built-in {mount.type}, which Holdfast uses"
         yield "", problem, "Test the clients that depend on the plug-in's changes."
@@ -78,7 +79,9 @@ def _find_unverified(mount: Mount, catalog: Iterable[str]) -> Iterator[tuple[str
         for name in mount.records.names("config/"):
             with suppress(*DECODING_ERRORS):  # the import reports it
                 plugin = mount.records.json(f"config/{name}")["plugin_name"]
-                if _is_registered(catalog, "database", plugin):
+                if not registry.is_built_in("database", plugin):
+                    yield f"config/{name}", f"it uses the plug-in {plugin}, which a rehearsal does not run", _INSTALL
+                elif _is_registered(catalog, "database", plugin):
                     yield (
                         f"config/{name}",
                         f"it uses the external plug-in {plugin}",

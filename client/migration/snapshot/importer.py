@@ -17,6 +17,7 @@ from holdfast.client.migration.snapshot.report import Report, Severity
 from holdfast.client.migration.snapshot.runner import run_translators
 from holdfast.client.migration.snapshot.scope import Step
 from holdfast.client.migration.snapshot.seals import Seal, SealConfig
+from holdfast.client.migration.snapshot.translators.catalog import Catalog, Plugin
 from holdfast.proto.errors import FailedPrecondition
 
 if TYPE_CHECKING:
@@ -46,15 +47,28 @@ def open_snapshot(
         yield barrier
 
 
-def plan_import(barrier: Barrier, progress: Progress = lambda _: None) -> Report:
+def plan_import(barrier: Barrier, progress: Progress = lambda _: None, plugins: Catalog | None = None) -> Report:
     """Translate the snapshot without a cluster, and return the report of a dry run."""
     return run_translators(
-        barrier, None, now=datetime.now(UTC), progress=lambda done: progress(f"Checked {done:,} objects")
+        barrier,
+        None,
+        now=datetime.now(UTC),
+        progress=lambda done: progress(f"Checked {done:,} objects"),
+        plugins=plugins,
     )
 
 
-def check_cluster(client: Client) -> None:
-    """Raise unless the cluster is reachable, accepts the token, and can still receive an import."""
+def read_catalog(client: Client) -> Catalog:
+    """Return the binary plug-ins that are registered in a cluster."""
+    entries = (client.logical.read("sys/plugins/catalog").data or {})["detailed"]
+    return {Plugin(one["type"], one["name"], one["version"]): one["sha256"] for one in entries if one.get("sha256")}
+
+
+def check_cluster(client: Client) -> Catalog:
+    """Raise unless the cluster is reachable, accepts the token, and can still receive an import.
+
+    Returns its plug-ins, for the plan. An interrupted import hides them until it is resumed.
+    """
     if client.sys.seal_status().version.startswith(("0.1.", "0.2.", "0.3.")):
         raise FailedPrecondition("this cluster would reject parts of the import: upgrade it to Holdfast 0.4 or later")
     state = (client.logical.read("sys/import").data or {})["state"]
@@ -63,6 +77,7 @@ def check_cluster(client: Client) -> None:
             "this cluster has already completed an import: to check it, run `holdfast migrate verify -snapshot=FILE`;"
             " to import another snapshot, initialize a new cluster"
         )
+    return read_catalog(client) if state == "none" else {}
 
 
 def begin_import(client: Client, barrier: Barrier) -> None:
@@ -81,6 +96,7 @@ def run_import(
             partial(_send, client, manifest),
             now=datetime.now(UTC),
             concurrency=concurrency,
+            plugins=read_catalog(client),
             progress=lambda done: progress(f"Imported {done:,} of {total:,} objects"),
         )
     except SnapshotError as error:  # the exit code of a local error would claim that nothing was changed

@@ -40,7 +40,10 @@ class Manifest:
 
     def add(self, client: Client, step: Step) -> None:
         """Record an accepted step."""
-        self._objects.update(dict(_objects_of(client, step)))
+        if (step.kind, step.operation) == ("mount", "delete"):  # it was withheld, so Vault must keep it
+            self._objects.pop(step.names[0], None)
+        else:
+            self._objects.update(dict(_objects_of(client, step)))
 
     def store(self, client: Client, barrier: Barrier) -> None:
         """Send the manifest to the cluster."""

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from holdfast.client.migration import rules
 from holdfast.client.migration.snapshot.layout import Mount, Table
 from holdfast.client.migration.snapshot.scope import Scope, Step, Translator
 from holdfast.client.migration.snapshot.translators import (
     audit,
+    catalog,
     cluster_settings,
     cors,
     identity,
@@ -16,12 +18,13 @@ from holdfast.client.migration.snapshot.translators import (
     lockouts,
     mounts,
     namespaces,
+    plugin_mounts,
     policies,
     quotas,
     tokens,
 )
 from holdfast.client.migration.snapshot.translators.auth import AUTH_METHODS
-from holdfast.client.migration.snapshot.translators.engines import TRANSLATORS, leases
+from holdfast.client.migration.snapshot.translators.engines import TRANSLATORS, database, leases
 
 ENGINES: dict[str, Translator] = {
     **TRANSLATORS,
@@ -35,8 +38,20 @@ def is_supported(mount: Mount) -> bool:
     return mount.type in (AUTH_METHODS if mount.table == "auth" else ENGINES)
 
 
+def is_built_in(kind: str, name: str) -> bool:
+    """Return whether a plug-in's objects are translated for a built-in type."""
+    if kind == "database":
+        return database.is_built_in(name)
+    return rules.mount_type({"type": name}) in (AUTH_METHODS if kind == "auth" else ENGINES)
+
+
+def translate_catalog(scope: Scope) -> Iterator[Step]:
+    """Register the plug-ins that have no translator."""
+    return catalog.translate(scope, is_built_in)
+
+
 def translate_mount_tables(scope: Scope) -> Iterator[Step]:
-    """Create the mounts that have a translator."""
+    """Create the mounts that have a translator or a plug-in."""
     return mounts.translate(scope, is_supported)
 
 
@@ -56,6 +71,8 @@ def _translate_contents(scope: Scope, table: Table, translators: Mapping[str, Tr
             mount.records.claim_all()
         elif mount.type in translators:
             yield from translators[mount.type](scope.for_mount(mount))
+        elif catalog.is_plugin_mount(scope, mount):
+            yield from plugin_mounts.translate(scope.for_mount(mount))
 
 
 STAGES: tuple[Translator, ...] = (
@@ -63,6 +80,7 @@ STAGES: tuple[Translator, ...] = (
     namespaces.translate,
     audit.translate,
     quotas.translate,
+    translate_catalog,
     translate_mount_tables,
     policies.translate,
     cors.translate,

@@ -20,6 +20,7 @@ from holdfast.client.migration.snapshot.layout import read_namespaces
 from holdfast.client.migration.snapshot.records import IRRELEVANT, READ, UNCLAIMED, Records
 from holdfast.client.migration.snapshot.report import Finding, Report, Severity
 from holdfast.client.migration.snapshot.scope import Scope, Step, Translator
+from holdfast.client.migration.snapshot.translators import catalog
 from holdfast.proto import errors
 
 Send = Callable[[Step], Sequence[str]]
@@ -45,11 +46,13 @@ def run_translators(
     concurrency: int = 1,
     progress: Callable[[int], None] = lambda _: None,
     stages: Sequence[Translator] = registry.STAGES,
+    plugins: catalog.Catalog | None = None,
 ) -> Report:
     """Translate a whole snapshot and return the report.
 
     send: None for a dry run.
     progress: receives the number of objects imported so far.
+    plugins: those that the cluster already has.
     """
     report = Report(send is None, barrier.archive.digest, barrier.archive.raft_index)
     records = Records.open(barrier)
@@ -58,7 +61,7 @@ def run_translators(
     location = "the mount tables"
     try:
         namespaces = read_namespaces(records)
-        root = Scope(namespaces[0], namespaces, report, now, {})
+        root = Scope(namespaces[0], namespaces, report, now, {catalog.SHARED_KEY: plugins or {}})
         for stage in stages:
             for namespace in namespaces:
                 location = f"{_describe(stage)} in the namespace {namespace.path or 'root'}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -12,11 +13,12 @@ from holdfast.client.migration import rules
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
 from holdfast.client.migration.snapshot.layout import Mount, Namespace
 from holdfast.client.migration.snapshot.records import Records
+from holdfast.client.migration.snapshot.registry import is_supported
 from holdfast.client.migration.verification import mounts, namespaces, stored
 from holdfast.client.migration.verification.comparison import Recorder, select
 from holdfast.client.migration.verification.mounts import Collection
 from holdfast.client.migration.verification.stores import ClusterStore, Data
-from holdfast.proto.errors import HoldfastError, Unauthenticated, Unavailable
+from holdfast.proto.errors import HoldfastError, NotFound, Unauthenticated, Unavailable
 
 _EXPIRY_MARGIN_S = 2
 """A token that expires within this time is not compared, because the cluster stores whole seconds."""
@@ -124,6 +126,8 @@ class SnapshotComparison:
         base, cluster = namespace.path + mount.api_path, self._cluster
         for collection in mounts.find_collections(mount.api_path, mount.type):
             self._compare_collection(f"{mount.type} {collection.noun}", base, mount.records, collection)
+        if mount.type != "token" and not is_supported(mount):
+            self._compare_plugin_storage(namespace, mount)
         if mount.type == "kv":
             self._compare_secrets(base, mount)
         elif mount.type == "approle":
@@ -143,6 +147,21 @@ class SnapshotComparison:
             describe = partial(mounts.describe_lease, namespace.path, mount.path, cluster)
             self._compare("lease", base, expected, listed, describe, expiry="expire_time")
             self._sample("lease", base, list(expected))
+
+    def _compare_plugin_storage(self, namespace: Namespace, mount: Mount) -> None:
+        """Compare a plug-in's records byte for byte. An inactive cluster runs no plug-in that could read them."""
+        kind, base = "plug-in record", namespace.path + mount.api_path
+        try:
+            found = self._cluster.read_plugin_digests(namespace.path, mount.api_path)
+        except NotFound as error:  # another type was mounted in its place
+            self._recorder.fail(kind, base, error.message)
+            return
+        for key in mount.records.names():
+            with suppress(*DECODING_ERRORS):  # the import reports it
+                expected = {"sha256": hashlib.sha256(mount.records.read(key)).hexdigest()}
+                self._recorder.record(kind, base, key, expected, found.pop(key, None))
+        for key, extra in found.items():
+            self._recorder.record(kind, base, key, None, extra)
 
     def _compare_secrets(self, base: str, mount: Mount) -> None:
         is_versioned = mount.options.get("version") == "2"

@@ -132,6 +132,11 @@ class ClusterStore:
             return _read_pages(partial(self._logical.read, f"{mount}import-snapshot"), "secrets")
         return _read_pages(partial(self._logical.patch, mount), "secrets")
 
+    def read_plugin_digests(self, namespace: str, mount: str) -> dict[str, Data]:
+        """Return the digest of every record of a binary plug-in's mount, by key."""
+        path = f"{namespace}sys/import/plugin-storage/{mount.removesuffix('/')}"
+        return {record.pop("key"): record for record in _read_pages(partial(self._logical.read, path), "records")}
+
     def read_tokens(self, namespace: str) -> Iterator[dict[str, Any]]:
         """Yield the properties of every valid token in a namespace."""
         return _read_pages(partial(self._logical.read, f"{namespace}auth/token/import/tokens"), "tokens")

@@ -9,6 +9,7 @@ import base64
 from collections.abc import Callable, Iterator, Mapping
 from typing import NamedTuple
 
+from holdfast.client.migration.snapshot.layout import Mount
 from holdfast.client.migration.snapshot.scope import Scope, Step
 
 KIND = "plug-in"
@@ -42,6 +43,22 @@ Catalog = Mapping[Plugin, str]
 """The registered plug-ins, each with its SHA-256 in hexadecimal."""
 
 
+def plugin_of(mount: Mount) -> Plugin:
+    """Return the plug-in that a mount would need."""
+    kind = "auth" if mount.table == "auth" else "secret"
+    return Plugin(kind, mount.entry["type"], external_version(mount.entry.get("plugin_version")))
+
+
+def external_version(version: str | None) -> str:
+    """Return a stored `plugin_version`, or "" if it is that of a type that was built into Vault."""
+    return "" if not version or "+builtin" in version else version
+
+
+def is_plugin_mount(scope: Scope, mount: Mount) -> bool:
+    """Return whether a registered plug-in serves a mount."""
+    return has_plugin(scope, *plugin_of(mount))
+
+
 def has_plugin(scope: Scope, kind: str, name: str, version: str = "") -> bool:
     """Return whether the cluster has a plug-in in a version, or in any version if none is given."""
     if (kind, name) in scope.shared.get("pinned plugins", ()):
@@ -67,7 +84,9 @@ def translate(scope: Scope, is_built_in: Callable[[str, str], bool]) -> Iterator
     """Yield the entries and pinned versions. is_built_in: whether a kind and a name have a translator."""
     if scope.namespace.id != "root":
         return
-    catalog = scope.shared[SHARED_KEY] = dict(scope.shared.get(SHARED_KEY, {}))
+    catalog = scope.shared[SHARED_KEY] = {
+        plugin: sha256 for plugin, sha256 in scope.shared.get(SHARED_KEY, {}).items() if not is_built_in(*plugin[:2])
+    }
     for kind in _KINDS:
         for record in scope.records.names(f"{_CATALOG}{kind}/"):
             plugin = Plugin(kind, *record.split("/", 1))

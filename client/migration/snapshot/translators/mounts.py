@@ -10,6 +10,7 @@ from holdfast.client.migration.snapshot.errors import Unsupported
 from holdfast.client.migration.snapshot.fields import Fields
 from holdfast.client.migration.snapshot.layout import Mount
 from holdfast.client.migration.snapshot.scope import Scope, Step
+from holdfast.client.migration.snapshot.translators import catalog
 
 _TOKEN_TYPES = ("", "service", "batch", "default-service", "default-batch")
 """The token types, by the number that Vault stores."""
@@ -40,8 +41,8 @@ def translate(scope: Scope, is_supported: Callable[[Mount], bool]) -> Iterator[S
             scope.leave_out("mount", name, "it was being disabled or moved when the snapshot was taken")
         elif mount.type == "agent_registry" and next(mount.records.names(), None) is None:
             continue  # every Vault since 2.0 has this mount, and it is unused
-        elif not is_supported(mount):
-            scope.leave_out("mount", name, rules.UNSUPPORTED_TYPE.format(mount.type))
+        elif not (is_supported(mount) or catalog.is_plugin_mount(scope, mount)):
+            scope.leave_out("mount", name, catalog.describe_missing(*catalog.plugin_of(mount)))
         else:
             with scope.translating("mount", name):
                 yield scope.step("mount", name, _import_path(mount), _to_parameters(scope, mount))
@@ -58,7 +59,12 @@ def _translate_token_method(scope: Scope, mount: Mount) -> Step:
 
 
 def _to_parameters(scope: Scope, mount: Mount) -> dict[str, Any]:
-    data = rules.mount_parameters(scope.path + mount.api_path, mount.entry, scope.report.add)
+    is_plugin = catalog.is_plugin_mount(scope, mount)
+    stored = {**mount.entry, "options": {}} if is_plugin else mount.entry  # only a plug-in knows its options
+    data = rules.mount_parameters(scope.path + mount.api_path, stored, scope.report.add)
+    if is_plugin:
+        version, uuid = catalog.plugin_of(mount).version, mount.entry.get("backend_aware_uuid", "")
+        data |= {"options": dict(mount.options), "plugin_version": version, "backend_uuid": uuid}
     entry = Fields(mount.entry).copy("uuid", "accessor").ignore("config", *data, *_ENTRY_IRRELEVANT)
     return {**entry.finish(), **data, "config": _to_tuning(scope, mount)}
 

@@ -9,6 +9,7 @@ from typing import Any
 
 from holdfast.client.migration.snapshot.errors import Unsupported
 from holdfast.client.migration.snapshot.scope import Scope
+from holdfast.client.migration.snapshot.translators import catalog, plugin_mounts
 from holdfast.client.migration.snapshot.translators.auth.common import METHOD, ROLE, USER
 from holdfast.client.migration.snapshot.translators.auth.directories import GROUP_PREFIXES
 
@@ -36,11 +37,13 @@ class Logins:
     def renewal_facts(self, lease_auth: Mapping[str, Any], policies: Collection[str]) -> dict[str, str]:
         """Return what the cluster needs to renew a token. Raises Unsupported if the token must be withheld.
 
-        lease_auth: the `auth` of the token's lease. A password in its internal data is not copied.
+        lease_auth: the `auth` of the token's lease. A password in its internal data is copied only for a plug-in.
         """
         scope, method = self._scope, self.mount.type
         if scope.for_mount(None).has_failed("mount", self.mount.api_path) or scope.has_failed(METHOD, ""):
             raise Unsupported("the auth method that issued it was not imported")
+        if catalog.is_plugin_mount(scope, self.mount):
+            return plugin_mounts.renewal_facts(lease_auth)
         internal = lease_auth.get("internal_data") or {}
         login = {**(lease_auth.get("metadata") or {}), **internal}
         facts = _aws_facts(login) if method == "aws" else {}

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Iterator, Mapping
 from typing import Any
 
 from holdfast.client.migration.snapshot.errors import Unsupported
 from holdfast.client.migration.snapshot.fields import Fields
 from holdfast.client.migration.snapshot.scope import Scope, Step
+from holdfast.client.migration.snapshot.translators import catalog
 from holdfast.client.migration.snapshot.translators.engines import rotations
 from holdfast.client.migration.snapshot.translators.engines.objects import report_root_rotation, translate_roles
 
@@ -46,25 +48,42 @@ def translate(scope: Scope) -> Iterator[Step]:
             if _is_supported(scope, role["db_name"]):
                 yield scope.step(_STATIC_ROLE, name, f"import/static-roles/{name}", role, concurrent=True)
             else:
-                scope.leave_out(_STATIC_ROLE, name, "Holdfast does not support the plug-in of the role's connection")
+                scope.leave_out(_STATIC_ROLE, name, "the plug-in of the role's connection is not registered")
 
 
 def _is_supported(scope: Scope, connection: str) -> bool:
     """Return whether Holdfast has the plug-in of a connection. A deleted connection can be created again."""
     config = scope.records.peek.optional_json(f"config/{connection}")
-    return config is None or config["plugin_name"] in _PLUGINS
+    return config is None or is_built_in(config["plugin_name"]) or catalog.has_plugin(scope, *_plugin_of(config))
+
+
+def is_built_in(plugin_name: str) -> bool:
+    """Return whether Holdfast has its own driver for a plug-in."""
+    return plugin_name in _PLUGINS
+
+
+def _plugin_of(config: Mapping[str, Any]) -> catalog.Plugin:
+    return catalog.Plugin("database", config["plugin_name"], catalog.external_version(config.get("plugin_version")))
 
 
 def _translate_connection(scope: Scope, name: str, log: rotations.LogEntries) -> Iterator[Step]:
     config = scope.fields(f"config/{name}", "config/*")
+    plugin = _plugin_of(scope.records.json(f"config/{name}"))
     if not _is_supported(scope, name):
-        scope.leave_out(_CONNECTION, name, f"Holdfast does not support the plug-in {config.take('plugin_name')}")
+        scope.leave_out(_CONNECTION, name, catalog.describe_missing(*plugin))
         return
     report_root_rotation(scope, name, config)
     stored = config.take("connection_details", {})
     details = Fields(stored).copy(*_DETAILS).parameters
     # Vault stores and returns every parameter that it does not know, such as those that Terraform and hvac repeat.
     details["details"] = {key: value for key, value in stored.items() if key not in (*_DETAILS, *_HIDDEN_DETAILS)}
+    if not is_built_in(plugin.name):  # the plug-in receives every detail as Vault stored it
+        details = (
+            Fields(stored)
+            .copy("connection_url", "username", "password", "max_open_connections", "self_managed")
+            .parameters
+        )
+        details |= {"details": stored, "plugin_version": plugin.version}
     config.copy(root_rotation_statements="root_credentials_rotate_statements").ignore("plugin_version")
     parameters = {**config.finish(), **details, "next_password": _find_next_password(name, details, log)}
     yield scope.step(_CONNECTION, name, f"import/config/{name}", parameters)
@@ -107,17 +126,25 @@ def _convert_role(role: Fields) -> dict[str, Any]:
 
 def _convert_static_role(name: str, role: Fields, log: rotations.LogEntries) -> dict[str, Any]:
     statements = _convert_statements(role, "rotation")
-    account = rotations.convert_static_account(name, Fields(role.take("static_account")), log)
+    stored = role.take("static_account")
+    if statements.get("credential_type") == "rsa_private_key":  # the cluster stores the key in place of a password
+        stored = {**stored, "password": _decode(stored.get("private_key")), "private_key": None}
+        log = [{**entry, "new_password": _decode(entry.get("new_private_key"))} for entry in log]
+    account = rotations.convert_static_account(name, Fields(stored), log)
     account.copy("rotation_schedule").seconds("rotation_window").ignore("schedule")  # the parsed rotation_schedule
     role.ignore("name")
     return {**role.finish(), **statements, **{name: value for name, value in account.finish().items() if value}}
+
+
+def _decode(value: str | None) -> str:
+    return base64.b64decode(value or "").decode()
 
 
 def convert_lease(scope: Scope, secret: Mapping[str, Any]) -> dict[str, Any]:
     """Return what is needed to renew and drop a lease's user. Old leases name only the role, not the connection."""
     db_name = secret.get("db_name") or scope.records.peek.json(f"role/{secret['role']}")["db_name"]
     if not _is_supported(scope, db_name):
-        raise Unsupported("Holdfast does not support the plug-in of the lease's connection: revoke the lease in Vault")
+        raise Unsupported("the plug-in of the lease's connection is not registered: register it, or revoke the lease")
     statements = secret.get("revocation_statements") or []
     return {
         "username": secret["username"],

@@ -10,6 +10,7 @@ from typing import Any
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
 from holdfast.client.migration.snapshot.fields import format_time, to_seconds
 from holdfast.client.migration.snapshot.scope import Scope, Step
+from holdfast.client.migration.snapshot.translators import catalog, plugin_mounts
 from holdfast.client.migration.snapshot.translators.engines import (
     aws,
     database,
@@ -52,17 +53,19 @@ def _read_leases(scope: Scope) -> Iterator[tuple[str, dict[str, Any]]]:
     find_parents = cache(partial(_find_batch_parents, scope))
     for mount in scope.namespace.find_mounts("mounts"):
         records = scope.records.under(_LEASES + mount.path)
-        convert = None if scope.has_failed("mount", mount.api_path) else _CONVERTERS.get(mount.type)
+        convert = _CONVERTERS.get(mount.type)
+        is_known = convert is not None or catalog.is_plugin_mount(scope, mount)
         left_out = 0
         for name in records.names():
             with scope.translating(_KIND, mount.path + name):
                 lease = records.json(name)
                 if not lease.get("secret"):  # the lease of a wrapping token
                     continue
-                if convert is None:
+                if not is_known or scope.has_failed("mount", mount.api_path):
                     left_out += 1
                     continue
-                data = convert(scope.for_mount(mount), lease["secret"]["internal_data"])
+                internal = lease["secret"]["internal_data"]
+                data = convert(scope.for_mount(mount), internal) if convert else plugin_mounts.convert_lease(lease)
                 yield mount.path + name, {**_convert_terms(scope, lease, find_parents), "data": data}
         if left_out:
             reason = f"the leases of this mount are not imported ({left_out:,}): revoke them in Vault"
