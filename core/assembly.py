@@ -22,6 +22,7 @@ from holdfast.core.mounts.router import Router, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.stored_names import StoredNames
 from holdfast.core.mounts.system import system_mounts
+from holdfast.core.mounts.table import BINARY_TYPE
 from holdfast.core.namespaces.engine import namespace_mounts
 from holdfast.core.network.engine import network_mounts
 from holdfast.core.network.guard import NetworkGuard
@@ -130,7 +131,7 @@ def build_router(
             *Introspection(policies, router.mounted).mounts(),
             *StoredNames(engines, router.find).mounts(),
             *Diagnostics(router.mounted).mounts(),
-            *ImportEngine(lambda: intake.role().primary is not None).mounts(),
+            *ImportEngine(lambda: intake.role().primary is not None, engines.get(BINARY_TYPE)).mounts(),
             *DryRunEngine(intake, router, policies, batch).mounts(),
             *plugins.system,
         ]

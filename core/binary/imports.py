@@ -1,9 +1,12 @@
-"""`sys/import/plugin-storage`: stores the records of a plugin mount from a snapshot, and returns their digests."""
+"""The plugin mounts of a Vault snapshot: their records at `sys/import/plugin-storage`, and their first start."""
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
+from collections.abc import Sequence
 from contextlib import aclosing
+from typing import Any
 
 from holdfast.core.binary.storage import key_of, record_path
 from holdfast.core.mounts.router import Paths, SystemMount
@@ -13,10 +16,11 @@ from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathS
 from holdfast.core.plugin.fields import Base64
 from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.walking import scan_tree
-from holdfast.proto.errors import NotFound
+from holdfast.proto.errors import Fatal, HoldfastError, NotFound
 from holdfast.storage.keys import KEY_BYTES_MAX
 from holdfast.storage.transaction import Transaction
 
+_START_S = 8.0
 _PAGE_RECORDS_MAX = 200
 _BYTES_MAX = 4 * 1024 * 1024
 
@@ -37,6 +41,28 @@ def storage_import_mount() -> SystemMount:
     spec = PathSpec("{mount...}", operations, tree=True)
     paths = Paths("import-plugin-storage", "Imports the storage of binary plug-ins.", (spec,))
     return SystemMount("sys/import/plugin-storage/", paths, Scope.shared)
+
+
+async def start_plugins(engine: Any, _commit: object) -> Sequence[str]:
+    """Start the plugins of a `BinaryEngine` at the activation, and return a warning for each that is not running.
+
+    Only a running plugin tells which of its paths need no token, so logins would fail until its periodic work begins.
+    """
+
+    async def start(uuid: str, path: str) -> str:
+        try:
+            await asyncio.wait_for(engine.start(uuid), _START_S)
+        except Fatal:
+            raise
+        except HoldfastError as error:
+            return f"the plug-in of {path} is not running: {error.message}"
+        except TimeoutError:
+            return f"the plug-in of {path} is still starting"
+        return ""
+
+    locations = await engine.backends.locations()
+    warnings = await asyncio.gather(*(start(uuid, at.scope.path + at.path) for uuid, at in locations.items()))
+    return [warning for warning in warnings if warning]
 
 
 async def _store(ctx: HandlerContext, tree: StorageView) -> Response:

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
 
 import msgspec
 
+from holdfast.core.binary.imports import start_plugins
 from holdfast.core.drill import check_not_drill
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.imports.findings import FINDINGS_PATH
@@ -52,7 +55,9 @@ class ImportEngine:
     help = "The import of a Vault snapshot into a new cluster."
     sole_routes = ("", "begin", "finish", "activate", "deactivate")
 
-    def __init__(self, is_secondary: Callable[[], bool]) -> None:
+    def __init__(self, is_secondary: Callable[[], bool], plugins: Any = None) -> None:
+        self._plugins = plugins
+        """The `BinaryEngine`, in a process that has one."""
         self._is_secondary = is_secondary
 
     def mounts(self) -> Sequence[SystemMount]:
@@ -128,7 +133,8 @@ class ImportEngine:
             )
         if state.phase is Phase.ACTIVE:
             return _to_response(state)
-        return _store(txn, msgspec.structs.replace(state, phase=Phase.ACTIVE, activated=rfc3339(ctx.now)))
+        response = _store(txn, msgspec.structs.replace(state, phase=Phase.ACTIVE, activated=rfc3339(ctx.now)))
+        return msgspec.structs.replace(response, follow_up=self._plugins and partial(start_plugins, self._plugins))
 
     async def _deactivate(self, ctx: HandlerContext, view: StorageView) -> Response:
         txn, state = await self._prepare_change(ctx, view)

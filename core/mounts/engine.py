@@ -29,6 +29,7 @@ from holdfast.core.mounts.table import (
     Mount,
     MountConfig,
     MountTable,
+    SpecialPaths,
     check_table_size,
     mount_table_in,
     new_mount,
@@ -231,7 +232,9 @@ class MountsEngine:
         others = MountTable({other: mount for other, mount in table.mounts.items() if mount.uuid != uuid})
         plugin = await self._find_binary(ctx, view, _kind(path), ctx.data["type"])
         if plugin is not None:
-            plugin = msgspec.structs.replace(plugin, backend_uuid=ctx.data["backend_uuid"])
+            # A guess, so that a login is not told that it lacks a token. No request runs before the plugin corrects it.
+            paths = SpecialPaths(unauthenticated=("login", "login/*")) if _kind(path) is Kind.AUTH else None
+            plugin = msgspec.structs.replace(plugin, backend_uuid=ctx.data["backend_uuid"], paths=paths)
         mount = msgspec.structs.replace(self._enable(ctx, others, path, plugin), uuid=uuid, imported_accessor=accessor)
         if any(other.accessor == accessor for other in others.mounts.values()):
             raise AlreadyExists("another mount has this accessor")

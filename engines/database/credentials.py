@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives.serialization import (
     PublicFormat,
     load_pem_private_key,
 )
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.helpers.credentials import usernames
@@ -86,7 +87,7 @@ def certify(role: Role, credential: Credential, now: datetime, expires: datetime
     )
     builder = builder.not_valid_before(now - _BACKDATING).not_valid_after(expires)
     builder = builder.add_extension(x509.KeyUsage(*[True] + [False] * 8), critical=True)  # digital signatures only
-    builder = builder.add_extension(x509.ExtendedKeyUsage([x509.ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
+    builder = builder.add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
     for extension in issuer.extensions:
         if isinstance(extension.value, x509.SubjectKeyIdentifier):
             authority = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(extension.value)

@@ -97,15 +97,17 @@ def test_plugins_work_after_import_leader_failure_and_promotion(source):
         holdfast = Holdfast(primary, VAULT_ADDR=source.vault.url, VAULT_TOKEN=source.vault.token)
         holdfast("migrate vault-snapshot -verify", source.save(), stdin=source.keys)
         source.vault.stop()
-        holdfast("migrate activate -yes")
         with follower(primary, primary.token) as api:
+            assert "not activated" in api.request("POST", "auth/a/login", LOGIN, token="").text
+            holdfast("migrate activate -yes")
+            api.read("s/public/echo", token="")
             use_everything(api, source, 1)
 
         primary.cluster.wait_serving().kill()
         with follower(primary, primary.token) as api, secondary.client() as client:
             use_everything(api, source, 2)
             api.write(f"{DR}/primary/enable")
-            token = api.write(f"{DR}/primary/secondary-token", id="dr")["wrap_info"]["token"]
+            token = api.write(f"{DR}/primary/secondary-token", id="dr")["data"]["token"]
             change(client, "secondary/enable", {"token": token})
 
         with secondary.cluster.client() as client:
@@ -166,7 +168,7 @@ def test_missing_files_lose_no_data_and_a_rollback_keeps_the_mounts(source, tmp_
         report = Holdfast(running).json("migrate vault-snapshot", source.save(), stdin=source.keys, code=3)
         assert {item["kind"] for item in report["findings"] if item["severity"] != "note"} == {"plug-in file"}
         assert report["imported"]["lease"] == 2
-        Holdfast(running)("migrate activate -yes")
+        assert "the plug-in of s/ is not running" in Holdfast(running).run("migrate activate -yes").err
         saved = SavedCluster.of(running, tmp_path / "final.hfsnap")
     ended = saved.command(source.vault, *saved.accept_flags(source.vault))
     print(ended.out, ended.err)

@@ -192,8 +192,10 @@ def activate(app: App, *, accept_withheld: bool, yes: bool) -> None:
                 f"This cluster was imported at {state['finish_time']}, and will now rotate and revoke credentials."
             )
             app.confirm(f"{question} Is Vault stopped?", yes=yes)
-        state = client.logical.write("sys/import/activate").data or {}
-    app.show(dict(state), lambda: "Success! The cluster is activated.")
+        response = client.logical.write("sys/import/activate")
+    for warning in response.warnings:
+        app.caution(warning)
+    app.show(dict(response.data or {}), lambda: "Success! The cluster is activated.")
 
 
 def _format_differences(title: str, differences: Sequence[Difference]) -> str:

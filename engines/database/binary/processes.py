@@ -82,7 +82,7 @@ class Processes:
         self, config: Config, until: Deadline, stack: contextlib.ExitStack, *, verify: bool, trial: str = ""
     ) -> tuple[_Process, Connection, pb.DatabaseSetup]:
         """Return a process that runs at least until `stack` closes. During a root rotation, try both passwords."""
-        candidates = dict(_candidates(config, verify=verify, trial=trial))
+        candidates, errors = dict(_candidates(config, verify=verify, trial=trial)), []
         for process in sorted(candidates, key=self._is_current, reverse=True):
             self._calls[process] += 1
             stack.callback(self._release, process)
@@ -92,10 +92,10 @@ class Processes:
             except Fatal:
                 raise
             except HoldfastError as error:
-                problem = error
+                errors.append(error)
             else:
                 return process, connection, result
-        raise NothingDone(problem)
+        raise NothingDone(errors[0])
 
     async def _start(
         self, config: Config, process: _Process, setup: pb.DatabaseSetup
