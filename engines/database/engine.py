@@ -162,8 +162,8 @@ _CONFIG: Mapping[str, Field] = {
     "use_private_ip": Boolean(no_effect("it applies only to cloud IAM authentication")),
     **DRIVER_PARAMETERS,
     "other_details": OtherParameters(
-        "The parameters of a driver or a binary plug-in. Vault's API also accepts them at the top level. A read omits"
-        " those that look like credentials."
+        "The parameters of a binary plug-in, which the HTTP API and `holdfast write` also accept at the top level."
+        " Built-in drivers ignore them. A read omits those that look like credentials."
     ),
     **parameters(Config),
 }

@@ -40,7 +40,7 @@ REVIEWED = {
     """,
     "an identifier that is looked up in a table": """
         database:plugin_name sys/audit-search:device sys/plugins:plugin sys/storage:holder sys/storage:sha256
-        sys/auth:plugin_version sys/mounts:plugin_version
+        sys/auth:plugin_version sys/mounts:plugin_version database:plugin_version
     """,
     "checked against the node's plugin settings (core/plugin/binary/process.py)": """
         sys/plugins:args sys/plugins:command sys/plugins:sha256

@@ -63,6 +63,7 @@ def test_a_rejected_fallback_stops_the_import() -> None:
 def test_an_import_that_the_cluster_stops_does_not_exit_as_if_nothing_was_changed() -> None:
     vault, client = GeneratedVault(), mock.Mock()
     vault.put("core/audit", {"entries": [{"path": "file/", "type": "file", "uuid": "a"}]})
+    client.logical.read.return_value.data = {"detailed": []}
     client.logical.write.side_effect = InvalidArgument("the directory does not exist")
     with open_generated(vault) as barrier, pytest.raises(HoldfastError, match="import is incomplete") as raised:
         importer.run_import(client, barrier, importer.plan_import(barrier), concurrency=1)

@@ -9,6 +9,7 @@ import base64
 from collections.abc import Callable, Iterator, Mapping
 from typing import NamedTuple
 
+from holdfast.client.migration.rules import UNSUPPORTED_TYPE
 from holdfast.client.migration.snapshot.layout import Mount
 from holdfast.client.migration.snapshot.scope import Scope, Step
 
@@ -70,7 +71,7 @@ def has_plugin(scope: Scope, kind: str, name: str, version: str = "") -> bool:
 def describe_missing(kind: str, name: str, version: str = "") -> str:
     """Return the reason for leaving out an object whose plug-in is not registered."""
     if name in _ENTERPRISE_ONLY:
-        return f"Holdfast cannot import the type {name}"
+        return UNSUPPORTED_TYPE.format(name)
     prefix, names = _PUBLISHED[kind]
     program = prefix + name if name in names else name
     arguments = f"{f'-version={version} ' if version else ''}{kind} {name}"
