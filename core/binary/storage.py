@@ -53,10 +53,12 @@ class PluginStorage:
 
     async def claim(self) -> None:
         """Become the mount's owner. Every write has the owner as a precondition, so older processes cannot write."""
-        txn = self._begin()
-        txn.put(self._owner_path, self._owner)
-        if not await self.commit(txn):
-            raise Unavailable(_REPLACED)
+        for _ in range(_ATTEMPTS_MAX):  # it conflicts with a key rotation, such as that of a promotion
+            txn = self._begin()
+            txn.put(self._owner_path, self._owner)
+            if await self.commit(txn):
+                return
+        raise Unavailable("the plugin could not take over its mount's storage: retry the request")
 
     async def is_owner(self) -> bool:
         """Return whether the process may still use the storage."""
