@@ -17,7 +17,6 @@ from holdfast.client.migration.snapshot.report import Severity
 AddFinding = Callable[[Severity, str, str, str], None]
 """Receives the severity, kind, name and reason of a finding."""
 
-UNSUPPORTED_TYPE = "Holdfast cannot import the type {}"
 NEW_ISSUER = "the issuer defaulted to Vault's api_addr: write that address as issuer, or verifiers see a new one"
 UNTUNABLE = ("system", "identity", "cubbyhole")
 WITH_LOCKOUT = ("userpass", "ldap", "approle")
@@ -56,6 +55,27 @@ _FIXED_AUDIT_OPTIONS = {
     "fallback": ("false", "every request is logged"),
 }
 """The options that Holdfast lacks, with the value that requests nothing and with what Holdfast does instead."""
+_PUBLISHED = {
+    "auth": ("vault-plugin-auth-", ("alicloud", "cf", "oci")),
+    "database": ("", ()),
+    "secret": ("vault-plugin-secrets-", ("ad", "alicloud", "azure", "gcpkms", "mongodbatlas", "terraform")),
+}
+"""The types that are built into Vault and are also released as programs, with the prefix of those programs' names."""
+
+_ENTERPRISE_ONLY = ("keymgmt", "kmip", "saml", "transform")
+
+
+def describe_missing_plugin(kind: str, name: str, version: str = "") -> str:
+    """Return the reason for leaving out an object whose plug-in is not registered."""
+    if name in _ENTERPRISE_ONLY:
+        return f"Holdfast cannot import the type {name}"
+    prefix, names = _PUBLISHED[kind]
+    program = prefix + name if name in names else name
+    arguments = f"{f'-version={version} ' if version else ''}{kind} {name}"
+    return (
+        f"the type {name} is not built in: install the plug-in {program}, and run"
+        f" `holdfast plugin register -sha256=SUM -command=FILE {arguments}` before a snapshot import"
+    )
 
 
 def object_fields(route: str, source: Mapping[str, Any], *, is_stored: bool) -> Fields:

@@ -101,7 +101,12 @@ def read_mount(api: VaultStore, namespace: str, path: str, entry: Mapping[str, A
         if any(declared.startswith(f"{route}/") for declared in PARAMETERS):
             inventory.leave_out(name, f"the engine {type_} is not copied: configure it again in the target")
         else:
-            inventory.report(Severity.LEFT_OUT, "mount", name, rules.UNSUPPORTED_TYPE.format(type_))
+            inventory.report(
+                Severity.LEFT_OUT,
+                "mount",
+                name,
+                rules.describe_missing_plugin("auth" if is_auth else "secret", type_),
+            )
         return False
     mount = Document(
         "auth method" if is_auth else "mount",

@@ -9,7 +9,6 @@ import base64
 from collections.abc import Callable, Iterator, Mapping
 from typing import NamedTuple
 
-from holdfast.client.migration.rules import UNSUPPORTED_TYPE
 from holdfast.client.migration.snapshot.layout import Mount
 from holdfast.client.migration.snapshot.scope import Scope, Step
 
@@ -22,14 +21,6 @@ SHARED_KEY = "plugins"
 
 _CATALOG = "core/plugin-catalog/"
 _KINDS = ("auth", "database", "secret")
-_PUBLISHED = {
-    "auth": ("vault-plugin-auth-", ("alicloud", "cf", "oci")),
-    "database": ("", ()),
-    "secret": ("vault-plugin-secrets-", ("ad", "alicloud", "azure", "gcpkms", "mongodbatlas", "terraform")),
-}
-"""The types that are built into Vault and are also released as programs, with the prefix of those programs' names."""
-
-_ENTERPRISE_ONLY = ("keymgmt", "kmip", "saml", "transform")
 
 
 class Plugin(NamedTuple):
@@ -66,19 +57,6 @@ def has_plugin(scope: Scope, kind: str, name: str, version: str = "") -> bool:
         return True
     catalog: Catalog = scope.shared.get(SHARED_KEY, {})
     return any(plugin[:2] == (kind, name) and version in ("", plugin.version) for plugin in catalog)
-
-
-def describe_missing(kind: str, name: str, version: str = "") -> str:
-    """Return the reason for leaving out an object whose plug-in is not registered."""
-    if name in _ENTERPRISE_ONLY:
-        return UNSUPPORTED_TYPE.format(name)
-    prefix, names = _PUBLISHED[kind]
-    program = prefix + name if name in names else name
-    arguments = f"{f'-version={version} ' if version else ''}{kind} {name}"
-    return (
-        f"the type {name} is not built in: install the plug-in {program}, and run"
-        f" `holdfast plugin register -sha256=SUM -command=FILE {arguments}` before the import"
-    )
 
 
 def translate(scope: Scope, is_built_in: Callable[[str, str], bool]) -> Iterator[Step]:

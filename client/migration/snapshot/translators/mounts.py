@@ -42,7 +42,7 @@ def translate(scope: Scope, is_supported: Callable[[Mount], bool]) -> Iterator[S
         elif mount.type == "agent_registry" and next(mount.records.names(), None) is None:
             continue  # every Vault since 2.0 has this mount, and it is unused
         elif not (is_supported(mount) or catalog.is_plugin_mount(scope, mount)):
-            scope.leave_out("mount", name, catalog.describe_missing(*catalog.plugin_of(mount)))
+            scope.leave_out("mount", name, rules.describe_missing_plugin(*catalog.plugin_of(mount)))
         else:
             with scope.translating("mount", name):
                 yield scope.step("mount", name, _import_path(mount), _to_parameters(scope, mount))

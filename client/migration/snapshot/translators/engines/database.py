@@ -6,6 +6,7 @@ import base64
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from holdfast.client.migration import rules
 from holdfast.client.migration.snapshot.errors import Unsupported
 from holdfast.client.migration.snapshot.fields import Fields
 from holdfast.client.migration.snapshot.scope import Scope, Step
@@ -70,7 +71,7 @@ def _translate_connection(scope: Scope, name: str, log: rotations.LogEntries) ->
     config = scope.fields(f"config/{name}", "config/*")
     plugin = _plugin_of(scope.records.json(f"config/{name}"))
     if not _is_supported(scope, name):
-        scope.leave_out(_CONNECTION, name, catalog.describe_missing(*plugin))
+        scope.leave_out(_CONNECTION, name, rules.describe_missing_plugin(*plugin))
         return
     report_root_rotation(scope, name, config)
     stored = config.take("connection_details", {})
