@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from holdfast.core.mounts import table
+from holdfast.server.rollback import plugins
 from holdfast.server.rollback.area import Area
 from holdfast.server.rollback.objects import Credentials, Data, Kind
 from holdfast.server.rollback.report import Severity
@@ -57,12 +58,19 @@ def _flatten_connection(read: Data) -> Data:
     return {**details, **settings, "root_rotation_statements": read.get("root_credentials_rotate_statements")}
 
 
+async def _connection_secrets(area: Area, path: str) -> Data:
+    common = _stored("connection_url", "password", "tls_certificate_key", "private_key")
+    return await plugins.secret_details(area, path) | await common(area, path)
+
+
 async def has_known_connection(area: Area, path: str) -> bool:
     """Return whether a database connection, or that of a role, can be carried. Deny Vault's older copy otherwise."""
     folder, _, name = path.partition("/")
     connection = name if folder == "config" else (await area.record(path)).get("db_name")
     record = await area.record(f"config/{connection}") if connection else {}
     if not record or (record["plugin_name"] in _DATABASE_PLUGINS and not record.get("binary")):
+        return True
+    if record.get("binary") and await plugins.can_carry(area, path, str(connection)):
         return True
     plugin = record["plugin_name"]  # a binary plug-in can have the name of a built-in one
     kind, credentials = _DATABASE_OBJECTS[folder]
@@ -165,7 +173,7 @@ ENGINES: Mapping[str, Sequence[Kind]] = {
         Kind(
             "config/",
             "database connection",
-            _stored("connection_url", "password", "tls_certificate_key", "private_key"),
+            _connection_secrets,
             _flatten_connection,
             fixed=_UNVERIFIED,
             free_form=True,

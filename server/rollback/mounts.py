@@ -11,7 +11,7 @@ from holdfast.common.content_digest import is_same
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import AUTH_PREFIX, Kind, LockoutConfig, Mount
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.server.rollback import kinds
+from holdfast.server.rollback import kinds, plugins
 from holdfast.server.rollback.area import Area, Run
 from holdfast.server.rollback.late_writes import may_delete_unversioned, may_disable_engine
 from holdfast.server.rollback.objects import Data, read_optional
@@ -159,6 +159,10 @@ async def _discard_leases(namespace: Area, path: str) -> None:
 async def _carry_mount(namespace: Area, path: str, mount: Mount, present: dict[str, Data]) -> Area | None:
     run, scope = namespace.run, namespace.scope
     at = next((at for at, entry in present.items() if entry["uuid"] == mount.uuid), None)
+    if at == path and await plugins.is_as_imported(namespace, mount):
+        run.identifiers[mount.accessor] = present[path]["accessor"]
+        await _tune(namespace, path, path, present[path], mount)
+        return None
     if not kinds.is_known(mount):
         _report_unknown(namespace, path, mount, at)
         return None

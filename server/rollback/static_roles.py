@@ -7,6 +7,7 @@ endpoint, Vault must rotate the password to know it.
 from __future__ import annotations
 
 import asyncio
+import base64
 import json
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -15,6 +16,7 @@ import msgspec
 
 from holdfast.core.plugin.helpers.credentials import schedule
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
+from holdfast.engines.database.credential_types import RSA_KEY, TYPES
 from holdfast.server.rollback.area import Area
 from holdfast.server.rollback.kinds import has_known_connection
 from holdfast.server.rollback.objects import Data, Kind, carry_object, delete_removed, read_optional
@@ -64,7 +66,8 @@ async def carry_static_roles(area: Area) -> None:
 async def _set_password(area: Area, path: str, role: Data, current: Data | None, *, can_store: bool) -> bool:
     """Give Vault a role's password if possible. Return whether Vault must rotate the role instead."""
     rotated = datetime.fromtimestamp(role["rotated"], UTC)
-    is_current = current is not None and current.get("password") == role["password"] and not role["next_password"]
+    field = role.get("credential_type") or "password"
+    is_current = current is not None and current.get(field) == role["password"] and not role["next_password"]
     if current is not None and not is_current and parse_time(current.get("last_vault_rotation")) > rotated:
         area.add(Severity.NOT_CARRIED, _NAME, path, f"Vault has rotated it since: {_READ_AGAIN}")
         return False
@@ -88,6 +91,9 @@ async def _store(area: Area, name: str, role: Data, rotated: datetime) -> None:
     account = record["static_account"]
     due = schedule.change_at(msgspec.convert(role, Rotated), area.run.snapshot.runtime.now().timestamp())
     account |= {name: role[name] for name in ("username", "dn", "password", "last_password") if name in role}
+    if role.get("credential_type") == RSA_KEY:
+        account["private_key"] = base64.b64encode(account.pop("password").encode()).decode()
+        record["credential_type"] = TYPES.index(RSA_KEY)
     # With a later time, Vault discards a rotation that it has attempted since it was restarted.
     account["last_vault_rotation"] = (rotated + timedelta(milliseconds=1)).isoformat()
     account["next_vault_rotation"] = datetime.fromtimestamp(due, UTC).isoformat()

@@ -163,15 +163,29 @@ def test_rehearsal_reports_plugins_as_unverified(source, tmp_path):
 
 
 @pytest.mark.exhaustive
-def test_missing_files_lose_no_data_and_a_rollback_keeps_the_mounts(source, tmp_path):
+def test_missing_files_lose_no_data(source):
     with running_cluster(1) as running:
         report = Holdfast(running).json("migrate vault-snapshot", source.save(), stdin=source.keys, code=3)
         assert {item["kind"] for item in report["findings"] if item["severity"] != "note"} == {"plug-in file"}
         assert report["imported"]["lease"] == 2
         assert "the plug-in of s/ is not running" in Holdfast(running).run("migrate activate -yes").err
-        saved = SavedCluster.of(running, tmp_path / "final.hfsnap")
-    ended = saved.command(source.vault, *saved.accept_flags(source.vault))
-    print(ended.out, ended.err)
-    assert all(name in ended.out for name in (SECRETS, AUTH, DATABASE)), ended
-    assert source.vault.read("s/data/a%25b/c") == {"text": "é"}
-    assert source.vault.read("db/creds/r")["username"] in source.database.users
+
+
+@pytest.mark.exhaustive
+def test_rollback_carries_connections_and_keeps_unchanged_mounts(source, tmp_path):
+    vault, database = source.vault, source.database
+    vault.write("sys/mounts/changed", type=SECRETS)
+    with running_cluster(1, source.settings) as running, follower(running, running.token) as api:
+        Holdfast(running)("migrate vault-snapshot", source.save(), stdin=source.keys)
+        Holdfast(running)("migrate activate -yes")
+        api.write("changed/data/a", b="c")
+        api.write("db/config/c", api_token="new")
+        for path in ("rotate-role/static", "rotate-role/keyed", "rotate-root/c"):
+            api.write(f"db/{path}")
+        saved, key = SavedCluster.of(running, tmp_path / "final.hfsnap"), database.users["keyed"]["public_key"]
+    ended = saved.command(vault, *saved.accept_flags(vault))
+    assert "The rollback is complete" in ended.out, ended
+    assert vault.request("GET", "changed/creds/r", token=source.token).status_code == 403
+    assert vault.read("db/config/c")["connection_details"]["api_token"] == "new"
+    assert database.users["keyed"]["public_key"] == key
+    use_everything(vault, source, 1)

@@ -107,6 +107,8 @@ def _objects_of_item(step: Step, name: str, item: Any) -> Iterator[tuple[str, st
     base, _, rest = step.path.rpartition("import/")
     if step.kind == "kv secret":
         yield name, _describe_secret(item)  # without "data/" or "metadata/", because a mount's version can change
+    elif step.batch_field == "records":
+        yield f"{name.removesuffix(item['key'])}records/{content_digest(item)}", ""
     elif step.batch_field == "tokens":
         yield f"{base}accessors/{item['accessor']}", ""
     elif step.batch_field == "leases":
