@@ -57,7 +57,8 @@ def build(binary: Binary, sent: Mapping[str, Any], other: Mapping[str, Any], bef
     settings = details.to_struct({name: value for name, value in merged.items() if value is not None})
     own = {name: sent[name] for name in (*_ENGINE_PARAMETERS, *_SHARED_PARAMETERS) if name in sent}
     after = with_details(replace(before, binary=binary, **own), details.from_struct(settings))
-    return replace(after, next_password="") if before.next_password and before.username != after.username else after
+    is_same_login = (before.address, before.username) == (after.address, after.username)
+    return replace(after, next_password="") if before.next_password and not is_same_login else after
 
 
 def with_details(config: Config, settings: Mapping[str, Any]) -> Config:
