@@ -20,7 +20,7 @@ from holdfast.core.plugin.delegation import AuthorizedRequest, Delegate
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.kv.contents import Content, Form
 from holdfast.engines.kv.fields import CUSTOM_METADATA
-from holdfast.engines.kv.folder_walk import AFTER, Cursor, walk_folder
+from holdfast.engines.kv.listing.folder_walk import AFTER, Cursor, walk_folder
 from holdfast.engines.kv.records import decode_secret
 from holdfast.engines.kv.resource_policy import check_policy
 from holdfast.engines.kv.secret import Secret

@@ -29,10 +29,7 @@ from holdfast.engines.kv import effects
 from holdfast.engines.kv.attribution import attributed, without_deletions
 from holdfast.engines.kv.backups import RESTORE, back_up, restore
 from holdfast.engines.kv.data_writes import patch_data, write_attributes, write_data, write_stages
-from holdfast.engines.kv.database_rotation import Databases
-from holdfast.engines.kv.detailed_list import EXCLUDE_DELETED, DetailedLister
 from holdfast.engines.kv.details import read_with_details, select_version_to_read
-from holdfast.engines.kv.erasures import record_erasure
 from holdfast.engines.kv.fields import (
     ATTRIBUTES,
     DELETION,
@@ -51,6 +48,8 @@ from holdfast.engines.kv.fields import (
     WRITE,
 )
 from holdfast.engines.kv.importing import IMPORT, IMPORT_ALL, import_secrets, import_versions
+from holdfast.engines.kv.listing.detailed import EXCLUDE_DELETED, DetailedLister
+from holdfast.engines.kv.listing.search import SEARCH, SearchingLister
 from holdfast.engines.kv.merge import subkeys
 from holdfast.engines.kv.metadata import (
     patch_metadata,
@@ -60,7 +59,6 @@ from holdfast.engines.kv.metadata import (
     write_config,
     write_metadata,
 )
-from holdfast.engines.kv.random_password import RULES, random_password
 from holdfast.engines.kv.records import (
     PURGE,
     decode_secret,
@@ -86,10 +84,12 @@ from holdfast.engines.kv.recovery import (
 from holdfast.engines.kv.resource_policy import Denials, check_policy, find_denials
 from holdfast.engines.kv.resource_policy_paths import RESOURCE_POLICY_PATHS, diagnose_policies
 from holdfast.engines.kv.responses import version_metadata
-from holdfast.engines.kv.rotating import rotate_due
-from holdfast.engines.kv.rotation import Rotation
-from holdfast.engines.kv.rotation_paths import ROTATION_PATHS
-from holdfast.engines.kv.search import SEARCH, SearchingLister
+from holdfast.engines.kv.restore.erasures import record_erasure
+from holdfast.engines.kv.rotation.databases import Databases
+from holdfast.engines.kv.rotation.paths import ROTATION_PATHS
+from holdfast.engines.kv.rotation.random_password import RULES, random_password
+from holdfast.engines.kv.rotation.runner import rotate_due
+from holdfast.engines.kv.rotation.state import Rotation
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.snapshot_import import UNVERSIONED_IMPORT_PATH, VERSIONED_IMPORT_PATH
 from holdfast.engines.kv.unversioned import UnversionedEngine

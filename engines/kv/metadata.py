@@ -23,7 +23,7 @@ from holdfast.engines.kv.records import (
 )
 from holdfast.engines.kv.resource_policy import denies, parse_statements
 from holdfast.engines.kv.responses import mount_settings, secret_metadata
-from holdfast.engines.kv.rotation import rotation_status
+from holdfast.engines.kv.rotation.state import rotation_status
 from holdfast.engines.kv.secret import MAX_VERSIONS_LIMIT
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 

@@ -5,7 +5,7 @@ versions/<id>/<number>   the data of one version, in a `Form`
 accessed/<id>            the date on which the secret's value was last read
 policy/<id>              the secret's resource policy, if it has one
 purge/<hour>/<id>        the path of a deleted, recoverable secret; <hour> is its purge time in hours since 1970
-retained/erased/<hash>   which values were destroyed or purged (`erasures.py`)
+retained/erased/<hash>   which values were destroyed or purged (`restore/erasures.py`)
 config                   the mount's configuration (`secret.MountSettings`), once it has been written
 
 A secret's records change in one batch, so metadata never refers to missing data.
@@ -24,8 +24,8 @@ from holdfast.common import json_worker
 from holdfast.core.plugin import HandlerContext, StorageView, StoredField, StoredJson
 from holdfast.engines.kv import last_access as accesses
 from holdfast.engines.kv.contents import Content, Form
-from holdfast.engines.kv.erasures import record_erasure
 from holdfast.engines.kv.resource_policy import check_policy
+from holdfast.engines.kv.restore.erasures import record_erasure
 from holdfast.engines.kv.secret import MountSettings, Secret, VaultMountSettings
 from holdfast.engines.kv.transit_encryption import transit_decrypt
 from holdfast.engines.kv.unversioned import UnversionedSecret, decode_unversioned, is_unversioned

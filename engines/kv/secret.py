@@ -82,7 +82,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     custom_metadata: also the tags of versions that have none of their own.
     stages: the labels that differ from the implicit ones (`stages.to_store`).
     changed: the time of the last change other than a new version.
-    rotates: whether the secret has a rotation record (`rotation.py`).
+    rotates: whether the secret has a rotation record (`rotation/state.py`).
     promised: the version id reserved by a rotation in progress, or "".
     key: the transit key ("<mount>/<name>") that additionally encrypts new versions, or "".
     key_id: the name by which an AWS client selected `key`. It is only displayed, so older releases may drop it.

@@ -11,8 +11,8 @@ from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import Field, Handler, Operation, OperationSpec, PathSpec
 from holdfast.engines.kv.confinement import CheckReplication
-from holdfast.engines.kv.restore import RESTORE, RestoreHandler
-from holdfast.engines.kv.snapshots import Snapshots
+from holdfast.engines.kv.restore.handler import RESTORE, RestoreHandler
+from holdfast.engines.kv.restore.snapshots import Snapshots
 from holdfast.engines.kv.transfer import TRANSFER, TransferHandler
 
 

@@ -33,8 +33,8 @@ from holdfast.engines.kv.bulk import (
 )
 from holdfast.engines.kv.confinement import CheckReplication, check_confinement
 from holdfast.engines.kv.contents import Content
-from holdfast.engines.kv.folder_walk import Cursor
 from holdfast.engines.kv.last_access import copy_access_date
+from holdfast.engines.kv.listing.folder_walk import Cursor
 from holdfast.engines.kv.records import (
     DELETED,
     SECRET_ID_BYTES,
@@ -44,8 +44,8 @@ from holdfast.engines.kv.records import (
     remove,
     version_data_key,
 )
-from holdfast.engines.kv.rotation import Rotation, delete_rotation, load_rotation, save_rotation
-from holdfast.engines.kv.rotators import find_rotator
+from holdfast.engines.kv.rotation.rotators import find_rotator
+from holdfast.engines.kv.rotation.state import Rotation, delete_rotation, load_rotation, save_rotation
 from holdfast.engines.kv.secret import DEFAULT_ATTRIBUTES, MAX_VERSIONS_DEFAULT, MountSettings, Secret
 from holdfast.engines.kv.unversioned import decode_unversioned
 from holdfast.engines.kv.versions import arn_suffix

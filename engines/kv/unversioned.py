@@ -19,10 +19,10 @@ from holdfast.common import json_codec, json_worker
 from holdfast.core.plugin import Duration, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.effects import Effect, with_effects
 from holdfast.core.plugin.helpers.json_data import encode_data, respond_with
-from holdfast.engines.kv.erasures import record_erasure
 from holdfast.engines.kv.fields import PAGE
-from holdfast.engines.kv.listing import Lister
-from holdfast.engines.kv.search import SEARCH, SearchingLister
+from holdfast.engines.kv.listing.names import Lister
+from holdfast.engines.kv.listing.search import SEARCH, SearchingLister
+from holdfast.engines.kv.restore.erasures import record_erasure
 from holdfast.proto.errors import Corruption, InvalidArgument, NotFound
 
 _FORMAT = "plain-1"

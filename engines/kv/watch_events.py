@@ -15,7 +15,7 @@ import msgspec
 from holdfast.core.plugin import HandlerContext, Operation, StorageView
 from holdfast.core.watch import Visibility
 from holdfast.engines.kv.effects import LIST
-from holdfast.engines.kv.listing import NameFilter
+from holdfast.engines.kv.listing.names import NameFilter
 from holdfast.engines.kv.records import load
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.unversioned import is_unversioned

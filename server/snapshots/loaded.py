@@ -68,7 +68,7 @@ class LoadedFile:
 
 
 class OpenSnapshot:
-    """Implements `engines.kv.snapshots.Snapshot`. keyring: the snapshot's own, which `close` closes."""
+    """Implements `engines.kv.restore.snapshots.Snapshot`. keyring: the snapshot's own, which `close` closes."""
 
     def __init__(self, file: LoadedFile, keyring: Keyring, runtime: Runtime, *, is_foreign: bool) -> None:
         self.is_foreign = is_foreign
@@ -88,7 +88,7 @@ class OpenSnapshot:
 
 
 class LoadedSnapshots:
-    """Implements `engines.kv.snapshots.Snapshots`. schedule: None if this node has no snapshot schedule."""
+    """Implements `engines.kv.restore.snapshots.Snapshots`. schedule: None if this node has no snapshot schedule."""
 
     def __init__(
         self, seal: SealManager, distribution: Distribution, schedule: ScheduledSnapshots | None, runtime: Runtime

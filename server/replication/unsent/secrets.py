@@ -17,7 +17,7 @@ from holdfast.core.mounts.scope import RETAINED
 from holdfast.core.plugin import StorageView
 from holdfast.engines.kv import records
 from holdfast.engines.kv.contents import Content, Form
-from holdfast.engines.kv.erasures import copy_erasure
+from holdfast.engines.kv.restore.erasures import copy_erasure
 from holdfast.engines.kv.secret import MountSettings, Secret
 from holdfast.engines.kv.unversioned import decode_unversioned, is_unversioned
 from holdfast.proto.errors import FailedPrecondition, NotFound

@@ -14,7 +14,8 @@ from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.network.guard import rules_path
 from holdfast.core.network.rules import NetworkRule, NetworkRules
-from holdfast.engines.kv import KvEngine, detailed_list
+from holdfast.engines.kv import KvEngine
+from holdfast.engines.kv.listing import detailed
 from holdfast.engines.kv.records import decode_secret
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated
@@ -124,7 +125,7 @@ async def test_a_recursive_list_has_met_the_conditions_of_its_own_rule_in_every_
 
 async def test_a_detailed_list_reveals_no_hidden_name_in_its_cursor(monkeypatch: pytest.MonkeyPatch) -> None:
     node = await start()
-    monkeypatch.setattr(detailed_list, "SCANNED_MAX", 2)
+    monkeypatch.setattr(detailed, "SCANNED_MAX", 2)
     visible = [f"{folder}/open/{index}" for folder in "abc" for index in range(3)]
     await put(node, *visible, "b", *(f"{folder}/hidden/{index}" for folder in "abcde" for index in range(4)))
     app = await token(node, rule("secret/metadata/", "list"), rule("secret/data/+/open/*", "read"))

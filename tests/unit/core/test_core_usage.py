@@ -21,7 +21,7 @@ from holdfast.engines.aws.records import StaticRole as AwsRole
 from holdfast.engines.database.engine import DatabaseEngine
 from holdfast.engines.database.records import Config as DatabaseRoot
 from holdfast.engines.kv.engine import KvEngine
-from holdfast.engines.kv.rotation import Rotation
+from holdfast.engines.kv.rotation.state import Rotation
 from holdfast.engines.ldap.engine import LdapEngine
 from holdfast.engines.ldap.records import Config as LdapRoot
 from holdfast.engines.pki.engine import PkiEngine

@@ -11,7 +11,7 @@ import pytest
 from support.core_node import settled
 from support.kv_rig import KvRig, rule
 
-from holdfast.engines.kv import erasures
+from holdfast.engines.kv.restore import erasures
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from support.kv_rig import KvRig, rule
 
-from holdfast.engines.kv import search
+from holdfast.engines.kv.listing import search
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
 
 

@@ -16,7 +16,7 @@ from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.leases import store as leases
 from holdfast.core.leases.ended_tokens import EndedTokens
 from holdfast.core.leases.entries import LeaseEntry
-from holdfast.engines.kv.erasures import may_be_erased
+from holdfast.engines.kv.restore.erasures import may_be_erased
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import NotFound, Unauthenticated

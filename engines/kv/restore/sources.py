@@ -9,7 +9,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountTable
 from holdfast.engines.kv.bulk import KvMount, NotReady, lookup_kv_mount
 from holdfast.engines.kv.confinement import CheckReplication, check_confinement
-from holdfast.engines.kv.snapshots import Snapshot, Snapshots, reading_snapshot
+from holdfast.engines.kv.restore.snapshots import Snapshot, Snapshots, reading_snapshot
 from holdfast.proto.errors import FailedPrecondition
 
 AUTO, NONE = "auto", "none"

@@ -12,9 +12,9 @@ from holdfast.core.plugin.names import paced, select_page
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.kv.details import details_in_list
 from holdfast.engines.kv.last_access import last_access_date
-from holdfast.engines.kv.listing import Lister, NameFilter
+from holdfast.engines.kv.listing.names import Lister, NameFilter
 from holdfast.engines.kv.records import decode_secret
-from holdfast.engines.kv.rotation import rotation_status
+from holdfast.engines.kv.rotation.state import rotation_status
 from holdfast.engines.kv.secret import Secret
 
 PAGE_SIZE_MAX = 100

@@ -19,14 +19,14 @@ from holdfast.engines.kv.bulk import (
     settings_parameters,
 )
 from holdfast.engines.kv.contents import Content
-from holdfast.engines.kv.erasures import find_logs, is_erased_since, may_be_erased, record_successor
-from holdfast.engines.kv.history import NO_VALUE, arrived_since, inexact_parts, version_at
 from holdfast.engines.kv.records import read_content, read_settings
 from holdfast.engines.kv.resource_policy import check_policy
-from holdfast.engines.kv.restore_sources import Source, Sources
-from holdfast.engines.kv.rotation import load_rotation
+from holdfast.engines.kv.restore.erasures import find_logs, is_erased_since, may_be_erased, record_successor
+from holdfast.engines.kv.restore.history import NO_VALUE, arrived_since, inexact_parts, version_at
+from holdfast.engines.kv.restore.snapshots import reading_snapshot
+from holdfast.engines.kv.restore.sources import Source, Sources
+from holdfast.engines.kv.rotation.state import load_rotation
 from holdfast.engines.kv.secret import Secret
-from holdfast.engines.kv.snapshots import reading_snapshot
 from holdfast.proto.errors import Conflict, FailedPrecondition, HoldfastError
 
 HISTORY = "history"

@@ -1,4 +1,4 @@
-"""`sys/kv/restore`: point-in-time restore of a secret, a folder or a mount. `restore_secret.py` handles each secret."""
+"""`sys/kv/restore`: point-in-time restore of a secret, a folder or a mount. `restore/secret.py` handles each secret."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ from holdfast.engines.kv.bulk import (
     walk_as_caller,
 )
 from holdfast.engines.kv.confinement import CheckReplication
-from holdfast.engines.kv.folder_walk import Cursor
+from holdfast.engines.kv.listing.folder_walk import Cursor
 from holdfast.engines.kv.records import read_settings
-from holdfast.engines.kv.restore_secret import SecretRestore, failed_result
-from holdfast.engines.kv.restore_sources import AUTO, NONE, SOURCES, Source, Sources
-from holdfast.engines.kv.snapshots import Snapshots, reading_snapshot
+from holdfast.engines.kv.restore.secret import SecretRestore, failed_result
+from holdfast.engines.kv.restore.snapshots import Snapshots, reading_snapshot
+from holdfast.engines.kv.restore.sources import AUTO, NONE, SOURCES, Source, Sources
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied
 
 _CLOCK_SKEW = timedelta(minutes=1)

@@ -12,8 +12,8 @@ from contextlib import aclosing
 from typing import Any
 
 from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text
-from holdfast.engines.kv.folder_walk import Cursor, walk_folder
-from holdfast.engines.kv.listing import Lister, NameFilter
+from holdfast.engines.kv.listing.folder_walk import Cursor, walk_folder
+from holdfast.engines.kv.listing.names import Lister, NameFilter
 from holdfast.proto.errors import InvalidArgument
 
 ALL, NAMES, METADATA = "all", "names", "metadata"

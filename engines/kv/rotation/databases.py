@@ -14,7 +14,7 @@ from typing import Any, NamedTuple, Protocol
 
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.side_effects import Deadline
-from holdfast.engines.kv.rotators import DATABASES, Rotator
+from holdfast.engines.kv.rotation.rotators import DATABASES, Rotator
 from holdfast.proto.errors import FailedPrecondition
 
 CLONE = "_clone"

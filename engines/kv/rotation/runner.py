@@ -22,12 +22,12 @@ from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone, Threads
 from holdfast.engines.kv import effects
 from holdfast.engines.kv.contents import VALUE, Content, Form
-from holdfast.engines.kv.database_rotation import QUOTING, Databases, next_username, set_password
-from holdfast.engines.kv.random_password import RULES, generate_password
 from holdfast.engines.kv.records import decode_secret, prune, read_settings, version_data_key
 from holdfast.engines.kv.resource_policy import check_policy_for_everyone
-from holdfast.engines.kv.rotation import FOLDER, STEPS, Rotation, due_immediately, save_rotation, start_fields
-from holdfast.engines.kv.rotators import DATABASES, HTTP, Rotator, find_rotator
+from holdfast.engines.kv.rotation.databases import QUOTING, Databases, next_username, set_password
+from holdfast.engines.kv.rotation.random_password import RULES, generate_password
+from holdfast.engines.kv.rotation.rotators import DATABASES, HTTP, Rotator, find_rotator
+from holdfast.engines.kv.rotation.state import FOLDER, STEPS, Rotation, due_immediately, save_rotation, start_fields
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import CURRENT, PENDING
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError

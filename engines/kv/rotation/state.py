@@ -22,7 +22,7 @@ from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.kv.records import load, load_for_update, not_found, store
-from holdfast.engines.kv.rotators import find_rotator
+from holdfast.engines.kv.rotation.rotators import find_rotator
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import CURRENT, PENDING
 from holdfast.engines.kv.versions import arn_suffix

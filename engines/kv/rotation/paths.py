@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from holdfast.core.plugin import Operation, OperationSpec, PathSpec
 from holdfast.core.plugin.names import PAGING
-from holdfast.engines.kv.rotation import ROTATION, cancel, read_rotation, rotate
-from holdfast.engines.kv.rotators import ROTATOR, delete_rotator, list_rotators, read_rotator, write_rotator
+from holdfast.engines.kv.rotation.rotators import ROTATOR, delete_rotator, list_rotators, read_rotator, write_rotator
+from holdfast.engines.kv.rotation.state import ROTATION, cancel, read_rotation, rotate
 
 _WRITE = OperationSpec(
     write_rotator, "Create or update a rotator, which generates and installs new values of secrets.", ROTATOR

@@ -1,0 +1,1 @@
+"""Point-in-time restore of secrets, from their version history or from a cluster snapshot."""
