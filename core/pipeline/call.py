@@ -154,6 +154,8 @@ class Evaluated(NamedTuple):
     """For a remote evaluation, the Unix time at which it checked tokens and credentials for expiry."""
     for_plugin: Admitted | None = None
     """The request that a binary plugin runs after the commit."""
+    is_repeatable: bool = False
+    """Running the write again is as good as replaying its response, so none is recorded for a retry."""
 
 
 class CallKind(enum.Enum):

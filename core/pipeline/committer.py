@@ -218,7 +218,8 @@ class Committer:
         # A retry of a request with a follow-up runs again, because the follow-up may not have finished.
         response = evaluated.response
         deferred = evaluated.intent is not None or response.granted or response.follow_up is not None
-        record = None if recorder is None or deferred or not evaluated.needs_entry else await recorder.record(response)
+        needs_record = evaluated.needs_entry and not (deferred or evaluated.is_repeatable)
+        record = None if recorder is None or not needs_record else await recorder.record(response)
         relied_on = txn.relied_on
         if relied_on is None:
             return None  # a cached record changed during evaluation

@@ -245,6 +245,8 @@ class WritePath:
             await count_use(write, txn, admitted.token)
         if call.trail.issued_token is not None and not txn.writes and evaluated.intent is None:
             return evaluated._replace(needs_entry=False)
+        if primary is None and evaluated.response.auth and _is_plain_renewal(call, admitted):
+            return evaluated._replace(is_repeatable=True)
         return evaluated
 
     async def _run(self, call: Call, admitted: Admitted) -> tuple[Admitted, Response]:
@@ -261,6 +263,13 @@ class WritePath:
         if approved.route.spec.action is not None:  # the action runs after this commit
             return approved, Response(granted=msgspec.msgpack.encode(result.resume))
         return approved, await run_handler(approved)
+
+
+def _is_plain_renewal(call: Call, admitted: Admitted) -> bool:
+    """Return whether a write renews its own token, consumes nothing, and is retried only by this node."""
+    if not call.own_id or admitted.route.endpoint != ("auth/token", "renew-self"):
+        return False
+    return not (admitted.token.entry.num_uses or call.request.mfa or call.request.wrap_ttl_s)
 
 
 def rejection_error(response: Response) -> HoldfastError:

@@ -267,6 +267,24 @@ async def test_a_batch_is_applied_once_across_a_leader_change(fault: Fault) -> N
     assert (await pair.leader.ask("read", "secret/metadata/db"))["current_version"] == 1
 
 
+@pytest.mark.parametrize("node", ["leader", "follower"])
+@pytest.mark.parametrize("fault", [Fault.LOST_REPLY, Fault.LOST_PROPOSAL])
+@pytest.mark.parametrize(("uses", "wrap_ttl_s"), [(0, 0), (5, 0), (0, 60)])
+async def test_retried_renewal_is_recorded_only_if_repeating_it_would_show(
+    node: str, fault: Fault, uses: int, wrap_ttl_s: int
+) -> None:
+    pair = await Pair().start()
+    token = await pair.leader.token_by("auth/token/create", {"policies": ["default"], "ttl": 60, "num_uses": uses})
+    pair.leader.consensus.proposed.clear()
+    pair.leader.consensus.fail_next(fault)
+    await getattr(pair, node).ask(
+        "update", "auth/token/renew-self", {"increment": 600}, token=token, node_retries=True, wrap_ttl_s=wrap_ttl_s
+    )
+    assert (pair.leader.consensus.proposed[0].request is not None) == bool(uses or wrap_ttl_s)
+    renewed = await pair.leader.ask("update", "auth/token/lookup", {"token": token})
+    assert (renewed["ttl"], renewed["num_uses"]) == (600, max(uses - 1, 0))
+
+
 async def test_a_follower_stores_nothing_when_the_disk_is_full() -> None:
     def full() -> None:
         raise NoSpace("the disk is full")
