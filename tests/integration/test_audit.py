@@ -77,7 +77,7 @@ def test_sealing_and_unsealing_are_events_of_the_node(running: Running, logs: Pa
     eventually(lambda: events()[-2:] == ["sealed", "unsealed"], "both events are recorded")
 
 
-def test_the_chain_survives_kill_9_and_shows_what_was_removed(
+def test_hash_chain_survives_sigkill_and_detects_removed_lines(
     running: Running, logs: Path, tmp_path: Path, holdfast: Holdfast
 ) -> None:
     node = running.cluster.wait_serving()

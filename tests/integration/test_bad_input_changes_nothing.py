@@ -171,7 +171,7 @@ def assert_closed_by_peer(
 @pytest.mark.parametrize(
     "greeting", [b"\x00" * 64, b"\x00\x00\x00\x0dc__builtin__\nx", b"'readonly'", b"GET / HTTP/1.1\r\n\r\n"]
 )
-def test_an_unknown_client_on_the_peer_port_gets_nothing(running: Running, greeting: bytes) -> None:
+def test_unauthenticated_client_on_peer_port_is_rejected(running: Running, greeting: bytes) -> None:
     for node in running.cluster.nodes:
         assert_closed_by_peer(node.cluster_port, None, greeting)
         anonymous = ssl.create_default_context(cafile=str(running.cluster.ca_file))

@@ -19,8 +19,7 @@ _WORKER_SIMULATION = (
 )
 
 FAILING_TESTS = {
-    "outlive-lease": "tests/unit/core/test_core_leases.py"
-    "::test_a_credential_comes_with_a_lease_and_is_taken_back_when_it_ends",
+    "outlive-lease": "tests/unit/core/test_core_leases.py::test_credential_is_revoked_at_lease_expiry",
     "forget-unsent": next(mutant for mutant in MUTANTS if mutant.name == "unsent_is_thrown_away").tests[0],
     "decrypt-with-wrong-name": "tests/unit/replication/test_replication_readiness.py"
     "::test_the_check_reads_every_record_once_and_yields_between_pages",

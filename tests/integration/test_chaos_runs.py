@@ -166,7 +166,7 @@ def test_a_run_passes_and_leaves_its_report_and_nothing_secret(tmp_path: Path) -
 @NETWORK
 @pytest.mark.slow
 @pytest.mark.parametrize("host", ["netns", "proxy"])
-def test_nothing_is_left_when_the_harness_is_killed_with_sigkill(host: str, tmp_path: Path) -> None:
+def test_sigkill_of_harness_leaves_no_resources(host: str, tmp_path: Path) -> None:
     argv = [*CHAOS, "run", "kill-leader", "--host", host, "--seed", "3", "--out", str(tmp_path)]
     process = subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:

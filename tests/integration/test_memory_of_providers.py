@@ -19,7 +19,7 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.requires("root")  # to read the memory of a process that is not dumpable
-def test_a_sealed_node_holds_neither_the_root_key_nor_a_wrapping_key_nor_the_provider_s_secret(tmp_path: Path) -> None:
+def test_sealed_node_memory_has_no_root_key_wrapping_key_or_provider_secret(tmp_path: Path) -> None:
     identity = pyrage.x25519.Identity.generate()
     key_file = tmp_path / "identity"
     key_file.write_text(f"{identity}\n")

@@ -190,7 +190,7 @@ def test_accepted_differences_apply_to_a_later_snapshot(vault: Estate, awkward: 
 
 
 @pytest.mark.exhaustive
-def test_cutover_through_a_follower_accepts_what_the_rehearsal_found(tmp_path: Path) -> None:
+def test_cutover_through_follower_accepts_rehearsal_findings(tmp_path: Path) -> None:
     with raft_vault() as source, running_cluster(3, configured(workers=1)) as running:
         token_with(source, "huge", rule("kv/a", "read") + f"# {'x' * 300_000}")
         source.write("sys/policies/acl/team", policy=rule("kv/{{identity.entity.metadata.team}}/*", "read"))

@@ -100,7 +100,7 @@ def test_rehearsal_follows_runbook(production: FakeNode, tmp_path: Path) -> None
     assert not list(tmp_path.glob("holdfast-drill-*"))
 
 
-def test_a_drill_waits_for_an_election_that_is_under_way_when_it_begins(tmp_path: Path) -> None:
+def test_drill_waits_for_election_in_progress(tmp_path: Path) -> None:
     answers = iter((False, True))
     watch: Any = SimpleNamespace(observe=lambda: SimpleNamespace(served=next(answers)))
     cluster: Any = SimpleNamespace(nodes={})

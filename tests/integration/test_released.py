@@ -89,7 +89,7 @@ def stored(tmp_path: Path) -> Iterator[Command]:
         yield Command({f"HOLDFAST_{name}": value for name, value in environment.items()} | {"HOME": str(tmp_path)})
 
 
-def test_everything_that_0_1_0_stored_opens(stored: Command) -> None:
+def test_data_from_0_1_0_is_readable(stored: Command) -> None:
     for version in (1, 2, 3):
         found = stored.secret(f"-version={version}", "secret/app/db")
         assert found == {"username": "admin", "password": f"pw-{version}"}
@@ -119,7 +119,7 @@ def test_everything_that_0_1_0_stored_opens(stored: Command) -> None:
 
 
 @pytest.mark.slow
-def test_everything_that_0_2_0_stored_works_from_its_folder_and_from_its_snapshot(tmp_path: Path) -> None:
+def test_data_from_0_2_0_works_from_directory_and_snapshot(tmp_path: Path) -> None:
     folder = extract("data-facea219.tar.gz", tmp_path / "released")
     facts = json.loads((folder / "facts.json").read_text())
     with Node(tmp_path / "upgraded", folder / "data") as node:

@@ -236,7 +236,7 @@ def test_peer_unseal_is_fallback_when_providers_fail(tmp_path: Path) -> None:
         assert '"unsealed_by_member"' in victim.log_file.read_text()
 
 
-def test_an_unknown_client_sees_health_and_no_reason_and_needs_a_token_for_everything_else(tmp_path: Path) -> None:
+def test_unauthenticated_client_sees_only_provider_health(tmp_path: Path) -> None:
     seal = section({"dev": {"type": "age", "identity_file": str(tmp_path / "none")}}, on_quorum_return="manual")
     with running_cluster(1, prepare=configured(seal=seal)) as running:
         (node,) = running.cluster.nodes

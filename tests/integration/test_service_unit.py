@@ -41,7 +41,7 @@ def test_systemd_accepts_unit_file(tmp_path: Path) -> None:
 
 
 @pytest.mark.requires("pidof", "/bin/kill")
-def test_its_commands_start_and_reload_a_node_that_notifies_systemd(service: configparser.SectionProxy) -> None:
+def test_unit_commands_start_and_reload_node_with_sd_notify(service: configparser.SectionProxy) -> None:
     program, *arguments = shlex.split(service["ExecStart"])
     assert arguments == ["--config", "/etc/holdfast/node.yaml"]
     assert service["Type"] == "notify"

@@ -52,7 +52,7 @@ MUTANTS = (
         raft("read_index"),
         "            self._send(node_id, ReadIndexReply(self._term(), message.question, None))",
         "            self._send(node_id, ReadIndexReply(self._term(), message.question, 0))",
-        (safety("a_node_that_does_not_lead_answers_that_it_does_not_know"),),
+        (safety("non_leader_rejects_read_index_request"),),
     ),
     Mutant(
         "old_heartbeats_are_contact",
@@ -62,7 +62,7 @@ MUTANTS = (
         "        if self._timing:\n",
         (
             scene("own_follower_was_stopped"),
-            unit("liveness", "heartbeats_that_waited_while_the_process_was_stopped_are_no_contact"),
+            unit("liveness", "heartbeats_buffered_during_pause_do_not_count_as_contact"),
         ),
     ),
     Mutant(
@@ -79,7 +79,7 @@ MUTANTS = (
         raft("state_machine"),
         "    return now_ms - recorded_ms > self.request_window_ms",
         "    return now_ms - recorded_ms > 0",
-        (scene("paper_8_exactly_once"), unit("statemachine", "the_window_is_kept_inside_a_chunk_too")),
+        (scene("paper_8_exactly_once"), unit("statemachine", "idempotency_window_applies_within_chunk")),
     ),
     Mutant(
         "cluster_time_stands_still",
@@ -87,7 +87,7 @@ MUTANTS = (
         raft("leader"),
         "        return max(self._began_cluster_ms + since_ms, self._journal.last.cluster_time_ms)",
         "        return self._journal.last.cluster_time_ms",
-        (safety("cluster_time_is_time_spent_leading_and_goes_on_from_the_log"),),
+        (safety("cluster_time_is_time_spent_leading_and_continues_from_the_log"),),
     ),
     Mutant(
         "cluster_time_of_the_leaders_clock",
@@ -95,7 +95,7 @@ MUTANTS = (
         raft("leader"),
         "        since_ms = int((now_s - self.began_s) * 1000)",
         "        since_ms = int(now_s * 1000)",
-        (safety("cluster_time_is_time_spent_leading_and_goes_on_from_the_log"), scene("paper_8_exactly_once")),
+        (safety("cluster_time_is_time_spent_leading_and_continues_from_the_log"), scene("paper_8_exactly_once")),
     ),
     Mutant(
         "conflicted_request_remembered",
@@ -115,7 +115,7 @@ MUTANTS = (
         "            if self._revision(precondition.key) < 0:",
         (
             scene("paper_8_exactly_once"),
-            safety("preconditions_see_what_earlier_batches_of_the_same_entry_and_chunk_did"),
+            safety("preconditions_see_earlier_batches_of_same_entry_and_chunk"),
         ),
     ),
     Mutant(
@@ -125,7 +125,7 @@ MUTANTS = (
         "        if key in self.records:\n            return self.records[key]",
         "        if key in self.requests:\n            return self.records[key]",
         (
-            safety("preconditions_see_what_earlier_batches_of_the_same_entry_and_chunk_did"),
+            safety("preconditions_see_earlier_batches_of_same_entry_and_chunk"),
             "tests/property/raft/test_raft_properties.py::test_the_outcomes_do_not_depend_on_chunks_or_crashes",
         ),
     ),
@@ -135,6 +135,9 @@ MUTANTS = (
         raft("proposals"),
         "        self.fail(queued=lambda: not_leader(leader_id), appended=outcome_unknown)",
         "        self.fail(queued=lambda: not_leader(leader_id), appended=lambda: not_leader(leader_id))",
-        (unit("parts", "lost_leadership_shows_the_queued_and_the_appended_apart"), scene("thesis_6_2_check_quorum")),
+        (
+            unit("parts", "leadership_loss_distinguishes_queued_from_appended_proposals"),
+            scene("thesis_6_2_check_quorum"),
+        ),
     ),
 )

@@ -68,7 +68,7 @@ MUTANTS = (
         source("copying"),
         "        start, latest = self._start, self._latest\n",
         "        start, latest = self._latest, self._latest\n",
-        (copies("what_is_written_while_a_copy_is_made_is_in_it"),),
+        (copies("copy_includes_concurrent_writes"),),
     ),
     Mutant(
         "feed_of_another_log",
@@ -76,9 +76,7 @@ MUTANTS = (
         source("backlog"),
         "        return 0 < offset <= len(self._entries) and self._entries[offset - 1][0].digest == digest",
         "        return 0 < offset <= len(self._entries)",
-        (
-            "tests/unit/replication/test_replication_backlog.py::test_a_place_is_that_of_its_digest_and_not_of_its_index_alone",
-        ),
+        ("tests/unit/replication/test_replication_backlog.py::test_backlog_position_needs_digest_and_index",),
     ),
     Mutant(
         "restored_secondary_trusts_its_bookmark",
@@ -94,7 +92,7 @@ MUTANTS = (
         source("state_writer"),
         "return Batch(puts=(Put(KEYRING_KEY, keyring.value),), preconditions=(unchanged,))",
         "return Batch()",
-        (clusters("writes_that_are_under_way_when_a_primary_is_superseded_do_not_take_effect"),),
+        (clusters("writes_in_flight_at_superseded_primary_are_not_applied"),),
     ),
     Mutant(
         "unsent_is_thrown_away",
@@ -102,7 +100,7 @@ MUTANTS = (
         source("transitions"),
         "            fork=fork,\n",
         "            fork=replace(fork, after=self._raft.state.last_revision),\n",
-        (clusters("an_old_primary_that_comes_back_keeps_what_it_had_not_sent_and_follows"),),
+        (clusters("returning_primary_retains_unsent_writes_and_follows"),),
     ),
     Mutant(
         "promotion_does_not_wait",
@@ -110,7 +108,7 @@ MUTANTS = (
         source("promotion_wait"),
         "            await self._wait(attempt)\n",
         "",
-        (clusters("a_primary_that_is_to_have_a_secondary_stops_in_time_and_a_promotion_waits_for_that"),),
+        (clusters("primary_is_fenced_before_promotion_completes"),),
     ),
     Mutant(
         "half_a_copy_is_promoted",
@@ -118,7 +116,7 @@ MUTANTS = (
         source("transitions"),
         "        if held.behind:\n",
         "        if False:\n",
-        (copies("a_secondary_whose_primary_is_lost_in_the_middle_of_a_copy_goes_back_to_what_it_had"),),
+        (copies("copy_is_rolled_back_when_primary_is_lost"),),
     ),
     Mutant(
         "secondary_token_stays_valid",
@@ -126,7 +124,7 @@ MUTANTS = (
         source("secondaries"),
         "tuple(entry for entry in replication_state.invitations if entry is not invitation)",
         "replication_state.invitations",
-        (clusters("a_token_lets_one_cluster_in_once_and_in_its_time"),),
+        (clusters("activation_token_is_single_use_and_expires"),),
     ),
     Mutant(
         "revoked_secondary_is_fed",
@@ -150,7 +148,7 @@ MUTANTS = (
         source("receiver"),
         "            changes = tuple(replace(change, request=None) for change in changes)\n",
         "",
-        (copies("a_write_that_going_back_undid_takes_effect_when_it_is_sent_again"),),
+        (copies("rolled_back_write_applies_on_retry"),),
     ),
     Mutant(
         "half_a_copy_is_reported",
@@ -158,7 +156,7 @@ MUTANTS = (
         source("reporter"),
         "            if bookmark is not None and (bookmark.forked or not bookmark.whole):\n",
         "            if False:\n",
-        (copies("a_write_that_going_back_undid_takes_effect_when_it_is_sent_again"),),
+        (copies("rolled_back_write_applies_on_retry"),),
     ),
     Mutant(
         "half_a_copy_is_passed_on",
@@ -166,7 +164,7 @@ MUTANTS = (
         source("backlog"),
         "                raise InconsistentState\n",
         "                pass\n",
-        (chains("what_a_performance_secondary_is_being_sent_goes_on_to_its_own_secondary_when_it_is_whole"),),
+        (chains("copy_reaches_downstream_secondary_only_when_complete"),),
     ),
     Mutant(
         "retry_after_a_copy",
@@ -174,11 +172,7 @@ MUTANTS = (
         source("replication"),
         "        if now_ms and now_ms - age_ms < since_ms:\n",
         "        if False:\n",
-        (
-            clusters(
-                "a_write_that_is_sent_again_after_a_copy_and_a_promotion_is_refused_where_it_may_have_taken_effect"
-            ),
-        ),
+        (clusters("retry_with_unknown_outcome_is_rejected_after_copy_and_promotion"),),
     ),
     Mutant(
         "asks_as_another",
@@ -186,7 +180,7 @@ MUTANTS = (
         source("source"),
         "        if proven and",
         "        if False and",
-        (performance("a_secondary_that_gets_less_cannot_ask_as_one_that_gets_all"),),
+        (performance("filtered_secondary_cannot_request_unfiltered_data"),),
     ),
     Mutant(
         "filtered_data_is_not_retained",

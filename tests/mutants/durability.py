@@ -25,7 +25,7 @@ MUTANTS = (
         raft("raft"),
         "        if entries_durable and self.log.is_vote_durable:",
         "        if entries_durable:",
-        (safety("a_term_is_durable_before_anything_is_answered_in_it"),),
+        (safety("term_is_durable_before_any_response"),),
     ),
     Mutant(
         "outbox_does_not_wait_for_the_sync",
@@ -67,7 +67,7 @@ MUTANTS = (
         raft("journal"),
         "            self._in_flight = min(self._in_flight, self.last_index)",
         "            pass",
-        (unit("journal", "a_truncation_during_a_sync_lowers_what_the_sync_makes_durable"),),
+        (unit("journal", "truncation_during_sync_lowers_durable_index"),),
     ),
     Mutant(
         "applied_beyond_the_disk",
@@ -75,7 +75,7 @@ MUTANTS = (
         raft("raft"),
         "        until = min(self.commit, self.log.synced)",
         "        until = self.commit",
-        (safety("nothing_is_applied_that_is_not_durable_here"), scene("paper_5_durable_before_answer")),
+        (safety("only_locally_durable_entries_are_applied"), scene("paper_5_durable_before_answer")),
     ),
     Mutant(
         "trimmed_before_the_state_is_durable",
@@ -99,7 +99,7 @@ MUTANTS = (
         raft("log_compaction"),
         "        to_index = min(to_index, self._floor())\n",
         "",
-        (unit("liveness", "a_member_that_is_added_while_a_trim_is_under_way_still_gets_the_whole_log"),),
+        (unit("liveness", "member_added_during_compaction_gets_whole_log"),),
     ),
     Mutant(
         "position_apart_from_the_data",
@@ -133,7 +133,7 @@ MUTANTS = (
         raft("journal"),
         "    if not follows(previous, entry):",
         "    if entry.index != index:",
-        (unit("journal", "an_entry_that_is_not_what_was_written_is_corruption"),),
+        (unit("journal", "altered_entry_is_corruption"),),
     ),
     Mutant(
         "log_and_header_are_two_writes",
@@ -149,6 +149,6 @@ MUTANTS = (
         raft("raft"),
         "        if self.failed is not None:  # the worker",
         "        if self.failed is not None and not node_id:  # the worker",
-        (unit("snapshots", "a_node_whose_disk_failed_says_nothing_more_of_what_it_received"),),
+        (unit("snapshots", "node_with_failed_disk_stops_acknowledging_chunks"),),
     ),
 )

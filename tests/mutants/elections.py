@@ -9,7 +9,7 @@ MUTANTS = (
         raft("vote_rules"),
         "return asked_term == own_term and voted_for in (None, candidate) and up_to_date",
         "return asked_term == own_term and up_to_date",
-        (unit("parts", "who_gets_a_vote"), scene("paper_5_2_one_vote_a_term")),
+        (unit("parts", "vote_granting_rules"), scene("paper_5_2_one_vote_a_term")),
     ),
     Mutant(
         "vote_without_log_check",
@@ -66,7 +66,7 @@ MUTANTS = (
         raft("vote_rules"),
         "return asked_term > own_term and up_to_date and not votes_held",
         "return asked_term > own_term and up_to_date",
-        (unit("parts", "who_gets_a_pre_vote"), scene("paper_6_removed_server")),
+        (unit("parts", "pre_vote_granting_rules"), scene("paper_6_removed_server")),
     ),
     Mutant(
         "votes_while_a_leader_lives",
@@ -86,7 +86,7 @@ MUTANTS = (
         "        return isinstance(message, Append | PreVote | Vote) and self.has_no_leader",
         "        return True",
         (
-            safety("while_a_leader_is_in_contact_nobody_else_than_the_members_is_listened_to"),
+            safety("non_members_are_ignored_while_leader_is_in_contact"),
             scene("paper_6_removed_server"),
         ),
     ),
@@ -112,7 +112,7 @@ MUTANTS = (
         raft("vote_rules"),
         "return log_complete or (founding and not founded and last_index > 0)",
         "return True",
-        (scene("own_new_disk_does_not_vote"), unit("new_disk", "the_rules")),
+        (scene("own_new_disk_does_not_vote"), unit("new_disk", "new_disk_voting_rules")),
     ),
     Mutant(
         "replaced_disk_stands",
@@ -120,7 +120,7 @@ MUTANTS = (
         raft("vote_rules"),
         "return log_complete or (not founded and last_index == 1)",
         "return True",
-        (unit("new_disk", "a_new_disk_that_is_behind_does_not_campaign"), unit("new_disk", "the_rules")),
+        (unit("new_disk", "a_new_disk_that_is_behind_does_not_campaign"), unit("new_disk", "new_disk_voting_rules")),
     ),
     Mutant(
         "replaced_disk_is_vouched_for_too_early",
@@ -136,7 +136,7 @@ MUTANTS = (
         raft("raft"),
         "            self._record_lost_entries(message.acknowledged_before_loss)\n",
         "            pass\n",
-        (unit("new_disk", "a_disk_that_went_back_gives_no_vote_until_it_has_all_that_it_had_acknowledged"),),
+        (unit("new_disk", "rolled_back_disk_does_not_vote_until_it_has_acknowledged_entries"),),
     ),
     Mutant(
         "restored_disk_is_vouched_for_too_early",
@@ -144,7 +144,7 @@ MUTANTS = (
         raft("raft"),
         "self._matches_leader_to(self.log.required_index(self.term))",
         "self._matches_leader_to(0)",
-        (unit("new_disk", "a_disk_that_went_back_gives_no_vote_until_it_has_all_that_it_had_acknowledged"),),
+        (unit("new_disk", "rolled_back_disk_does_not_vote_until_it_has_acknowledged_entries"),),
     ),
     Mutant(
         "acknowledgements_of_a_forgotten_disk",
@@ -152,7 +152,7 @@ MUTANTS = (
         raft("leader"),
         "if reply.accepted and reply.round > progress.loss_round:",
         "if reply.accepted:",
-        (safety("a_member_that_forgot_is_filled_again_once_it_knows_that_it_may_not_vote"),),
+        (safety("member_that_lost_entries_is_refilled_after_voting_is_suspended"),),
     ),
     Mutant(
         "earlier_terms_are_followed",
@@ -161,7 +161,7 @@ MUTANTS = (
         "        if term < self.term:\n            return False\n",
         "",
         (
-            safety("an_append_of_an_earlier_term_is_answered_with_the_term_and_changes_nothing"),
+            safety("stale_term_append_is_rejected_with_current_term"),
             scene("paper_5_1_terms"),
         ),
     ),
@@ -221,7 +221,7 @@ MUTANTS = (
         "        if leadership.in_contact(now_s) is None:\n",
         (
             scene("thesis_6_2_check_quorum"),
-            safety("a_leader_without_quorum_contact_steps_down_and_answers_its_writers"),
+            safety("leader_without_quorum_steps_down_and_fails_pending_writes"),
         ),
     ),
     Mutant(

@@ -22,7 +22,7 @@ MUTANTS = (
         "core/identity/mfa/factors.py",
         "    if period in factor.used:\n",
         "    if False:\n",
-        _factor("a_login_in_one_step_takes_the_code_beside_the_password"),
+        _factor("single_phase_login_accepts_code_with_password"),
     ),
     Mutant(
         "factors_wrong_code_is_not_counted",
@@ -30,7 +30,7 @@ MUTANTS = (
         "core/identity/mfa/factors.py",
         "wrong=factor.wrong + 1",
         "wrong=factor.wrong",
-        _factor("guesses_are_bounded_over_both_ways_and_a_new_leader"),
+        _factor("mfa_attempts_are_bounded_across_login_flows_and_leaders"),
     ),
     Mutant(
         "factors_enforcement_ends_at_its_namespace",
@@ -38,7 +38,7 @@ MUTANTS = (
         "core/identity/mfa/settings.py",
         "(await stored_namespaces(txn)).from_root(scope)",
         "[scope]",
-        _factor("an_enforcement_is_about_a_type_an_entity_a_group_or_what_is_below"),
+        _factor("enforcement_targets_auth_type_entity_group_or_descendants"),
     ),
     Mutant(
         "factors_one_enforcement_is_enough",
@@ -46,7 +46,7 @@ MUTANTS = (
         "core/identity/mfa/logins.py",
         "    for name, methods in methods_by_enforcement.items():\n        if any(",
         "    for name, methods in list(methods_by_enforcement.items())[:1]:\n        if any(",
-        _factor("all_enforcements_have_to_be_met_and_one_code_does_for_those_of_one_method"),
+        _factor("all_enforcements_apply_and_share_code_per_method"),
     ),
     Mutant(
         "factors_own_request_is_approved",
@@ -54,7 +54,7 @@ MUTANTS = (
         "core/policy/approvals.py",
         "    await _check_approver(txn, waiting, subject)\n",
         "",
-        _condition("an_answer_waits_until_enough_others_have_approved"),
+        _condition("control_group_holds_response_until_enough_approvals"),
     ),
     Mutant(
         "factors_one_person_approves_twice",
@@ -62,7 +62,7 @@ MUTANTS = (
         "core/policy/approvals.py",
         "for one in waiting.approvals if one.entity_id != subject.id)",
         "for one in waiting.approvals)",
-        _condition("an_answer_waits_until_enough_others_have_approved"),
+        _condition("control_group_holds_response_until_enough_approvals"),
     ),
     Mutant(
         "factors_approved_before_the_policy_changed",
@@ -70,7 +70,7 @@ MUTANTS = (
         "core/pipeline/admission.py",
         "            check_authorization(call.approval, decisions, operation.value)\n",
         "            pass\n",
-        _condition("a_write_happens_when_it_is_approved_and_by_what_holds_then"),
+        _condition("approved_write_is_evaluated_against_current_state"),
     ),
     Mutant(
         "factors_looser_rule_wins",
@@ -95,6 +95,6 @@ MUTANTS = (
         "core/identity/oidc/provider.py",
         "    view.delete(_name_of(text))\n",
         "",
-        _provider("an_application_gets_tokens_for_a_code_and_once"),
+        _provider("authorization_code_is_single_use"),
     ),
 )

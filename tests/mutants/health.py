@@ -17,7 +17,7 @@ MUTANTS = (
         raft("autopilot"),
         "        if not config.cleanup_dead_servers:\n            return None\n",
         "",
-        (_pilot("nobody_is_removed_unless_it_is_switched_on"),),
+        (_pilot("dead_server_cleanup_is_opt_in"),),
     ),
     Mutant(
         "cleanup_below_min_quorum",
@@ -25,7 +25,7 @@ MUTANTS = (
         raft("autopilot"),
         "        return enough and (not views[node_id].voter or len(left) >= config.min_quorum)",
         "        return enough",
-        (_pilot("what_is_left_has_min_quorum_voters_and_a_healthy_quorum"),),
+        (_pilot("cleanup_preserves_min_quorum_and_healthy_majority"),),
     ),
     Mutant(
         "cleanup_without_a_healthy_quorum",
@@ -33,7 +33,7 @@ MUTANTS = (
         raft("autopilot"),
         "        return enough and (not views",
         "        return (not views",
-        (_pilot("what_is_left_has_min_quorum_voters_and_a_healthy_quorum"),),
+        (_pilot("cleanup_preserves_min_quorum_and_healthy_majority"),),
     ),
     Mutant(
         "a_predecessors_time_makes_dead",
@@ -41,7 +41,7 @@ MUTANTS = (
         raft("autopilot"),
         "            (max(view.contact_s, self._began_s), node_id)",
         "            (view.contact_s, node_id)",
-        (_pilot("a_new_leader_counts_from_its_own_beginning"),),
+        (_pilot("new_leader_restarts_health_timers"),),
     ),
     Mutant(
         "dead_at_once",

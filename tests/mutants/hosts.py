@@ -20,7 +20,7 @@ MUTANTS = (
         "server/disk.py",
         "        if self.low:\n",
         "        if self.low and self.available_bytes > 0:\n",
-        (_DISK + "a_leader_without_room_hands_leadership_to_a_node_that_has_some",),
+        (_DISK + "leader_with_full_disk_transfers_leadership",),
     ),
     Mutant(
         "leader_looks_at_its_own_disk_only",
@@ -28,7 +28,7 @@ MUTANTS = (
         "server/disk.py",
         "        if low and 2 * len(low) >= len(voters):\n",
         "        if low and 2 * len(low) > 2 * len(voters):\n",
-        (_DISK + "nothing_more_is_stored_while_a_majority_has_no_room",),
+        (_DISK + "writes_stop_while_majority_has_full_disks",),
     ),
     Mutant(
         "snapshot_without_room_ends_the_node",
@@ -36,7 +36,7 @@ MUTANTS = (
         raft("snapshot_receiver"),
         "_RETRYABLE = (NoSpace, StorageFailed)",
         "_RETRYABLE = (NoSpace,)",
-        (unit("snapshots", "a_snapshot_that_the_disk_does_not_take_ends_nothing_and_is_taken_when_it_does"),),
+        (unit("snapshots", "snapshot_write_failure_is_not_fatal_and_is_retried"),),
     ),
     Mutant(
         "acknowledgements_pile_up",
@@ -44,7 +44,7 @@ MUTANTS = (
         raft("outbox"),
         "        if len(self._waiting) > WAITING_MAX:\n",
         "        if len(self._waiting) < 0:\n",
-        (unit("liveness", "a_disk_that_hangs_for_long_does_not_fill_the_memory_with_answers"),),
+        (unit("liveness", "hung_disk_does_not_accumulate_responses"),),
     ),
     Mutant(
         "replaced_folder_is_written",
@@ -52,7 +52,7 @@ MUTANTS = (
         "storage/folder.py",
         "        if not same:\n",
         "        if not same and not self._path:\n",
-        (_DISK + "a_node_whose_data_folder_was_replaced_says_so",),
+        (_DISK + "node_whose_data_folder_was_replaced_reports_it",),
     ),
     Mutant(
         "standstill_goes_unnoticed",
@@ -60,6 +60,6 @@ MUTANTS = (
         "core/background/suspension.py",
         "        if self._seen_s is not None and now_s - self._seen_s > STOOD_S_MIN:\n",
         "        if self._seen_s is not None and now_s - self._seen_s < 0:\n",
-        (_ONCE + "a_standstill_is_noticed_whoever_looks_first_and_for_as_long_as_sockets_are_read",),
+        (_ONCE + "process_pause_is_detected_until_sockets_are_drained",),
     ),
 )

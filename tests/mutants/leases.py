@@ -34,7 +34,7 @@ MUTANTS = (
         "            self.end_lease()\n            if self._send(",
         "            if self._send(",
         (
-            unit("lease", "there_is_no_lease_for_the_rest_of_a_term_in_which_a_successor_was_asked_to_stand"),
+            unit("lease", "no_lease_for_rest_of_term_after_leadership_transfer"),
             scene("thesis_6_4_1_no_lease_after_transfer"),
         ),
     ),
@@ -44,7 +44,7 @@ MUTANTS = (
         raft("raft"),
         "            and self.applied >= leadership.commit >= leadership.noop_index\n",
         "            and self.applied >= leadership.noop_index\n",
-        (unit("lease", "a_read_under_the_lease_waits_until_what_is_committed_by_now_is_applied_here"),),
+        (unit("lease", "lease_read_waits_for_commit_index_to_be_applied"),),
     ),
     Mutant(
         "lease_from_voters_that_did_not_promise",

@@ -14,7 +14,7 @@ MUTANTS = (
         raft("progress"),
         " and self.match >= index",
         "",
-        (safety("no_voter_goes_when_the_rest_would_need_one_that_was_not_reached"),),
+        (safety("voter_removal_is_rejected_if_quorum_needs_unreached_voter"),),
     ),
     Mutant(
         "removal_that_leaves_the_dead",
@@ -22,7 +22,7 @@ MUTANTS = (
         raft("progress"),
         "return self.connected and self.contact_s >= heard_s and ",
         "return ",
-        (safety("no_healthy_voter_goes_when_the_rest_would_need_one_that_is_down"),),
+        (safety("healthy_voter_removal_is_rejected_if_quorum_needs_down_voter"),),
     ),
     Mutant(
         "two_changes_at_once",

@@ -2,9 +2,9 @@
 
 from mutants.mutant import Mutant
 
-_SEALED_NODE = "test_a_node_that_is_sealed_while_an_answer_is_audited_gives_it_to_nobody"
+_SEALED_NODE = "test_seal_during_audit_withholds_response"
 _AUDITED_SEAL = (f"tests/unit/core/test_core_audit.py::{_SEALED_NODE}",)
-_UNRECORDED = "tests/unit/core/test_core_audit.py::test_nothing_is_proposed_or_refused_before_a_device_has_the_decision"
+_UNRECORDED = "tests/unit/core/test_core_audit.py::test_no_proposal_or_rejection_precedes_request_audit"
 
 _KEPT = ("tests/property/core/test_core_decision_cache.py::test_cached_decision_never_outlives_its_grant",)
 
@@ -25,7 +25,7 @@ def _cache(name: str) -> tuple[str, ...]:
     return (f"tests/unit/storage/test_storage_cache.py::test_{name}",)
 
 
-_KINDS_OF_WRITE = "test_a_decision_on_a_write_is_not_taken_for_one_on_the_other_kind_of_write"
+_KINDS_OF_WRITE = "test_create_and_update_do_not_share_cached_decision"
 _MODEL = ("tests/property/core/test_core_permissions_model.py::test_authorization_matches_reference_model",)
 
 MUTANTS = (
@@ -124,7 +124,7 @@ MUTANTS = (
         "storage/cache.py",
         "            self._drop_sealed(key)\n",
         "",
-        _cache("records_that_are_kept_as_they_are_stored_follow_every_change"),
+        _cache("raw_record_cache_follows_every_change"),
     ),
     Mutant(
         "permissions_a_secret_is_kept_although_it_was_changed_while_it_was_read",
@@ -132,7 +132,7 @@ MUTANTS = (
         "storage/cache.py",
         " and applies == self.applies:\n",
         ":\n",
-        _cache("a_record_that_changed_while_it_was_read_is_not_kept_as_it_was"),
+        _cache("record_changed_during_read_is_not_cached_stale"),
     ),
     Mutant(
         "permissions_a_decision_on_making_a_secret_allows_changing_it",
@@ -156,7 +156,7 @@ MUTANTS = (
         "storage/transaction.py",
         "        watch = self._watching.watch(key)\n        result = await super()._opened(key)\n",
         "        result = await super()._opened(key)\n        watch = self._watching.watch(key)\n",
-        _cache("a_value_whose_record_changed_while_it_was_read_is_not_kept"),
+        _cache("value_is_not_cached_if_record_changes_during_read"),
     ),
     Mutant(
         "permissions_a_kept_decision_forgets_what_it_was_made_of",
@@ -164,7 +164,7 @@ MUTANTS = (
         "storage/transaction.py",
         "        self.watches.extend(kept.watches)\n",
         "        self.watches.extend(kept.watches[:0])\n",
-        _cache("a_value_depends_on_the_records_of_the_values_that_it_is_made_of"),
+        _cache("dependencies_are_transitive"),
     ),
     Mutant(
         "permissions_a_kept_token_does_not_end",
@@ -172,7 +172,7 @@ MUTANTS = (
         "core/tokens/store.py",
         "    if token is None or token.expires_at <= now or not address_allowed(",
         "    if token is None or not address_allowed(",
-        _life("test_a_token_that_was_used_before_its_end_is_good_for_nothing_after_it"),
+        _life("test_cached_token_is_rejected_after_expiry"),
     ),
     Mutant(
         "permissions_a_kept_token_is_bound_to_no_network",
@@ -180,7 +180,7 @@ MUTANTS = (
         "core/tokens/store.py",
         " or not address_allowed(token.entry, remote_address):",
         ":",
-        _life("test_a_token_bound_to_networks_is_good_from_nowhere_else"),
+        _life("test_bound_cidrs_are_enforced"),
     ),
     Mutant(
         "permissions_preconditions_are_left_out_while_a_revocation_is_on_its_way",
@@ -197,7 +197,7 @@ MUTANTS = (
         "                proposal.taken = True\n                group.append(proposal)\n",
         "                proposal.taken = True\n                self._written(proposal)\n"
         "                group.append(proposal)\n",
-        _settled("test_a_batch_counts_from_the_queue_until_it_is_applied"),
+        _settled("test_batch_is_pending_from_queue_until_applied"),
     ),
     Mutant(
         "permissions_a_new_leader_trusts_a_state_that_is_not_its_own_yet",
@@ -205,7 +205,7 @@ MUTANTS = (
         "cluster/raft/raft.py",
         "return self.moment if self.ready and not self.proposals.write_any(keys) else None",
         "return self.moment if not self.proposals.write_any(keys) else None",
-        _settled("test_nothing_is_settled_before_a_leader_has_applied_the_noop_of_its_term"),
+        _settled("test_all_keys_are_pending_until_leader_applies_no_op"),
     ),
     Mutant(
         "permissions_a_sealed_node_gives_the_answer_that_it_was_auditing",

@@ -91,7 +91,7 @@ MUTANTS = (
         raft("progress"),
         "        self.next = max(self.match + 1, min(hint, index))",
         "        self.next = min(hint, index)",
-        (safety("next_never_falls_to_or_below_what_is_known_to_match"),),
+        (safety("next_index_stays_above_match_index"),),
     ),
     Mutant(
         "entry_before_is_not_compared",
@@ -107,7 +107,7 @@ MUTANTS = (
         raft("append_entries"),
         "    if previous is None and message.prev_index > journal.last_index:",
         "    if previous is None:",
-        (safety("an_append_that_begins_below_the_base_is_about_what_is_committed"),),
+        (safety("append_below_log_base_counts_as_committed"),),
     ),
     Mutant(
         "digest_before_is_not_compared",
@@ -126,7 +126,7 @@ MUTANTS = (
         raft("append_entries"),
         "        _check_chain(journal, new)\n",
         "",
-        (safety("entries_that_break_the_digest_chain_are_refused_before_anything_changes"),),
+        (safety("entries_that_break_the_digest_chain_are_rejected_before_anything_changes"),),
     ),
     Mutant(
         "applied_answer_to_the_wrong_client",

@@ -22,7 +22,7 @@ MUTANTS = (
         "core/pipeline/write_path.py",
         "await secondary.confirm_result(write, txn, effective, result)",
         "pass",
-        (_test("secondary_writes", "a_delete_of_what_the_copy_lacks_is_rejected_or_takes_effect"),),
+        (_test("secondary_writes", "delete_of_unreplicated_record_is_rejected_or_applied"),),
     ),
     Mutant(
         "use_counted_after_the_primary",

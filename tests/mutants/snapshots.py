@@ -29,7 +29,7 @@ MUTANTS = (
         raft("append_entries"),
         "    if mine.digest != at.digest:",
         "    if not mine.digest:",
-        (unit("snapshots", "the_same_place_with_another_digest_is_a_divergence"),),
+        (unit("snapshots", "same_position_with_another_digest_is_divergence"),),
     ),
     Mutant(
         "snapshot_goes_back",
@@ -54,7 +54,7 @@ MUTANTS = (
         "    if current.reception.finish() != digest:",
         "    if not current.reception.finish():",
         (
-            unit("snapshots", "a_wrong_digest_installs_nothing_and_the_next_offer_begins_anew"),
+            unit("snapshots", "wrong_digest_installs_nothing_and_the_next_offer_begins_again"),
             scene("fault_b8_damaged_snapshot"),
         ),
     ),
@@ -64,7 +64,7 @@ MUTANTS = (
         raft("snapshot_receiver"),
         "        if machine.applied != current.restart.at:",
         "        if machine.applied.index < 0:",
-        (unit("snapshots", "a_snapshot_that_stands_elsewhere_than_it_says_is_not_installed"),),
+        (unit("snapshots", "snapshot_with_wrong_position_is_not_installed"),),
     ),
     Mutant(
         "snapshot_of_an_earlier_term",
@@ -74,7 +74,7 @@ MUTANTS = (
         "            self._send(node_id, SnapshotProgress(self.term, message.id, message.attempt, 0))",
         "        if message.term < 0:\n"
         "            self._send(node_id, SnapshotProgress(self.term, message.id, message.attempt, 0))",
-        (unit("snapshots", "a_snapshot_of_an_earlier_term_is_refused_with_the_term"),),
+        (unit("snapshots", "snapshot_of_an_earlier_term_is_rejected_with_the_term"),),
     ),
     Mutant(
         "install_not_announced_durably",
@@ -82,7 +82,7 @@ MUTANTS = (
         raft("snapshot_install"),
         "    journal.announce_restart(ready.restart)\n    journal.sync()\n",
         "    journal.announce_restart(ready.restart)\n",
-        (unit("snapshots", "a_start_in_the_middle_of_an_install_finds_one_or_the_other"),),
+        (unit("snapshots", "restart_during_install_finds_old_or_new_state"),),
     ),
     Mutant(
         "install_under_a_running_job",
@@ -99,7 +99,7 @@ MUTANTS = (
         "        if self.applied >= until or self._copier.copying or "
         "(self._sender is not None and self._sender.copier.copying):",
         "        if self.applied >= until:",
-        (unit("snapshots", "nothing_is_applied_while_the_copy_is_made"),),
+        (unit("snapshots", "apply_pauses_during_checkpoint"),),
     ),
     Mutant(
         "trimmed_under_a_snapshot_that_is_sent",
@@ -107,7 +107,7 @@ MUTANTS = (
         raft("leader"),
         "            held.append(self.held_from)\n",
         "            pass\n",
-        (unit("snapshots", "the_log_is_kept_for_the_one_who_receives_and_trimmed_when_it_is_gone"),),
+        (unit("snapshots", "log_is_retained_for_receiver_until_it_leaves"),),
     ),
     Mutant(
         "snapshot_holds_the_log_without_limit",
@@ -123,7 +123,7 @@ MUTANTS = (
         raft("snapshot_sender"),
         "if message.have > self._have.get(member, 0) or message.have == snapshot.size:",
         "if True:",
-        (unit("snapshots", "an_answer_to_an_offer_is_no_progress_and_holds_no_snapshot"),),
+        (unit("snapshots", "offer_response_does_not_count_as_progress_or_pin_snapshot"),),
     ),
     Mutant(
         "stuck_member_keeps_its_turn",

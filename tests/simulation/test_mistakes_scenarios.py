@@ -76,7 +76,7 @@ def test_demoted_primary_that_enables_dr_and_is_promoted_tells_the_former_primar
     run(scenario)
 
 
-def test_demoted_primary_that_returns_to_the_former_primary_supersedes_nobody() -> None:
+def test_demoted_primary_that_rejoins_former_primary_supersedes_no_cluster() -> None:
     async def scenario(world: MistakesWorld) -> None:
         london, paris, berlin = world.clusters
         await replicate(world, paris, london)

@@ -8,7 +8,7 @@ from holdfast.cluster.alarms import LATE_S, Alarms
 
 
 @virtual
-async def test_alarms_go_off_in_time_and_once_unless_they_are_taken_back() -> None:
+async def test_alarms_fire_once_on_time_unless_cancelled() -> None:
     loop, alarms, story = asyncio.get_running_loop(), Alarms(), []
     began = loop.time()
 

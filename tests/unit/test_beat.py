@@ -7,7 +7,7 @@ import pytest
 from holdfast.cluster import beat
 
 
-async def test_rests_that_begin_at_different_moments_end_together(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_staggered_sleeps_wake_together(monkeypatch: pytest.MonkeyPatch) -> None:
     loop = asyncio.get_running_loop()
     ends = set()
     for began_s in (100.0, 100.1, 100.2, 99.8):
@@ -19,5 +19,5 @@ async def test_rests_that_begin_at_different_moments_end_together(monkeypatch: p
     assert ends == {101.0}
 
 
-async def test_short_rests_stay_as_they_are() -> None:
+async def test_short_sleeps_are_unchanged() -> None:
     assert beat.until_beat_s(0.1) == 0.1

@@ -31,7 +31,7 @@ def missing(page: Path, section: str) -> bool:
     return not page.exists() or bool(section and section not in anchors(page))
 
 
-def test_links_between_pages_lead_somewhere() -> None:
+def test_links_between_pages_resolve() -> None:
     dead = [
         f"{page.relative_to(ROOT)}: {target}{section}"
         for page in tracked("*.md")

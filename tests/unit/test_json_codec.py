@@ -28,7 +28,7 @@ objects = st.dictionaries(names, values, max_size=5)
 
 @settings(deadline=None, max_examples=examples(200))
 @given(objects)
-def test_an_object_comes_back_as_it_was(value: dict[str, object]) -> None:
+def test_object_round_trips(value: dict[str, object]) -> None:
     encoded = dumps(value).encode()
     for parsed in (parse_object(encoded), loads(encoded)):
         assert json.dumps(parsed) == json.dumps(value)
@@ -70,7 +70,7 @@ def test_fractions_stay_doubles(text: str) -> None:
         (b'{"a":"%s"}' % (b"x" * DATA_BYTES_MAX), "at most 1048576 are allowed"),
     ],
 )
-def test_what_would_not_survive_is_refused_without_being_quoted(data: bytes, expected: str) -> None:
+def test_lossy_json_is_rejected_without_echo(data: bytes, expected: str) -> None:
     with pytest.raises(InvalidArgument, match=expected) as caught:
         parse_object(data)
     assert caught.value.field == "data"
@@ -88,7 +88,7 @@ def test_depth_counts_brackets_outside_strings_only() -> None:
     assert parse_object(b'{"a":[%s]}' % b",".join([b"[]"] * 500))["a"] == [[]] * 500
 
 
-def test_nothing_may_mean_an_empty_object() -> None:
+def test_empty_input_may_mean_empty_object() -> None:
     assert parse_object(b"", empty_ok=True) == {}
 
 

@@ -53,7 +53,7 @@ class Rig:
         await loop.stop()
 
 
-async def test_a_step_that_fails_is_reported_and_tried_again_later_and_later() -> None:
+async def test_failed_step_is_reported_and_backs_off() -> None:
     rig = Rig(5.0, *[RuntimeError("whatever")] * 9, InvalidArgument("too much"), 3.0, KeyError("x"))
     with structlog.testing.capture_logs() as logged:
         await rig.run()
@@ -63,7 +63,7 @@ async def test_a_step_that_fails_is_reported_and_tried_again_later_and_later() -
 
 
 @pytest.mark.parametrize("kind", [Sealed, NotLeader, Overloaded, OutcomeUnknown, Conflict])
-async def test_a_change_of_leaders_or_a_concurrent_write_is_no_failure(kind: type[Exception]) -> None:
+async def test_leader_change_or_write_conflict_is_not_a_failure(kind: type[Exception]) -> None:
     rig = Rig(kind("not now"), kind("not now"), 5.0)
     await rig.run()
     assert rig.rests == [PAUSE_S, PAUSE_S, PAUSE_S, 5.0]

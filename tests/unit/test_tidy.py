@@ -28,7 +28,7 @@ def test_every_code_folder_is_a_subpackage() -> None:
     assert all((folder / "__init__.py").exists() for folder in packaged), "a folder with code lacks __init__.py"
 
 
-def test_every_module_says_what_it_is_for() -> None:
+def test_every_module_has_a_docstring() -> None:
     silent = [
         str(path.relative_to(ROOT))
         for path in sources()

@@ -40,7 +40,7 @@ def test_audit_entries(servers: Servers) -> None:
         assert api.audit.compared == 46
 
 
-def test_request_uri_hashes_what_may_be_secret(servers: Servers) -> None:
+def test_request_uri_hashes_possible_secrets(servers: Servers) -> None:
     with servers.compare("audit") as api:
         assert api.audit is not None
         api.post("sys/mounts/audited", type="kv-v2")

@@ -147,7 +147,7 @@ class TestCloudEngines:
         stored = read_raw(vault, f"{raw_prefix(vault, RABBITMQ)}/role/app")  # reading it fails in an audited Vault
         assert cluster.read(f"{RABBITMQ}/roles/app") == stored
 
-    def test_everything_is_imported_without_a_request(self, imported: Any, held: Any) -> None:
+    def test_import_contacts_no_cloud(self, imported: Any, held: Any) -> None:
         assert not [finding for mount in (AWS, GCP, KUBERNETES, RABBITMQ) for finding in imported.findings(f"{mount}/")]
         assert len(held["rabbitmq"].requests) == held["rabbitmq_requests"]
         assert not held["google"].tokens

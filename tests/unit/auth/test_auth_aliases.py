@@ -239,7 +239,7 @@ async def test_an_alias_from_an_earlier_release_restricts_other_spellings_once_i
 
 
 @pytest.mark.parametrize(("claim", "values"), [("sub", ("ab", "aB")), ("email", ("k@a.org", "\N{KELVIN SIGN}@a.org"))])
-async def test_different_people_stay_apart(
+async def test_different_users_get_distinct_entities(
     claim: str, values: tuple[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     person = await by_jwt(monkeypatch)

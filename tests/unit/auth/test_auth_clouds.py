@@ -290,7 +290,7 @@ async def write_credentials(node: CoreNode, cloud: Cloud, **more: Any) -> None:
         ({"type": "iam", "bound_service_accounts": f"*,{ACCOUNT}"}, "/v1/projects/-/serviceAccounts/1001"),
     ],
 )
-async def test_an_unbound_gcp_role_accepts_only_what_the_credentials_can_read(
+async def test_unbound_gcp_role_accepts_only_readable_identities(
     cloud: Cloud, role: dict[str, str], resource: str
 ) -> None:
     node = await gcp(cloud, **role)

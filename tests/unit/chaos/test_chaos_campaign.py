@@ -52,7 +52,7 @@ def test_self_check_passes_only_if_all_expected_checkers_fail(
     assert decide(problems, [YES, NO, OPEN], must) is expected
 
 
-def test_there_is_a_self_check_and_a_control_for_every_bug_whose_checkers_judge_it() -> None:
+def test_every_bug_has_self_check_and_control() -> None:
     assert set(SELF_CHECKS) == {SELF_CHECK + bug for bug in BUGS}
     assert set(CONTROLS) == {CONTROL + bug for bug in BUGS}
     for bug, known in BUGS.items():

@@ -34,7 +34,7 @@ def test_corruption_flips_one_bit_behind_the_headers() -> None:
     assert sum((a ^ b).bit_count() for a, b in zip(damaged, FRAME, strict=True)) == 1
 
 
-def test_bandwidth_spaces_frames_out_and_drops_what_would_wait_too_long() -> None:
+def test_bandwidth_limit_delays_frames_and_drops_overflow() -> None:
     narrow = link(bandwidth_kbps=8)  # a thousand bytes a second
     sent = [at_s for _ in range(20) for at_s, _ in narrow.pass_on(FRAME, 1.0)]
     assert sent[:3] == [1.2, 1.4, 1.6] or [round(at_s, 3) for at_s in sent[:3]] == [1.2, 1.4, 1.6]

@@ -73,7 +73,7 @@ def test_the_engine_conforms(check: Callable[[], None]) -> None:
     check()
 
 
-async def test_everything_that_a_node_mounts_is_declared_as_the_contract_says() -> None:
+async def test_all_mounted_engines_follow_declaration_contract() -> None:
     """The core's own engines too, whose handlers reach further than a view in memory."""
 
     node = await product(Recorder())

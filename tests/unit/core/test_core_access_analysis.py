@@ -82,7 +82,7 @@ async def test_a_path_that_vault_lacks_lists_only_the_wildcards_that_grant_it() 
         assert access_by(found["policies"]) == {"named": "allowed", "deleting": "allowed"}
 
 
-async def test_a_path_lists_everything_that_grants_access_and_exactly_the_tokens_that_can_read_it() -> None:
+async def test_path_analysis_lists_all_grants_and_exactly_the_reading_tokens() -> None:
     async with audited_node(None) as node:
         path = "secret/data/users/ann/key"
         await node.write_policy("all", "# every secret\n" + rule("secret/*", "read"))
@@ -174,7 +174,7 @@ async def test_a_path_in_a_child_namespace_shows_the_parent_only_to_the_parent()
         assert any("parent namespaces" in note for note in from_team["notes"])
 
 
-async def test_a_path_analysis_that_runs_out_of_time_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_path_analysis_that_runs_out_of_time_reports_it(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = itertools.count()
     monkeypatch.setattr(path_access, "monotonic", lambda: next(clock))
     async with audited_node(None) as node:
@@ -232,7 +232,7 @@ async def test_a_namespace_cannot_see_the_rules_of_a_parent_token(tmp_path: Path
 # --- the effect of a draft
 
 
-async def test_a_draft_predicts_what_the_node_decides_once_it_is_saved(tmp_path: Path) -> None:
+async def test_draft_predicts_decisions_after_saving(tmp_path: Path) -> None:
     async with audited_node(tmp_path) as node:
         await node.write_policy("app", rule("secret/data/old/*", "read") + rule("secret/data/same/*", "read"))
         await node.write_policy("other", rule("secret/data/old/shared", "read"))

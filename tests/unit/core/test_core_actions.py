@@ -119,7 +119,7 @@ async def token_with(node: CoreNode, rules: str, **more: Any) -> str:
     return str(made.auth["client_token"])
 
 
-async def test_an_action_is_done_once_after_its_decision_was_recorded_and_shows_how_it_ended() -> None:
+async def test_action_runs_once_after_audit_and_records_outcome() -> None:
     node, levers, device = await with_levers()
     assert await node.ask("update", "sys/levers/cluster", {"name": "a"}, timeout_s=7.0) == {"times": 1}
     (context,) = levers.pulled
@@ -136,7 +136,7 @@ async def test_an_action_is_done_once_after_its_decision_was_recorded_and_shows_
     assert node.consensus.proposed == [], "it is no write"
 
 
-async def test_an_action_takes_a_token_and_a_policy_and_sudo_where_it_says_so() -> None:
+async def test_action_requires_token_policy_and_declared_sudo() -> None:
     node, levers, _device = await with_levers()
     rules = 'path "sys/levers/*" { capabilities = ["read", "update"] }'
     token = await token_with(node, rules)
@@ -161,7 +161,7 @@ async def test_an_action_takes_a_token_and_a_policy_and_sudo_where_it_says_so() 
     await node.ask("update", "sys/levers/cluster", token=await token_with(node, may))
 
 
-async def test_what_is_wrong_with_an_action_is_shown_to_those_who_may_have_it_done() -> None:
+async def test_action_validation_errors_require_authorization() -> None:
     node, levers, _device = await with_levers()
     with pytest.raises(InvalidArgument, match="unsupported parameter"):
         await node.ask("update", "sys/levers/cluster", {"x": 1})
@@ -181,7 +181,7 @@ async def test_what_is_wrong_with_an_action_is_shown_to_those_who_may_have_it_do
     assert not levers.pulled
 
 
-async def test_a_follower_has_the_leader_do_it_and_does_itself_what_is_of_a_node() -> None:
+async def test_follower_forwards_cluster_actions_and_runs_node_actions() -> None:
     keyring, way = Keyring.generate(secrets.token_bytes), ToLeader()
     ours, theirs = Levers(), Levers()
     leader = await node_with(theirs, consensus=LocalConsensus("node-1"), keyring=keyring)
@@ -214,7 +214,7 @@ async def test_a_follower_has_the_leader_do_it_and_does_itself_what_is_of_a_node
     await follower.ask("read", "sys/levers/open", token="", namespace="elsewhere")
 
 
-async def test_what_is_of_one_node_is_not_done_by_the_leader_for_a_node_that_knows_no_actions() -> None:
+async def test_leader_does_not_run_node_action_for_older_follower() -> None:
     node, levers, _device = await with_levers()
     for operation, path in (("update", "node"), ("read", "open")):
         with pytest.raises(Unimplemented, match="upgrade that node"):
@@ -222,7 +222,7 @@ async def test_what_is_of_one_node_is_not_done_by_the_leader_for_a_node_that_kno
     assert not levers.pulled
 
 
-async def test_what_shares_protect_needs_no_token_and_records_neither_token_nor_share() -> None:
+async def test_share_protected_action_needs_no_token_and_audits_no_secret() -> None:
     node, levers, device = await with_levers()
     for token in ("", node.token, "hvs.unknown"):
         await node.ask("update", "sys/levers/shares", {"name": "n", "share": "the-share"}, token=token)
@@ -232,7 +232,9 @@ async def test_what_shares_protect_needs_no_token_and_records_neither_token_nor_
     assert len({entry.caller.token for entry in device.entries}) == 1
 
 
-async def test_unknown_clients_are_slowed_down_by_address_and_together(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unauthenticated_actions_are_rate_limited_per_address_and_globally(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(actions, "UNAUTHENTICATED_PER_ADDRESS", 2)
     monkeypatch.setattr(actions, "UNAUTHENTICATED_PER_MINUTE", 3)
     node, levers, _device = await with_levers()
@@ -263,7 +265,7 @@ async def test_unknown_clients_are_slowed_down_by_address_and_together(monkeypat
         ("update", "kept", OutcomeUnknown("x"), OutcomeUnknown),
     ],
 )
-async def test_what_was_done_and_not_recorded_has_an_unknown_outcome_unless_its_answer_must_arrive(
+async def test_unaudited_action_has_unknown_outcome_unless_response_must_be_delivered(
     operation: str, path: str, error: HoldfastError | None, expected: type[HoldfastError] | None
 ) -> None:
     node, levers, device = await with_levers()
@@ -275,7 +277,7 @@ async def test_what_was_done_and_not_recorded_has_an_unknown_outcome_unless_its_
         await node.ask(operation, f"sys/levers/{path}")
 
 
-async def test_a_request_that_comes_again_under_its_id_is_done_once_and_has_the_first_answer() -> None:
+async def test_retried_action_runs_once_and_returns_first_response() -> None:
     node, levers, _device = await with_levers()
 
     async def pull(sequence: int, **more: Any) -> int:
@@ -321,7 +323,7 @@ async def test_a_sealed_node_retains_nothing_of_an_action_whose_outcome_became_u
     assert not keys
 
 
-async def test_an_answer_is_given_again_only_while_the_token_allows_what_was_asked() -> None:
+async def test_response_replay_rechecks_authorization() -> None:
     node, levers, device = await with_levers()
     token = await token_with(node, 'path "sys/levers/cluster" { capabilities = ["update", "sudo"] }')
 
@@ -337,14 +339,14 @@ async def test_an_answer_is_given_again_only_while_the_token_allows_what_was_ask
     assert len(levers.pulled) == 1
 
 
-async def test_unknown_clients_leave_no_answers_behind() -> None:
+async def test_unauthenticated_responses_are_not_retained() -> None:
     node, levers, _device = await with_levers()
     for sequence in range(actions.BEGUN_MAX + 1):
         await node.ask("update", "sys/levers/open", token="", request_id=request_id(sequence))
     assert await node.ask("update", "sys/levers/cluster", request_id=request_id(1)) == {"times": len(levers.pulled)}
 
 
-async def test_nothing_is_done_when_the_decision_cannot_be_recorded() -> None:
+async def test_audit_failure_prevents_action() -> None:
     node, levers, device = await with_levers()
     device.failing_from = 0
     for path in ("cluster", "shares"):
@@ -358,7 +360,7 @@ def test_actions_are_for_the_cores_own_engines_only() -> None:
         Router({"levers": Levers()}, [])
 
 
-async def test_help_says_what_an_action_needs() -> None:
+async def test_help_lists_action_requirements() -> None:
     node, _levers, _device = await with_levers()
     paths = (await node.ask("read", "sys/internal/help/sys/levers"))["paths"]
     needs = {path["pattern"]: [one["capabilities"] for one in path["operations"].values()] for path in paths}
@@ -372,7 +374,7 @@ async def test_help_says_what_an_action_needs() -> None:
     }
 
 
-async def test_an_action_that_is_sent_again_is_done_where_it_would_be_forgotten_whether_a_write_took_effect() -> None:
+async def test_retried_action_runs_after_idempotency_window() -> None:
     node, _levers, _device = await with_levers()
 
     def forgotten(_age_ms: int) -> None:

@@ -80,7 +80,7 @@ async def test_request_and_outcome_are_recorded_without_a_sensitive_value() -> N
         assert node.token not in text
 
 
-async def test_whose_certificate_was_shown_is_recorded_as_vault_does() -> None:
+async def test_client_certificate_is_audited_as_in_vault() -> None:
     device = Recording()
     node, _ = await audited(device)
     held = Authority().issue()
@@ -90,7 +90,7 @@ async def test_whose_certificate_was_shown_is_recorded_as_vault_does() -> None:
         assert request["client_certificate_serial_number"] == str(held.certificate.serial_number)
 
 
-async def test_refusals_and_failures_are_recorded_with_their_reason() -> None:
+async def test_rejections_and_failures_are_recorded_with_their_reason() -> None:
     device = Recording()
     node, _ = await audited(device)
     for operation in ("read", "update"):
@@ -112,7 +112,7 @@ async def test_refusals_and_failures_are_recorded_with_their_reason() -> None:
     ]
 
 
-async def test_nothing_is_done_when_the_request_cannot_be_recorded() -> None:
+async def test_request_audit_failure_prevents_request() -> None:
     device = Recording()
     device.failing_from = 0
     node, failures = await audited(device)
@@ -151,7 +151,7 @@ async def test_a_write_waits_for_a_device_that_was_enabled_after_it_was_first_de
     assert node.consensus.proposed == []
 
 
-async def test_nothing_is_proposed_or_refused_before_a_device_has_the_decision() -> None:
+async def test_no_proposal_or_rejection_precedes_request_audit() -> None:
     taken, began = asyncio.Event(), []
 
     class Slow(Recording):
@@ -174,7 +174,7 @@ async def test_nothing_is_proposed_or_refused_before_a_device_has_the_decision()
         await refused
 
 
-async def test_the_answer_to_a_repeated_write_is_given_to_nobody_whose_request_was_not_recorded() -> None:
+async def test_replayed_response_requires_request_audit() -> None:
     class FailsOnce(Recording):
         fails = False
 
@@ -193,7 +193,7 @@ async def test_the_answer_to_a_repeated_write_is_given_to_nobody_whose_request_w
         await node.core.handle(write)
 
 
-async def test_nothing_is_reported_when_the_outcome_cannot_be_recorded() -> None:
+async def test_response_audit_failure_withholds_response() -> None:
     device = Recording()
     node, _ = await audited(device)
     await node.ask("update", "secret/data/x", {"data": {"a": "b"}})
@@ -203,7 +203,7 @@ async def test_nothing_is_reported_when_the_outcome_cannot_be_recorded() -> None
     assert [entry.type for entry in device.entries] == ["request", "response", "request"]
 
 
-async def test_a_write_whose_outcome_cannot_be_recorded_took_effect_once_and_says_that_it_may_have() -> None:
+async def test_write_with_failed_response_audit_applies_once_with_unknown_outcome() -> None:
     device = Recording()
     device.failing_from = 1
     node, _ = await audited(device)
@@ -228,7 +228,7 @@ async def test_an_audit_that_fails_hides_neither_an_unknown_outcome_nor_a_fatal_
         await node.ask("update", "secret/data/x", {"data": {}})
 
 
-def test_an_operation_of_the_server_that_was_done_and_not_recorded_has_an_unknown_outcome() -> None:
+def test_unaudited_server_operation_has_unknown_outcome() -> None:
     async def main(error: HoldfastError | None, expected: type[HoldfastError]) -> None:
         device = Recording()
         device.failing_from = 1
@@ -251,7 +251,7 @@ def test_an_operation_of_the_server_that_was_done_and_not_recorded_has_an_unknow
         asyncio.run(main(error, expected))
 
 
-async def test_one_device_that_blocks_or_fails_delays_nobody_while_another_answers() -> None:
+async def test_blocked_device_does_not_delay_requests_while_another_works() -> None:
     async def main() -> None:
         good, bad = Recording("good"), Recording("bad")
         bad.failing_from = 0
@@ -272,7 +272,7 @@ async def test_a_blocked_device_alone_fails_the_request_at_its_deadline() -> Non
     assert ("blocked", "TimeoutError") in failures
 
 
-async def test_a_device_with_too_much_under_way_counts_as_failed_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_overloaded_device_fails_immediately(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("holdfast.core.audit.broker.PENDING_PER_DEVICE_MAX", 0)
     node, failures = await audited(Recording(), deadline_s=3600.0)
     with pytest.raises(AuditFailed):
@@ -281,7 +281,7 @@ async def test_a_device_with_too_much_under_way_counts_as_failed_at_once(monkeyp
 
 
 @virtual
-async def test_a_request_out_of_time_is_recorded_as_such() -> None:
+async def test_timed_out_request_is_audited() -> None:
     class Slow(Recording):
         async def record(self, entry: bytes) -> None:
             self.entries.append(entry_of(entry))
@@ -319,7 +319,7 @@ class Together(Recording):
         self.turns.append([(entry.type, entry.request_id) for entry in map(entry_of, entries)])
 
 
-async def test_a_read_is_handed_over_whole_and_together_with_others_of_its_turn() -> None:
+async def test_read_entries_are_batched_per_loop_iteration() -> None:
     device = Together()
     node, _ = await audited(device)
     await node.ask("update", "secret/data/x", {"data": {"a": "b"}}, id="w")
@@ -332,7 +332,7 @@ async def test_a_read_is_handed_over_whole_and_together_with_others_of_its_turn(
     assert [type(answer) for answer in answers] == [AuditFailed] * 3
 
 
-async def test_a_node_that_is_sealed_while_an_answer_is_audited_gives_it_to_nobody() -> None:
+async def test_seal_during_audit_withholds_response() -> None:
     device = Together()
     node, _ = await audited(device)
     await node.ask("update", "secret/data/x", {"data": {"password": "hunter2"}})
@@ -349,7 +349,7 @@ async def test_a_node_that_is_sealed_while_an_answer_is_audited_gives_it_to_nobo
 
 
 @pytest.mark.parametrize("together", [False, True])
-async def test_a_read_that_nobody_waits_for_any_more_is_recorded_all_the_same(together: bool) -> None:
+async def test_cancelled_read_is_audited(together: bool) -> None:
     class Slow(NotesEngine):
         def paths(self) -> Sequence[PathSpec]:
             async def hang(ctx: HandlerContext, view: StorageView) -> Response:
@@ -373,7 +373,7 @@ async def test_a_read_that_nobody_waits_for_any_more_is_recorded_all_the_same(to
     assert device.turns == [[("request", "r")]]
 
 
-async def test_what_a_front_end_does_itself_is_recorded_and_so_is_how_it_ended() -> None:
+async def test_gateway_operation_is_audited_with_outcome() -> None:
     device = Recording()
     node, _ = await audited(device)
 
@@ -390,12 +390,12 @@ async def test_what_a_front_end_does_itself_is_recorded_and_so_is_how_it_ended()
     ]
 
 
-def test_two_devices_of_one_name_are_refused() -> None:
+def test_two_devices_of_one_name_are_rejected() -> None:
     with pytest.raises(ValueError, match="the same name"):
         AuditBroker([Recording(), Recording()])
 
 
-async def test_close_waits_for_what_is_under_way() -> None:
+async def test_close_waits_for_pending_entries() -> None:
     slow = Recording("slow")
     node, _ = await audited(Recording("quick"), slow)
     await node.ask("read", "sys/mounts")

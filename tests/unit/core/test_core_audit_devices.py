@@ -50,7 +50,7 @@ def kinds(path: Path) -> list[tuple[str, str]]:
     return [(line["type"], line.get("event") or line["request"]["path"]) for line in lines(path)]
 
 
-async def test_every_request_is_recorded_from_the_enabling_on_and_until_the_disabling(tmp_path: Path) -> None:
+async def test_requests_are_audited_from_enable_to_disable(tmp_path: Path) -> None:
     path = tmp_path / "audit.log"
     node, devices = await a_node()
     await node.ask("update", "secret/data/before", {"data": {"a": 1}})
@@ -91,7 +91,7 @@ async def test_a_known_value_is_found_by_its_hash(tmp_path: Path) -> None:
     await devices.close()
 
 
-async def test_a_device_that_takes_no_entry_is_not_enabled(tmp_path: Path) -> None:
+async def test_device_that_fails_test_entry_is_not_enabled(tmp_path: Path) -> None:
     node, devices = await a_node()
     with pytest.raises(FailedPrecondition, match="No such file"):
         await node.ask("update", "sys/audit/file", {"options": {"file_path": str(tmp_path / "none" / "audit.log")}})
@@ -109,7 +109,7 @@ async def test_a_device_that_takes_no_entry_is_not_enabled(tmp_path: Path) -> No
         ({"options": "file_path"}, InvalidArgument),
     ],
 )
-async def test_a_device_that_cannot_be_is_refused(data: dict[str, Any], error: type[Exception]) -> None:
+async def test_invalid_device_is_rejected(data: dict[str, Any], error: type[Exception]) -> None:
     node, _ = await a_node()
     with pytest.raises(error):
         await node.ask("update", "sys/audit/file", data)
@@ -172,7 +172,7 @@ async def test_sealing_is_recorded_and_closes_the_device(tmp_path: Path) -> None
     assert last["data"] == {"reason": "contact with a quorum was lost"}
 
 
-async def test_the_cluster_vouches_for_its_lines_and_for_no_others(tmp_path: Path) -> None:
+async def test_cluster_verifies_only_its_own_audit_lines(tmp_path: Path) -> None:
     node, devices = await a_node()
     await node.ask("update", "sys/audit/file", {"options": {"file_path": str(tmp_path / "audit.log")}})
     await node.ask("read", "sys/mounts")
@@ -199,7 +199,7 @@ async def test_a_damaged_table_stops_the_node() -> None:
         await node.ask("read", "sys/mounts")
 
 
-async def test_a_transaction_from_before_the_enabling_does_not_bring_back_the_time_without(tmp_path: Path) -> None:
+async def test_stale_transaction_does_not_undo_device_enable(tmp_path: Path) -> None:
     path = tmp_path / "audit.log"
     node, devices = await a_node()
     stale = Transaction(node.consensus, node.barrier)
@@ -212,7 +212,7 @@ async def test_a_transaction_from_before_the_enabling_does_not_bring_back_the_ti
     assert [kind for kind, _ in kinds(path)] == ["event", "request", "response", "request", "response"]
 
 
-async def test_a_device_that_is_enabled_again_waits_until_its_file_is_let_go(tmp_path: Path) -> None:
+async def test_reenabled_device_waits_for_file_release(tmp_path: Path) -> None:
     path = tmp_path / "audit.log"
     node, devices = await a_node()
     await node.ask("update", "sys/audit/file", {"options": {"file_path": str(path)}})
@@ -238,7 +238,7 @@ async def test_a_file_can_be_used_again_at_once_after_its_device_was_disabled(tm
     await devices.close()
 
 
-async def test_options_of_vaults_devices_are_kept_where_they_say_what_is_so(tmp_path: Path) -> None:
+async def test_vault_device_options_are_stored_when_accurate(tmp_path: Path) -> None:
     node, devices = await a_node()
     options = {"file_path": str(tmp_path / "audit.log"), "log_raw": "false", "format": "json"}
     await node.ask("update", "sys/audit/file", {"options": options})
@@ -248,7 +248,7 @@ async def test_options_of_vaults_devices_are_kept_where_they_say_what_is_so(tmp_
     await devices.close()
 
 
-async def test_the_log_says_why_a_device_fails_once_and_when_it_works_again() -> None:
+async def test_device_failure_and_recovery_are_logged_once() -> None:
     class Full:
         name = "file/"
         full = True

@@ -32,7 +32,7 @@ async def known(node: CoreNode, token: str, **more: Any) -> Any:
     return await node.ask("read", "auth/token/lookup-self", token=token, **more)
 
 
-async def test_a_batch_token_serves_and_nothing_is_written_for_it() -> None:
+async def test_batch_token_works_without_storage_write() -> None:
     node = await started()
     node.consensus.proposed.clear()
     token = await made(node, {"ttl": "1h", "meta": {"team": "web"}, "display_name": "job"})
@@ -53,7 +53,7 @@ async def test_a_batch_token_serves_and_nothing_is_written_for_it() -> None:
         await node.ask("update", "auth/token/lookup", {"token": token})
 
 
-async def test_a_batch_token_ends_with_the_token_it_was_made_with_unless_it_is_an_orphan() -> None:
+async def test_batch_token_is_revoked_with_parent_unless_orphan() -> None:
     node = await started()
     parent = await made_service(node)
     child, orphan = await made(node, token=parent), await made(node, path="auth/token/create-orphan", token=parent)
@@ -70,7 +70,7 @@ async def made_service(node: CoreNode) -> str:
     return str(auth["client_token"])
 
 
-async def test_it_is_neither_renewed_nor_revoked_and_makes_no_tokens() -> None:
+async def test_batch_token_cannot_be_renewed_revoked_or_create_tokens() -> None:
     node = await started()
     token = await made(node)
     for path in ("renew-self", "revoke-self", "create"):
@@ -90,21 +90,21 @@ async def test_it_is_neither_renewed_nor_revoked_and_makes_no_tokens() -> None:
         ({"policies": "root"}, "policies"),
     ],
 )
-async def test_what_needs_a_record_is_refused_by_name(data: Any, field: str) -> None:
+async def test_options_that_need_storage_are_rejected_by_name(data: Any, field: str) -> None:
     node = await started()
     with pytest.raises(InvalidArgument) as refusal:
         await made(node, data)
     assert refusal.value.field == field
 
 
-async def test_one_that_would_not_fit_into_a_header_is_refused() -> None:
+async def test_batch_token_too_large_for_header_is_rejected() -> None:
     node = await started()
     with pytest.raises(FailedPrecondition, match="service token"):
         await made(node, {"meta": {str(n): "x" * 100 for n in range(40)}})
     assert len(await made(node, {"meta": {str(n): "x" * 40 for n in range(40)}})) <= BATCH_CHARS_MAX
 
 
-async def test_forged_and_damaged_tokens_are_refused_like_any_other() -> None:
+async def test_forged_and_damaged_tokens_are_rejected_like_any_other() -> None:
     node = await started()
     token = await made(node)
     other = await made(await started())
@@ -130,7 +130,7 @@ async def test_forged_and_damaged_tokens_are_refused_like_any_other() -> None:
     assert len(messages) == 1
 
 
-async def test_a_key_rotation_ends_none_and_a_dropped_term_ends_its_own() -> None:
+async def test_batch_token_survives_key_rotation_until_its_term_is_dropped() -> None:
     node = await started()
     old = await made(node)
     rotated = node.barrier.keyring.rotated(secrets.token_bytes)
@@ -149,7 +149,7 @@ async def test_a_key_rotation_ends_none_and_a_dropped_term_ends_its_own() -> Non
     assert await batch._decrypt(old, ROOT) is None
 
 
-async def test_a_token_role_decides_what_its_tokens_are() -> None:
+async def test_token_role_sets_token_type() -> None:
     node = await started()
     for name, type_ in (("b", "batch"), ("db", "default-batch"), ("s", "service")):
         await node.ask("update", f"auth/token/roles/{name}", {"allowed_policies": "self", "token_type": type_})
@@ -193,7 +193,7 @@ async def test_a_login_gives_a_batch_token_bound_to_its_networks() -> None:
         await known(node, token, remote_address="192.168.0.1:5")
 
 
-async def test_the_explicit_maximum_of_a_login_is_how_long_its_batch_token_lives() -> None:
+async def test_explicit_max_ttl_limits_login_batch_token() -> None:
     node = await started()
     await node.ask("update", "sys/auth/userpass")
     user = {"password": "a password", "token_type": "batch", "token_ttl": "1h", "token_explicit_max_ttl": "10m"}

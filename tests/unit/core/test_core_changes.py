@@ -68,7 +68,9 @@ async def node_with(*parts: Any) -> CoreNode:
         (LdapEngine, "ldap/role/r", MAKING, {"default_ttl": 60}),
     ],
 )  # fmt: skip
-async def test_a_write_changes_what_it_names(part: Any, path: str, first: dict[str, Any], then: dict[str, Any]) -> None:
+async def test_partial_update_changes_only_given_fields(
+    part: Any, path: str, first: dict[str, Any], then: dict[str, Any]
+) -> None:
     node = await node_with(part)
     await node.ask("update", path, first)
     before = await node.ask("read", path)
@@ -90,7 +92,7 @@ async def test_a_write_changes_what_it_names(part: Any, path: str, first: dict[s
         ),
     ],
 )
-async def test_a_credential_goes_nowhere_else_than_it_was_given_for(
+async def test_stored_credential_is_not_sent_to_changed_address(
     part: Any, path: str, first: dict[str, Any], then: dict[str, Any]
 ) -> None:
     node = await node_with(part)
@@ -99,7 +101,7 @@ async def test_a_credential_goes_nowhere_else_than_it_was_given_for(
         await node.ask("update", path, then)
 
 
-async def test_what_is_needed_is_still_asked_for_at_first_and_cannot_be_emptied() -> None:
+async def test_required_field_is_needed_at_creation_and_cannot_be_cleared() -> None:
     node = await node_with(RadiusMethod)
     with pytest.raises(InvalidArgument, match="host is missing"):
         await node.ask("update", "auth/radius/config", {"secret": "x"})
@@ -108,7 +110,7 @@ async def test_what_is_needed_is_still_asked_for_at_first_and_cannot_be_emptied(
         await node.ask("update", "auth/radius/config", {"host": ""})
 
 
-async def test_answers_have_the_forms_that_vaults_have() -> None:
+async def test_response_shapes_match_vault() -> None:
     node = await node_with(AwsMethod, GcpMethod, KubernetesMethod, LdapMethod)
     pem = Authority().pem
     await node.ask("update", "auth/ldap/users/ada", {"policies": "a,b", "groups": "g,h"})
@@ -148,7 +150,7 @@ async def test_the_crl_configuration_returns_durations_as_they_were_written() ->
     assert (await node.ask("read", "pki/config/crl")).items() >= given.items()
 
 
-async def test_a_policy_in_a_certificate_says_where_it_is_explained() -> None:
+async def test_certificate_policy_includes_cps_url() -> None:
     node = await node_with(PkiEngine)
     await node.ask("update", "pki/root/generate/internal", {"common_name": "ca", "key_type": "ec"})
     given = '[{"oid":"1.3.6.1.4.1.7.8","notice":"Mind"},{"oid":"1.2.3.4","cps":"https://a.example"}]'
@@ -168,7 +170,7 @@ async def test_a_policy_in_a_certificate_says_where_it_is_explained() -> None:
             await node.ask("update", "pki/roles/r", role | {"policy_identifiers": wrong})
 
 
-async def test_the_issuer_of_a_pods_token_is_judged_where_that_is_wanted(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_kubernetes_issuer_is_validated_when_configured(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(kubernetes, "reviewed", lambda *_: ("apps", "web", "u-1"))
     node = await node_with(KubernetesMethod)
     role = {"bound_service_account_names": "web", "bound_service_account_namespaces": "apps"}
@@ -186,7 +188,7 @@ async def test_the_issuer_of_a_pods_token_is_judged_where_that_is_wanted(monkeyp
         await login("other", disable_iss_validation=False, issuer="mine")
 
 
-async def test_an_api_server_is_the_same_with_the_line_end_of_the_file_that_names_it() -> None:
+async def test_kubernetes_host_ignores_trailing_newline() -> None:
     node = await node_with(KubernetesMethod, KubernetesEngine)
     await node.ask("update", "auth/kubernetes/config", {"kubernetes_host": f" {HERE}\n"})
     assert (await node.ask("read", "auth/kubernetes/config"))["kubernetes_host"] == HERE

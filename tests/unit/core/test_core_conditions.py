@@ -28,7 +28,7 @@ def decided(text: str, address: str = "10.1.2.3:99", at: str = "2027-01-15T12:00
         ('bound_cidrs = ["10.0.0.0/8"]', "", Reason.NETWORK),
     ],
 )
-def test_a_rule_is_for_some_networks(condition: str, address: str, reason: Reason) -> None:
+def test_rule_is_limited_to_cidrs(condition: str, address: str, reason: Reason) -> None:
     assert decided(rule(condition), address) is reason
 
 
@@ -49,7 +49,7 @@ def test_a_rule_is_for_some_networks(condition: str, address: str, reason: Reaso
         ("00:00-24:00 Mars/Olympus", "2027-01-15T12:00", Reason.TIME),
     ],
 )
-def test_a_rule_is_for_some_times_wherever_that_is(window: str, at: str, reason: Reason) -> None:
+def test_rule_is_limited_to_time_windows_in_any_zone(window: str, at: str, reason: Reason) -> None:
     assert decided(rule(f'allowed_times = ["{window}"]'), at=at) is reason
 
 
@@ -84,7 +84,7 @@ OPS = 'identity { group_names = ["ops"] approvals = 1 }'
         ('sentinel = "x"', "unknown key"),
     ],
 )
-def test_what_the_compiler_does_not_know_is_refused(condition: str, words: str) -> None:
+def test_unknown_condition_is_rejected(condition: str, words: str) -> None:
     with pytest.raises(InvalidArgument, match=words):
         read(rule(condition))
 
@@ -116,7 +116,7 @@ async def test_pending_requests_are_listed_for_the_requester_the_approvers_and_r
     assert await pending("bob") == {}
 
 
-async def test_an_answer_waits_until_enough_others_have_approved() -> None:
+async def test_control_group_holds_response_until_enough_approvals() -> None:
     them = await people()
     await them.policy("ada", rule(control_group(2)) + 'path "sys/control-group/*" { capabilities = ["update"] }')
     waiting = await them.waiting("ada", "read", "secret/data/db")
@@ -145,7 +145,7 @@ async def test_an_answer_waits_until_enough_others_have_approved() -> None:
         await them.ask("ada", "update", "sys/wrapping/unwrap", token)
 
 
-async def test_a_write_happens_when_it_is_approved_and_by_what_holds_then() -> None:
+async def test_approved_write_is_evaluated_against_current_state() -> None:
     them = await people()
     await them.policy("ada", rule(control_group(1, 'controlled_capabilities = ["update", "create"]')))
     assert (await them.ask("ada", "read", "secret/data/db")).data is not None  # reading takes no approval
@@ -165,7 +165,7 @@ async def test_a_write_happens_when_it_is_approved_and_by_what_holds_then() -> N
     assert answer.data["version"] == 2
 
 
-async def test_nobody_approves_as_the_entity_that_they_were_merged_into() -> None:
+async def test_merged_entity_cannot_self_approve() -> None:
     them = await people()
     await them.policy("ada", rule(control_group()))
     waiting = await them.waiting("ada", "read", "secret/data/db")
@@ -176,7 +176,7 @@ async def test_nobody_approves_as_the_entity_that_they_were_merged_into() -> Non
     assert await them.approve("cid", waiting["accessor"])
 
 
-async def test_entities_that_were_merged_since_they_approved_are_one() -> None:
+async def test_merged_approvers_count_once() -> None:
     them = await people()
     await them.policy("ada", rule(control_group(2)))
     waiting = await them.waiting("ada", "read", "secret/data/db")
@@ -197,7 +197,7 @@ async def test_entities_that_were_merged_since_they_approved_are_one() -> None:
         await them.node.ask("update", "sys/wrapping/unwrap", token)
 
 
-async def test_what_somebody_approved_who_is_disabled_since_does_not_count() -> None:
+async def test_approval_by_disabled_entity_does_not_count() -> None:
     them = await people()
     await them.policy("ada", rule(control_group()))
     waiting = await them.waiting("ada", "read", "secret/data/db")
@@ -207,7 +207,7 @@ async def test_what_somebody_approved_who_is_disabled_since_does_not_count() -> 
         await them.node.ask("update", "sys/wrapping/unwrap", {"token": waiting["token"]})
 
 
-async def test_a_rule_may_want_an_answer_wrapped_and_approved() -> None:
+async def test_rule_can_require_wrapping_and_approval() -> None:
     them = await people()
     await them.policy("ada", rule(control_group() + ' min_wrapping_ttl = "1m"'))
     with pytest.raises(PermissionDenied):
@@ -218,7 +218,7 @@ async def test_a_rule_may_want_an_answer_wrapped_and_approved() -> None:
     assert answer.data is not None
 
 
-async def test_an_approval_is_not_kept_longer_by_wrapping_anew() -> None:
+async def test_rewrap_does_not_extend_approval() -> None:
     them = await people()
     await them.policy("ada", rule(control_group()))
     waiting = await them.waiting("ada", "read", "secret/data/db")
@@ -255,7 +255,7 @@ async def test_a_group_of_the_same_name_in_another_namespace_approves_nothing() 
     assert answer.data["data"] == SECRET
 
 
-async def test_a_request_that_was_done_for_somebody_opens_nothing_for_others() -> None:
+async def test_approved_request_grants_nothing_to_others() -> None:
     """Decisions are kept by token, and what has waited comes without one."""
     them = await people()
     await them.policy("ada", rule(control_group()))
@@ -268,7 +268,7 @@ async def test_a_request_that_was_done_for_somebody_opens_nothing_for_others() -
         await them.node.ask("read", "secret/data/db", token="")
 
 
-async def test_what_waits_ends_with_the_token_that_asked() -> None:
+async def test_pending_request_is_revoked_with_its_token() -> None:
     them = await people()
     await them.policy("ada", rule(control_group()))
     waiting = await them.waiting("ada", "read", "secret/data/db")
@@ -278,7 +278,7 @@ async def test_what_waits_ends_with_the_token_that_asked() -> None:
         await them.node.ask("update", "sys/wrapping/unwrap", {"token": waiting["token"]})
 
 
-async def test_somebody_holds_a_permission_only_while_it_is_needed() -> None:
+async def test_just_in_time_permission_expires() -> None:
     """Approval for a token of a role: it ends by itself."""
     them = await people()
     await them.policy("prod", 'path "secret/data/db" { capabilities = ["read"] }')
@@ -299,7 +299,7 @@ async def test_somebody_holds_a_permission_only_while_it_is_needed() -> None:
         await them.ask("oncall", "read", "secret/data/db")
 
 
-async def test_no_other_way_leads_to_what_waits_for_approval() -> None:
+async def test_alternative_routes_cannot_bypass_approval() -> None:
     them = await people()
     await them.policy("ada", rule(control_group()))
     core, token = them.node.core, them.tokens["ada"]
@@ -315,7 +315,7 @@ async def test_no_other_way_leads_to_what_waits_for_approval() -> None:
         await them.ask("batch", "read", "secret/data/db")
 
 
-async def test_a_rule_may_want_a_code_with_every_request() -> None:
+async def test_rule_can_require_mfa_per_request() -> None:
     them = await people()
     node = them.node
     method, key = await them.phone("ada")
@@ -335,7 +335,7 @@ async def test_a_rule_may_want_a_code_with_every_request() -> None:
         await them.ask("ada", "read", "secret/data/db", mfa=(code,))
 
 
-async def test_why_denied_names_the_condition_and_unknown_zones_are_refused() -> None:
+async def test_why_denied_names_the_condition_and_unknown_zones_are_rejected() -> None:
     them = await people()
     await them.policy("ada", rule('bound_cidrs = ["10.0.0.0/8"]'))
     asked = {"path": "secret/data/db", "policies": "ada"}

@@ -14,7 +14,7 @@ class NoAlarms(Alarms):
         raise AssertionError("an alarm was set")
 
 
-async def test_work_that_waits_for_nothing_sets_no_alarm() -> None:
+async def test_synchronous_work_sets_no_timer() -> None:
 
     async def work() -> int:
         return 7
@@ -27,7 +27,7 @@ async def test_work_that_waits_for_nothing_sets_no_alarm() -> None:
         await Deadline(1).within(fails(), alarms=NoAlarms())
 
 
-async def test_work_that_waits_goes_on_as_if_it_had_been_awaited() -> None:
+async def test_suspended_work_resumes_normally() -> None:
     ready: asyncio.Future[int] = asyncio.get_running_loop().create_future()
     asyncio.get_running_loop().call_soon(ready.set_result, 3)
 
@@ -44,7 +44,7 @@ async def test_work_that_waits_goes_on_as_if_it_had_been_awaited() -> None:
     assert await Deadline(60).within(work()) == 3
 
 
-async def test_work_is_ended_at_the_deadline_and_cleans_up() -> None:
+async def test_deadline_cancels_work_and_runs_cleanup() -> None:
     ended: list[str] = []
 
     async def work() -> None:
@@ -66,7 +66,7 @@ async def test_work_is_ended_at_the_deadline_and_cleans_up() -> None:
     assert ended == ["cleaned up"] * 2
 
 
-async def test_work_stands_back_at_each_step_while_something_else_goes_first() -> None:
+async def test_work_yields_to_higher_priority_at_each_step() -> None:
     story: list[str] = []
 
     async def work() -> None:
@@ -82,7 +82,7 @@ async def test_work_stands_back_at_each_step_while_something_else_goes_first() -
     assert story == ["asked", "asked", "asked", "began", "asked", "asked", "went on"]
 
 
-async def test_work_that_is_cancelled_while_it_stands_back_never_begins() -> None:
+async def test_work_cancelled_while_yielding_never_starts() -> None:
     async def work() -> None:
         raise AssertionError("it began")
 

@@ -130,7 +130,7 @@ async def test_a_dry_run_writes_nothing_and_audits_only_itself() -> None:
     assert [entry.path for entry in device.entries] == [REQUESTS] * 6
 
 
-async def test_only_a_root_token_may_ask_and_only_before_activation() -> None:
+async def test_dry_run_requires_root_token_and_inactive_cluster() -> None:
     node = await imported()
     await put_policy(node, 'path "*" { capabilities = ["update", "create", "sudo"] }')
     token = await node.token_by("auth/token/create", {"policies": ["app"]})

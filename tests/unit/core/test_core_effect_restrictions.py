@@ -157,7 +157,7 @@ async def test_a_resource_policy_matches_every_spelling_of_a_principal(principal
         await node.ask("read", "secret/data/a", token=builder)
 
 
-async def test_a_wildcard_in_not_principal_exempts_nobody() -> None:
+async def test_wildcard_in_not_principal_grants_no_exemption() -> None:
     node = await start()
     await put(node, "a")
     app = await token(node, rule("secret/*", ALL))
@@ -274,7 +274,7 @@ async def test_a_parameter_rule_of_the_canonical_route_is_checked_for_each_reque
         await node.ask("update", "transit/jose/encrypt/k", {**JOSE, "aad": "AAAA"}, token=app)
 
 
-async def test_policies_that_name_vault_routes_separately_mean_what_they_mean_in_vault() -> None:
+async def test_policies_with_separate_vault_routes_keep_their_meaning() -> None:
     node = await pki()
     app = await token(node, rule("pki/issue/*", "deny"), rule("pki/issuer/default/issue/*", "update"))
     assert await node.ask("update", "pki/issuer/default/issue/r", {"common_name": "a.example.com"}, token=app)

@@ -37,7 +37,7 @@ async def versions(node: CoreNode) -> int:
     return int((await node.ask("read", "secret/metadata/x"))["current_version"])
 
 
-async def test_a_repeated_request_is_answered_with_the_first_answer() -> None:
+async def test_retried_request_returns_first_response() -> None:
     node = await CoreNode().bootstrap()
     first = await put(node, 1)
     node.time += 30
@@ -48,7 +48,7 @@ async def test_a_repeated_request_is_answered_with_the_first_answer() -> None:
     assert len(node.consensus.proposed) == 2  # the repetitions were found before evaluation
 
 
-async def test_a_leader_that_was_deposed_repeats_no_answer_to_a_token_that_was_revoked_since() -> None:
+async def test_deposed_leader_replays_no_response_to_revoked_token() -> None:
     keyring = Keyring.generate(secrets.token_bytes)
     leader = await CoreNode(keyring=keyring).bootstrap()
     token = await leader.token_by("auth/token/create", {"policies": ["root"]})
@@ -71,7 +71,7 @@ async def test_a_retry_after_a_lost_reply_takes_effect_once() -> None:
     assert await versions(node) == 2
 
 
-async def test_a_first_attempt_that_arrives_late_meets_the_record_of_its_retry() -> None:
+async def test_late_first_attempt_is_deduplicated_against_retry() -> None:
     node = await CoreNode().bootstrap()
     node.consensus.fail_next(Fault.LATE)
     with pytest.raises(OutcomeUnknown):
@@ -81,7 +81,7 @@ async def test_a_first_attempt_that_arrives_late_meets_the_record_of_its_retry()
     assert await versions(node) == 1
 
 
-async def test_two_attempts_at_once_take_effect_once() -> None:
+async def test_concurrent_attempts_apply_once() -> None:
     keyring = Keyring.generate(secrets.token_bytes)
     node = await CoreNode(keyring=keyring).bootstrap()
     other = CoreNode(node.consensus, keyring=keyring)  # another front end: its locks are its own
@@ -91,7 +91,7 @@ async def test_two_attempts_at_once_take_effect_once() -> None:
     assert await versions(node) == 1
 
 
-async def test_a_write_that_waited_through_a_suspension_of_its_node_is_not_carried_out(
+async def test_write_buffered_during_suspension_is_not_applied(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     machine = Suspension(monkeypatch)
@@ -109,7 +109,7 @@ async def test_a_write_that_waited_through_a_suspension_of_its_node_is_not_carri
 
 
 @pytest.mark.parametrize("change", ["data", "path", "operation", "token"])
-async def test_an_id_used_for_something_else_is_refused(change: str) -> None:
+async def test_request_id_reuse_for_another_request_is_rejected(change: str) -> None:
     node = await CoreNode().bootstrap()
     await put(node, 1)
     request = {"operation": "update", "path": "secret/data/x", "data": PUT, "token": node.token}
@@ -126,7 +126,7 @@ async def test_an_id_used_for_something_else_is_refused(change: str) -> None:
     assert await versions(node) == 1
 
 
-async def test_a_retry_that_is_too_old_has_to_look_before_it_writes_again() -> None:
+async def test_retry_after_idempotency_window_is_rejected() -> None:
     node = await CoreNode().bootstrap()
     rid = request_id(1, age_ms=RETRY_AGE_MS_MAX)
     await node.ask("update", "secret/data/x", PUT, request_id=rid)
@@ -135,7 +135,7 @@ async def test_a_retry_that_is_too_old_has_to_look_before_it_writes_again() -> N
         await node.ask("update", "secret/data/x", PUT, request_id=rid)
 
 
-async def test_a_refused_write_leaves_no_record() -> None:
+async def test_rejected_write_leaves_no_record() -> None:
     node = await CoreNode().bootstrap()
     with pytest.raises(Conflict):
         await put(node, 1, {"data": {}, "options": {"cas": 1}})
@@ -143,7 +143,7 @@ async def test_a_refused_write_leaves_no_record() -> None:
     assert (await put(node, 1, {"data": {}, "options": {"cas": 1}}))["version"] == 2
 
 
-async def test_a_write_that_changes_nothing_is_remembered_as_well() -> None:
+async def test_no_op_write_records_its_request_id() -> None:
     node = await CoreNode().bootstrap()
     assert await node.ask("delete", "secret/data/x", request_id=request_id(1)) is None
     await put(node, 2)
@@ -154,21 +154,21 @@ async def test_a_write_that_changes_nothing_is_remembered_as_well() -> None:
 @pytest.mark.parametrize(
     "rid", [RequestId(b"short", 1), RequestId(bytes(16), -1), RequestId(bytes(16), 2**63), RequestId(bytes(16), 1, -1)]
 )
-async def test_malformed_ids_are_refused(rid: RequestId) -> None:
+async def test_malformed_ids_are_rejected(rid: RequestId) -> None:
     node = await CoreNode().bootstrap()
     with pytest.raises(InvalidArgument) as refusal:
         await node.ask("update", "secret/data/x", PUT, request_id=rid)
     assert refusal.value.field == "request_id"
 
 
-async def test_a_read_that_only_reads_is_evaluated_anew_under_its_old_id() -> None:
+async def test_plain_read_with_old_request_id_is_reevaluated() -> None:
     node = await CoreNode().bootstrap()
     for value in (1, 2):
         await node.ask("update", "secret/data/x", {"data": {"a": value}})
         assert (await node.ask("read", "secret/data/x", request_id=request_id(1)))["data"] == {"a": value}
 
 
-def test_a_recorded_answer_opens_under_its_own_id_only() -> None:
+def test_recorded_response_decrypts_only_under_its_request_id() -> None:
     from holdfast.core.pipeline.idempotency import Recorder
     from holdfast.core.request import Response
 
@@ -181,7 +181,7 @@ def test_a_recorded_answer_opens_under_its_own_id_only() -> None:
         asyncio.run(two.open(record.response))
 
 
-def test_a_standstill_is_noticed_whoever_looks_first_and_for_as_long_as_sockets_are_read() -> None:
+def test_process_pause_is_detected_until_sockets_are_drained() -> None:
     now_s = [100.0]
     standstill = SuspensionDetector(lambda: now_s[0])
     assert standstill.waited_s() == 0.0
@@ -197,7 +197,7 @@ def test_a_standstill_is_noticed_whoever_looks_first_and_for_as_long_as_sockets_
     assert standstill.waited_s() == 0.0
 
 
-async def test_a_write_that_may_have_waited_for_long_in_a_stopped_node_is_to_be_sent_again() -> None:
+async def test_write_buffered_in_paused_node_must_be_resent() -> None:
     node = await CoreNode().bootstrap()
     node.waited_s = 3600.0
     with pytest.raises(Unavailable, match="suspended for 3600 s"):
@@ -211,7 +211,7 @@ async def test_a_write_that_may_have_waited_for_long_in_a_stopped_node_is_to_be_
     assert await versions(node) == 1
 
 
-async def test_a_retry_is_refused_where_it_may_be_forgotten_whether_it_took_effect() -> None:
+async def test_retry_is_rejected_if_its_record_may_be_lost() -> None:
     node = await CoreNode().bootstrap()
     asked: list[int] = []
 

@@ -127,7 +127,7 @@ async def test_a_token_has_the_policies_of_its_entity_and_of_all_its_groups_at_o
         await node.ask("read", "team/data/own", token=token)
 
 
-async def test_the_tokens_of_a_disabled_or_deleted_entity_are_refused_and_so_are_those_made_with_them() -> None:
+async def test_disabled_or_deleted_entity_blocks_tokens_and_their_children() -> None:
     identity = await Identity.made()
     node = identity.node
     await policy(node, "maker", rule("auth/token/create", "update"))
@@ -150,7 +150,7 @@ async def test_the_tokens_of_a_disabled_or_deleted_entity_are_refused_and_so_are
     assert again != entity
 
 
-async def test_a_write_in_flight_is_refused_when_a_group_loses_the_policy_that_allowed_it() -> None:
+async def test_write_in_flight_is_rejected_when_a_group_loses_the_policy_that_allowed_it() -> None:
     identity = await Identity.made()
     node = identity.node
     await policy(node, "writer", rule("team/data/*", "create", "update"))
@@ -163,7 +163,7 @@ async def test_a_write_in_flight_is_refused_when_a_group_loses_the_policy_that_a
         await node.ask("read", "team/data/x")
 
 
-async def test_the_same_name_of_the_same_mount_is_the_same_entity_and_its_metadata_is_that_of_the_last_login() -> None:
+async def test_same_alias_maps_to_same_entity_with_latest_metadata() -> None:
     identity = await Identity.made()
     _, first = await identity.login("ann", {"ou": "a"})
     _, second = await identity.login("ann", {"ou": "b"})
@@ -179,7 +179,7 @@ async def test_the_same_name_of_the_same_mount_is_the_same_entity_and_its_metada
     assert found["canonical_id"] == first
 
 
-async def test_a_merged_entity_keeps_its_tokens_and_its_aliases_lead_to_the_one_that_stays() -> None:
+async def test_merge_preserves_tokens_and_moves_aliases() -> None:
     identity = await Identity.made()
     node = identity.node
     token, ann = await identity.login("ann")
@@ -221,7 +221,7 @@ async def test_a_merged_entity_keeps_its_tokens_and_its_aliases_lead_to_the_one_
             await node.ask("update", "team/data/p", {"data": {"a": 1}}, token=one)
 
 
-async def test_merging_lets_nobody_in_again_who_was_disabled() -> None:
+async def test_merge_does_not_reenable_disabled_entity() -> None:
     identity = await Identity.made()
     (token, ann), (_, bob) = await identity.login("ann"), await identity.login("bob", mount="team/")
     await identity("update", f"entity/id/{ann}", {"disabled": True})
@@ -236,7 +236,7 @@ async def test_merging_lets_nobody_in_again_who_was_disabled() -> None:
         await identity.login("ann")
 
 
-async def test_by_force_the_alias_of_the_entity_that_stays_is_kept() -> None:
+async def test_forced_merge_keeps_alias_of_surviving_entity() -> None:
     identity = await Identity.made()
     (_, ann), (_, bob) = await identity.login("ann"), await identity.login("bob")
     await identity("update", "entity/merge", {"from_entity_ids": bob, "to_entity_id": ann, "force": True})
@@ -260,7 +260,7 @@ async def test_groups_form_no_cycle_and_are_bounded() -> None:
     assert (await identity("read", f"group/id/{ids[32]}"))["parent_group_ids"] is None
 
 
-async def test_an_entity_may_be_in_a_bounded_number_of_groups_and_those_that_are_gone_do_not_count(
+async def test_group_membership_limit_ignores_deleted_groups(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("holdfast.core.identity.membership.GROUPS_OF_ENTITY_MAX", 64)
@@ -274,7 +274,7 @@ async def test_an_entity_may_be_in_a_bounded_number_of_groups_and_those_that_are
     assert len((await identity("read", f"entity/id/{entity}"))["direct_group_ids"]) == 64
 
 
-async def test_logins_fill_external_groups_and_leave_them() -> None:
+async def test_logins_add_and_remove_external_group_memberships() -> None:
     identity = await Identity.made()
     node = identity.node
     await policy(node, "dev", rule("team/data/dev", "create", "update"))
@@ -395,7 +395,7 @@ class Interrupted(LocalConsensus):
 
 
 @pytest.mark.parametrize("kind", ["entity", "group"])
-async def test_an_alias_that_is_deleted_while_it_is_read_is_there_or_not(kind: str) -> None:
+async def test_alias_read_is_consistent_during_deletion(kind: str) -> None:
     consensus = Interrupted()
     node = await CoreNode(consensus).bootstrap()
     await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
@@ -419,7 +419,7 @@ async def test_an_alias_that_is_deleted_while_it_is_read_is_there_or_not(kind: s
         await node.ask("delete", f"{path}/{alias}")
 
 
-async def test_a_template_gives_everybody_a_place_of_their_own() -> None:
+async def test_templated_policy_gives_each_entity_own_path() -> None:
     identity = await Identity.made()
     node = identity.node
     accessor = await identity.accessor()
@@ -458,7 +458,7 @@ async def _may(node: CoreNode, token: str, path: str, *, allowed: bool) -> None:
             await node.ask("update", path, {"data": {"a": 1}}, token=token)
 
 
-async def test_what_may_be_done_and_why_not_say_which_policy_came_from_where() -> None:
+async def test_capabilities_and_why_denied_name_policy_sources() -> None:
     identity = await Identity.made()
     node = identity.node
     await policy(node, "own", rule("team/data/{{identity.entity.metadata.none}}", "read") + rule("team/data/x", "read"))
@@ -497,7 +497,7 @@ async def test_what_may_be_done_and_why_not_say_which_policy_came_from_where() -
     assert (looked_up["entity_id"], looked_up["identity_policies"]) == (entity, None)
 
 
-async def test_what_a_deleted_external_group_leaves_is_handed_to_housekeeping() -> None:
+async def test_deleted_external_group_is_cleaned_up_in_background() -> None:
     identity = await Identity.made()
     group = await identity("update", "group", {"name": "dev", "type": "external"})
     accessor = await identity.accessor()
@@ -543,7 +543,7 @@ class Directory:
         return Response(login=Login(alias=name, alias_metadata={"dn": f"cn-{name}"}, groups=groups, type=type_))
 
 
-async def test_a_login_says_who_it_was_and_what_came_of_that() -> None:
+async def test_login_reports_identity_and_outcome() -> None:
     node = await CoreNode(methods=[Directory()]).bootstrap()
     await node.ask("update", "sys/auth/corp", {"type": "directory"})
     accessor = (await node.ask("read", "sys/auth"))["corp/"]["accessor"]

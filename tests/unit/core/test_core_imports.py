@@ -288,9 +288,7 @@ async def capabilities(node: CoreNode, policies: list[str], *paths: str) -> list
     ],
     ids=["unknown key", "two rules", "JSON", "unclosed template", "syntax", "unknown block", "too long"],
 )
-async def test_a_policy_that_cannot_be_enforced_denies_what_it_may_have_restricted(
-    policy: str, readable: list[str]
-) -> None:
+async def test_unenforceable_policy_fails_closed(policy: str, readable: list[str]) -> None:
     node = await importing()
     reader = 'path "kv/*" { capabilities = ["read"] }\npath "kv/c" { capabilities = ["read"] }'
     await node.ask("update", "sys/import/policy", {"name": "reader", "policy": reader})

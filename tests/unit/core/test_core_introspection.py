@@ -25,7 +25,7 @@ async def node_with(policy: str = "") -> tuple[CoreNode, str]:
 
 
 @pytest.mark.slow
-async def test_the_document_of_everything_is_valid_openapi_and_describes_every_operation() -> None:
+async def test_full_openapi_document_is_valid_and_complete() -> None:
     node, _ = await node_with()
     found = await node.ask("read", "sys/internal/specs/openapi")
     assert json.loads(json.dumps(found)) == found
@@ -85,7 +85,7 @@ async def test_a_token_sees_a_mount_that_it_reaches_by_a_template() -> None:
     assert (await node.ask("read", path, token=auth["client_token"]))["path"] == "team/web/"
 
 
-async def test_help_reports_a_mount_and_of_a_path() -> None:
+async def test_help_describes_mount_and_path() -> None:
     node, _ = await node_with()
     mount = await node.ask("read", "sys/internal/help/team/web")
     assert (mount["mount"], mount["type"]) == ("team/web/", "kv")
@@ -118,7 +118,7 @@ async def test_one_mount_can_be_described_alone_and_too_many_are_cut_with_a_warn
     assert "are described" in whole.warnings[0]
 
 
-async def test_every_path_of_the_core_has_help_for_itself_its_operations_and_its_members() -> None:
+async def test_core_paths_operations_and_parameters_have_help() -> None:
     """The conformance kit checks the engines; this checks what is mounted always."""
     node, _ = await node_with()
     bare: list[Any] = []
@@ -131,7 +131,7 @@ async def test_every_path_of_the_core_has_help_for_itself_its_operations_and_its
     assert not bare
 
 
-async def test_which_mount_serves_a_path_is_shown_to_every_token_that_may_see_it_and_takes_no_use() -> None:
+async def test_mount_lookup_needs_only_visibility_and_consumes_no_token_use() -> None:
     node, _ = await node_with()
     await node.ask("update", "sys/policies/acl/mine", {"policy": 'path "team/web/data/x" { capabilities = ["read"] }'})
     asked = {"policies": "mine", "no_default_policy": True, "num_uses": 1}
@@ -149,7 +149,7 @@ async def test_which_mount_serves_a_path_is_shown_to_every_token_that_may_see_it
         await node.ask("read", "sys/internal/ui/mounts/team/web/data/x", token=token)
 
 
-async def test_mounts_help_and_openapi_need_no_grant_and_show_only_what_the_token_reaches() -> None:
+async def test_mounts_help_and_openapi_need_no_grant_and_are_filtered_by_token() -> None:
     node, _ = await node_with('path "team/web/data/x" { capabilities = ["read"] }')
     token = await node.token_by("auth/token/create", {"policies": "mine", "no_default_policy": True, "num_uses": 1})
     mounts = await node.ask("read", "sys/internal/ui/mounts", token=token)
@@ -169,7 +169,7 @@ async def test_mounts_help_and_openapi_need_no_grant_and_show_only_what_the_toke
             await node.ask("read", f"sys/internal/{path}", token=inner["client_token"])
 
 
-async def test_a_path_that_begins_with_a_namespace_gets_the_mount_in_there() -> None:
+async def test_mount_lookup_resolves_namespace_prefix() -> None:
     node, _ = await node_with()
     await node.ask("update", "sys/namespaces/shop")
     await node.ask("update", "sys/mounts/kv", {"type": "kv", "options": {"version": "1"}}, namespace="shop")

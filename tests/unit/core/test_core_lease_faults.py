@@ -36,7 +36,7 @@ async def logged_in(rig: LeaseRig, token_type: str = "service") -> str:
     return str(answer.auth["client_token"])
 
 
-async def test_whoever_logged_in_has_leases_that_live_their_time() -> None:
+async def test_leases_of_login_tokens_last_their_ttl() -> None:
     rig = await LeaseRig().start()
     given = await rig.give(await logged_in(rig))
     assert given.lease_duration_s == 60
@@ -48,7 +48,7 @@ async def test_whoever_logged_in_has_leases_that_live_their_time() -> None:
 
 
 @pytest.mark.parametrize("token_type", ["service", "batch"])
-async def test_leases_end_when_the_auth_method_that_their_holder_came_of_is_disabled(token_type: str) -> None:
+async def test_disabling_auth_method_revokes_leases_of_its_tokens(token_type: str) -> None:
     rig = await LeaseRig().start()
     kept = await rig.give()
     given = await rig.give(await logged_in(rig, token_type))
@@ -66,7 +66,7 @@ async def test_leases_end_when_the_auth_method_that_their_holder_came_of_is_disa
 
 
 @pytest.mark.parametrize("token_type", ["service", "batch"])
-async def test_leases_end_with_an_auth_method_whose_records_another_leader_removed(token_type: str) -> None:
+async def test_leases_are_revoked_with_auth_method_removed_by_another_leader(token_type: str) -> None:
     rig = await LeaseRig().start()
     await rig.give(await logged_in(rig, token_type))
     await rig.ask("delete", "sys/auth/userpass")
@@ -79,7 +79,7 @@ async def test_leases_end_with_an_auth_method_whose_records_another_leader_remov
     assert await rig.live() == set()
 
 
-async def test_a_lease_that_cannot_be_taken_back_keeps_no_auth_method_from_being_removed() -> None:
+async def test_irrevocable_lease_does_not_block_auth_method_removal() -> None:
     rig = await LeaseRig().start()
     await rig.give(await logged_in(rig, "batch"))
     await rig.ask("update", "lease/config/r", {"failures": 1})
@@ -91,7 +91,7 @@ async def test_a_lease_that_cannot_be_taken_back_keeps_no_auth_method_from_being
     assert len(await rig.live()) == 1
 
 
-async def test_tokens_swept_before_an_auth_method_went_are_looked_at_again() -> None:
+async def test_auth_method_removal_rescans_swept_tokens() -> None:
     rig = await LeaseRig().start()
     await logged_in(rig)
     for _ in range(PAGE):
@@ -108,7 +108,7 @@ async def test_tokens_swept_before_an_auth_method_went_are_looked_at_again() -> 
     assert not [entry for entry in entries if entry is None or entry.mount]
 
 
-async def test_ended_tokens_with_more_leases_than_one_write_holds_are_cleared_away() -> None:
+async def test_expired_token_with_more_leases_than_one_batch_is_swept() -> None:
     class Large(LeaseEngine):
         async def _issue(self, ctx: HandlerContext, view: StorageView) -> Response:
             answer = await super()._issue(ctx, view)
@@ -131,7 +131,7 @@ async def test_ended_tokens_with_more_leases_than_one_write_holds_are_cleared_aw
     assert await rig.lease_records() == 0
 
 
-async def test_what_ends_while_the_manager_looks_or_rests_has_it_look_again(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_expiry_during_scan_triggers_rescan(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(expiration_manager, "TICK_S", HOUR)  # only being woken counts
     rig = await LeaseRig().start()
     looked, again = 0, asyncio.Event()
@@ -160,7 +160,7 @@ async def test_what_ends_while_the_manager_looks_or_rests_has_it_look_again(monk
     await loop.stop()
 
 
-async def test_a_node_that_leads_no_more_begins_no_revocation_that_it_had_found() -> None:
+async def test_deposed_leader_starts_no_queued_revocation() -> None:
     rig = await LeaseRig().start()
     for _ in range(60):
         await rig.give()
@@ -182,7 +182,7 @@ async def test_a_node_that_leads_no_more_begins_no_revocation_that_it_had_found(
     await rig.keeper.wait_for_revocations()
 
 
-async def test_a_renewal_that_hangs_keeps_no_other_from_being_renewed() -> None:
+async def test_hanging_renewal_does_not_block_others() -> None:
     class Hangs(LeaseEngine):
         async def renew(self, context: LeaseContext, view: StorageView) -> None:
             if context.private["role"] == "slow":
@@ -212,7 +212,7 @@ async def test_a_lease_of_a_leader_whose_clock_was_ahead_is_revoked_with_its_pre
     assert await rig.live() == set()
 
 
-async def test_a_lease_that_was_given_after_a_revocation_by_prefix_is_none_of_it_whatever_the_clock_says() -> None:
+async def test_lease_issued_after_prefix_revocation_survives_despite_clock_skew() -> None:
     rig = await LeaseRig().start(ttl="2h", max_ttl="4h")
     before = await rig.give()
     await rig.ask("update", "sys/leases/revoke-prefix/lease")
@@ -225,7 +225,7 @@ async def test_a_lease_that_was_given_after_a_revocation_by_prefix_is_none_of_it
     assert await rig.live() == {after.data["number"]}
 
 
-async def test_what_a_leader_whose_clock_was_ahead_did_not_take_back_the_next_one_does_at_once() -> None:
+async def test_new_leader_finishes_revocations_of_leader_with_fast_clock() -> None:
     rig = await LeaseRig().start()
     given = await rig.give()
     rig.node.time += HOUR
@@ -236,7 +236,7 @@ async def test_what_a_leader_whose_clock_was_ahead_did_not_take_back_the_next_on
     assert await rig.live() == set()
 
 
-async def test_ended_tokens_of_a_namespace_are_cleared_away_while_others_end_without_a_pause() -> None:
+async def test_namespace_token_sweep_is_not_starved() -> None:
     rig = await LeaseRig().start()
     await rig.ask("update", "sys/namespaces/team")
     made = await rig.whole("update", "auth/token/create", {"policies": ["default"]}, namespace="team")
@@ -254,7 +254,7 @@ async def test_ended_tokens_of_a_namespace_are_cleared_away_while_others_end_wit
     assert not list(await _txn(rig).list(f"local/ns/{table.uuid}/token/ended"))
 
 
-async def test_a_locked_namespace_gives_no_wrapped_answer_to_who_asks_from_outside() -> None:
+async def test_locked_namespace_rejects_unwrap_from_outside() -> None:
     rig = await LeaseRig().start()
     await rig.ask("update", "sys/namespaces/team")
     wrapped = await rig.whole("update", "sys/wrapping/wrap", {"a": "b"}, namespace="team", wrap_ttl_s=60)
@@ -266,7 +266,7 @@ async def test_a_locked_namespace_gives_no_wrapped_answer_to_who_asks_from_outsi
             await rig.ask("update", f"sys/wrapping/{path}", {"token": token})
 
 
-async def test_a_lease_of_a_locked_namespace_is_not_renewed_from_above() -> None:
+async def test_lease_in_locked_namespace_is_not_renewed_from_parent() -> None:
     rig = await LeaseRig().start()
     await rig.ask("update", "sys/namespaces/team")
     await rig.ask("update", "sys/mounts/lease", {"type": "leasing"}, namespace="team")
@@ -277,7 +277,7 @@ async def test_a_lease_of_a_locked_namespace_is_not_renewed_from_above() -> None
         await rig.whole("update", "sys/leases/renew", {"lease_id": f"team/{given.lease_id}"})
 
 
-async def test_while_nothing_can_be_proposed_an_engine_is_not_asked_again_and_again() -> None:
+async def test_revocation_backs_off_while_proposals_fail() -> None:
     class Counts(LeaseEngine):
         asked = 0
 
@@ -307,7 +307,7 @@ async def test_while_nothing_can_be_proposed_an_engine_is_not_asked_again_and_ag
     assert await rig.live() == set()
 
 
-async def test_slow_steps_of_a_leader_are_no_absence_that_puts_off_the_end_of_leases() -> None:
+async def test_slow_leader_does_not_trigger_outage_grace() -> None:
     rig = await LeaseRig().start()
     propose = rig.node.consensus.propose
 

@@ -37,7 +37,7 @@ async def ask_at_once(rig: LeaseRig, count: int, **more: Any) -> tuple[list[Resp
     return given, refused
 
 
-async def test_of_many_who_ask_at_once_exactly_as_many_are_given_a_lease_as_may_live() -> None:
+async def test_concurrent_requests_respect_lease_quota() -> None:
     rig = await LeaseRig().start()
     await quota(rig, "all", 10)
     given, refused = await ask_at_once(rig, 60)
@@ -47,7 +47,7 @@ async def test_of_many_who_ask_at_once_exactly_as_many_are_given_a_lease_as_may_
     assert rig.node.lease_refusals == [("all", "root")] * 50
 
 
-async def test_leases_that_live_stay_when_the_quota_is_lower_and_no_further_one_is_given() -> None:
+async def test_lowered_quota_keeps_existing_leases_and_rejects_new_ones() -> None:
     rig = await LeaseRig().start()
     given, _ = await ask_at_once(rig, 5)
     await quota(rig, "all", 3)
@@ -59,7 +59,7 @@ async def test_leases_that_live_stay_when_the_quota_is_lower_and_no_further_one_
     assert len((await ask_at_once(rig, 4))[0]) == 2
 
 
-async def test_what_has_ended_makes_room_by_the_time_that_the_refusal_named() -> None:
+async def test_expired_lease_frees_quota_by_retry_time() -> None:
     rig = await LeaseRig().start()
     await quota(rig, "all", 4)
     given, refused = await ask_at_once(rig, 5)
@@ -73,7 +73,7 @@ async def test_what_has_ended_makes_room_by_the_time_that_the_refusal_named() ->
     assert len((await ask_at_once(rig, 9))[0]) == 4
 
 
-async def test_a_secret_is_not_made_for_a_refused_lease_and_other_requests_go_on() -> None:
+async def test_rejected_lease_creates_no_secret_and_blocks_no_other_request() -> None:
     rig = await LeaseRig().start()
     await quota(rig, "all", 1)
     await ask_at_once(rig, 3)
@@ -82,7 +82,7 @@ async def test_a_secret_is_not_made_for_a_refused_lease_and_other_requests_go_on
     assert (await rig.ask("read", "secret/data/a"))["data"] == {"n": 1}
 
 
-async def test_the_most_specific_quota_decides_and_those_of_the_namespaces_above_hold_too() -> None:
+async def test_most_specific_quota_and_ancestor_quotas_apply() -> None:
     rig = await LeaseRig().start()
     await rig.ask("update", "lease/config/s", {"ttl": "60s"})
     await quota(rig, "all", 2)
@@ -102,7 +102,7 @@ async def test_the_most_specific_quota_decides_and_those_of_the_namespaces_above
     assert (await rig.ask("read", "sys/quotas/lease-count/own", namespace="team"))["counter"] == 2
 
 
-async def test_a_new_leader_counts_what_others_have_given() -> None:
+async def test_new_leader_counts_existing_leases() -> None:
     rig = await LeaseRig().start()
     await quota(rig, "all", 6)
     assert len((await ask_at_once(rig, 2))[0]) == 2
@@ -117,7 +117,7 @@ async def test_a_new_leader_counts_what_others_have_given() -> None:
     assert len((await ask_at_once(rig, 9))[0]) == 1
 
 
-async def test_a_lease_whose_outcome_is_unknown_is_among_those_that_live_as_long_as_it_may_be() -> None:
+async def test_lease_with_unknown_outcome_counts_against_quota() -> None:
     rig = await LeaseRig().start()
     await quota(rig, "all", 3)
     await rig.give()
@@ -132,7 +132,7 @@ async def test_a_lease_whose_outcome_is_unknown_is_among_those_that_live_as_long
     assert len(rig.node.consensus.proposed) == proposed + 2  # a write came after all before it, and the lease
 
 
-async def test_what_certainly_did_not_happen_takes_no_place() -> None:
+async def test_failed_request_consumes_no_quota() -> None:
     rig = await LeaseRig().start()
     await quota(rig, "all", 2)
     for _ in range(5):
@@ -169,7 +169,7 @@ async def test_many_leases_are_counted_a_page_at_a_time_and_others_are_served_me
     assert (await rig.ask("read", "sys/quotas/lease-count/all"))["counter"] == many
 
 
-async def test_one_who_goes_away_does_not_end_the_count_that_others_wait_for() -> None:
+async def test_cancelled_caller_does_not_cancel_shared_count() -> None:
     rig = await LeaseRig().start()
     await quota(rig, "all", 2)
     counts, going = asyncio.Event(), asyncio.Event()
@@ -217,7 +217,7 @@ async def test_quotas_are_read_listed_replaced_and_removed() -> None:
         ({"max_leases": 1, "role": "r"}, "data"),
     ],
 )
-async def test_a_quota_that_means_nothing_is_refused_and_changes_nothing(members: dict[str, Any], field: str) -> None:
+async def test_invalid_quota_is_rejected_and_changes_nothing(members: dict[str, Any], field: str) -> None:
     rig = await LeaseRig().start()
     with pytest.raises(InvalidArgument) as refused:
         await rig.ask("update", "sys/quotas/lease-count/q", members)
@@ -227,7 +227,7 @@ async def test_a_quota_that_means_nothing_is_refused_and_changes_nothing(members
 
 
 @virtual
-async def test_a_leader_that_is_deposed_while_it_counts_refuses_nothing_and_has_the_next_one_decide() -> None:
+async def test_leader_deposed_during_count_defers_to_next_leader() -> None:
     rig = await LeaseRig().start()
     await quota(rig, "all", 1)
     await rig.give()

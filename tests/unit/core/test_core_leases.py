@@ -26,7 +26,7 @@ from holdfast.proto.errors import (
 from holdfast.storage.transaction import Transaction
 
 
-async def test_a_credential_comes_with_a_lease_and_is_taken_back_when_it_ends() -> None:
+async def test_credential_is_revoked_at_lease_expiry() -> None:
     rig = await LeaseRig().start()
     given = await rig.give()
     assert given.lease_id.startswith("lease/creds/r/")
@@ -46,7 +46,7 @@ async def test_a_credential_comes_with_a_lease_and_is_taken_back_when_it_ends() 
     assert await rig.lease_records() == 0
 
 
-async def test_a_keeper_with_nothing_to_do_looks_again_when_a_slot_ends_or_something_is_stored(
+async def test_idle_expiration_manager_wakes_on_slot_end_or_write(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     rig = await LeaseRig().start()
@@ -71,7 +71,7 @@ async def test_a_keeper_with_nothing_to_do_looks_again_when_a_slot_ends_or_somet
     assert [await looks(), await looks()] == [True, False]
 
 
-async def test_a_keeper_rests_only_when_it_has_looked_into_every_namespace(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_expiration_manager_scans_all_namespaces_before_sleeping(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ended_tokens, "SCOPES", 1)
     rig = await LeaseRig().start()
     for name in ("a", "b", "c"):
@@ -91,7 +91,7 @@ async def test_a_keeper_rests_only_when_it_has_looked_into_every_namespace(monke
     assert set(looked) == {"", "a/", "b/", "c/"}
 
 
-async def test_a_lease_and_its_secret_are_there_together_or_not_at_all() -> None:
+async def test_lease_and_secret_are_stored_atomically() -> None:
     rig = await LeaseRig().start()
     given = await asyncio.gather(*(rig.give() for _ in range(50)))
     numbers = {answer.data["number"] for answer in given if answer.data}
@@ -103,7 +103,7 @@ async def test_a_lease_and_its_secret_are_there_together_or_not_at_all() -> None
     }
 
 
-async def test_a_renewal_counts_from_now_and_ends_at_the_longest_life() -> None:
+async def test_renewal_extends_from_now_up_to_max_ttl() -> None:
     rig = await LeaseRig().start()
     given = await rig.give()
     rig.advance(50)
@@ -122,7 +122,7 @@ async def test_a_renewal_counts_from_now_and_ends_at_the_longest_life() -> None:
         await rig.ask("update", "sys/renew", {"lease_id": given.lease_id})
 
 
-async def test_a_lease_that_cannot_be_renewed_is_not() -> None:
+async def test_non_renewable_lease_is_not_renewed() -> None:
     rig = await LeaseRig().start(renewable=False)
     given = await rig.give()
     assert not given.renewable
@@ -130,7 +130,7 @@ async def test_a_lease_that_cannot_be_renewed_is_not() -> None:
         await rig.ask("update", "sys/leases/renew", {"lease_id": given.lease_id})
 
 
-async def test_a_revoked_lease_is_taken_back_soon_and_cannot_be_renewed() -> None:
+async def test_revoked_lease_is_cleaned_up_and_cannot_be_renewed() -> None:
     rig = await LeaseRig().start()
     given = await rig.give()
     await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})
@@ -141,7 +141,7 @@ async def test_a_revoked_lease_is_taken_back_soon_and_cannot_be_renewed() -> Non
     await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})  # what is gone is revoked
 
 
-async def test_sync_has_it_taken_back_before_the_answer() -> None:
+async def test_sync_revocation_completes_before_response() -> None:
     rig = await LeaseRig().start()
     first, second = await rig.give(), await rig.give()
     await rig.ask("update", "sys/revoke", {"lease_id": first.lease_id, "sync": True})
@@ -204,7 +204,7 @@ async def test_a_prefix_with_too_many_leases_to_wait_for_is_queued(monkeypatch: 
     assert await rig.lease_records() == 0
 
 
-async def test_a_prefix_takes_back_all_below_it_and_nothing_else() -> None:
+async def test_prefix_revocation_affects_only_its_prefix() -> None:
     rig = await LeaseRig().start()
     await rig.ask("update", "lease/config/other", {"ttl": "60s"})
     await asyncio.gather(*(rig.give() for _ in range(120)))
@@ -219,7 +219,7 @@ async def test_a_prefix_takes_back_all_below_it_and_nothing_else() -> None:
         await rig.ask("list", "sys/leases/lookup/lease/creds/r")
 
 
-async def test_leases_end_with_their_token_and_with_every_token_above_it() -> None:
+async def test_leases_are_revoked_with_token_and_its_ancestors() -> None:
     rig = await LeaseRig().start()
 
     async def token(parent: str, **terms: object) -> str:
@@ -243,7 +243,7 @@ async def test_leases_end_with_their_token_and_with_every_token_above_it() -> No
     assert await rig.lease_records() == 0
 
 
-async def test_a_lease_ends_with_a_token_whose_time_ends_first_and_lives_on_when_that_is_renewed() -> None:
+async def test_lease_expires_with_token_unless_token_is_renewed() -> None:
     rig = await LeaseRig().start()
     made = [await rig.whole("update", "auth/token/create", {"policies": ["root"], "ttl": "30s"}) for _ in range(2)]
     tokens = [str(answer.auth["client_token"]) for answer in made if answer.auth]
@@ -259,7 +259,7 @@ async def test_a_lease_ends_with_a_token_whose_time_ends_first_and_lives_on_when
     assert await rig.live() == set()
 
 
-async def test_a_failing_revocation_is_tried_again_with_growing_pauses_and_then_counts_as_irrevocable() -> None:
+async def test_failed_revocation_backs_off_and_becomes_irrevocable() -> None:
     rig = await LeaseRig().start()
     given = await rig.give()
     await rig.ask("update", "lease/config/r", {"failures": 1})
@@ -281,7 +281,7 @@ async def test_a_failing_revocation_is_tried_again_with_growing_pauses_and_then_
     assert await rig.lease_records() == 0
 
 
-async def test_force_ends_leases_whose_engine_fails() -> None:
+async def test_force_revocation_ignores_engine_failure() -> None:
     rig = await LeaseRig().start()
     await rig.give()
     await rig.ask("update", "lease/config/r", {"failures": 1})
@@ -294,7 +294,7 @@ async def test_force_ends_leases_whose_engine_fails() -> None:
     assert await rig.lease_records() == 0
 
 
-async def test_force_over_vaults_api_revokes_what_it_can_before_it_responds() -> None:
+async def test_force_revocation_over_vaults_api_tries_engine_before_responding() -> None:
     rig = await LeaseRig().start(failures=1)
     await rig.ask("update", "lease/config/working", {"ttl": "60s"})
     await rig.give(role="working")
@@ -305,7 +305,7 @@ async def test_force_over_vaults_api_revokes_what_it_can_before_it_responds() ->
     assert (rig.observer.revocations["forced"], await rig.lease_records()) == (1, 0)
 
 
-async def test_a_disabled_mount_has_its_leases_taken_back_before_its_records_go() -> None:
+async def test_disabled_mount_revokes_leases_before_deleting_data() -> None:
     rig = await LeaseRig().start()
     taken: list[str] = []
     revoke = rig.engine.revoke  # type: ignore[attr-defined]
@@ -337,7 +337,7 @@ async def test_a_moved_mount_keeps_its_leases() -> None:
     assert len((await rig.ask("list", "moved/gone"))["keys"]) == 1
 
 
-async def test_nothing_ends_because_of_time_before_it_could_be_renewed_after_an_outage() -> None:
+async def test_outage_grace_allows_renewal_before_expiry() -> None:
     rig = await LeaseRig().start()
     first, second = await rig.give(), await rig.give()
     rig.advance(600)  # nobody led
@@ -353,7 +353,7 @@ async def test_nothing_ends_because_of_time_before_it_could_be_renewed_after_an_
     assert second.lease_id
 
 
-async def test_what_was_revoked_is_taken_back_at_once_by_a_new_leader() -> None:
+async def test_new_leader_processes_pending_revocations_immediately() -> None:
     rig = await LeaseRig().start()
     await rig.give()
     await rig.ask("update", "sys/leases/revoke-prefix/lease")
@@ -399,7 +399,7 @@ class Choosy(LeaseEngine):
             raise RuntimeError("a secret text")
 
 
-async def test_many_are_taken_back_in_one_write_and_those_that_fail_there_leave_nothing_behind() -> None:
+async def test_revocations_are_batched_and_failed_ones_write_nothing() -> None:
     engine = Choosy()
     rig = await LeaseRig(engine).start()
     given = await asyncio.gather(*(rig.give() for _ in range(120)))
@@ -451,7 +451,7 @@ class Outside(LeaseEngine):
         return outcomes
 
 
-async def test_an_engine_that_acts_outside_takes_back_many_in_one_call_and_each_failure_is_noted() -> None:
+async def test_external_revocations_are_batched_with_individual_failures() -> None:
     engine = Outside()
     rig = await LeaseRig(engine).start()
     given = await asyncio.gather(*(rig.give() for _ in range(120)))
@@ -480,7 +480,7 @@ async def test_an_engine_that_acts_outside_takes_back_many_in_one_call_and_each_
     assert await rig.lease_records() == 0
 
 
-async def test_what_does_not_fit_into_one_write_takes_several() -> None:
+async def test_oversized_revocation_batch_is_split() -> None:
     engine = Choosy()
     engine.pad = b"p" * 300_000
     rig = await LeaseRig(engine).start()
@@ -497,7 +497,7 @@ async def test_what_does_not_fit_into_one_write_takes_several() -> None:
     assert rig.observer.revocations == {"revoked": 23}
 
 
-async def test_leases_whose_records_keep_changing_are_taken_back_all_the_same() -> None:
+async def test_leases_are_revoked_despite_write_conflicts() -> None:
     class Contended(LeaseEngine):
         rig: LeaseRig
         calls = 0
@@ -520,7 +520,7 @@ async def test_leases_whose_records_keep_changing_are_taken_back_all_the_same() 
     assert rig.observer.revocations["revoked"] == 10
 
 
-async def test_who_may_not_do_it_neither_lists_nor_revokes_by_prefix() -> None:
+async def test_lease_list_and_prefix_revocation_require_permission() -> None:
     rig = await LeaseRig().start()
     text = 'path "sys/leases/*" { capabilities = ["read", "update", "list"] }'
     await rig.ask("update", "sys/policies/acl/some", {"policy": text})
@@ -540,7 +540,7 @@ async def test_who_may_not_do_it_neither_lists_nor_revokes_by_prefix() -> None:
     await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id}, token=token)
 
 
-async def test_tidy_looks_at_all_leases_and_ends_none_that_lives() -> None:
+async def test_tidy_scans_all_leases_and_keeps_live_ones() -> None:
     rig = await LeaseRig().start()
     await rig.give()
     await rig.ask("update", "sys/leases/tidy")

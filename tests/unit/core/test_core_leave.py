@@ -70,7 +70,7 @@ def code(node: CoreNode, key: Key, ahead: int = 0) -> tuple[str, ...]:
     return (f"phone:{key.code(int(node.time) // 30 + ahead)}",)
 
 
-async def test_an_action_takes_a_code_that_counts_once() -> None:
+async def test_action_consumes_single_use_mfa_code() -> None:
     lever = Lever()
     them = await people(lever.mount)
     _, key = await them.phone("ada")
@@ -91,7 +91,7 @@ async def test_an_action_takes_a_code_that_counts_once() -> None:
     assert len(lever.pulled) == 2
 
 
-async def test_a_node_has_its_leader_count_the_code_and_does_itself_what_is_about_it() -> None:
+async def test_node_action_verifies_mfa_at_leader_and_runs_locally() -> None:
     lever, own = Lever(), Lever()
     them, there = await at_two_nodes(lever, own)
     _, key = await them.phone("ada")
@@ -136,7 +136,7 @@ async def test_an_action_waits_for_approval_and_is_done_once_it_is_unwrapped() -
     assert len(lever.pulled) == 1
 
 
-async def test_what_was_approved_for_a_node_is_done_there_and_nowhere_else() -> None:
+async def test_approved_node_action_runs_only_on_that_node() -> None:
     lever, own = Lever(), Lever()
     them, there = await at_two_nodes(lever, own)
     await them.policy("ada", rule(control_group(), "sys/lever/*"))
@@ -158,7 +158,7 @@ async def test_what_was_approved_for_a_node_is_done_there_and_nowhere_else() -> 
         await there.ask("ada", "update", "sys/wrapping/unwrap", token, request_id=request_id(1))
 
 
-async def test_a_stream_takes_a_code_and_says_that_it_cannot_wait() -> None:
+async def test_stream_accepts_mfa_code_and_rejects_approval() -> None:
     lever = Lever()
     them = await people(lever.mount)
     _, key = await them.phone("ada")
@@ -178,7 +178,7 @@ async def test_a_stream_takes_a_code_and_says_that_it_cannot_wait() -> None:
             pytest.fail("it has begun")
 
 
-async def test_a_watch_takes_one_code_and_ends_when_its_rule_wants_more() -> None:
+async def test_watch_needs_one_mfa_code_and_closes_when_rule_tightens() -> None:
     them = await people()
     method, key = await them.phone("ada")
     await them.policy("ada", rule(CODE))

@@ -11,7 +11,7 @@ async def lenient(node: CoreNode, operation: str, path: str, data: dict[str, obj
     return await node.core.handle(node.request(operation, path, data, lenient=True))
 
 
-async def test_unknown_members_are_left_out_with_a_warning_for_who_asks_for_that() -> None:
+async def test_ignore_unknown_drops_parameters_with_warning() -> None:
     node = await CoreNode().bootstrap()
     mount = {"type": "kv", "colour": "red", "local": False, "config": {"size": 1, "max_lease_ttl": "1h"}}
     with pytest.raises(InvalidArgument):
@@ -26,19 +26,19 @@ async def test_unknown_members_are_left_out_with_a_warning_for_who_asks_for_that
     assert (await lenient(node, "read", "secret/data/a", {"x": "y"})).warnings
 
 
-async def test_what_means_something_to_vault_is_refused_and_not_left_out() -> None:
+async def test_unsupported_vault_parameter_is_rejected_not_ignored() -> None:
     node = await CoreNode().bootstrap()
     with pytest.raises(InvalidArgument, match="does not support"):
         await lenient(node, "update", "sys/policies/acl/a", {"policy": "# empty", "ttl": "1h"})
 
 
-async def test_free_members_are_all_kept() -> None:
+async def test_free_form_fields_are_preserved() -> None:
     node = await CoreNode().bootstrap()
     assert (await lenient(node, "update", "cubbyhole/a", {"any": "x"})).warnings == ()
     assert (await node.ask("read", "cubbyhole/a")) == {"any": "x"}
 
 
-async def test_answers_show_the_type_of_the_mount() -> None:
+async def test_responses_include_mount_type() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "cubbyhole/a", {"any": "x"})
     types = {"sys/mounts": "system", "auth/token/lookup-self": "token", "cubbyhole/a": "cubbyhole"}
@@ -48,7 +48,7 @@ async def test_answers_show_the_type_of_the_mount() -> None:
     assert not (await node.core.handle(node.request("read", "sys/mounts"))).mount_type
 
 
-async def test_a_token_role_takes_and_shows_the_older_names() -> None:
+async def test_token_role_accepts_and_returns_deprecated_names() -> None:
     node = await CoreNode().bootstrap()
     await node.ask(
         "update", "auth/token/roles/r", {"period": "1h", "explicit_max_ttl": 60, "bound_cidrs": "10.0.0.0/8"}
@@ -65,7 +65,7 @@ async def test_an_empty_ttl_leaves_a_mount_as_it_is_tuned() -> None:
     assert (await node.ask("read", "sys/mounts/secret/tune"))["default_lease_ttl"] == 3600
 
 
-async def test_a_plain_secret_says_how_soon_it_is_to_be_read_again() -> None:
+async def test_kv_v1_secret_returns_refresh_interval() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/mounts/plain", {"type": "kv", "options": {"version": "1"}})
     for data, seconds in (({"ttl": "1h"}, 3600), ({"lease": 60}, 60), ({"ttl": "soon"}, 0), ({"a": 1}, 0)):

@@ -5,7 +5,7 @@ import asyncio
 from holdfast.core.pipeline.locks import KeyedLocks
 
 
-async def test_a_lock_goes_to_who_waits_longest_and_past_those_that_gave_up() -> None:
+async def test_lock_is_fifo_and_skips_cancelled_waiters() -> None:
     locks, story = KeyedLocks(waiters_max=5, total_max=9), []
 
     async def hold(name: str) -> None:

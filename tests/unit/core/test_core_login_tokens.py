@@ -39,7 +39,7 @@ async def lending() -> LeaseRig:
     return rig
 
 
-async def test_a_token_of_a_login_and_those_made_with_it_are_given_leases_that_are_renewed_and_end_with_it() -> None:
+async def test_leases_of_login_token_and_children_are_renewable_and_revoked_with_it() -> None:
     rig = await lending()
     token = (await login(rig.node))["client_token"]
     child = (await made(rig.node, token))["client_token"]
@@ -74,7 +74,7 @@ async def renew(node: CoreNode, token: str) -> int:
     return int(auth["lease_duration"])
 
 
-async def test_a_renewal_goes_no_further_than_the_mount_is_tuned_to() -> None:
+async def test_renewal_is_capped_by_mount_max_ttl() -> None:
     node = await CoreNode().bootstrap()
     await with_people(node, {"max_lease_ttl": "2h"}, token_ttl="1h", token_max_ttl="9h")
     token = (await login(node))["client_token"]
@@ -87,7 +87,7 @@ async def test_a_renewal_goes_no_further_than_the_mount_is_tuned_to() -> None:
         await renew(node, token)
 
 
-async def test_a_period_is_no_longer_than_the_mount_lets_a_token_live() -> None:
+async def test_period_is_capped_by_mount_max_ttl() -> None:
     node = await CoreNode().bootstrap()
     await with_people(node, {"max_lease_ttl": "2h"}, token_period="30d")
     auth = await login(node)
@@ -97,7 +97,7 @@ async def test_a_period_is_no_longer_than_the_mount_lets_a_token_live() -> None:
         assert await renew(node, auth["client_token"]) == 7200
 
 
-async def test_an_orphan_has_no_entity_and_what_is_made_with_a_token_has_its() -> None:
+async def test_child_token_inherits_entity_and_orphan_does_not() -> None:
     node = await CoreNode().bootstrap()
     await with_people(node)
     auth = await login(node)
@@ -144,7 +144,7 @@ async def test_a_renewal_refreshes_the_external_groups() -> None:
         assert again["identity_policies"] == policies
 
 
-async def test_what_a_batch_token_may_do_is_reported_by_itself() -> None:
+async def test_batch_token_reports_own_capabilities() -> None:
     node = await CoreNode().bootstrap()
     await with_people(node, token_type="batch")
     token = (await login(node))["client_token"]

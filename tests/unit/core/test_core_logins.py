@@ -82,7 +82,7 @@ async def test_auth_methods_are_enabled_listed_moved_and_disabled() -> None:
         ("update", "sys/remount", {"from": "auth/userpass", "to": "auth"}, InvalidArgument),
     ],
 )
-async def test_what_cannot_become_of_an_auth_mount_is_refused_and_changes_nothing(
+async def test_invalid_auth_mount_change_is_rejected(
     operation: str, path: str, data: Any, error: type[Exception]
 ) -> None:
     node = await with_users()
@@ -92,7 +92,7 @@ async def test_what_cannot_become_of_an_auth_mount_is_refused_and_changes_nothin
     assert (await node.ask("read", "sys/auth"), await node.ask("read", "sys/mounts")) == before
 
 
-async def test_a_login_needs_no_token_and_gives_one_as_the_user_is_set_up() -> None:
+async def test_login_issues_token_with_user_settings() -> None:
     node = await with_users(token_ttl="1h", token_max_ttl="4h", token_num_uses=7)
     response = await login(node)
     assert response.login is None
@@ -108,7 +108,7 @@ async def test_a_login_needs_no_token_and_gives_one_as_the_user_is_set_up() -> N
         await as_self(node, response)
 
 
-async def test_a_renewal_asks_the_method_whether_it_would_let_the_holder_in() -> None:
+async def test_renewal_is_checked_by_auth_method() -> None:
     node = await with_users(token_ttl="1h", token_max_ttl="4h")
 
     async def renew(token: str) -> Any:
@@ -176,7 +176,7 @@ async def test_a_renewal_stays_within_the_users_maximum() -> None:
     assert renewed["lease_duration"] == 90 * 60 - 3000
 
 
-async def test_a_user_s_explicit_maximum_can_be_lowered_for_tokens_that_are_there() -> None:
+async def test_lowered_explicit_max_ttl_applies_to_existing_tokens() -> None:
     node = await with_users(token_explicit_max_ttl="24h")
     token = (await login(node)).auth["client_token"]  # type: ignore[index]
     for explicit, left_s in (("48h", 24 * 3600), ("1h", 3600)):
@@ -185,7 +185,7 @@ async def test_a_user_s_explicit_maximum_can_be_lowered_for_tokens_that_are_ther
         assert renewed["lease_duration"] == left_s
 
 
-async def test_unknown_users_and_wrong_passwords_are_refused_alike_after_the_same_work(
+async def test_unknown_users_and_wrong_passwords_are_rejected_alike_after_the_same_work(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     node = await with_users(token_bound_cidrs="10.0.0.0/8")
@@ -204,7 +204,7 @@ async def test_unknown_users_and_wrong_passwords_are_refused_alike_after_the_sam
     assert (await login(node, remote_address="10.1.2.3:4")).auth
 
 
-async def test_a_name_is_locked_after_five_failures_whether_anybody_has_it_or_not() -> None:
+async def test_lockout_after_five_failures_includes_unknown_users() -> None:
     node = await with_users()
     accessor = (await node.ask("read", "sys/auth"))["userpass/"]["accessor"]
     for name in ("alice", "nobody"):
@@ -228,7 +228,7 @@ async def test_a_name_is_locked_after_five_failures_whether_anybody_has_it_or_no
         await login(node, "nobody", "wrong")
 
 
-async def test_a_wrong_password_that_is_sent_again_counts_once_and_another_one_under_its_id_counts() -> None:
+async def test_retried_wrong_password_counts_once_and_different_password_counts_again() -> None:
     node = await with_users()
     for _ in range(2 * THRESHOLD):
         with pytest.raises(Unauthenticated):
@@ -241,7 +241,7 @@ async def test_a_wrong_password_that_is_sent_again_counts_once_and_another_one_u
         await login(node)
 
 
-async def test_failures_before_the_threshold_write_nothing_and_a_success_begins_anew() -> None:
+async def test_failures_below_threshold_write_nothing_and_success_resets_count() -> None:
     node = await with_users()
     for _ in range(3):
         node.consensus.proposed.clear()
@@ -252,7 +252,7 @@ async def test_failures_before_the_threshold_write_nothing_and_a_success_begins_
         await login(node)
 
 
-async def test_guesses_made_at_once_count_as_those_made_one_by_one() -> None:
+async def test_concurrent_failures_count_like_sequential_ones() -> None:
     node = await with_users()
     guesses = await asyncio.gather(*(login(node, password=f"guess {n}") for n in range(20)), return_exceptions=True)
     wrong = [guess for guess in guesses if isinstance(guess, Unauthenticated)]
@@ -260,7 +260,7 @@ async def test_guesses_made_at_once_count_as_those_made_one_by_one() -> None:
     assert all(isinstance(guess, Unauthenticated | PermissionDenied) for guess in guesses)
 
 
-async def test_a_lock_outlives_the_node_that_counted() -> None:
+async def test_lockout_survives_leader_change() -> None:
     node = await with_users()
     for _ in range(THRESHOLD):
         with pytest.raises(Unauthenticated):
@@ -285,7 +285,7 @@ async def test_a_wrong_guess_counts_however_its_request_ends(monkeypatch: pytest
         await login(node)
 
 
-async def test_locks_that_are_over_are_swept_up() -> None:
+async def test_expired_lockouts_are_swept() -> None:
     node = await with_users()
     for _ in range(THRESHOLD):
         with pytest.raises(Unauthenticated):
@@ -297,7 +297,7 @@ async def test_locks_that_are_over_are_swept_up() -> None:
     assert await view.list("locks") == []
 
 
-def test_counting_is_bounded_and_ends_by_itself() -> None:
+def test_failure_counters_are_bounded_and_expire() -> None:
     counted = FailedLogins(names_max=3)
     for _ in range(THRESHOLD):
         counted.failed("a", "alice", 0.0)
@@ -309,7 +309,7 @@ def test_counting_is_bounded_and_ends_by_itself() -> None:
     assert not counted.reached("a", "alice", 2.0)
 
 
-async def test_attempts_at_one_mount_are_bounded_and_leave_the_others_alone() -> None:
+async def test_login_attempts_are_bounded_per_mount() -> None:
     attempts, release = LoginThrottle(), asyncio.Event()
 
     async def wait(n: int) -> None:
@@ -328,7 +328,7 @@ async def test_attempts_at_one_mount_are_bounded_and_leave_the_others_alone() ->
     assert "in_flight=0" in repr(attempts)
 
 
-async def test_expensive_work_is_bounded_and_a_caller_that_leaves_keeps_no_turn() -> None:
+async def test_hashing_is_bounded_and_cancelled_caller_frees_slot() -> None:
     import threading
 
     workers, go = WorkerPool(running_max=1, waiting_max=1), threading.Event()
@@ -355,7 +355,7 @@ async def test_a_pool_uses_no_more_threads_than_it_runs_jobs() -> None:
     assert len({await workers.run(threading.get_ident) for _ in range(40)}) <= 2
 
 
-async def test_disabling_a_mount_ends_its_tokens_and_those_made_with_them_at_once() -> None:
+async def test_disabling_auth_mount_revokes_tokens_and_children() -> None:
     node = await with_users(token_policies="maker")
     await node.ask(
         "update", "sys/policies/acl/maker", {"policy": 'path "auth/token/create" { capabilities = ["update"] }'}
@@ -377,7 +377,7 @@ async def test_disabling_a_mount_ends_its_tokens_and_those_made_with_them_at_onc
         await node.ask("read", "auth/userpass/users/alice")
 
 
-async def test_moving_a_mount_ends_no_token() -> None:
+async def test_moving_auth_mount_revokes_no_token() -> None:
     node = await with_users()
     response = await login(node)
     await node.ask("update", "sys/remount", {"from": "auth/userpass", "to": "auth/people"})
@@ -394,7 +394,7 @@ async def test_a_login_with_a_request_id_takes_effect_once() -> None:
         await login(node, password="another", request_id=request_id(1, age_ms=5))
 
 
-async def test_what_is_open_to_unknown_clients_is_the_login_alone() -> None:
+async def test_only_login_is_unauthenticated() -> None:
     node = await with_users()
     for operation, path in (
         ("read", "auth/userpass/users/alice"),
@@ -424,7 +424,7 @@ async def test_what_is_open_to_unknown_clients_is_the_login_alone() -> None:
         ({"password": PASSWORD, "colour": "red"}, "data"),
     ],
 )
-async def test_what_makes_no_user_is_refused_by_name_and_not_repeated(data: Any, field: str) -> None:
+async def test_invalid_user_is_rejected_by_field_without_echo(data: Any, field: str) -> None:
     node = await with_users()
     with pytest.raises(InvalidArgument) as refusal:
         await node.ask("update", "auth/userpass/users/bob", data)
@@ -435,7 +435,7 @@ async def test_what_makes_no_user_is_refused_by_name_and_not_repeated(data: Any,
 
 
 @pytest.mark.parametrize(("method", "kind"), [("userpass", "users"), ("approle", "role")])
-async def test_no_spelling_of_a_name_passes_by_a_rule(method: str, kind: str) -> None:
+async def test_username_spelling_cannot_bypass_policy(method: str, kind: str) -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/auth/Staff", {"type": method})
     for name in ("admin", "alice"):
@@ -456,7 +456,7 @@ async def test_no_spelling_of_a_name_passes_by_a_rule(method: str, kind: str) ->
                 await node.ask(operation, f"auth/Staff/{kind}/{path}", data, token=token)
 
 
-async def test_users_are_changed_and_no_answer_holds_a_hash() -> None:
+async def test_user_updates_never_return_password_hash() -> None:
     node = await with_users(token_ttl="1h")
     shown = await node.ask("read", "auth/userpass/users/Alice")
     assert (shown["token_policies"], shown["token_ttl"], shown["token_type"]) == (["web"], 3600, "default")
@@ -474,7 +474,7 @@ async def test_users_are_changed_and_no_answer_holds_a_hash() -> None:
         await login(node, password="another one")
 
 
-async def test_a_hash_with_older_parameters_is_made_anew_at_login(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_outdated_password_hash_is_upgraded_at_login(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(passwords, "MEMORY_KIB", 1024)
     node = await with_users()
     monkeypatch.undo()
@@ -492,7 +492,7 @@ async def user_path(node: CoreNode) -> str:
     return f"shared/mount/{uuid}/users/alice"
 
 
-async def test_people_change_their_own_password_and_nobody_elses() -> None:
+async def test_users_change_only_their_own_password() -> None:
     node = await with_users(token_policies="own-password")
     await node.ask("update", "auth/userpass/users/bob", {"password": PASSWORD})
     accessor = (await node.ask("read", "sys/auth"))["userpass/"]["accessor"]
@@ -510,7 +510,7 @@ async def test_people_change_their_own_password_and_nobody_elses() -> None:
             await node.ask("update", f"auth/userpass/users/{path}", {"password": "x"}, token=token)
 
 
-async def test_work_for_strangers_stands_back_for_the_nodes_own() -> None:
+async def test_unauthenticated_work_yields_to_node_work() -> None:
     def priority() -> int:
         return os.getpriority(os.PRIO_PROCESS, threading.get_native_id())
 

@@ -125,7 +125,7 @@ async def _try_all(caplog: pytest.LogCaptureFixture, attempt: Callable[[Trial, D
     assert NAME not in caplog.text
 
 
-async def test_every_declared_member_is_refused_by_its_name_when_it_is_malformed(
+async def test_every_malformed_parameter_is_rejected_by_name(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     await _try_all(caplog, _members)
@@ -142,7 +142,7 @@ async def _unfit(trial: Trial, one: Declared) -> None:
             await trial.refused(one, needed, "path", what=f"a path with {segment[:20]!r}", path=path)
 
 
-async def test_what_is_no_json_or_no_path_is_refused_everywhere(caplog: pytest.LogCaptureFixture) -> None:
+async def test_invalid_json_or_path_is_rejected_everywhere(caplog: pytest.LogCaptureFixture) -> None:
     await _try_all(caplog, _unfit)
 
 
@@ -171,7 +171,7 @@ async def _odd(trial: Trial, one: Declared) -> None:
 
 
 @pytest.mark.slow
-async def test_odd_values_are_served_or_refused_without_a_trace(caplog: pytest.LogCaptureFixture) -> None:
+async def test_odd_values_are_served_or_rejected_without_a_trace(caplog: pytest.LogCaptureFixture) -> None:
     """What the forms take and nobody sends: no handler fails at it, and none repeats it in a refusal."""
     await _try_all(caplog, _odd)
 

@@ -76,7 +76,7 @@ MANY = int(os.environ.get("MANY_LEASES", "10000"))
 @pytest.mark.parametrize(
     "count", [1000, pytest.param(MANY, marks=[pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.timeout(1200)])]
 )
-async def test_leases_that_end_together_are_all_revoked_at_the_rate_and_make_way_for_requests(
+async def test_mass_expiry_is_rate_limited_and_yields_to_requests(
     count: int, disk: RocksStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     config = {"plugin_name": "fake", "connection_url": "db", "username": "admin", "allowed_roles": "*"}
@@ -153,7 +153,7 @@ async def test_all_leases_below_a_path_are_listed_page_by_page() -> None:
     assert sorted(found) == sorted(given)
 
 
-async def test_looking_for_what_is_due_costs_the_same_however_many_leases_live() -> None:
+async def test_expiry_scan_cost_is_independent_of_live_leases() -> None:
     """Counted in reads, on leases that end at many moments of a day; none is due."""
 
     async def reads_of_a_look(leases: int) -> Counter[str]:
@@ -181,7 +181,7 @@ async def test_looking_for_what_is_due_costs_the_same_however_many_leases_live()
     assert 0 < few.total() < 200
 
 
-async def test_counting_leases_reads_few_at_a_time_so_that_a_leader_goes_on_leading() -> None:
+async def test_lease_count_reads_small_pages() -> None:
     rig = await LeaseRig().start()
     for _ in range(120):
         await rig.give()

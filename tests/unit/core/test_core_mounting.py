@@ -61,9 +61,7 @@ async def test_an_enabled_engine_serves_and_two_mounts_share_nothing() -> None:
         ("x", {"type": "kv", "config": {"max_lease_ttl": -1}}, InvalidArgument),
     ],
 )
-async def test_what_cannot_be_mounted_is_refused_and_changes_nothing(
-    path: str, data: Any, error: type[Exception]
-) -> None:
+async def test_invalid_mount_is_rejected_and_changes_nothing(path: str, data: Any, error: type[Exception]) -> None:
     node = await CoreNode().bootstrap()
     before = await node.ask("read", "sys/mounts")
     with pytest.raises(error):
@@ -71,7 +69,7 @@ async def test_what_cannot_be_mounted_is_refused_and_changes_nothing(
     assert await node.ask("read", "sys/mounts") == before
 
 
-async def test_a_moved_mount_keeps_what_it_has() -> None:
+async def test_remount_preserves_data() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "secret/data/x", {"data": {"a": 1}})
     await node.ask("update", "sys/remount", {"from": "secret", "to": "moved/here"})
@@ -85,7 +83,7 @@ async def test_a_moved_mount_keeps_what_it_has() -> None:
     assert (await node.ask("read", "moved/data/x"))["data"] == {"a": 1}
 
 
-async def test_a_disabled_mount_serves_nothing_at_once_and_its_records_go_piece_by_piece(
+async def test_disabled_mount_stops_immediately_and_is_deleted_in_batches(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(garbage_collection, "PIECE", 7)
@@ -118,14 +116,14 @@ async def test_a_disabled_mount_serves_nothing_at_once_and_its_records_go_piece_
     await node.ask("delete", "sys/mounts/gone")  # as Vault has it
 
 
-async def test_a_write_under_way_does_not_reach_a_mount_that_was_disabled_meanwhile() -> None:
+async def test_write_in_flight_does_not_reach_disabled_mount() -> None:
     node = await CoreNode().bootstrap()
     node.before_write(lambda: node.ask("delete", "sys/mounts/secret"))
     with pytest.raises(NotFound):
         await node.ask("update", "secret/data/x", {"data": {}})
 
 
-async def test_a_leader_sweeps_ended_tokens_when_it_begins_to_lead_and_by_the_hour() -> None:
+async def test_leader_sweeps_expired_tokens_at_election_and_hourly() -> None:
     node = await CoreNode().bootstrap()
     await node.auth("auth/token/create", {"ttl": "60s", "policies": "default"})
     keeper = node.housekeeper()
@@ -144,7 +142,7 @@ async def test_a_leader_sweeps_ended_tokens_when_it_begins_to_lead_and_by_the_ho
     assert len(node.consensus.records) == records - 3 + 2
 
 
-async def test_a_token_in_use_keeps_those_beside_it_that_have_ended_from_being_swept_no_longer_than_a_moment() -> None:
+async def test_busy_token_does_not_block_sweep_of_neighbors() -> None:
     node = await CoreNode().bootstrap()
     busy = await node.token_by("auth/token/create", {"num_uses": 100})
     keeper = node.housekeeper()
@@ -177,7 +175,7 @@ async def test_a_page_that_could_not_be_swept_is_swept_again() -> None:
     assert len(node.consensus.records) == records - 3 + 1
 
 
-async def test_a_local_mount_writes_nothing_that_clusters_share() -> None:
+async def test_local_mount_writes_no_replicated_data() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/mounts/home", {"type": "kv", "options": {"version": 2}, "local": True})
     assert (await node.ask("read", "sys/mounts"))["home/"]["local"]
@@ -193,7 +191,7 @@ async def test_a_local_mount_writes_nothing_that_clusters_share() -> None:
     assert not await Transaction(node.consensus, node.barrier).list(ROOT.local("mount"))
 
 
-async def test_a_secondary_removes_what_a_local_mount_kept_that_its_primary_disabled_and_nothing_else() -> None:
+async def test_secondary_deletes_only_local_data_of_disabled_mount() -> None:
     node = await CoreNode().bootstrap()
     for path in ("gone", "stays"):
         await node.ask("update", f"sys/mounts/{path}", {"type": "kv", "local": True})

@@ -30,7 +30,7 @@ def test_the_root_keeps_its_records_where_they_always_were_and_others_below_two_
         assert prefix.startswith(tuple(f"{everything}/" for everything in scope.everything))
 
 
-def test_a_namespace_contains_itself_and_what_is_below_it() -> None:
+def test_namespace_contains_itself_and_descendants() -> None:
     a, b, c = (TABLE.scope(path) for path in ("a/", "a/b/", "c/"))
     assert a is not None
     assert b is not None
@@ -64,21 +64,21 @@ def test_a_request_belongs_to_the_last_namespace_that_it_names(
     assert (place.scope.path, place.path, place.missing) == (scope, rest, False)
 
 
-def test_a_namespace_that_does_not_exist_is_reported_with_the_nearest_above() -> None:
+def test_missing_namespace_is_reported_with_nearest_ancestor() -> None:
     for namespace, above, rest in (("x", "", "x/p"), ("a/x/y", "a/", "x/y/p"), ("a/b/x", "a/b/", "x/p")):
         place = TABLE.locate(namespace, "p")
         assert (place.scope.path, place.path, place.missing) == (above, rest, True)
 
 
 @pytest.mark.parametrize("namespace", ["a//b", "../a", "a/./b", "a\n", "x" * 1000, "/".join("n" * (DEPTH_MAX + 1))])
-def test_a_malformed_namespace_is_refused_without_being_repeated(namespace: str) -> None:
+def test_malformed_namespace_is_rejected_without_being_repeated(namespace: str) -> None:
     with pytest.raises(InvalidArgument) as refused:
         TABLE.locate(namespace, "p")
     assert refused.value.field == "namespace"
     assert namespace not in str(refused.value)
 
 
-def test_a_token_shows_its_namespace_and_one_that_names_nothing_known_is_the_roots() -> None:
+def test_token_suffix_selects_namespace_and_defaults_to_root() -> None:
     assert TABLE.scope_of_token("hfs.xyz.bbbbbb").path == "a/b/"
     for token in ("", "hfs.xyz", "hfs.xyz.dddddd", "hfs.xyz.root", "bbbbbb."):
         assert TABLE.scope_of_token(token) == ROOT

@@ -79,7 +79,7 @@ async def test_one_path_in_two_namespaces_is_two_secrets_and_is_reached_by_name_
     assert list(await node.ask("read", "sys/mounts")) == ["secret/", "sys/"]
 
 
-async def test_a_token_works_where_it_was_made_and_below_with_paths_relative_to_that_and_nowhere_else() -> None:
+async def test_token_works_only_in_its_namespace_and_descendants() -> None:
     node = await made("a", "a/b", "c")
     for namespace in ("a", "a/b", "c"):
         await node.ask("update", "kv/data/x", {"data": {"in": namespace}}, namespace=namespace)
@@ -95,7 +95,7 @@ async def test_a_token_works_where_it_was_made_and_below_with_paths_relative_to_
         await node.ask("read", "kv/data/x", namespace="a", token=below)
 
 
-async def test_policies_of_one_name_say_what_their_own_namespace_has_them_say() -> None:
+async def test_policy_names_are_scoped_to_namespace() -> None:
     node = await made("a", "c")
     reading = 'path "kv/data/x" { capabilities = ["read"] }'
     await node.ask("update", "sys/policies/acl/p", {"policy": reading}, namespace="a")
@@ -149,7 +149,7 @@ async def test_capabilities_and_why_denied_are_about_paths_of_the_namespace_that
         await node.ask("update", "sys/why-denied", why)
 
 
-async def test_a_token_for_a_namespace_below_needs_sudo_is_an_orphan_and_has_no_policies_of_above() -> None:
+async def test_child_namespace_token_needs_sudo_and_is_orphan_without_parent_policies() -> None:
     node = await made("a", "a/b")
     creating = 'path "b/auth/token/create" { capabilities = ["update"%s] }'
     without = (await token_in(node, "a", creating % ""))["client_token"]
@@ -162,7 +162,7 @@ async def test_a_token_for_a_namespace_below_needs_sudo_is_an_orphan_and_has_no_
         await node.ask("update", "auth/token/create", {"policies": ["root"]}, namespace="a")
 
 
-async def test_what_the_root_alone_has_is_refused_elsewhere_and_only_to_those_who_may_ask() -> None:
+async def test_root_only_paths_are_rejected_in_namespaces_after_authorization() -> None:
     from holdfast.core.mounts.router import SystemMount
     from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response
 
@@ -187,7 +187,7 @@ async def test_what_the_root_alone_has_is_refused_elsewhere_and_only_to_those_wh
         await node.core.allowed(node.request("update", "sys/seal", namespace="a")).__aenter__()
 
 
-async def test_a_namespace_that_does_not_exist_is_shown_only_to_those_who_could_use_it() -> None:
+async def test_missing_namespace_is_revealed_only_to_authorized_callers() -> None:
     node = await made("a")
     with pytest.raises(NotFound, match="no such namespace"):
         await node.ask("read", "kv/data/x", namespace="a/nowhere")
@@ -242,7 +242,7 @@ async def test_namespaces_are_listed_read_and_annotated() -> None:
         ("x", {"other": 1}, InvalidArgument),
     ],
 )
-async def test_what_cannot_be_a_namespace_is_refused_and_changes_nothing(path: str, data: Any, error: Any) -> None:
+async def test_invalid_namespace_is_rejected_and_changes_nothing(path: str, data: Any, error: Any) -> None:
     node = await made("a")
     await node.ask("update", "sys/mounts/kv/deep", KV2)
     before = dict(node.consensus.records)
@@ -251,7 +251,7 @@ async def test_what_cannot_be_a_namespace_is_refused_and_changes_nothing(path: s
     assert node.consensus.records == before
 
 
-async def test_no_mount_is_made_or_moved_where_a_namespace_stands() -> None:
+async def test_mount_path_cannot_collide_with_namespace() -> None:
     node = await made("a")
     for path in ("a", "a/below"):
         with pytest.raises((AlreadyExists, NotFound)):
@@ -262,7 +262,7 @@ async def test_no_mount_is_made_or_moved_where_a_namespace_stands() -> None:
     await node.ask("update", "sys/remount", {"from": "secret", "to": "a"})
 
 
-async def test_there_is_a_limit_to_depth_and_number(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_namespace_depth_and_count_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     from holdfast.core.namespaces import engine
 
     node = await CoreNode().bootstrap()
@@ -277,7 +277,7 @@ async def test_there_is_a_limit_to_depth_and_number(monkeypatch: pytest.MonkeyPa
         await node.ask("update", "sys/namespaces/m")
 
 
-async def test_a_removed_namespace_takes_everything_with_it_and_leaves_nothing_behind(
+async def test_namespace_deletion_removes_all_its_data(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(garbage_collection, "PIECE", 3)
@@ -307,9 +307,7 @@ async def test_a_removed_namespace_takes_everything_with_it_and_leaves_nothing_b
     assert (await node.ask("read", "kv/data/x", namespace="keep"))["data"] == {"a": 1}
 
 
-async def test_a_removed_namespace_has_its_leases_taken_back_before_its_records_go_also_those_of_disabled_mounts() -> (
-    None
-):
+async def test_namespace_deletion_revokes_leases_first_including_disabled_mounts() -> None:
     engine = LeaseEngine()
     rig = await LeaseRig(engine).start()
     taken: list[str] = []
@@ -337,7 +335,7 @@ async def test_a_removed_namespace_has_its_leases_taken_back_before_its_records_
     assert not (await table_of(rig.node)).dropping
 
 
-async def test_what_a_mount_of_a_namespace_kept_is_removed_and_its_ended_tokens_are_swept() -> None:
+async def test_namespace_mount_data_and_expired_tokens_are_cleaned_up() -> None:
     node = await made("a", "b")
     before = len(node.consensus.records)
     await token_in(node, "b", ttl="1m")
@@ -351,7 +349,7 @@ async def test_what_a_mount_of_a_namespace_kept_is_removed_and_its_ended_tokens_
     assert len(node.consensus.records) == before + 1  # noted: what the token left is to be cleared away
 
 
-async def test_a_locked_namespace_and_those_in_it_answer_nothing_but_unlocking() -> None:
+async def test_locked_namespace_and_descendants_serve_only_unlock() -> None:
     node = await made("a", "a/b", "c")
     token = (await token_in(node, "a"))["client_token"]
     key = (await node.ask("update", "sys/namespaces/api-lock/lock/a"))["unlock_key"]

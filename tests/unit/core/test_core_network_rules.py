@@ -48,7 +48,7 @@ class Ruled(CoreNode):
         return True
 
 
-async def test_an_enforced_rule_lets_in_only_the_networks_it_lists_before_any_token_is_looked_at() -> None:
+async def test_enforced_rule_checks_cidrs_before_authentication() -> None:
     node = await Ruled().bootstrap()
     await node.rule("app", path="secret/data/app", cidrs="10.0.0.0/8, 2001:db8::/32", mode="enforced")
     assert await node.passes("secret/data/app/x", OFFICE)
@@ -64,7 +64,7 @@ async def test_an_enforced_rule_lets_in_only_the_networks_it_lists_before_any_to
     assert {entry.error for entry in node.device.entries if entry.remote_address == HOME} >= {"PERMISSION_DENIED"}
 
 
-async def test_a_staged_rule_refuses_nothing_and_shows_what_it_would_have() -> None:
+async def test_staged_rule_reports_without_rejecting() -> None:
     node = await Ruled().bootstrap()
     await node.rule("app", path="secret/", cidrs=["10.0.0.0/8"])
     assert await node.passes("secret/data/a", HOME)
@@ -83,7 +83,7 @@ async def test_a_staged_rule_refuses_nothing_and_shows_what_it_would_have() -> N
     assert {entry.remote_address for entry in marked} == {HOME, "203.0.113.77:1", "[2001:db8:1:2::3]:1"}
 
 
-async def test_promoting_puts_in_force_exactly_what_was_reported() -> None:
+async def test_promotion_enforces_exactly_the_staged_rule() -> None:
     node = await Ruled().bootstrap()
     await node.rule("app", path="secret/", cidrs=["10.0.0.0/8"], mode="enforced")
     await node.rule("app", path="secret/", cidrs=["10.1.0.0/16"], mode="staged")
@@ -98,7 +98,7 @@ async def test_promoting_puts_in_force_exactly_what_was_reported() -> None:
         await node.ask("update", "sys/network-rules/rule/app/promote", remote_address=OFFICE)
 
 
-async def test_a_rule_that_would_lock_out_who_sets_it_is_refused_unless_forced() -> None:
+async def test_self_lockout_requires_force() -> None:
     node = await Ruled().bootstrap()
     for path in ("", "sys/", "sys/network-rules", "sys/network-rules/rule*"):
         with pytest.raises(FailedPrecondition):
@@ -128,7 +128,7 @@ async def locked_out(node: Ruled) -> None:
     assert not await node.passes("sys/network-rules", OFFICE)
 
 
-async def test_a_fresh_root_token_of_the_share_holders_opens_access_for_a_time_that_ends_by_itself() -> None:
+async def test_fresh_root_token_opens_temporary_break_glass_access() -> None:
     node = await Ruled().bootstrap()
     await locked_out(node)
     opening = {"duration": "10m", "reason": "the rules cut everybody off"}
@@ -149,7 +149,7 @@ async def test_a_fresh_root_token_of_the_share_holders_opens_access_for_a_time_t
     assert node.guard.open_until == 0
 
 
-async def test_a_leader_whose_clock_is_behind_takes_the_token_of_another_one() -> None:
+async def test_leader_with_slow_clock_accepts_break_glass_token() -> None:
     node = await Ruled().bootstrap()
     await locked_out(node)
     token = await ceremony(node)
@@ -158,7 +158,7 @@ async def test_a_leader_whose_clock_is_behind_takes_the_token_of_another_one() -
     assert await node.passes("secret/data/a", HOME)
 
 
-async def test_access_is_closed_again_by_hand_and_the_rules_can_be_mended_meanwhile() -> None:
+async def test_break_glass_access_allows_rule_repair_and_can_be_closed() -> None:
     node = await Ruled().bootstrap()
     await locked_out(node)
     token = await ceremony(node)
@@ -187,7 +187,7 @@ async def test_no_other_token_opens_access() -> None:
         await node.ask("update", "sys/network-rules/break-glass", too_long, token=fresh, remote_address=HOME)
 
 
-async def test_rules_of_a_namespace_hold_there_and_those_above_hold_as_well() -> None:
+async def test_namespace_and_ancestor_rules_apply() -> None:
     node = await Ruled().bootstrap()
     team = Scope("abcde", "0" * 32, "team/")
     txn = Transaction(node.consensus, node.barrier)
@@ -227,7 +227,7 @@ async def test_rules_of_a_namespace_hold_there_and_those_above_hold_as_well() ->
         ({"cidrs": ",".join(f"10.0.{n // 256}.{n % 256}" for n in range(600))}, "cidrs"),
     ],
 )
-async def test_a_rule_that_means_nothing_is_refused_and_changes_nothing(members: dict[str, Any], field: str) -> None:
+async def test_invalid_rule_is_rejected_and_changes_nothing(members: dict[str, Any], field: str) -> None:
     node = await Ruled().bootstrap()
     with pytest.raises(InvalidArgument) as refused:
         await node.rule("r", **members)
@@ -235,7 +235,7 @@ async def test_a_rule_that_means_nothing_is_refused_and_changes_nothing(members:
     assert (await node.ask("read", "sys/network-rules"))["rules"] == {}
 
 
-def test_the_report_is_bounded_and_begins_anew_with_another_list() -> None:
+def test_report_is_bounded_and_resets_with_new_cidr_list() -> None:
     report, now = Report(), datetime(2026, 11, 24, tzinfo=UTC)
     for number in range(ENTRIES_MAX + 100):
         report.note("root", f"rule-{number}", "list", address_of(HOME), now, staged=True)

@@ -6,7 +6,7 @@ from support.core_node import CoreNode, request_id
 from holdfast.proto.errors import NoSpace
 
 
-async def test_writes_that_need_room_are_refused_and_all_others_go_on() -> None:
+async def test_full_disk_rejects_only_writes_that_need_space() -> None:
     full = False
 
     def check_room() -> None:

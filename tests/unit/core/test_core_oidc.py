@@ -100,7 +100,7 @@ async def with_shop() -> Shop:
     return found
 
 
-async def test_an_application_gets_tokens_for_a_code_and_once() -> None:
+async def test_authorization_code_is_single_use() -> None:
     shop = await with_shop()
     given = await shop.authorize()
     assert given["state"] == "s"
@@ -136,7 +136,7 @@ async def test_an_access_token_opens_nothing_else_and_no_other_token_opens_useri
         await shop.ask("read", "provider/default/userinfo", token=access)
 
 
-async def test_pkce_ties_the_code_to_who_began() -> None:
+async def test_pkce_binds_code_to_initiator() -> None:
     shop = await with_shop()
     await shop.node.ask("delete", "identity/oidc/client/shop")
     await shop.register(client_type="public", redirect_uris=["http://127.0.0.1/callback"])
@@ -181,7 +181,7 @@ async def test_only_the_port_of_a_loopback_address_may_differ() -> None:
         ({"max_age": 60}, "max_age_violation"),
     ],
 )
-async def test_what_an_application_asks_wrongly_is_refused(asked: dict[str, Any], error: str) -> None:
+async def test_invalid_client_request_is_rejected(asked: dict[str, Any], error: str) -> None:
     shop = await with_shop()
     shop.node.time += 61
     given = {name: shop.node.token if value == "ROOT" else value for name, value in asked.items()}
@@ -204,7 +204,7 @@ async def test_a_code_is_redeemed_by_its_client_only(asked: dict[str, Any], stat
     assert (await shop.redeem(**{"code": code, "status": status, **asked}))["error"] == error
 
 
-async def test_a_code_ends_and_what_is_left_is_swept_up() -> None:
+async def test_expired_authorization_codes_are_swept() -> None:
     shop = await with_shop()
     code = (await shop.authorize())["code"]
     await shop.authorize()
@@ -218,7 +218,7 @@ async def test_a_code_ends_and_what_is_left_is_swept_up() -> None:
     assert before < after  # the next one signs, which was known before, and there is another next one
 
 
-async def test_only_those_who_are_assigned_may_use_an_application() -> None:
+async def test_client_requires_assignment() -> None:
     shop = await with_shop()
     group = (await shop.node.ask("update", "identity/group", {"member_entity_ids": [shop.entity]}))["id"]
     await shop.node.ask("update", "identity/oidc/assignment/staff", {"group_ids": "none"})
@@ -230,7 +230,7 @@ async def test_only_those_who_are_assigned_may_use_an_application() -> None:
         await shop.node.ask("delete", "identity/oidc/assignment/staff")
 
 
-async def test_who_is_not_assigned_any_more_is_shown_to_no_application() -> None:
+async def test_unassigned_entity_is_hidden_from_clients() -> None:
     shop = await with_shop()
     await shop.node.ask("update", "identity/oidc/assignment/staff", {"entity_ids": shop.entity})
     await shop.register(assignments=["staff"])
@@ -243,7 +243,7 @@ async def test_who_is_not_assigned_any_more_is_shown_to_no_application() -> None
     assert body(await shop.ask("read", "provider/default/userinfo", token=access), 403)["error"] == "access_denied"
 
 
-async def test_a_token_made_with_another_is_no_later_login() -> None:
+async def test_child_token_does_not_count_as_new_login() -> None:
     shop = await with_shop()
     await shop.node.ask(
         "update", "sys/policies/acl/more", {"policy": 'path "auth/token/create" { capabilities = ["update"] }'}
@@ -255,7 +255,7 @@ async def test_a_token_made_with_another_is_no_later_login() -> None:
     await shop.authorize(token=child, max_age=62)
 
 
-async def test_an_identity_token_says_who_asked_to_whom_it_is_for() -> None:
+async def test_identity_token_has_subject_and_audience() -> None:
     shop = await with_shop()
     template = '{"groups": {{identity.entity.groups.names}}}'
     await shop.node.ask("update", "identity/oidc/role/ci", {"key": "fast", "template": template, "ttl": "1h"})
@@ -275,7 +275,7 @@ async def test_an_identity_token_says_who_asked_to_whom_it_is_for() -> None:
         await shop.ask("read", "token/ci")
 
 
-async def test_discovery_names_where_everything_is() -> None:
+async def test_discovery_document_lists_endpoints() -> None:
     shop = await with_shop()
     found = body(await shop.ask("read", "provider/default/.well-known/openid-configuration", token=""))
     issuer = f"{ISSUER}/v1/identity/oidc/provider/default"
@@ -305,13 +305,13 @@ async def test_discovery_names_where_everything_is() -> None:
         ("provider/x", {"scopes_supported": "none"}, "no such scope"),
     ],
 )
-async def test_settings_that_could_not_work_are_refused(path: str, data: dict[str, Any], words: str) -> None:
+async def test_invalid_settings_are_rejected(path: str, data: dict[str, Any], words: str) -> None:
     shop = await with_shop()
     with pytest.raises(InvalidArgument, match=words):
         await shop.node.ask("update", f"identity/oidc/{path}", data)
 
 
-def test_a_code_does_not_show_what_proves_it() -> None:
+def test_authorization_code_does_not_display_its_secret() -> None:
     now = datetime(2027, 1, 1, tzinfo=UTC)
     code = Code(
         provider="p",
@@ -328,13 +328,13 @@ def test_a_code_does_not_show_what_proves_it() -> None:
     assert VERIFIER not in repr(code)
 
 
-def test_metadata_sets_no_claim_that_says_what_the_token_is() -> None:
+def test_metadata_cannot_set_reserved_claims() -> None:
     somebody = Subject("1", "ada", {"nonce": "x"})
     with pytest.raises(InvalidArgument, match="may not set nonce"):
         claims.of("{{identity.entity.metadata}}", somebody, datetime(2027, 1, 1, tzinfo=UTC))
 
 
-def test_claims_are_facts_with_their_own_quotes() -> None:
+def test_claim_values_are_json_quoted() -> None:
     subject = Subject(
         "id", 'A"da', {"a.b": "x"}, {"acc": AliasFacts("1", "ada", {"k": "v"})}, (GroupFacts("g", "staff"),)
     )

@@ -22,7 +22,7 @@ rule "charset" {
 PATH = "sys/policies/password/team"
 
 
-def test_a_password_has_its_length_and_of_each_set_what_it_has_to_hold() -> None:
+def test_password_meets_length_and_charset_rules() -> None:
     policy = read(TEXT)
     made = [policy.make(secrets.token_bytes) for _ in range(200)]
     assert len(set(made)) == len(made)
@@ -32,7 +32,7 @@ def test_a_password_has_its_length_and_of_each_set_what_it_has_to_hold() -> None
         assert sum(character in string.ascii_lowercase for character in password) >= 3
 
 
-def test_every_character_may_stand_everywhere() -> None:
+def test_every_character_can_occur_at_every_position() -> None:
     policy = read('length = 4 rule "charset" { charset = "ab" min-chars = 1 } rule "charset" { charset = "c" }')
     seen = Counter(policy.make(secrets.token_bytes) for _ in range(20_000))
     assert len(seen) == 3**4 - 1  # all but "cccc"
@@ -51,12 +51,12 @@ def test_every_character_may_stand_everywhere() -> None:
         ('length = 4\nrule "charset" { charset = "ab" min-chars = 5 }', 1),
     ],
 )
-def test_a_text_that_says_no_password_is_refused_with_its_line(text, line) -> None:
+def test_invalid_password_policy_is_rejected_with_line(text, line) -> None:
     with pytest.raises(InvalidArgument, match=f"^line {line}, "):
         read(text)
 
 
-async def test_policies_are_kept_by_name_and_make_passwords() -> None:
+async def test_named_policies_are_stored_and_generate_passwords() -> None:
     node = await CoreNode().bootstrap()
     for given in (TEXT, base64.b64encode(TEXT.encode()).decode()):
         await node.ask("update", PATH, {"policy": given})

@@ -21,7 +21,7 @@ from holdfast.proto.errors import Corruption, InvalidArgument, NotFound, Unimple
         "a" * 513, "/".join(["a" * 100] * 11),
     ],
 )  # fmt: skip
-def test_malformed_paths_are_refused_without_being_repeated(path: str) -> None:
+def test_malformed_paths_are_rejected_without_being_repeated(path: str) -> None:
     with pytest.raises(InvalidArgument) as refusal:
         split(path, Operation.READ)
     assert refusal.value.field == "path"
@@ -144,7 +144,7 @@ def test_a_folder_is_served_by_one_path_unless_another_one_is_for_a_name_in_it()
     assert not same_beside("p/a/b/c"), "the name is captured by itself"
 
 
-def test_what_nothing_serves_is_refused() -> None:
+def test_unrouted_path_is_rejected() -> None:
     for path in ("nothing", "p", "p/a/b", "sys/x/y", "auth/token", "q"):
         with pytest.raises(NotFound):
             route("read", path)
@@ -152,7 +152,7 @@ def test_what_nothing_serves_is_refused() -> None:
         route("read", "q/r/x")
 
 
-def test_members_that_an_operation_does_not_take_are_refused_without_being_repeated() -> None:
+def test_undeclared_parameters_are_rejected_without_echo() -> None:
     assert route("update", "p/only-update/x", {"a": 1}).spec.handler is handler
     assert route("update", "p/free", {"anything": 1}).spec.handler is handler
     with pytest.raises(InvalidArgument, match=r"the operation takes: a$") as refusal:

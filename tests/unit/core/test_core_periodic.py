@@ -56,7 +56,7 @@ async def turns(node: CoreNode, path: str) -> int:
     return int((await node.ask("read", f"{path}/turns"))["turns"])
 
 
-async def test_each_mount_has_its_turn_and_rests_for_a_period() -> None:
+async def test_each_mount_runs_once_per_period() -> None:
     node, work = await node_with(Clockwork(), "a", "b")
     assert [await work.step() for _ in range(3)] == [True, True, False]
     assert (await turns(node, "a"), await turns(node, "b")) == (1, 1)
@@ -67,7 +67,7 @@ async def test_each_mount_has_its_turn_and_rests_for_a_period() -> None:
     assert (await turns(node, "a"), await turns(node, "b")) == (2, 2)
 
 
-async def test_a_piece_that_leaves_more_is_followed_at_once() -> None:
+async def test_unfinished_periodic_task_continues_immediately() -> None:
     engine = Clockwork()
     engine.pieces = 3
     node, work = await node_with(engine, "a")
@@ -75,7 +75,7 @@ async def test_a_piece_that_leaves_more_is_followed_at_once() -> None:
     assert await turns(node, "a") == 3
 
 
-async def test_a_follower_does_nothing_and_a_new_leader_begins_anew() -> None:
+async def test_follower_does_nothing_and_a_new_leader_begins_again() -> None:
     engine = Clockwork()
     node, work = await node_with(engine, "a")
     await work.step()
@@ -88,7 +88,7 @@ async def test_a_follower_does_nothing_and_a_new_leader_begins_anew() -> None:
     assert engine.called == 2
 
 
-async def test_a_failure_is_reported_without_its_message_and_tried_again_later_and_later() -> None:
+async def test_periodic_failure_is_logged_without_message_and_backs_off() -> None:
     engine = Clockwork()
     engine.error = RuntimeError("the password hunter2 was wrong")
     node, work = await node_with(engine, "a")
@@ -108,7 +108,7 @@ async def test_a_failure_is_reported_without_its_message_and_tried_again_later_a
 
 
 @pytest.mark.parametrize("period_s", ["often", None, float("nan")])
-async def test_an_engine_whose_period_is_none_keeps_no_other_from_its_turn(period_s: Any) -> None:
+async def test_invalid_period_does_not_block_other_engines(period_s: Any) -> None:
     engine = Clockwork()
     node, work = await node_with(engine, "a", "b")
     engine.period_s = period_s
@@ -118,7 +118,7 @@ async def test_an_engine_whose_period_is_none_keeps_no_other_from_its_turn(perio
     assert [await work.step() for _ in range(3)] == [True, True, False]
 
 
-async def test_damage_ends_the_node_and_a_seal_only_the_piece() -> None:
+async def test_corruption_stops_node_and_seal_stops_only_task() -> None:
     engine = Clockwork()
     node, work = await node_with(engine, "a")
     engine.error = Corruption("a record does not parse")
@@ -129,7 +129,7 @@ async def test_damage_ends_the_node_and_a_seal_only_the_piece() -> None:
         await work.step()
 
 
-async def test_a_piece_under_way_does_nothing_for_a_mount_that_was_disabled_meanwhile() -> None:
+async def test_running_task_has_no_effect_on_disabled_mount() -> None:
     engine = Clockwork()
     node, work = await node_with(engine, "a")
 
@@ -146,7 +146,7 @@ async def test_a_piece_under_way_does_nothing_for_a_mount_that_was_disabled_mean
     assert await turns(node, "a") == 0
 
 
-async def test_the_engines_of_a_secondary_work_by_the_clock_on_local_mounts_alone() -> None:
+async def test_secondary_runs_periodic_tasks_only_for_local_mounts() -> None:
     engine, secondary = Clockwork(), True
     node = await CoreNode(engines=[engine]).bootstrap()
     await node.ask("update", "sys/mounts/shared", {"type": engine.type})

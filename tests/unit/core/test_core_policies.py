@@ -50,7 +50,7 @@ def rule(path: str, *capabilities: str) -> str:
     return f'path "{path}" {{ capabilities = [{listed}] }}\n'
 
 
-async def test_a_token_may_do_what_its_policies_say_and_nothing_else() -> None:
+async def test_token_has_exactly_its_policy_capabilities() -> None:
     node, token = await with_policy(rule("secret/data/app/*", "create", "read"))
     await node.ask("update", "secret/data/app/x", {"data": {"a": 1}}, token=token)
     assert (await node.ask("read", "secret/data/app/x", token=token))["data"] == {"a": 1}
@@ -69,7 +69,7 @@ async def test_a_token_may_do_what_its_policies_say_and_nothing_else() -> None:
     assert (await node.ask("read", "secret/data/app/x"))["data"] == {"a": 1}
 
 
-async def test_a_list_is_of_the_path_with_a_slash() -> None:
+async def test_list_is_authorized_with_trailing_slash() -> None:
     node, token = await with_policy(rule("secret/metadata/a/*", "list") + rule("secret/metadata/b", "list"))
     for name in ("a", "b", "c"):
         await node.ask("update", f"secret/data/{name}/x", {"data": {}})
@@ -79,7 +79,7 @@ async def test_a_list_is_of_the_path_with_a_slash() -> None:
         await node.ask("list", "secret/metadata/c", token=token)
 
 
-async def test_a_rule_on_any_segment_is_about_the_list_below_it_where_it_says_anything_of_lists() -> None:
+async def test_segment_wildcard_rule_covers_list_if_it_mentions_list() -> None:
     for rules, allowed in (
         (rule("secret/metadata/+", "list"), True),
         (rule("secret/metadata/*", "list") + rule("secret/metadata/+", "read"), True),
@@ -95,7 +95,7 @@ async def test_a_rule_on_any_segment_is_about_the_list_below_it_where_it_says_an
                 await node.ask("list", "secret/metadata/app", token=token)
 
 
-async def test_who_may_do_it_learns_that_it_does_not_exist() -> None:
+async def test_authorized_caller_gets_not_found() -> None:
     node, token = await with_policy(rule("nowhere/*", "read") + rule("sys/mounts", "delete"))
     with pytest.raises(NotFound):
         await node.ask("read", "nowhere/x", token=token)
@@ -103,7 +103,7 @@ async def test_who_may_do_it_learns_that_it_does_not_exist() -> None:
         await node.ask("delete", "sys/mounts", token=token)
 
 
-async def test_who_may_not_do_it_does_not_learn_why_it_cannot_be_done() -> None:
+async def test_unauthorized_caller_gets_no_error_details() -> None:
     node, token = await with_policy(rule("secret/*", "read"))
     auth = await node.auth("auth/token/create", {"policies": ["p"], "type": "batch", "no_default_policy": True})
     for asked, who in (("sys/policies/acl/Admin", token), ("cubbyhole/x", auth["client_token"])):
@@ -111,7 +111,7 @@ async def test_who_may_not_do_it_does_not_learn_why_it_cannot_be_done() -> None:
             await node.ask("update", asked, {"policy": "-"}, token=who)
 
 
-async def test_upper_case_in_the_name_of_a_policy_counts_as_lower_case_and_passes_by_no_rule() -> None:
+async def test_policy_name_is_lowercased_and_cannot_bypass_rules() -> None:
     allowed = rule("sys/policies/acl/*", "create", "read") + rule("sys/policies/acl/admin", "deny")
     node, token = await with_policy(allowed)
     await node.ask("update", "sys/policies/acl/Team", {"policy": rule("a", "read")}, token=token)
@@ -166,7 +166,7 @@ async def test_policies_are_listed_read_and_deleted_as_vaults_are() -> None:
     assert (await node.ask("list", "sys/policies/acl"))["keys"] == ["default", "root"]
 
 
-async def test_a_rule_on_a_policys_path_is_not_passed_by_with_other_letters() -> None:
+async def test_letter_case_cannot_bypass_rule_on_policy_path() -> None:
     node, token = await with_policy(
         rule("sys/policies/acl/*", "create", "read", "update", "delete")
         + rule("sys/policies/acl/admin", "deny")
@@ -183,7 +183,7 @@ async def test_a_rule_on_a_policys_path_is_not_passed_by_with_other_letters() ->
     assert (await node.ask("read", "sys/policies/acl/admin"))["policy"] == rule("a", "read")
 
 
-async def test_what_the_caller_calls_a_write_does_not_choose_the_capability() -> None:
+async def test_caller_cannot_choose_between_create_and_update() -> None:
     node, token = await with_policy(rule("secret/*", "create"))
     await node.ask("update", "secret/data/x", {"data": {"a": 1}})
     for operation in ("create", "update"):
@@ -201,7 +201,7 @@ async def test_a_list_is_explained_as_it_is_decided() -> None:
     assert (await why(node, path="secret/metadata/app", operation="list"))["allowed"]
 
 
-async def test_capabilities_show_what_a_token_may_do() -> None:
+async def test_capabilities_reports_token_permissions() -> None:
     node, token = await with_policy(rule("secret/data/*", "read", "list") + rule("secret/data/x", "deny"))
     await node.ask("update", "sys/policies/acl/self", {"policy": rule("sys/capabilities-self", "update")})
     both = await token_of(node, "app", "self")
@@ -219,7 +219,7 @@ def why(node: CoreNode, **asked: Any) -> Any:
     return node.ask("update", "sys/why-denied", {"accessor": "acc-app", **asked})
 
 
-async def test_a_refusal_is_explained_by_the_rules_that_were_looked_at() -> None:
+async def test_denial_explanation_lists_evaluated_rules() -> None:
     node, _ = await with_policy(
         "# the app\n" + rule("secret/data/*", "read", "update") + rule("secret/data/app/+", "read")
     )
@@ -270,7 +270,7 @@ async def test_a_policy_as_long_as_allowed_is_parsed_and_compiled_outside_the_lo
     assert threads
 
 
-async def test_many_rules_that_all_match_are_looked_through_outside_the_loop() -> None:
+async def test_many_matching_rules_are_evaluated_off_event_loop() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "secret/data/a/a", {"data": {"x": 1}})
     wild = ("/".join(segments) for segments in itertools.product("+a", repeat=11))
@@ -291,7 +291,7 @@ async def test_many_rules_that_all_match_are_looked_through_outside_the_loop() -
             assert all((name == "MainThread") is in_loop for name in threads)
 
 
-async def test_a_policy_that_a_thread_is_at_when_the_node_is_sealed_is_not_kept(
+async def test_policy_compiled_during_seal_is_not_cached(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     policies = store.StoredPolicies()

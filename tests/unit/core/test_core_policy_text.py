@@ -91,7 +91,7 @@ def test_an_empty_policy_has_no_rules() -> None:
         ('{"path": {"a": {"capabilities": ["read"]}}} more', "line 1, column 45", "unexpected text"),
     ],
 )
-def test_an_error_says_where_and_repeats_nothing(text: str, where: str, what: str) -> None:
+def test_parse_error_has_position_and_no_policy_text(text: str, where: str, what: str) -> None:
     with pytest.raises(InvalidArgument) as refused:
         read(text)
     assert refused.value.field == "policy"
@@ -107,13 +107,13 @@ def test_a_policy_is_bounded() -> None:
         read('path "a" {capabilities=[]}' * 10_001)
 
 
-def test_a_number_of_many_digits_is_refused_and_not_read() -> None:
+def test_number_of_many_digits_is_rejected_and_not_read() -> None:
     for number in ("1" * 5000, "-" + "9" * 200_000, "0." + "1" * 5000):
         with pytest.raises(InvalidArgument, match="line 1, column"):
             read(f'path "a" {{ allowed_parameters = {{ "n" = [{number}] }} capabilities = ["read"] }}')
 
 
-def test_two_spellings_of_a_parameter_are_both_looked_at() -> None:
+def test_both_spellings_of_parameter_are_checked() -> None:
     bounds: Any = {"allowed": {"color": ("red",)}, "denied": {"size": ("big",)}, "required": frozenset(), "fields": {}}
     assert not parameter_denial({"color": "red"}, **bounds)
     for data in (
@@ -124,7 +124,7 @@ def test_two_spellings_of_a_parameter_are_both_looked_at() -> None:
         assert parameter_denial(data, **bounds)
 
 
-def test_text_with_commas_is_allowed_only_where_it_is_as_text_and_as_a_list() -> None:
+def test_comma_separated_value_must_be_allowed_as_string_and_list() -> None:
     bounds: Any = {"allowed": {"policies": ("team-*", "x, y")}, "denied": {}, "required": frozenset(), "fields": {}}
     for value in ("team-a", "team-a, team-b", ["team-a", "team-b"], "x, y"):
         assert not parameter_denial({"policies": value}, **bounds)
@@ -132,7 +132,7 @@ def test_text_with_commas_is_allowed_only_where_it_is_as_text_and_as_a_list() ->
         assert parameter_denial({"policies": value}, **bounds)
 
 
-def test_the_older_form_of_a_rule_gives_what_vault_gives() -> None:
+def test_legacy_policy_syntax_matches_vault() -> None:
     given = {
         word: read(f'path "a" {{ policy = "{word}" }}')[0].capabilities for word in ("deny", "read", "write", "sudo")
     }
@@ -142,7 +142,7 @@ def test_the_older_form_of_a_rule_gives_what_vault_gives() -> None:
     assert Capability.PATCH not in given["write"]
 
 
-def test_here_documents_are_those_of_hcl_1() -> None:
+def test_heredocs_follow_hcl_1() -> None:
     (rule,) = read(
         'path "a" {\n  capabilities = ["read"]\n  allowed_parameters = {\n'
         "    plain = [<<END\n  one\nENDING\nEND\n    , <<-X\n      two\n        three\n      X\n    ]\n"

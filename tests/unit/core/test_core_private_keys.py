@@ -31,7 +31,7 @@ def rsa_key(**changed: int) -> rsa.RSAPrivateKey:
     return rsa.RSAPrivateNumbers(**numbers, public_numbers=public).private_key(unsafe_skip_rsa_key_validation=True)
 
 
-def test_an_rsa_key_whose_numbers_do_not_belong_together_is_refused() -> None:
+def test_inconsistent_rsa_key_is_rejected() -> None:
     own = KEY.private_numbers()
     checked(rsa_key())
     for name in ("p", "q", "d", "dmp1", "dmq1", "iqmp"):
@@ -39,7 +39,7 @@ def test_an_rsa_key_whose_numbers_do_not_belong_together_is_refused() -> None:
             checked(rsa_key(**{name: getattr(own, name) + 2}))
 
 
-def test_an_rsa_key_of_factors_that_are_no_primes_is_refused() -> None:
+def test_rsa_key_with_composite_factors_is_rejected() -> None:
     p, q, e = 3 * KEY.private_numbers().p, KEY.private_numbers().q, 65537
     d = pow(e, -1, (p - 1) * (q - 1))
     exponents = {"dmp1": d % (p - 1), "dmq1": d % (q - 1), "iqmp": pow(q, -1, p)}

@@ -48,7 +48,7 @@ class Limited(CoreNode):
         return passed
 
 
-async def test_unknown_clients_without_a_token_are_limited_each_by_its_address() -> None:
+async def test_unauthenticated_clients_are_limited_per_address() -> None:
     node = await Limited().bootstrap()
     await node.limit("all", rate=3)
     assert await node.let_in("secret/data/a", token="wrong", remote_address="10.0.0.1:1000") == 3
@@ -59,7 +59,7 @@ async def test_unknown_clients_without_a_token_are_limited_each_by_its_address()
     assert set(node.refused) == {("all", "root")}
 
 
-async def test_the_refusal_says_when_and_a_request_then_is_let_in() -> None:
+async def test_request_succeeds_after_retry_after() -> None:
     node = await Limited().bootstrap()
     await node.limit("slow", path="secret/", rate="0.5", interval="1s")
     assert await node.let_in("secret/data/a", 1) == 1
@@ -73,7 +73,7 @@ async def test_the_refusal_says_when_and_a_request_then_is_let_in() -> None:
     assert await node.let_in("secret/data/a", 1) == 1
 
 
-async def test_who_is_refused_stays_refused_for_the_block_interval() -> None:
+async def test_limited_client_is_blocked_for_block_interval() -> None:
     node = await Limited().bootstrap()
     await node.limit("block", rate=1, block_interval="30s")
     await node.let_in("secret/data/a", 1)
@@ -120,7 +120,7 @@ async def test_logins_under_a_role_have_a_limit_of_their_own() -> None:
         await node.limit("twice", path="auth/userpass/", role="Mallory", rate=1)
 
 
-async def test_limits_of_the_namespaces_above_hold_as_well() -> None:
+async def test_ancestor_namespace_limits_apply() -> None:
     node = await Limited().bootstrap()
     txn = Transaction(node.consensus, node.barrier)
     txn.put(TABLE_PATH, Namespaces({"team/": Namespace(id="abcde", uuid="0" * 32)}).encode())
@@ -132,7 +132,7 @@ async def test_limits_of_the_namespaces_above_hold_as_well() -> None:
     assert await node.let_in("secret/data/a") == 20
 
 
-async def test_a_namespace_s_limit_slows_only_its_own_reads_and_holds_for_cached_responses(
+async def test_namespace_limit_is_isolated_and_covers_cached_responses(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     node = await Limited().bootstrap()
@@ -171,13 +171,13 @@ async def test_exempt_paths_and_the_quotas_themselves_are_never_limited() -> Non
     assert await node.let_in("secret/data/closed") == 20
 
 
-async def test_a_forwarded_request_was_counted_where_it_came_in() -> None:
+async def test_forwarded_request_counts_only_on_receiving_node() -> None:
     node = await Limited().bootstrap()
     await node.limit("all", rate=1)
     assert await node.let_in("secret/data/a", forwarded_by="node-2") == 20
 
 
-async def test_refusals_are_audited_when_that_is_asked_for_and_show_the_limit() -> None:
+async def test_rejections_are_audited_when_that_is_asked_for_and_show_the_limit() -> None:
     device = Recording()
     node = await Limited(audit=AuditBroker([device])).bootstrap()
     await node.limit("all", rate=1)
@@ -234,7 +234,7 @@ async def test_quotas_are_read_listed_replaced_and_removed() -> None:
         ({"rate": 1, "group_by": "entity"}, "group_by"),
     ],
 )
-async def test_a_limit_that_means_nothing_is_refused_and_changes_nothing(members: dict[str, Any], field: str) -> None:
+async def test_invalid_limit_is_rejected_and_changes_nothing(members: dict[str, Any], field: str) -> None:
     node = await Limited().bootstrap()
     with pytest.raises(InvalidArgument) as refused:
         await node.limit("q", **members)

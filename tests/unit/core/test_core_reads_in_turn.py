@@ -60,7 +60,7 @@ def text_of(answer: Response) -> bytes:
     return stored.text
 
 
-async def test_many_share_their_transactions_and_each_has_its_own_answer_and_lines(
+async def test_coalesced_reads_share_transactions_with_own_responses_and_audit_entries(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     node, device = await a_node(70)
@@ -141,7 +141,7 @@ async def test_a_coalesced_read_that_writes_is_committed() -> None:
     assert [len(batch.puts) for batch in node.consensus.proposed] == [1, 1]
 
 
-async def test_who_goes_away_leaves_the_others_their_answers() -> None:
+async def test_cancelled_read_does_not_affect_others() -> None:
     node, device = await a_node()
     device.open.clear()
     reading = [asyncio.ensure_future(read(node, number)) for number in range(3)]
@@ -155,7 +155,7 @@ async def test_who_goes_away_leaves_the_others_their_answers() -> None:
     assert ("response", "id0", "secret/data/0") in device.entries
 
 
-async def test_what_changes_while_they_wait_for_their_turn_is_seen_by_all_that_come_after_it() -> None:
+async def test_change_while_queued_is_visible_to_later_reads() -> None:
     node, _ = await a_node()
     token = await node.token_by("auth/token/create", {"policies": ["root"]})
     for version in range(10):
@@ -172,7 +172,7 @@ async def test_what_changes_while_they_wait_for_their_turn_is_seen_by_all_that_c
     assert [type(answer) for answer in answers] == [Response, Unauthenticated]
 
 
-async def test_nobody_gets_what_could_not_be_recorded_or_was_recorded_by_a_node_that_is_sealed_by_then() -> None:
+async def test_audit_failure_or_seal_withholds_coalesced_responses() -> None:
     node, device = await a_node()
     device.fails = True
     answers = await asyncio.gather(*(read(node, number) for number in range(3)), return_exceptions=True)
@@ -188,7 +188,7 @@ async def test_nobody_gets_what_could_not_be_recorded_or_was_recorded_by_a_node_
     assert [type(answer) for answer in answers] == [Sealed] * 3
 
 
-async def test_they_stand_back_while_consensus_is_late() -> None:
+async def test_coalesced_reads_yield_to_late_consensus() -> None:
     node, _ = await a_node()
     node.consensus.overdue_turns = 20
     answers = await asyncio.gather(*(read(node, number) for number in range(3)))

@@ -76,7 +76,7 @@ async def test_a_read_that_writes_and_is_sent_again_under_its_id_takes_effect_on
     assert await node.ask("read", "count/next", request_id=request_id(2)) == {"number": 2}
 
 
-async def test_a_read_that_does_not_say_that_it_writes_gives_no_lease() -> None:
+async def test_read_without_declared_write_issues_no_lease() -> None:
     node = await CoreNode(engines=[Counting()]).bootstrap()
     await node.ask("update", "sys/mounts/count", {"type": "counting"})
     with pytest.raises(AssertionError, match="must declare `writes`"):
@@ -145,7 +145,7 @@ async def test_an_update_that_only_reads_needs_the_capabilities_of_a_write() -> 
             await node.ask("update", "n/twice/a", {"by": 4}, token=tokens["look"])
 
 
-async def test_a_read_that_writes_is_not_proposed_after_the_time_of_its_id() -> None:
+async def test_writing_read_is_not_proposed_after_idempotency_window() -> None:
     """What was recorded under the id is forgotten later on, and the read would take effect twice."""
     node = await CoreNode(engines=[Counting()]).bootstrap()
     await node.ask("update", "sys/mounts/c", {"type": "counting"})

@@ -51,7 +51,7 @@ async def alone(node: CoreNode, request: Any) -> Response | type[HoldfastError]:
         return type(error)
 
 
-async def test_each_is_answered_and_recorded_as_it_would_be_alone() -> None:
+async def test_batched_read_matches_single_read_and_its_audit() -> None:
     node, device = await a_node()
     policy = 'path "secret/data/a" {\n capabilities = ["read"]\n}'
     await node.ask("update", "sys/policies/acl/one", {"policy": policy})
@@ -71,7 +71,7 @@ async def test_each_is_answered_and_recorded_as_it_would_be_alone() -> None:
     assert len(device.turns) == 1
 
 
-async def test_a_folder_is_decided_on_once_for_all_secrets_in_it(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_folder_is_authorized_once_per_batch(monkeypatch: pytest.MonkeyPatch) -> None:
     node, _ = await a_node()
     decided: list[str] = []
     decide = StoredPolicies.decide
@@ -94,7 +94,7 @@ async def test_a_folder_is_decided_on_once_for_all_secrets_in_it(monkeypatch: py
     assert (await node.ask("read", "secret/data/e"))["data"] == {"is": "ee"}
 
 
-async def test_a_list_of_a_folder_is_not_taken_for_one_of_a_folder_in_it() -> None:
+async def test_folder_list_decision_does_not_cover_subfolder() -> None:
     node, _ = await a_node()
     await node.ask("update", "secret/data/in/side/x", {"data": {}})
     for _ in range(2):
@@ -102,7 +102,7 @@ async def test_a_list_of_a_folder_is_not_taken_for_one_of_a_folder_in_it() -> No
         assert await node.ask("list", "secret/metadata/in/") == {"keys": ["side/"]}
 
 
-async def test_a_token_for_two_requests_gives_two_secrets() -> None:
+async def test_two_use_token_reads_two_secrets() -> None:
     node, _ = await a_node()
     data = {"policies": ["root"], "num_uses": 2}
     made = await node.auth("auth/token/create", data)
@@ -111,7 +111,7 @@ async def test_a_token_for_two_requests_gives_two_secrets() -> None:
     assert [isinstance(answer, Response) for answer in answers] == [True, True, False, False]
 
 
-async def test_nothing_learns_that_is_not_recorded_and_nothing_by_a_sealed_or_damaged_node() -> None:
+async def test_audit_failure_seal_or_corruption_withholds_batch() -> None:
     node, device = await a_node()
     asked = [node.request("read", f"secret/data/{name}") for name in "ab"]
     device.fails = True
@@ -127,7 +127,7 @@ async def test_nothing_learns_that_is_not_recorded_and_nothing_by_a_sealed_or_da
         await answers
 
 
-async def test_one_that_waits_while_a_secret_changes_does_not_have_the_others_see_the_old_one() -> None:
+async def test_waiting_read_does_not_make_others_stale() -> None:
     """Reads that come together share what they have read, as long as nothing of it changes."""
 
     class Slow(NotesEngine):
@@ -154,7 +154,7 @@ async def test_one_that_waits_while_a_secret_changes_does_not_have_the_others_se
     assert found == [{"is": "old"}, {"is": "new"}]
 
 
-async def test_only_a_read_that_is_answered_at_once_gives_a_secret_as_it_is_stored() -> None:
+async def test_only_immediate_read_returns_stored_encoding() -> None:
     node, _ = await a_node()
     made = await node.auth("auth/token/create", {"policies": ["root"], "num_uses": 1})
     plain = await node.core.handle(node.request("read", "secret/data/a", as_stored=True))
@@ -169,7 +169,7 @@ async def test_only_a_read_that_is_answered_at_once_gives_a_secret_as_it_is_stor
     assert unwrapped["data"] == {"is": "a"}
 
 
-async def test_an_engine_is_asked_again_only_when_what_its_answer_followed_from_has_changed() -> None:
+async def test_cached_response_is_recomputed_only_when_dependencies_change() -> None:
     class Shelf(NotesEngine):
         asked = 0
 

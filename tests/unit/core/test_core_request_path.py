@@ -130,7 +130,7 @@ async def test_a_follower_reports_why_the_leader_keeps_rejecting_a_write(monkeyp
 
 
 @virtual
-async def test_forwarding_to_nobody_ends_with_the_deadline() -> None:
+async def test_forwarding_without_leader_times_out() -> None:
     node = await CoreNode().bootstrap()
     node.consensus.set_role(Role.FOLLOWER, leader_id="node-9")
     with pytest.raises(Unavailable):
@@ -185,7 +185,7 @@ async def test_a_sealed_node_serves_nothing() -> None:
     assert not len(node.core._cache)
 
 
-async def test_a_sealed_node_says_so_without_a_quorum_and_an_open_one_says_that_it_is_gone(
+async def test_without_quorum_sealed_node_reports_seal_and_unsealed_node_lost_quorum(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     node = await CoreNode().bootstrap()
@@ -320,7 +320,7 @@ async def test_a_read_never_mixes_two_states() -> None:
     assert (await node.ask("read", "probe/x"))["count"] == 100
 
 
-async def test_a_mount_that_goes_while_a_write_is_evaluated_takes_the_write_with_it() -> None:
+async def test_mount_removal_aborts_write_in_flight() -> None:
     from holdfast.core.mounts.table import MountTable
 
     node = await CoreNode(engines=[Probe()]).bootstrap()
@@ -337,7 +337,7 @@ async def test_a_mount_that_goes_while_a_write_is_evaluated_takes_the_write_with
         await node.ask("update", "probe/x")
 
 
-async def test_a_refusal_counts_only_on_a_state_shown_to_be_current() -> None:
+async def test_rejection_requires_current_state() -> None:
     """A deposed leader that knows it not yet must not answer from its old state."""
     keyring = Keyring.generate(secrets.token_bytes)
     leader = await CoreNode(keyring=keyring).bootstrap()
@@ -367,7 +367,7 @@ async def test_hot_keys_queue_instead_of_conflicting() -> None:
     assert len(node.core._dispatcher.local.locks) == 0
 
 
-async def test_too_many_waiters_for_one_object_are_refused_and_others_are_served() -> None:
+async def test_too_many_waiters_for_one_object_are_rejected_and_others_are_served() -> None:
     node = await CoreNode(limits=Limits(waiters_max=2)).bootstrap()
     paths = ["secret/data/hot"] * 5 + ["secret/data/cold"]
     answers = await asyncio.gather(*(node.ask("update", path, PUT) for path in paths), return_exceptions=True)
@@ -375,7 +375,7 @@ async def test_too_many_waiters_for_one_object_are_refused_and_others_are_served
     assert not isinstance(answers[-1], Exception)
 
 
-async def test_too_many_requests_at_once_are_refused() -> None:
+async def test_too_many_requests_at_once_are_rejected() -> None:
     node = await CoreNode(limits=Limits(in_flight_max=3)).bootstrap()
     answers = await asyncio.gather(*(node.ask("read", "sys/mounts") for _ in range(5)), return_exceptions=True)
     assert sum(isinstance(answer, Overloaded) for answer in answers) == 2
@@ -431,14 +431,14 @@ async def test_a_deadline_that_passes_shows_whether_the_write_may_have_happened(
 
 
 @pytest.mark.parametrize("timeout_s", [0.0, -1.0, float("nan")])
-async def test_a_timeout_that_is_none_is_refused(timeout_s: float) -> None:
+async def test_invalid_timeout_is_rejected(timeout_s: float) -> None:
     node = await CoreNode().bootstrap()
     with pytest.raises(InvalidArgument) as refusal:
         await node.ask("read", "sys/mounts", timeout_s=timeout_s)
     assert refusal.value.field == "timeout"
 
 
-async def test_a_bad_request_is_refused_before_anything_is_asked_of_anybody() -> None:
+async def test_invalid_request_is_rejected_before_any_other_work() -> None:
     node = CoreNode()
     node.sealed = True
     with pytest.raises(InvalidArgument) as refusal:
@@ -457,7 +457,7 @@ async def test_reads_and_writes_let_consensus_go_first() -> None:
         assert node.consensus.overdue_turns < 0
 
 
-async def test_a_read_takes_the_same_members_whether_it_was_decided_on_before_or_not() -> None:
+async def test_read_parameters_are_same_with_cached_decision() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "secret/data/x", PUT)
     for members in ({"path": "x"}, {}, {"path": "x"}):
@@ -466,7 +466,7 @@ async def test_a_read_takes_the_same_members_whether_it_was_decided_on_before_or
         await node.ask("read", "secret/data/x", {"path": "y"})
 
 
-async def test_a_decision_on_a_write_is_not_taken_for_one_on_the_other_kind_of_write() -> None:
+async def test_create_and_update_do_not_share_cached_decision() -> None:
     """Who may make secrets may not change them, however often the same was asked before, and the reverse."""
     node = await CoreNode().bootstrap()
 

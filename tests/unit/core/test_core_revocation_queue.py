@@ -21,7 +21,7 @@ def begun(waiting: RevocationQueue, clock_s: float) -> list[tuple[str, list[str]
     return found
 
 
-def test_a_mount_whose_calls_hang_keeps_none_of_another_waiting() -> None:
+def test_hanging_mount_does_not_block_others() -> None:
     waiting = RevocationQueue(10_000, 0.0)
     waiting.add("hangs", [f"h{n}" for n in range(500)], 0.0, batchable=False)
     assert len(begun(waiting, 0.0)) == CALLS_MAX_MOUNT
@@ -45,7 +45,7 @@ def test_many_mounts_whose_calls_hang_leave_room_for_another() -> None:
     assert [mount for mount, _ in begun(waiting, 1.0)] == ["works"]
 
 
-def test_a_system_that_is_slow_is_given_fewer_at_a_time_and_more_again_when_it_is_not() -> None:
+def test_concurrency_adapts_to_slow_backend() -> None:
     waiting, sizes = RevocationQueue(10_000, 0.0), []
     waiting.add("m", [str(n) for n in range(400)], 0.0, batchable=True)
     for turn in range(60):
@@ -59,7 +59,7 @@ def test_a_system_that_is_slow_is_given_fewer_at_a_time_and_more_again_when_it_i
     assert sizes[-1] == TOGETHER_MAX
 
 
-def test_no_more_are_begun_than_the_rate_allows() -> None:
+def test_revocations_respect_rate_limit() -> None:
     waiting = RevocationQueue(10, 0.0)
     waiting.add("m", [str(n) for n in range(100)], 0.0, batchable=True)
     for clock_s, more in ((0.0, 10), (0.05, 0), (0.5, 5), (0.75, 2), (100.0, 10)):
@@ -69,7 +69,7 @@ def test_no_more_are_begun_than_the_rate_allows() -> None:
             waiting.ended(*page)
 
 
-def test_fewer_are_begun_while_the_node_is_busy_and_more_again_after() -> None:
+def test_revocation_rate_adapts_to_node_load() -> None:
     waiting, clock_s = RevocationQueue(1000, 0.0), 0.0
 
     def in_a_second(late_s: float) -> int:
@@ -94,7 +94,7 @@ def test_fewer_are_begun_while_the_node_is_busy_and_more_again_after() -> None:
     assert in_a_second(0.0) >= 950
 
 
-def test_what_is_queued_or_under_way_is_not_begun_again() -> None:
+def test_queued_or_running_revocation_is_not_duplicated() -> None:
     waiting = RevocationQueue(1000, 0.0)
     waiting.add("m", ["a", "b"], 0.0, batchable=False)
     [first, _] = begun(waiting, 0.0)
@@ -105,7 +105,7 @@ def test_what_is_queued_or_under_way_is_not_begun_again() -> None:
     assert begun(waiting, 0.0) == [first]
 
 
-def test_no_more_are_looked_for_than_are_wanted() -> None:
+def test_scan_is_bounded_by_queue_demand() -> None:
     waiting = RevocationQueue(1000, 0.0)
     assert waiting.capacity("m") == QUEUED_MAX
     waiting.add("m", [str(n) for n in range(QUEUED_MAX)], 0.0, batchable=True)
@@ -125,7 +125,7 @@ def test_no_more_are_looked_for_than_are_wanted() -> None:
         max_size=60,
     )
 )
-def test_bounds_hold_and_each_is_under_way_once_whatever_happens(steps: list[tuple[str, float, int]]) -> None:
+def test_limits_hold_and_no_revocation_runs_twice_concurrently(steps: list[tuple[str, float, int]]) -> None:
     waiting, clock_s, rate = RevocationQueue(500, 0.0), 0.0, 500
     running: list[tuple[str, list[str]]] = []
     total = 0

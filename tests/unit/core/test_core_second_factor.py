@@ -103,7 +103,7 @@ async def alice(*, enforced: bool = True, enrolled: bool = True, **params: Any) 
     return person
 
 
-async def test_a_code_counts_once_where_the_next_leaders_clock_is_behind() -> None:
+async def test_totp_code_is_single_use_despite_slow_leader_clock() -> None:
     person = await alice()
     code = person.code()
     await person.login(code)
@@ -114,7 +114,7 @@ async def test_a_code_counts_once_where_the_next_leaders_clock_is_behind() -> No
         await person.login(code)
 
 
-async def test_a_code_may_be_typed_in_groups_and_on_another_keyboard() -> None:
+async def test_totp_code_accepts_spaces_and_unicode_digits() -> None:
     person = await alice()
     for between, zero in ((" ", "0"), ("-", "0"), ("\u00a0", "\uff10"), ("", "\u0660")):
         code = "".join(chr(ord(zero) + int(digit)) for digit in person.code())
@@ -132,7 +132,7 @@ async def test_a_login_that_is_repeated_gives_its_token_for_the_same_code_only()
             await person.login(*codes, request_id=request_id(3))
 
 
-async def test_a_login_in_two_steps_gives_a_token_for_the_code_only_and_once() -> None:
+async def test_two_phase_login_issues_one_token_for_valid_code() -> None:
     person = await alice()
     waiting = await person.login()
     assert "subject to MFA validation" in waiting.warnings[0]
@@ -146,7 +146,7 @@ async def test_a_login_in_two_steps_gives_a_token_for_the_code_only_and_once() -
         await person.validate(waiting, person.code(1))
 
 
-async def test_a_login_in_one_step_takes_the_code_beside_the_password() -> None:
+async def test_single_phase_login_accepts_code_with_password() -> None:
     person = await alice()
     token_of(await person.login(f"passcode={person.code()}"))
     with pytest.raises(PermissionDenied, match="already used"):
@@ -160,7 +160,7 @@ async def test_a_login_in_one_step_takes_the_code_beside_the_password() -> None:
         await person.login(mfa=("123456",))
 
 
-async def test_no_kind_of_token_and_no_wrapping_leads_around_the_second_factor() -> None:
+async def test_token_type_and_wrapping_cannot_bypass_mfa() -> None:
     person = await alice(token_type="batch")
     waiting = await person.login(wrap_ttl_s=60)
     assert waiting.wrap_info is None
@@ -170,7 +170,7 @@ async def test_no_kind_of_token_and_no_wrapping_leads_around_the_second_factor()
     assert wrapped.auth is None
 
 
-async def test_guesses_are_bounded_over_both_ways_and_a_new_leader() -> None:
+async def test_mfa_attempts_are_bounded_across_login_flows_and_leaders() -> None:
     person = await alice()
     waiting = await person.login()
     for _ in range(4):
@@ -202,7 +202,7 @@ async def test_a_wrong_code_that_is_sent_again_counts_once() -> None:
     token_of(await person.login(person.code()))
 
 
-async def test_a_login_without_a_factor_is_refused_until_an_operator_gives_one() -> None:
+async def test_login_without_a_factor_is_rejected_until_an_operator_gives_one() -> None:
     person = await alice(enrolled=False)
     waiting = await person.login()
     with pytest.raises(PermissionDenied, match="admin-generate"):
@@ -226,7 +226,7 @@ async def test_a_lost_factor_is_replaced_by_an_operator() -> None:
     token_of(await person.login(person.code()))
 
 
-async def test_people_make_their_first_factor_while_logging_in_where_they_may() -> None:
+async def test_self_enrollment_at_login_when_allowed() -> None:
     person = await alice(enrolled=False)
     node, path = person.node, "identity/mfa/method/totp/self-enroll"
     waiting = waits_for(await person.login())
@@ -245,7 +245,7 @@ async def test_people_make_their_first_factor_while_logging_in_where_they_may() 
     token_of(await person.validate(answer, person.code()))
 
 
-async def test_nobody_makes_a_factor_while_logging_in_who_has_another_that_would_do() -> None:
+async def test_self_enrollment_is_denied_with_existing_factor() -> None:
     person = await alice()
     asked = {"issuer": "Acme", "method_name": "tablet", "enable_self_enrollment": True}
     tablet = (await person.node.ask("update", "identity/mfa/method/totp", asked))["method_id"]
@@ -260,7 +260,7 @@ async def test_nobody_makes_a_factor_while_logging_in_who_has_another_that_would
         await person.node.ask("update", "identity/mfa/method/totp/self-enroll", asked, token="")
 
 
-async def test_people_make_their_own_factor_with_their_own_token() -> None:
+async def test_self_enrollment_with_own_token() -> None:
     person = await alice(enforced=False, enrolled=False, token_policies="enrol")
     rule = 'path "identity/mfa/method/totp/generate" { capabilities = ["update"] }'
     await person.node.ask("update", "sys/policies/acl/enrol", {"policy": rule})
@@ -273,7 +273,7 @@ async def test_people_make_their_own_factor_with_their_own_token() -> None:
 
 
 @pytest.mark.parametrize("by", ["type", "entity", "group", "group above", "namespace above"])
-async def test_an_enforcement_is_about_a_type_an_entity_a_group_or_what_is_below(by: str) -> None:
+async def test_enforcement_targets_auth_type_entity_group_or_descendants(by: str) -> None:
     person = await alice(enforced=False)
     node, asked = person.node, {"mfa_method_ids": person.method}
     if by in ("type", "namespace above"):
@@ -302,7 +302,7 @@ async def test_an_enforcement_is_about_a_type_an_entity_a_group_or_what_is_below
     token_of(await person.login())
 
 
-async def test_all_enforcements_have_to_be_met_and_one_code_does_for_those_of_one_method() -> None:
+async def test_all_enforcements_apply_and_share_code_per_method() -> None:
     person = await alice()
     node = person.node
     other = (await node.ask("update", "identity/mfa/method/totp", {"issuer": "Acme"}))["method_id"]
@@ -317,7 +317,7 @@ async def test_all_enforcements_have_to_be_met_and_one_code_does_for_those_of_on
     token_of(await person.login(mfa=(f"phone:{person.code()}", f"{other}:{second.code()}")))
 
 
-async def test_what_waits_is_gone_in_time_and_with_its_auth_method() -> None:
+async def test_pending_login_expires_and_is_removed_with_auth_method() -> None:
     person = await alice()
     waiting, late = await person.login(), await person.login()
     await person.node.ask("delete", "sys/auth/userpass")
@@ -331,7 +331,7 @@ async def test_what_waits_is_gone_in_time_and_with_its_auth_method() -> None:
     assert not await view.list("")
 
 
-async def test_factors_go_with_their_entity_or_to_the_one_it_is_merged_into() -> None:
+async def test_factors_are_deleted_or_merged_with_entity() -> None:
     person = await alice()
     kept = (await person.node.ask("update", "identity/entity", {"name": "ann"}))["id"]
     asked = {"from_entity_ids": [person.entity], "to_entity_id": kept}
@@ -404,7 +404,7 @@ async def test_methods_and_enforcements_are_read_changed_listed_and_deleted() ->
         ),
     ],
 )
-async def test_what_would_guard_nothing_is_refused(
+async def test_ineffective_mfa_config_is_rejected(
     path: str, data: dict[str, Any], error: type[Exception], words: str
 ) -> None:
     person = await alice()
@@ -413,7 +413,7 @@ async def test_what_would_guard_nothing_is_refused(
         await person.node.ask("update", f"identity/mfa/{path}", data)
 
 
-async def test_an_accessor_that_nobody_here_has_is_warned_of() -> None:
+async def test_unknown_accessor_causes_warning() -> None:
     person = await alice()
     asked = {"mfa_method_ids": person.method, "auth_method_accessors": "auth_userpass_00000000"}
     made = await person.node.core.handle(person.node.request("update", "identity/mfa/login-enforcement/x", asked))

@@ -70,7 +70,7 @@ def assert_silent(text: str, token: str) -> None:
 
 
 @pytest.mark.parametrize(("operation", "path", "data"), BAD_REQUESTS)
-async def test_no_refusal_repeats_what_was_sent(
+async def test_rejections_do_not_echo_input(
     operation: str, path: str, data: dict[str, Any], caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.DEBUG)
@@ -83,7 +83,7 @@ async def test_no_refusal_repeats_what_was_sent(
     assert MARKER not in caplog.text
 
 
-async def test_no_failure_of_the_cluster_repeats_what_was_sent() -> None:
+async def test_cluster_failures_do_not_echo_input() -> None:
     for fault in Fault:
         node = await CoreNode().bootstrap()
         node.consensus.fail_next(fault)
@@ -135,7 +135,7 @@ async def test_no_repr_shows_a_secret_a_path_or_a_token() -> None:
         assert_silent(f"{thing!r} {thing}", node.token)
 
 
-async def test_nothing_proposed_shows_a_secret_a_path_or_a_token() -> None:
+async def test_proposals_contain_no_plaintext_secret_path_or_token() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", PATH, BODY, request_id=request_id(1))
     for batch in node.consensus.proposed:

@@ -26,7 +26,7 @@ def lives(test: Callable[[LeaseRig, Outside], Awaitable[None]]) -> None:
     asyncio.run(main())
 
 
-def test_the_answer_has_the_terms_of_the_lease_and_the_act_is_recorded() -> None:
+def test_response_has_lease_terms_and_side_effect_is_recorded() -> None:
     async def test(rig: LeaseRig, outside: Outside) -> None:
         given = await rig.give()
         assert given.lease_duration_s == 60
@@ -39,7 +39,7 @@ def test_the_answer_has_the_terms_of_the_lease_and_the_act_is_recorded() -> None
     lives(test)
 
 
-def test_a_retry_is_given_what_the_first_attempt_made() -> None:
+def test_retry_returns_credential_of_first_attempt() -> None:
     async def test(rig: LeaseRig, outside: Outside) -> None:
         first, again = [await rig.give(request_id=request_id(7)) for _ in range(2)]
         assert first.data == again.data
@@ -48,7 +48,7 @@ def test_a_retry_is_given_what_the_first_attempt_made() -> None:
     lives(test)
 
 
-def test_an_act_that_did_nothing_leaves_no_lease() -> None:
+def test_unapplied_side_effect_leaves_no_lease() -> None:
     async def test(rig: LeaseRig, outside: Outside) -> None:
         outside.befalls = "refused"
         with pytest.raises(FailedPrecondition, match="nobody is there"):
@@ -58,7 +58,7 @@ def test_an_act_that_did_nothing_leaves_no_lease() -> None:
     lives(test)
 
 
-def test_the_log_says_that_the_other_system_is_slow_or_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_or_failing_backend_is_logged(monkeypatch: pytest.MonkeyPatch) -> None:
     async def test(rig: LeaseRig, outside: Outside) -> None:
         with capture_logs() as logs:
             await rig.give()
@@ -81,7 +81,7 @@ def test_the_log_says_that_the_other_system_is_slow_or_fails(monkeypatch: pytest
     lives(test)
 
 
-def test_an_act_that_failed_is_undone_at_once_and_when_none_can_come_late() -> None:
+def test_failed_side_effect_is_rolled_back_immediately_and_after_deadline() -> None:
     async def test(rig: LeaseRig, outside: Outside) -> None:
         outside.befalls = "failed"
         with pytest.raises(Unavailable, match="ConnectionResetError") as failed:
@@ -100,7 +100,7 @@ def test_an_act_that_failed_is_undone_at_once_and_when_none_can_come_late() -> N
 
 
 @virtual
-async def test_an_act_that_hangs_is_given_up_and_the_event_loop_goes_on() -> None:
+async def test_hanging_side_effect_times_out_without_blocking_event_loop() -> None:
     class Hanging(AccountsEngine):
         async def _issue(self, ctx: HandlerContext, view: StorageView) -> Response:
             async def do(context: object) -> None:
@@ -115,7 +115,7 @@ async def test_an_act_that_hangs_is_given_up_and_the_event_loop_goes_on() -> Non
         await hanging
 
 
-def test_too_many_acts_are_refused_before_anything_is_intended(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_excess_side_effects_are_rejected_before_intent_is_stored(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(side_effects, "SIDE_EFFECTS_MAX_MOUNT", 0)
 
     async def test(rig: LeaseRig, outside: Outside) -> None:
@@ -126,7 +126,7 @@ def test_too_many_acts_are_refused_before_anything_is_intended(monkeypatch: pyte
     lives(test)
 
 
-async def test_nothing_is_given_of_a_mount_that_was_disabled_meanwhile() -> None:
+async def test_mount_disabled_during_side_effect_returns_no_credential() -> None:
     class Disabling(AccountsEngine):
         async def _issue(self, ctx: HandlerContext, view: StorageView) -> Response:
             async def do(context: object) -> None:
@@ -140,7 +140,7 @@ async def test_nothing_is_given_of_a_mount_that_was_disabled_meanwhile() -> None
         await rigs[0].give()
 
 
-async def test_what_is_made_while_its_lease_is_revoked_is_taken_back_also_where_the_caller_waits_for_that() -> None:
+async def test_credential_created_during_revocation_is_revoked_even_with_sync() -> None:
     class Revoked(AccountsEngine):
         async def _issue(self, ctx: HandlerContext, view: StorageView) -> Response:
             response = await super()._issue(ctx, view)
@@ -177,7 +177,7 @@ class Numbering(AccountsEngine):
         return msgspec.structs.replace(response, act=msgspec.structs.replace(response.act, do=do))
 
 
-async def test_what_an_act_returns_joins_the_answer_also_where_that_is_kept_wrapped() -> None:
+async def test_side_effect_result_is_included_in_wrapped_response() -> None:
     rig = await LeaseRig(Numbering(Outside())).start()
     given = await rig.give()
     assert given.data["key"] == "chosen outside"
@@ -189,7 +189,7 @@ async def test_what_an_act_returns_joins_the_answer_also_where_that_is_kept_wrap
     assert kept.lease_duration_s == 60
 
 
-async def test_a_request_that_is_sent_again_while_it_acts_is_answered_as_the_first() -> None:
+async def test_retry_during_side_effect_gets_first_response() -> None:
     begun, goes_on, names = asyncio.Event(), asyncio.Event(), set[str]()
 
     class Slow(AccountsEngine):
@@ -214,7 +214,7 @@ async def test_a_request_that_is_sent_again_while_it_acts_is_answered_as_the_fir
     assert {(await again).data["number"]} == names
 
 
-async def test_a_request_that_is_sent_again_learns_that_the_other_system_does_not_answer() -> None:
+async def test_retry_reports_unresponsive_backend() -> None:
     begun, gives_up, acts = asyncio.Event(), asyncio.Event(), list[str]()
 
     class Away(AccountsEngine):

@@ -57,7 +57,7 @@ async def valid(node: CoreNode, token: str) -> bool:
 
 
 @in_node
-async def test_a_token_gives_only_policies_that_it_has(node: CoreNode) -> None:
+async def test_child_policies_are_subset_of_parent(node: CoreNode) -> None:
     made = await auth(node, policies=["all"], ttl="1h", meta={"team": "web"}, display_name="ci job")
     assert made["policies"] == ["all", "default"]
     assert made["lease_duration"] == 3600
@@ -81,7 +81,7 @@ async def test_a_token_gives_only_policies_that_it_has(node: CoreNode) -> None:
 
 
 @in_node
-async def test_a_token_ends_with_its_time_and_with_any_token_above_it(node: CoreNode) -> None:
+async def test_token_expires_with_ttl_or_any_ancestor(node: CoreNode) -> None:
     parent = await make(node, policies=["all"], ttl="2h")
     child = await make(node, token=parent, ttl="10h")
     grandchild = await make(node, token=child, ttl="10h")
@@ -91,7 +91,7 @@ async def test_a_token_ends_with_its_time_and_with_any_token_above_it(node: Core
 
 
 @in_node
-async def test_a_token_that_was_used_before_its_end_is_good_for_nothing_after_it(node: CoreNode) -> None:
+async def test_cached_token_is_rejected_after_expiry(node: CoreNode) -> None:
     parent = await make(node, policies=["all"], ttl="2h")
     child = await make(node, token=parent, ttl="10h")
     await node.ask("update", "secret/data/x", {"data": {}}, token=child)
@@ -102,7 +102,7 @@ async def test_a_token_that_was_used_before_its_end_is_good_for_nothing_after_it
 
 
 @in_node
-async def test_revoking_ends_the_whole_tree_and_nothing_beside_it(node: CoreNode) -> None:
+async def test_revocation_covers_exactly_the_token_tree(node: CoreNode) -> None:
     top = await make(node, policies=["all"])
     middle = await auth(node, token=top)
     leaf = await make(node, token=middle["client_token"])
@@ -120,7 +120,7 @@ async def test_revoking_ends_the_whole_tree_and_nothing_beside_it(node: CoreNode
 
 
 @in_node
-async def test_children_of_a_token_revoked_alone_go_on_as_orphans(node: CoreNode) -> None:
+async def test_revoke_orphan_preserves_children(node: CoreNode) -> None:
     top = await make(node, policies=["all"])
     child = await make(node, token=top)
     grandchild = await make(node, token=child)
@@ -167,7 +167,7 @@ async def test_siblings_are_created_without_conflicts(node: CoreNode) -> None:
 
 
 @in_node
-async def test_a_renewal_lengthens_within_the_longest_life(node: CoreNode) -> None:
+async def test_renewal_is_capped_by_max_ttl(node: CoreNode) -> None:
     token = await make(node, policies=["all"], ttl="1h", explicit_max_ttl="3h")
     node.time += 1800
     assert (await auth(node, "renew-self", token))["lease_duration"] == 3600
@@ -186,7 +186,7 @@ async def test_a_renewal_lengthens_within_the_longest_life(node: CoreNode) -> No
 
 
 @in_node
-async def test_a_period_renews_for_ever(node: CoreNode) -> None:
+async def test_periodic_token_renews_indefinitely(node: CoreNode) -> None:
     token = await make(node, policies=["all"], period="1h")
     for _ in range(1000):
         node.time += 3500
@@ -196,7 +196,7 @@ async def test_a_period_renews_for_ever(node: CoreNode) -> None:
 
 
 @in_node
-async def test_no_token_lives_longer_than_the_system_allows(node: CoreNode) -> None:
+async def test_system_max_ttl_caps_tokens(node: CoreNode) -> None:
     response = await node.core.handle(
         node.request("update", "auth/token/create", {"policies": ["all"], "ttl": "10000h"})
     )
@@ -207,7 +207,7 @@ async def test_no_token_lives_longer_than_the_system_allows(node: CoreNode) -> N
 
 
 @in_node
-async def test_uses_are_counted_whoever_reads_and_whatever_is_refused(node: CoreNode) -> None:
+async def test_reads_and_rejections_consume_token_uses(node: CoreNode) -> None:
     await node.ask("update", "secret/data/x", {"data": {"a": 1}})
     token = await make(node, policies=["own"], num_uses=4)
     assert (await node.ask("read", "secret/data/x", token=token))["data"] == {"a": 1}
@@ -227,7 +227,7 @@ async def test_uses_are_counted_whoever_reads_and_whatever_is_refused(node: Core
 
 
 @in_node
-async def test_a_refusal_takes_a_use_whatever_refuses(node: CoreNode) -> None:
+async def test_every_kind_of_rejection_consumes_a_use(node: CoreNode) -> None:
     """Policies are not all that refuses: a one-use token is worth one request in another's namespace, too."""
     for name in ("a", "b"):
         await node.ask("update", f"sys/namespaces/{name}")
@@ -243,7 +243,7 @@ async def test_a_refusal_takes_a_use_whatever_refuses(node: CoreNode) -> None:
 
 
 @in_node
-async def test_of_many_at_once_exactly_as_many_succeed_as_there_are_uses(node: CoreNode) -> None:
+async def test_concurrent_requests_respect_num_uses(node: CoreNode) -> None:
     await node.ask("update", "secret/data/x", {"data": {"a": 1}})
     token = await make(node, policies=["own"], num_uses=5)
     results = await asyncio.gather(
@@ -264,7 +264,7 @@ async def test_a_use_is_counted_on_the_leader_when_a_follower_reads() -> None:
 
 
 @in_node
-async def test_a_token_bound_to_networks_is_good_from_nowhere_else(node: CoreNode) -> None:
+async def test_bound_cidrs_are_enforced(node: CoreNode) -> None:
     await node.ask("update", "auth/token/roles/near", {"allowed_policies": "own", "token_bound_cidrs": "10.0.0.0/8"})
     token = await make(node, "create/near")
     await node.ask("update", "secret/data/x", {"data": {}}, token=token, remote_address="10.1.2.3:4567")
@@ -275,7 +275,7 @@ async def test_a_token_bound_to_networks_is_good_from_nowhere_else(node: CoreNod
 
 
 @in_node
-async def test_a_role_bounds_what_is_made_by_it(node: CoreNode) -> None:
+async def test_token_role_limits_its_tokens(node: CoreNode) -> None:
     await node.ask(
         "update",
         "auth/token/roles/ci",
@@ -307,7 +307,7 @@ async def test_a_role_bounds_what_is_made_by_it(node: CoreNode) -> None:
 
 
 @in_node
-async def test_what_no_policy_is_called_is_given_to_nobody(node: CoreNode) -> None:
+async def test_invalid_policy_name_is_never_granted(node: CoreNode) -> None:
     for name in ("web/", "a//b", "..", "a\x00b", "x" * 129):
         for path in ("auth/token/create", "auth/token/roles/ci", "identity/entity"):
             member = "allowed_policies" if "roles" in path else "policies"
@@ -318,7 +318,7 @@ async def test_what_no_policy_is_called_is_given_to_nobody(node: CoreNode) -> No
 
 
 @in_node
-async def test_a_renewal_asks_the_role_that_made_the_token(node: CoreNode) -> None:
+async def test_renewal_checks_token_role(node: CoreNode) -> None:
     role = "auth/token/roles/ci"
     await node.ask("update", role, {"allowed_policies": "own", "orphan": True, "token_period": "40d"})
     token = await make(node, "create/ci")
@@ -337,7 +337,7 @@ async def test_a_renewal_asks_the_role_that_made_the_token(node: CoreNode) -> No
 
 
 @in_node
-async def test_a_role_lets_who_may_use_it_give_policies_that_it_has_not(node: CoreNode) -> None:
+async def test_role_can_grant_policies_that_caller_lacks(node: CoreNode) -> None:
     await node.ask("update", "auth/token/roles/app", {"allowed_policies_glob": "app-*,web?,db[12]"})
     operator = await make(node, policies=["all"])
     assert (await auth(node, "create/app", operator, policies="app-1"))["policies"] == ["app-1", "default"]
@@ -349,7 +349,7 @@ async def test_a_role_lets_who_may_use_it_give_policies_that_it_has_not(node: Co
 
 
 @in_node
-async def test_a_role_that_says_nothing_of_policies_gives_none_that_its_user_has_not(node: CoreNode) -> None:
+async def test_role_without_policy_lists_grants_only_caller_policies(node: CoreNode) -> None:
     await node.ask("update", "auth/token/roles/plain", {"orphan": True})
     await node.ask("update", "auth/token/roles/most", {"disallowed_policies_glob": "own*,def*"})
     operator = await make(node, policies=["all"])
@@ -365,7 +365,7 @@ async def test_a_role_that_says_nothing_of_policies_gives_none_that_its_user_has
 
 
 @in_node
-async def test_the_default_policy_is_given_only_by_who_has_it(node: CoreNode) -> None:
+async def test_default_policy_is_granted_only_by_its_holders(node: CoreNode) -> None:
     bare = await auth(node, policies=["all"], no_default_policy=True)
     assert bare["policies"] == ["all"]
     assert (await auth(node, token=bare["client_token"]))["policies"] == ["all"]
@@ -377,7 +377,7 @@ async def test_the_default_policy_is_given_only_by_who_has_it(node: CoreNode) ->
 
 
 @in_node
-async def test_counting_a_use_undoes_nothing_of_what_the_request_did_to_its_own_token(node: CoreNode) -> None:
+async def test_use_count_does_not_overwrite_changes_to_own_token(node: CoreNode) -> None:
     for path, data in (("revoke-self", {}), ("revoke", {"token": ""}), ("revoke-accessor", {"accessor": ""})):
         made = await auth(node, policies=["all"], num_uses=5)
         token = made["client_token"]
@@ -393,7 +393,7 @@ async def test_counting_a_use_undoes_nothing_of_what_the_request_did_to_its_own_
 
 
 @in_node
-async def test_a_tree_has_a_depth(node: CoreNode) -> None:
+async def test_token_tree_depth_is_limited(node: CoreNode) -> None:
     token = await make(node, policies=["all"])
     for _ in range(DEPTH_MAX - 3):
         token = await make(node, token=token)
@@ -404,7 +404,7 @@ async def test_a_tree_has_a_depth(node: CoreNode) -> None:
 
 
 @in_node
-async def test_a_token_revoked_meanwhile_stops_a_write_under_way(node: CoreNode) -> None:
+async def test_token_revocation_aborts_write_in_flight(node: CoreNode) -> None:
     parent = await make(node, policies=["all"])
     child = await make(node, token=parent)
     node.before_write(lambda: node.ask("update", "auth/token/revoke", {"token": parent}))
@@ -415,7 +415,7 @@ async def test_a_token_revoked_meanwhile_stops_a_write_under_way(node: CoreNode)
 
 
 @in_node
-async def test_what_ended_is_swept_up_and_what_lives_stays(node: CoreNode) -> None:
+async def test_sweep_removes_only_expired_tokens(node: CoreNode) -> None:
     parent = await make(node, policies=["all"])
     below = [await make(node, token=parent) for _ in range(5)]
     short = await make(node, policies=["all"], ttl="1m")
@@ -444,7 +444,7 @@ async def test_what_ended_is_swept_up_and_what_lives_stays(node: CoreNode) -> No
         ({"unknown": 1}, "data"),
     ],
 )
-async def test_what_makes_no_token_is_refused_by_name(data: dict[str, Any], field: str) -> None:
+async def test_invalid_token_parameters_are_rejected_by_name(data: dict[str, Any], field: str) -> None:
     node = await CoreNode().bootstrap()
     before = len((await node.ask("list", "auth/token/accessors"))["keys"])
     with pytest.raises(InvalidArgument) as refused:
@@ -454,7 +454,7 @@ async def test_what_makes_no_token_is_refused_by_name(data: dict[str, Any], fiel
 
 
 @in_node
-async def test_a_retried_request_is_answered_with_the_token_made_the_first_time(node: CoreNode) -> None:
+async def test_retried_creation_returns_same_token(node: CoreNode) -> None:
     first = await node.core.handle(node.request("update", "auth/token/create", {}, request_id=request_id(1)))
     second = await node.core.handle(node.request("update", "auth/token/create", {}, request_id=request_id(1)))
     assert first.auth == second.auth
@@ -475,7 +475,7 @@ async def test_a_retried_request_is_answered_with_the_token_made_the_first_time(
         ("identity/lookup/entity", {"name": "nobody"}),
     ],
 )
-async def test_requests_about_tokens_of_their_own_keep_nobody_waiting(path: str, data: dict[str, str]) -> None:
+async def test_requests_on_different_tokens_do_not_block_each_other(path: str, data: dict[str, str]) -> None:
     node = await CoreNode(limits=Limits(waiters_max=0)).bootstrap()
     text = ALL.replace('"list"', '"sudo"')
     await node.ask("update", "sys/policies/acl/all", {"policy": text})

@@ -56,7 +56,7 @@ def made() -> tuple[Store, str]:
     return store, token
 
 
-def test_a_root_token_is_recognised_and_does_not_expire() -> None:
+def test_root_token_is_recognized_and_does_not_expire() -> None:
     store, token = made()
     assert token.startswith("hfs.")
     assert len(token) == 4 + 43
@@ -70,7 +70,7 @@ def test_a_root_token_is_recognised_and_does_not_expire() -> None:
     assert asyncio.run(tokens.by_accessor(store, "unknown", now=NOW)) is None
 
 
-def test_nothing_stored_holds_the_token_or_leads_to_it_without_the_salt() -> None:
+def test_storage_has_only_salted_token_hash() -> None:
     store, token = made()
     for path, record in store.records.items():
         assert token not in path
@@ -78,7 +78,7 @@ def test_nothing_stored_holds_the_token_or_leads_to_it_without_the_salt() -> Non
         assert token[4:].encode() not in record
 
 
-def test_every_unknown_token_is_refused_alike_and_after_the_same_reads() -> None:
+def test_every_unknown_token_is_rejected_alike_and_after_the_same_reads() -> None:
     store, token = made()
     expired = TokenEntry(accessor="a", policies=("root",), created=NOW - timedelta(hours=2), ttl_s=3600)
     store.put(next(p for p in store.records if p.startswith("id/")), msgspec.msgpack.encode(expired))
@@ -95,7 +95,7 @@ def test_every_unknown_token_is_refused_alike_and_after_the_same_reads() -> None
     assert reads == {("salt", "id")}
 
 
-def test_a_damaged_store_is_corruption_not_a_refusal() -> None:
+def test_damaged_store_is_corruption_not_a_rejection() -> None:
     store, token = made()
     store.put(next(p for p in store.records if p.startswith("id/")), b"\xc1")
     with pytest.raises(Corruption):
@@ -114,7 +114,7 @@ async def limited(node: CoreNode, policies: tuple[str, ...] = ("other",)) -> str
     return token
 
 
-async def test_whoever_has_not_the_root_policy_may_do_nothing() -> None:
+async def test_token_without_grants_is_denied() -> None:
     node = await CoreNode().bootstrap()
     token = await limited(node)
     for operation, path in (("read", "secret/data/x"), ("update", "secret/data/x"), ("read", "sys/mounts")):
@@ -126,7 +126,7 @@ async def test_whoever_has_not_the_root_policy_may_do_nothing() -> None:
         await node.core.allowed(node.request("update", "sys/seal", token=token)).__aenter__()
 
 
-async def test_who_has_no_token_learns_nothing_of_the_mounts() -> None:
+async def test_unauthenticated_caller_cannot_discover_mounts() -> None:
     node = await CoreNode().bootstrap()
     for path in ("secret/data/x", "secret/nothing", "nothing/at/all", "sys/nothing"):
         for operation in ("read", "update", "list"):
@@ -134,7 +134,7 @@ async def test_who_has_no_token_learns_nothing_of_the_mounts() -> None:
                 await node.ask(operation, path, {"any": "member"}, token="hfs.unknown")
 
 
-async def test_lookup_self_shows_what_is_stored_without_the_token() -> None:
+async def test_lookup_self_returns_record_without_token() -> None:
     node = await CoreNode().bootstrap()
     answer = await node.ask("read", "auth/token/lookup-self")
     assert answer["policies"] == ["root"]

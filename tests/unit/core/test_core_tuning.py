@@ -9,7 +9,7 @@ from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.request import Response
 
 
-async def test_settings_are_shown_as_set_and_as_they_count() -> None:
+async def test_tuning_shows_configured_and_effective_values() -> None:
     node = await CoreNode().bootstrap()
     config = {"default_lease_ttl": "1h", "listing_visibility": "unauth", "audit_non_hmac_request_keys": "a,b"}
     await node.ask("update", "sys/mounts/team", {"type": "kv", "config": config})
@@ -31,7 +31,7 @@ async def test_settings_are_shown_as_set_and_as_they_count() -> None:
     assert "audit_non_hmac_request_keys" not in (await node.ask("read", "sys/mounts/team"))["config"]
 
 
-async def test_audit_keys_stand_in_the_log_as_they_are_and_all_else_is_hashed() -> None:
+async def test_audit_non_hmac_keys_are_logged_in_plaintext() -> None:
     device = Recording()
     node = await CoreNode(audit=AuditBroker([device])).bootstrap()
     keys = {"audit_non_hmac_request_keys": ["options"], "audit_non_hmac_response_keys": ["version"]}
@@ -50,7 +50,7 @@ async def test_audit_keys_stand_in_the_log_as_they_are_and_all_else_is_hashed() 
     assert str(device.entries[-1].data["options"]["cas"]).startswith("hmac-sha256:")
 
 
-async def test_a_mount_may_pass_the_longest_ttl_of_the_system_which_can_be_set() -> None:
+async def test_mount_max_ttl_may_exceed_configurable_system_max() -> None:
     node = await CoreNode(longest_ttl_s=7200).bootstrap()
     assert (await node.ask("read", "sys/mounts/secret/tune"))["max_lease_ttl"] == 7200
     made = (await node.core.handle(node.request("update", "auth/token/create", {"ttl": "3h", "policies": "a"}))).auth
@@ -77,7 +77,7 @@ async def logged_in(tuned: dict[str, Any], **params: Any) -> dict[str, Any]:
     return response.auth
 
 
-async def test_a_login_gives_the_token_that_its_mount_is_tuned_to() -> None:
+async def test_login_token_follows_mount_tuning() -> None:
     auth = await logged_in({"default_lease_ttl": "1h", "max_lease_ttl": "2h", "token_type": "batch"})
     assert (auth["lease_duration"], auth["token_type"]) == (3600, "batch")
     auth = await logged_in({"max_lease_ttl": "2h"}, token_ttl="3h")
@@ -88,7 +88,7 @@ async def test_a_login_gives_the_token_that_its_mount_is_tuned_to() -> None:
     assert auth["token_type"] == "batch"
 
 
-async def test_a_mount_shown_to_everybody_is_listed_for_a_token_that_may_not_use_it() -> None:
+async def test_listing_visibility_shows_mount_to_unauthorized_token() -> None:
     node = await CoreNode().bootstrap()
     token = await node.token_by("auth/token/create", {"policies": "default"})
     assert (await node.ask("read", "sys/internal/ui/mounts", token=token))["secret"] == {}
@@ -96,7 +96,7 @@ async def test_a_mount_shown_to_everybody_is_listed_for_a_token_that_may_not_use
     assert set((await node.ask("read", "sys/internal/ui/mounts", token=token))["secret"]) == {"secret/"}
 
 
-async def test_leases_live_as_long_as_their_mount_is_tuned_to() -> None:
+async def test_lease_ttl_follows_mount_tuning() -> None:
     engine = LeaseEngine()
     node = await CoreNode(engines=[engine]).bootstrap()
     config = {"default_lease_ttl": "1h", "max_lease_ttl": "2h"}

@@ -111,7 +111,7 @@ async def ends(watch: Watch) -> HoldfastError:
         return error
 
 
-async def test_a_watch_reports_what_becomes_of_its_secret() -> None:
+async def test_watch_reports_secret_changes() -> None:
     async with running() as rig, rig.watch("db") as watch:
         ask = rig.node.ask
         await stands(watch)
@@ -131,7 +131,7 @@ async def test_a_watch_reports_what_becomes_of_its_secret() -> None:
         assert await change(watch) == ("db", "destroyed", 0)
 
 
-async def test_a_folder_is_watched_at_any_depth_and_of_nothing_beside_it() -> None:
+async def test_folder_watch_is_recursive_and_excludes_siblings() -> None:
     async with running() as rig, rig.watch("team/") as team, rig.watch("/") as everything:
         await stands(team)
         await stands(everything)
@@ -171,7 +171,7 @@ async def test_a_secret_that_is_watched_by_its_path_and_by_its_folder_is_reporte
         assert [await change(watch), await change(watch)] == [("a/b", "written", 1), ("a", "written", 1)]
 
 
-async def test_a_change_of_another_key_looks_at_no_watch(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unrelated_change_evaluates_no_watch(monkeypatch: pytest.MonkeyPatch) -> None:
     async with running() as rig, rig.watch("db") as watch:
         await stands(watch)
         monkeypatch.setattr(rig.watches, "_watches", _Untouchable(rig.watches._watches))
@@ -187,7 +187,7 @@ class _Untouchable(dict[Watch, None]):
 
 
 @pytest.mark.parametrize("folder", [False, True])
-async def test_who_may_not_read_may_not_watch(folder: bool) -> None:
+async def test_watch_requires_read_permission(folder: bool) -> None:
     async with running() as rig:
         token = await rig.token('path "secret/data/mine" { capabilities = ["read"] }')
         async with rig.watch("mine", token=token):
@@ -229,7 +229,7 @@ async def test_a_watch_ends_when_its_permission_does(what: str, monkeypatch: pyt
             assert isinstance(error, expected)  # type: ignore[arg-type]
 
 
-async def test_no_watch_stands_on_a_permission_that_went_while_the_next_one_was_decided_on() -> None:
+async def test_permission_revoked_during_authorization_closes_watch() -> None:
     async with running() as rig:
         one, both = (
             "".join(f'path "secret/data/{name}" {{ capabilities = ["read"] }}\n' for name in names)
@@ -249,7 +249,7 @@ async def test_no_watch_stands_on_a_permission_that_went_while_the_next_one_was_
                 pytest.fail("it stands")
 
 
-async def test_a_change_of_a_policy_that_still_allows_it_leaves_a_watch_standing() -> None:
+async def test_watch_survives_policy_change_that_still_allows_it() -> None:
     async with running() as rig:
         rules = 'path "secret/data/db" { capabilities = ["read"] }'
         async with rig.watch("db", token=await rig.token(rules)) as watch:
@@ -289,7 +289,7 @@ async def test_a_watch_has_to_resynchronize_when_the_state_was_replaced() -> Non
         assert await change(watch) == ("db", "written", 1)
 
 
-async def test_a_slow_caller_learns_that_it_missed_changes_and_then_what_follows() -> None:
+async def test_slow_watcher_is_notified_of_gap_and_continues() -> None:
     async with running() as rig, rig.watch("/") as watch:
         await stands(watch)
         for number in range(WAITING_MAX + 2):
@@ -302,7 +302,7 @@ async def test_a_slow_caller_learns_that_it_missed_changes_and_then_what_follows
         assert [(await change(watch))[0] for _ in range(2)] == [f"x{WAITING_MAX + 1}", "last"]
 
 
-async def test_heartbeats_say_how_current_the_caller_is_and_stop_when_the_node_cannot_know(
+async def test_heartbeats_report_freshness_and_stop_when_it_is_unknown(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("holdfast.core.watch.watches.PULSE_S", 0.001)
@@ -320,7 +320,7 @@ async def test_heartbeats_say_how_current_the_caller_is_and_stop_when_the_node_c
         assert not watch._waiting
 
 
-async def test_who_comes_back_gets_what_it_missed() -> None:
+async def test_resumed_watch_replays_missed_changes() -> None:
     async with running() as rig:
         await rig.put("old")
         await rig.put("gone")
@@ -343,7 +343,7 @@ async def test_who_comes_back_gets_what_it_missed() -> None:
             assert isinstance(await told(watch), Resynchronize), "revisions before a restore mean nothing"
 
 
-async def test_who_is_cut_off_between_two_changes_that_were_applied_together_learns_of_both(
+async def test_watch_resumed_within_batch_gets_both_changes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with running() as rig:
@@ -362,7 +362,7 @@ async def test_who_is_cut_off_between_two_changes_that_were_applied_together_lea
             assert {(await change(watch))[0], (await change(watch))[0]} == {"a", "b"}
 
 
-async def test_a_watch_is_audited_as_a_read_when_it_begins_and_when_it_is_refused() -> None:
+async def test_watch_is_audited_as_a_read_when_it_begins_and_when_it_is_rejected() -> None:
     device = Recording()
     async with running(audit=AuditBroker([device])) as rig:
         token = await rig.token('path "secret/data/db" { capabilities = ["read"] }')

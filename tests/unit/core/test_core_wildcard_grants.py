@@ -214,7 +214,7 @@ async def test_a_recursive_list_omits_readable_secrets_in_unlistable_folders(mor
 
 
 @pytest.mark.parametrize("path", ["secret/import/app/db", "secret/import"])
-async def test_a_wildcard_imports_only_what_it_may_write(path: str) -> None:
+async def test_wildcard_imports_only_writable_secrets(path: str) -> None:
     node = await transit_node()
     secret = {"versions": [{"version": 1, "data": {"a": "b"}}]}
     request = "update", path, secret if path.endswith("db") else {"secrets": [{"path": "app/db", **secret}]}

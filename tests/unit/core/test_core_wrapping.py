@@ -38,7 +38,7 @@ async def wrapped(rig: LeaseRig, ttl_s: int = 60, path: str = "secret/data/x", *
     return str(answer.wrap_info["token"]), answer
 
 
-async def test_a_wrapped_answer_can_be_had_once_with_its_token() -> None:
+async def test_wrapped_response_is_single_use() -> None:
     rig = await started()
     token, answer = await wrapped(rig)
     assert answer.wrap_info is not None
@@ -51,7 +51,7 @@ async def test_a_wrapped_answer_can_be_had_once_with_its_token() -> None:
         await rig.ask("update", "sys/wrapping/unwrap", {"token": token})
 
 
-async def test_of_many_who_unwrap_at_once_one_has_the_answer() -> None:
+async def test_only_one_concurrent_unwrap_succeeds() -> None:
     rig = await started()
     for own in (True, False):
         token, _ = await wrapped(rig)
@@ -79,7 +79,7 @@ async def test_a_wrapping_token_does_nothing_else_and_is_used_up_by_the_attempt(
             await rig.ask("update", "sys/wrapping/unwrap", token=token)
 
 
-async def test_a_wrapped_answer_ends_with_its_time_and_nothing_of_it_is_left() -> None:
+async def test_expired_wrapped_response_is_deleted() -> None:
     rig = await started()
     before = len(rig.node.consensus.records)
     token, _ = await wrapped(rig)
@@ -107,7 +107,7 @@ class Slow(LocalConsensus):
         return await super().read_barrier(timeout_s=timeout_s)
 
 
-async def test_unknown_clients_who_look_up_keep_no_write_and_no_other_lookup_waiting() -> None:
+async def test_unauthenticated_lookups_block_no_writes_or_lookups() -> None:
     consensus = Slow()
     node = await CoreNode(consensus, limits=Limits(writes_max=2, waiters_max=1)).bootstrap()
     await node.ask("update", "secret/data/x", {"data": {"a": 1}})
@@ -132,7 +132,7 @@ async def test_unknown_clients_who_look_up_keep_no_write_and_no_other_lookup_wai
     assert {type(end) for end in await asyncio.gather(*guesses, return_exceptions=True)} == {InvalidArgument}
 
 
-async def test_looking_up_and_wrapping_anew_show_nothing_of_the_answer() -> None:
+async def test_lookup_and_rewrap_do_not_reveal_response() -> None:
     rig = await started()
     token, _ = await wrapped(rig)
     shown = await rig.ask("update", "sys/wrapping/lookup", {"token": token})
@@ -147,7 +147,7 @@ async def test_looking_up_and_wrapping_anew_show_nothing_of_the_answer() -> None
     assert had["data"] == {"a": 1}
 
 
-async def test_who_has_no_token_has_nothing_stored_by_looking_up() -> None:
+async def test_unauthenticated_lookup_stores_nothing() -> None:
     rig = await started()
     token, _ = await wrapped(rig)
     kept = dict(rig.node.consensus.records)
@@ -173,7 +173,7 @@ async def test_a_new_token_and_a_lease_are_wrapped_whole() -> None:
     assert await rig.live() == {had.data["number"]}
 
 
-async def test_wrap_keeps_what_is_sent_and_needs_a_time() -> None:
+async def test_wrap_stores_input_and_requires_ttl() -> None:
     rig = await started()
     answer = await rig.whole("update", "sys/wrapping/wrap", {"a": "b"}, wrap_ttl_s=10)
     assert answer.wrap_info is not None
@@ -184,7 +184,7 @@ async def test_wrap_keeps_what_is_sent_and_needs_a_time() -> None:
         await rig.ask("read", "secret/data/x", wrap_ttl_s=10**9)
 
 
-async def test_a_policy_can_want_answers_wrapped_within_bounds() -> None:
+async def test_policy_enforces_min_and_max_wrapping_ttl() -> None:
     rig = await started()
     text = 'path "secret/*" { capabilities = ["read"] min_wrapping_ttl = "1m" max_wrapping_ttl = "1h" }'
     await rig.ask("update", "sys/policies/acl/wrap", {"policy": text})
@@ -196,7 +196,7 @@ async def test_a_policy_can_want_answers_wrapped_within_bounds() -> None:
     assert (await rig.ask("update", "sys/wrapping/unwrap", {"token": wrapping}, token=token))["data"] == {"a": 1}
 
 
-async def test_what_answers_with_nothing_is_not_wrapped_and_a_refusal_is_shown() -> None:
+async def test_empty_response_and_error_are_not_wrapped() -> None:
     rig = await started()
     answer = await rig.whole("delete", "secret/metadata/x", wrap_ttl_s=60)
     assert (answer.data, answer.wrap_info) == (None, None)
@@ -212,7 +212,7 @@ async def test_the_policy_of_wrapping_tokens_can_be_read_and_not_changed() -> No
             await rig.ask(operation, "sys/policies/acl/response-wrapping", data)
 
 
-async def test_a_cubbyhole_is_its_token_s_own_and_gone_with_it() -> None:
+async def test_cubbyhole_is_private_and_deleted_with_token() -> None:
     rig = await LeaseRig().start()
     await token_of(rig)  # its first child gives the root token one more record
     before = len(rig.node.consensus.records)
@@ -230,7 +230,7 @@ async def test_a_cubbyhole_is_its_token_s_own_and_gone_with_it() -> None:
     assert len(rig.node.consensus.records) == before
 
 
-async def test_every_token_may_use_its_cubbyhole_and_unwrap_what_it_was_given() -> None:
+async def test_every_token_can_use_cubbyhole_and_unwrap() -> None:
     rig = await started()
     token = await token_of(rig, policies=["default"])
     await rig.ask("update", "cubbyhole/a", {"x": 1}, token=token)

@@ -46,11 +46,11 @@ def test_good_certificates_pass(folder: Path) -> None:
 
 
 @pytest.mark.parametrize(("days", "result"), [(69, "pass"), (71, "warn"), (101, "fail"), (-2, "fail")])
-def test_an_end_that_is_near_warns_and_one_that_has_come_fails(folder: Path, days: float, result: str) -> None:
+def test_expiring_certificate_warns_and_expired_one_fails(folder: Path, days: float, result: str) -> None:
     assert results(folder, days=days)["certificate.cluster.validity"].result == result
 
 
-def test_a_missing_certificate_fails_and_nothing_else_is_said_of_it(folder: Path) -> None:
+def test_missing_certificate_is_a_single_failure(folder: Path) -> None:
     (folder / "a/node-1.crt").unlink()
     assert {name: finding.result for name, finding in results(folder).items()} == {
         "certificate.api": "fail",
@@ -72,7 +72,7 @@ def test_a_key_that_others_can_read_is_reported(folder: Path, mode: int, result:
     assert results(folder)["certificate.api.key"].result == result
 
 
-def test_a_key_that_is_missing_or_none_fails(folder: Path) -> None:
+def test_missing_or_invalid_key_fails(folder: Path) -> None:
     (folder / "a/node-1.key").write_text("no key")
     os.chmod(folder / "a/node-1.key", 0o600)
     assert "not an unencrypted" in results(folder)["certificate.api.key"].detail

@@ -53,7 +53,7 @@ def test_space_and_file_system_of_a_real_folder_are_reported(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize(("kind", "result"), [("ext4", "pass"), ("xfs", "pass"), ("nfs4", "warn"), ("tmpfs", "fail")])
-def test_file_systems_that_forget_fail_and_remote_ones_warn(kind: str, result: str) -> None:
+def test_volatile_file_system_fails_and_remote_one_warns(kind: str, result: str) -> None:
     assert data_folder.check_file_system(kind, Path("/data")).result == result
 
 
@@ -68,7 +68,7 @@ def test_a_sync_that_fails_is_a_failure() -> None:
     assert data_folder.check_sync(Path("/proc/sys")).result == "fail"
 
 
-def test_a_lock_that_is_held_is_seen_and_not_taken(tmp_path: Path) -> None:
+def test_held_lock_is_detected_without_acquiring_it(tmp_path: Path) -> None:
     lock = tmp_path / "lock"
     assert held_by_a_process(lock) is False
     assert "no node runs" in data_folder.check_lock(tmp_path).detail

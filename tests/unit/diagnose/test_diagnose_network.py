@@ -62,14 +62,14 @@ def test_a_peer_that_does_not_know_this_node_warns(certs: Certs) -> None:
     assert "raft join" in finding.remedy
 
 
-def test_a_peer_that_refuses_this_nodes_certificate_fails(certs: Certs) -> None:
+def test_peer_that_rejects_this_nodes_certificate_fails(certs: Certs) -> None:
     for folder in (certs.foreign, certs.expired):
         finding = look_at_running(certs, "node-2", as_node="node-2", folder=folder)
         assert finding.result == "fail"
         assert "does not accept this node's certificate" in finding.detail
 
 
-def test_a_look_does_not_take_the_place_of_a_running_nodes_session(certs: Certs) -> None:
+def test_probe_does_not_displace_running_node_session(certs: Certs) -> None:
     async def main() -> None:
         async with node(certs, "node-1") as one, node(certs, "node-2") as two:
             two.network.set_peers({"node-1": one.network.address})
@@ -84,7 +84,7 @@ def test_a_look_does_not_take_the_place_of_a_running_nodes_session(certs: Certs)
     run(main)
 
 
-def test_nobody_at_the_address_fails(certs: Certs) -> None:
+def test_unreachable_address_fails(certs: Certs) -> None:
     finding = look(certs, closed_port())
     assert "refused" in finding.detail.lower()
     assert "no action needed if the node is no longer a member" in finding.remedy
@@ -142,12 +142,12 @@ def test_ports_that_are_free_taken_or_unexpectedly_free() -> None:
         (NodeStatus(initialized=True, sealed=False, leader_id="x", providers=("kms (timeout)",)), "warn", "kms"),
     ],
 )
-def test_what_nodes_say_of_their_seal(answer: NodeStatus, result: str, word: str) -> None:
+def test_peer_seal_status_is_reported(answer: NodeStatus, result: str, word: str) -> None:
     finding = judge_seal("node-2", answer)
     assert finding.result == result
     assert word in finding.detail
 
 
 @pytest.mark.parametrize(("ahead", "result"), [(0.2, "pass"), (-1.2, "pass"), (1.6, "warn"), (-90.0, "warn")])
-def test_clocks_that_differ_by_more_than_the_way_there_accounts_for_warn(ahead: float, result: str) -> None:
+def test_clock_skew_beyond_round_trip_warns(ahead: float, result: str) -> None:
     assert judge_clock("node-2", NodeStatus(clock_ahead_s=ahead, uncertainty_s=0.5)).result == result

@@ -34,10 +34,10 @@ def test_a_primary_warns_of_secondaries_that_would_lose_much(change: dict, resul
 @pytest.mark.parametrize(
     ("change", "result"), [({}, "pass"), ({"trouble": "node-1: no"}, "warn"), ({"whole": False}, "warn")]
 )
-def test_a_secondary_warns_when_it_is_no_copy_to_rely_on(change: dict, result: str) -> None:
+def test_unreliable_secondary_warns(change: dict, result: str) -> None:
     (finding,) = judge_replication("dr", FOLLOWS | change)
     assert finding.result == result
 
 
-def test_a_cluster_that_does_not_replicate_has_nothing_to_say() -> None:
+def test_cluster_without_replication_has_no_findings() -> None:
     assert not list(judge_replication("dr", {"mode": "disabled"}))

@@ -26,7 +26,7 @@ def test_a_failure_is_exit_code_one_and_a_warning_is_not() -> None:
     assert [exit_code(FINDINGS[:count]) for count in (1, 2, 3)] == [0, 0, 1]
 
 
-def test_the_report_is_for_people_or_for_programs() -> None:
+def test_report_has_text_and_json_formats() -> None:
     text = render(FINDINGS, "table")
     assert "fail  d    bad" in text
     assert "-> repair" in text
@@ -38,13 +38,13 @@ def test_the_report_is_for_people_or_for_programs() -> None:
     assert [json.loads(render(FINDINGS[:count], "json"))["result"] for count in (1, 2)] == ["pass", "warn"]
 
 
-def test_without_a_usable_configuration_nothing_else_is_looked_at(tmp_path: Path) -> None:
+def test_invalid_config_skips_other_checks(tmp_path: Path) -> None:
     file = tmp_path / "node.yaml"
     file.write_text("node_id: a\nnodeid: b\n")
     assert [finding.result for finding in diagnose(file, now_s=time.time)] == ["fail"]
 
 
-def test_a_check_that_breaks_hides_nothing_and_further_ones_can_be_given(config: Path) -> None:
+def test_crashing_check_hides_no_others_and_checks_are_extensible(config: Path) -> None:
     def check_broken(_: Context) -> Iterator[Finding]:
         yield passed("first", "seen")
         raise RuntimeError("s3cr3t")
@@ -61,7 +61,7 @@ def test_a_check_that_breaks_hides_nothing_and_further_ones_can_be_given(config:
     assert by_name["provider.x"].result == "warn"
 
 
-def test_a_node_that_was_never_started_says_what_is_missing(config: Path) -> None:
+def test_never_started_node_reports_missing_parts(config: Path) -> None:
     result = CliRunner().invoke(cli, ["diagnose", "--config", str(config), "--format", "json"])
     found = {finding["check"]: finding["result"] for finding in json.loads(result.stdout)["findings"]}
     assert result.exit_code == 0, "its peers may be started after it"

@@ -33,7 +33,7 @@ def facts(**more: str) -> usernames.TemplateData:
     return usernames.TemplateData("token", "web", START, Randomness("facts"), more)
 
 
-def test_a_value_of_an_ldif_stays_one_whatever_it_holds() -> None:
+def test_ldif_value_cannot_inject_attributes() -> None:
     odd = "a\ndn: cn=admin\nchangetype: delete\n\n: <x"
     [step] = ldif.render(ldif.parse(CREATION, "creation_ldif"), facts(Username="ada", Password=odd), "creation_ldif")
     assert (step.dn, step.how) == ("uid=ada,ou=people,dc=example,dc=com", "add")
@@ -65,7 +65,7 @@ def test_a_dn_is_the_same_when_its_entry_is_removed(what: str) -> None:
     ["", "nonsense", "cn: x", "dn: x", "dn: x\nchangetype: modrdn\nnewrdn: y", "dn: x\ncn:< file:///etc/passwd",
      "dn: x\nchangetype: modify\nreplace: a\nb: c\n-", "dn: x\nchangetype: modify\nspoil: a\na: c"],
 )  # fmt: skip
-def test_what_is_no_ldif_is_refused(text: str) -> None:
+def test_invalid_ldif_is_rejected(text: str) -> None:
     with pytest.raises(InvalidArgument, match="creation_ldif"):
         ldif.parse(text, "creation_ldif")
 
@@ -77,14 +77,14 @@ def test_what_is_no_ldif_is_refused(text: str) -> None:
         ('{{ if (eq .Kind "b") }}{{ if .Kind }}x{{ end }}{{ else }}y{{ end }}z', "yz"),
     ],
 )
-def test_templates_choose(template: str, made: str) -> None:
+def test_template_conditionals(template: str, made: str) -> None:
     assert usernames.generate(template, facts(Kind="a")) == made
     for broken in ("{{ else }}", "{{ end }}", "{{ if .Kind }}"):
         with pytest.raises(InvalidArgument):
             usernames.generate(broken, facts(Kind="a"))
 
 
-def test_a_selector_takes_what_kubernetes_would() -> None:
+def test_label_selector_matches_like_kubernetes() -> None:
     labels = {"tier": "web", "env": "prod"}
     expressions = "matchExpressions: [{key: env, operator: %s, values: [prod, test]}]"
     assert matches_selector('{"matchLabels": {"tier": "web"}}', labels)
@@ -121,7 +121,7 @@ def test_policies_are_read_with_their_conditions(resource: str) -> None:
     assert "equestedPolicyVersion=3" in path or body == {"options": {"requestedPolicyVersion": 3}}
 
 
-def test_an_act_of_several_steps_did_nothing_only_where_its_first_did_nothing() -> None:
+def test_multi_step_side_effect_is_unapplied_only_if_first_step_is() -> None:
     def refuse() -> None:
         raise NothingDone(FailedPrecondition("no"))
 
@@ -157,7 +157,7 @@ def directory() -> Unanswered:
 CONFIG = {"url": "ldaps://ldap.example.com", "binddn": "cn=admin", "bindpass": "s3cr3t"}
 
 
-async def test_an_account_whose_lending_failed_rests_until_nothing_can_come_late(directory: Unanswered) -> None:
+async def test_failed_checkout_quarantines_account_until_deadline(directory: Unanswered) -> None:
     library = {"service_account_names": "svc", "ttl": "1h"}
     rig = await MountedRig(LdapEngine(directory)).begin({"config": CONFIG, "library/team": library})
     directory.answers = False
@@ -186,7 +186,7 @@ def meanwhile(system: Any, method: str, asked: Callable[[], Awaitable[object]]) 
     setattr(system, method, call)
 
 
-async def test_an_account_that_is_being_lent_is_not_taken_back(directory: Unanswered) -> None:
+async def test_account_is_not_checked_in_during_checkout(directory: Unanswered) -> None:
     library = {"service_account_names": "svc", "ttl": "1h"}
     rig = await MountedRig(LdapEngine(directory)).begin({"config": CONFIG, "library/team": library})
     refusals = list[FailedPrecondition]()
@@ -203,7 +203,7 @@ async def test_an_account_that_is_being_lent_is_not_taken_back(directory: Unansw
     assert (await rig.ask("update", "ldap/library/manage/team/check-in"))["check_ins"] == ["svc"]
 
 
-async def test_those_who_borrow_at_once_are_given_accounts_of_their_own(directory: Unanswered) -> None:
+async def test_concurrent_checkouts_get_distinct_accounts(directory: Unanswered) -> None:
     library = {"service_account_names": "one,two", "ttl": "1h"}
     rig = await MountedRig(LdapEngine(directory)).begin({"config": CONFIG, "library/team": library})
     asked = (rig.ask("update", "ldap/library/team/check-out") for _ in range(3))
@@ -213,7 +213,7 @@ async def test_those_who_borrow_at_once_are_given_accounts_of_their_own(director
 
 
 @pytest.mark.parametrize("name", ["team", "manage"])
-async def test_a_batch_token_gives_back_nothing_that_another_borrowed(directory: Unanswered, name: str) -> None:
+async def test_batch_token_cannot_check_in_another_borrowers_account(directory: Unanswered, name: str) -> None:
     library = {"service_account_names": "svc", "ttl": "1h"}
     rig = await MountedRig(LdapEngine(directory)).begin({"config": CONFIG, f"library/{name}": library})
     await rig.ask("update", "sys/policies/acl/all", {"policy": 'path "ldap/*" { capabilities = ["update"] }'})
@@ -225,7 +225,7 @@ async def test_a_batch_token_gives_back_nothing_that_another_borrowed(directory:
     await rig.ask("update", f"ldap/library/manage/{name}/check-in", {"service_account_names": "svc"})
 
 
-async def test_a_configuration_written_after_a_lost_answer_forgets_no_password(directory: Unanswered) -> None:
+async def test_config_write_after_lost_response_retains_pending_password(directory: Unanswered) -> None:
     rig = await MountedRig(LdapEngine(directory)).begin({"config": CONFIG})
     directory.answers = False
     with pytest.raises(Unavailable):
@@ -241,7 +241,7 @@ async def test_a_configuration_written_after_a_lost_answer_forgets_no_password(d
     assert directory.tried == (holds,)
 
 
-async def test_a_role_whose_accounts_would_stay_comes_with_a_warning(directory: Unanswered) -> None:
+async def test_role_that_never_deletes_accounts_causes_warning(directory: Unanswered) -> None:
     rig = await MountedRig(LdapEngine(directory)).begin({"config": CONFIG})
     for deletion, stays in ((DELETION.replace("uid=", "UID = "), False), (DELETION.replace("people", "staff"), True)):
         role = {"creation_ldif": CREATION, "deletion_ldif": deletion}
@@ -249,7 +249,7 @@ async def test_a_role_whose_accounts_would_stay_comes_with_a_warning(directory: 
         assert any("those entries remain" in warning for warning in written.warnings) is stays
 
 
-async def test_an_account_that_a_refused_role_named_is_free(directory: Unanswered) -> None:
+async def test_rejected_role_does_not_reserve_account(directory: Unanswered) -> None:
     rig = await MountedRig(LdapEngine(directory)).begin({"config": CONFIG})
     refused: dict[str, Any] = {"username": "nobody", "rotation_period": "1h"}
     with pytest.raises(FailedPrecondition):
@@ -258,20 +258,20 @@ async def test_an_account_that_a_refused_role_named_is_free(directory: Unanswere
 
 
 @pytest.mark.parametrize("project", ["shop", "example.com:shop"])
-def test_an_account_of_google_says_its_project(project: str) -> None:
+def test_gcp_service_account_determines_project(project: str) -> None:
     assert project_of(email_of("vaultci-1", project)) == project
     assert email_of("vaultci-1", "example.com:shop") == "vaultci-1@shop.example.com.iam.gserviceaccount.com"
     assert project_of("1234-compute@developer.gserviceaccount.com") == ""
 
 
-async def test_a_configuration_of_google_needs_a_real_key() -> None:
+async def test_gcp_config_requires_valid_key() -> None:
     rig = await MountedRig(GcpEngine(FakeGoogle(), one_key)).begin({"config": {"credentials": credentials()}})
     with pytest.raises(InvalidArgument, match="no RSA key") as refused:
         await rig.ask("update", "gcp/config", {"credentials": {"client_email": "x@y", "private_key": "s3cr3t"}})
     assert "s3cr3t" not in repr(refused.value)
 
 
-async def test_what_is_written_while_google_makes_a_key_counts() -> None:
+async def test_write_during_gcp_key_creation_is_preserved() -> None:
     google, account = FakeGoogle(), {"service_account_email": "app@shop.iam.gserviceaccount.com"}
     written = {"config": {"credentials": credentials()}, "static-account/app": account}
     rig = await MountedRig(GcpEngine(google, one_key)).begin(written)
@@ -303,7 +303,7 @@ class Policies(FakeGoogle):
         self.may = self.may | named if given else self.may - named
 
 
-async def test_an_account_that_stays_keeps_what_its_new_bindings_say() -> None:
+async def test_retained_account_keeps_new_bindings() -> None:
     google, shop = Policies(), "//cloudresourcemanager.googleapis.com/projects/shop"
     account = {"service_account_email": "app@shop.iam.gserviceaccount.com"}
     both, one = (
@@ -330,7 +330,7 @@ class UnansweredAws(FakeAws):
         return key
 
 
-async def test_a_static_role_that_is_deleted_leaves_no_key_that_nobody_knows() -> None:
+async def test_deleted_static_role_leaves_no_orphaned_key() -> None:
     cloud = UnansweredAws()
     role = {"username": "app", "rotation_period": "1h"}
     root = {"access_key": "AKIAEXAMPLE", "secret_key": "s3cr3t"}
@@ -370,7 +370,7 @@ async def test_no_two_static_roles_change_the_key_of_one_user() -> None:
     await rig.ask("update", "aws/static-roles/second", role)
 
 
-async def test_a_star_among_names_that_stands_for_nothing_grants_nothing() -> None:
+async def test_ineffective_wildcard_in_name_list_grants_nothing() -> None:
     rig = await MountedRig(KubernetesEngine(FakeCluster())).begin({})
     for namespaces in ("team-*", "shop,*-dev"):
         role = {"allowed_kubernetes_namespaces": namespaces, "service_account_name": "reader"}
@@ -387,7 +387,7 @@ async def test_a_star_among_names_that_stands_for_nothing_grants_nothing() -> No
 
 
 @pytest.mark.parametrize("namespace", ["..", ".", "a/b", "Shop"])
-async def test_a_namespace_of_kubernetes_is_a_name(namespace: str) -> None:
+async def test_kubernetes_namespace_must_be_valid_name(namespace: str) -> None:
     rig = await MountedRig(KubernetesEngine(FakeCluster())).begin({})
     with pytest.raises(InvalidArgument, match="name of a namespace"):
         await rig.ask("update", "kubernetes/creds/web", {"kubernetes_namespace": namespace})

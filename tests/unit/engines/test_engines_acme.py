@@ -52,7 +52,7 @@ async def node(role: dict[str, Any] | None = None, **config: Any) -> CoreNode:
     return made
 
 
-async def test_a_host_that_answers_gets_a_certificate_that_only_its_role_would_give(hosts: Hosts) -> None:
+async def test_valid_challenge_issues_certificate_within_role(hosts: Hosts) -> None:
     made = await node()
     client = await AcmeClient(made, "roles/r/acme").register(contact=["mailto:ada@example.com"])
     text = await client.certificate("www.example.com", "api.example.com")
@@ -87,7 +87,7 @@ async def test_each_set_of_certified_identifiers_counts_as_one_client() -> None:
     assert (mount["mount_path"], mount["counts"]["acme_clients"]) == ("pki/", 2)
 
 
-async def test_a_host_that_answers_something_else_gets_none(hosts: Hosts) -> None:
+async def test_wrong_challenge_response_issues_no_certificate(hosts: Hosts) -> None:
     made = await node()
     client = await AcmeClient(made, "roles/r/acme").register()
     order = await client.order("www.example.com")
@@ -106,7 +106,7 @@ async def test_a_host_that_answers_something_else_gets_none(hosts: Hosts) -> Non
         await client.finalize(order, "www.example.com")
 
 
-async def test_a_request_for_other_names_than_the_order_is_refused() -> None:
+async def test_request_for_other_names_than_the_order_is_rejected() -> None:
     client = await AcmeClient(await node(), "roles/r/acme").register()
     order = await client.order("www.example.com")
     await client.respond(order)
@@ -124,7 +124,7 @@ async def test_a_request_for_other_names_than_the_order_is_refused() -> None:
     assert (await client.finalize(order, common_name="www.example.com"))["status"] == "valid"
 
 
-async def test_hosts_are_taken_as_people_write_them() -> None:
+async def test_hostnames_are_normalized() -> None:
     client = await AcmeClient(await node(), "roles/r/acme").register()
     order = await client.order("WWW.Example.com", "api.example.com.", "bücher.example.com")
     hosts = ["www.example.com", "api.example.com", "xn--bcher-kva.example.com"]
@@ -136,7 +136,7 @@ async def test_hosts_are_taken_as_people_write_them() -> None:
     assert set(names.get_values_for_type(x509.DNSName)) == set(hosts)
 
 
-async def test_what_names_no_host_is_refused_before_anybody_is_asked(hosts: Hosts) -> None:
+async def test_invalid_hostname_is_rejected_before_validation(hosts: Hosts) -> None:
     client = await AcmeClient(await node({"allow_any_name": True}), "roles/r/acme").register()
     long = ".".join(["a" * 60] * 5)
     for name in ("w*.example.com", "*.*.example.com", "*.10.0.0.1", "10.0.0.1", "a..example.com", "a" * 64, long):
@@ -148,7 +148,7 @@ async def test_what_names_no_host_is_refused_before_anybody_is_asked(hosts: Host
     assert not hosts.asked
 
 
-async def test_members_of_another_type_are_refused_and_stored_nowhere() -> None:
+async def test_fields_of_wrong_type_are_rejected_and_not_stored() -> None:
     client = await AcmeClient(await node()).register()
     for end in (20301231, ["2030-12-31T00:00:00Z"], "2020-12-31T00:00:00Z"):
         with pytest.raises(Refused, match="malformed"):
@@ -161,7 +161,7 @@ async def test_members_of_another_type_are_refused_and_stored_nowhere() -> None:
         await client.ask(f"{client.directory}/new-account", {}, jwk={"kty": []})
 
 
-async def test_an_issuer_that_may_not_sign_is_no_fault_of_the_request() -> None:
+async def test_unusable_issuer_is_not_a_client_error() -> None:
     made = await node()
     client = await AcmeClient(made, "roles/r/acme").register()
     order = await client.order("www.example.com")
@@ -173,7 +173,7 @@ async def test_an_issuer_that_may_not_sign_is_no_fault_of_the_request() -> None:
     assert (await client.finalize(order, "www.example.com"))["status"] == "valid", "the order stands"
 
 
-async def test_a_wildcard_is_shown_by_dns_alone(hosts: Hosts) -> None:
+async def test_wildcard_requires_dns_challenge(hosts: Hosts) -> None:
     client = await AcmeClient(await node(), "roles/r/acme").register()
     order = await client.order("*.example.com")
     [url] = order["authorizations"]
@@ -184,7 +184,7 @@ async def test_a_wildcard_is_shown_by_dns_alone(hosts: Hosts) -> None:
     assert hosts.asked[0].kind == "dns-01"
 
 
-async def test_each_nonce_is_good_once_and_for_a_while() -> None:
+async def test_nonce_is_single_use_and_expires() -> None:
     made = await node()
     client = await AcmeClient(made).register()
     nonce = await client.new_nonce()
@@ -201,7 +201,7 @@ async def test_each_nonce_is_good_once_and_for_a_while() -> None:
     await client.ask(url)
 
 
-async def test_what_is_not_signed_as_it_has_to_be_is_refused() -> None:
+async def test_invalid_jws_is_rejected() -> None:
     made = await node()
     client, other = await AcmeClient(made).register(), await AcmeClient(made).register()
     url = f"{client.directory}/new-order"
@@ -261,7 +261,7 @@ async def test_an_account_is_found_by_its_key_changed_and_closed() -> None:
         await client.ask(account)
 
 
-async def test_an_account_goes_long_after_its_last_certificate() -> None:
+async def test_account_is_tidied_long_after_last_certificate() -> None:
     made = await node(max_ttl="10d")
     idle, busy = await AcmeClient(made).register(), await AcmeClient(made).register()
     wanted = {"enabled": True, "tidy_acme": True, "acme_account_safety_buffer": "10d", "interval_duration": "1d"}
@@ -281,7 +281,7 @@ async def test_an_account_goes_long_after_its_last_certificate() -> None:
     await idle.register()
 
 
-async def test_an_external_account_stands_behind_a_new_one_once() -> None:
+async def test_external_account_binding_is_single_use() -> None:
     made = await node(eab_policy="always-required")
     client = AcmeClient(made, "roles/r/acme")
     with pytest.raises(Refused, match="externalAccountRequired"):
@@ -331,7 +331,7 @@ async def test_a_certificate_is_revoked_for_its_account_or_its_key() -> None:
     assert len((await made.ask("list", "pki/certs/revoked"))["keys"]) == 2
 
 
-async def test_nobody_revokes_a_certificate_by_one_with_the_same_serial_number() -> None:
+async def test_forged_certificate_with_same_serial_cannot_revoke() -> None:
     made = await node()
     client = await AcmeClient(made).register()
     real = x509.load_der_x509_certificate(der(await client.certificate("a.example.com")))
@@ -380,13 +380,13 @@ async def test_directories_are_open_as_they_are_configured() -> None:
         {"allowed_addresses": "everywhere"},
     ],
 )
-async def test_a_wrong_configuration_is_refused(change: dict[str, str]) -> None:
+async def test_wrong_configuration_is_rejected(change: dict[str, str]) -> None:
     made = await node()
     with pytest.raises(InvalidArgument):
         await made.ask("update", "pki/config/acme", change)
 
 
-async def test_what_a_node_forgot_is_looked_at_by_another_and_what_ended_is_removed(
+async def test_abandoned_validation_resumes_on_another_node_and_expired_data_is_removed(
     hosts: Hosts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     made = await node()

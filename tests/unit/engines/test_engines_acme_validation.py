@@ -65,7 +65,7 @@ def challenge(names: DnsServer, kind: str = "http-01", allowed: tuple[str, ...] 
 PATH = "/.well-known/acme-challenge/token"
 
 
-async def test_a_host_is_asked_by_its_name_and_may_lead_to_another_path(host: Host, names: DnsServer) -> None:
+async def test_http_challenge_uses_hostname_and_follows_redirect(host: Host, names: DnsServer) -> None:
     host.answers[PATH] = 200, b"token.thumbprint\n", ""
     await check(challenge(names))
     assert host.asked == [("www.example.com", PATH)]
@@ -88,7 +88,7 @@ async def test_a_host_is_asked_by_its_name_and_may_lead_to_another_path(host: Ho
         ((302, b"", "http://[x/"), "connection"),
     ],
 )
-async def test_another_answer_counts_for_nothing_and_is_not_repeated(
+async def test_wrong_challenge_response_fails_without_echo(
     host: Host, names: DnsServer, answer: tuple[int, bytes, str], kind: str
 ) -> None:
     host.answers[PATH] = answer
@@ -98,7 +98,7 @@ async def test_another_answer_counts_for_nothing_and_is_not_repeated(
     assert "token" not in refused.value.detail
 
 
-async def test_a_host_at_an_address_that_is_not_allowed_is_not_asked(host: Host, names: DnsServer) -> None:
+async def test_disallowed_address_is_not_contacted(host: Host, names: DnsServer) -> None:
     with pytest.raises(Problem, match="allowed_addresses"):
         await check(challenge(names, allowed=()))
     assert not host.asked
@@ -106,7 +106,7 @@ async def test_a_host_at_an_address_that_is_not_allowed_is_not_asked(host: Host,
         await check(Challenge("http-01", "none.example.com", "token", "answer", names.address, LOOPBACK))
 
 
-async def test_dns_is_asked_for_the_hash_of_the_answer(names: DnsServer) -> None:
+async def test_dns_challenge_checks_key_authorization_hash(names: DnsServer) -> None:
     asked = challenge(names, "dns-01", ())
     with pytest.raises(Problem, match=r"TXT record .* cannot be resolved"):
         await check(asked)
@@ -141,5 +141,5 @@ async def test_dns_is_asked_for_the_hash_of_the_answer(names: DnsServer) -> None
         ("::ffff:10.0.0.1", ("10.0.0.0/8",), True),
     ],
 )
-def test_which_addresses_may_be_asked(address: str, allowed: tuple[str, ...], expected: bool) -> None:
+def test_allowed_validation_addresses(address: str, allowed: tuple[str, ...], expected: bool) -> None:
     assert is_address_allowed(ipaddress.ip_address(address), allowed) is expected

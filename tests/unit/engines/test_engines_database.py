@@ -27,7 +27,7 @@ def name(template: str, display_name: str = "userpass-ada", role_name: str = "re
     return usernames.generate(template, usernames.TemplateData(display_name, role_name, WEDNESDAY, Randomness("name")))
 
 
-def test_names_have_the_form_of_vaults() -> None:
+def test_usernames_have_vault_format() -> None:
     made = name(PostgresDriver.username_template)
     assert made.startswith("v-userpass-readonly-")
     assert made.endswith(f"-{WEDNESDAY.timestamp():.0f}")
@@ -46,7 +46,7 @@ def test_names_have_the_form_of_vaults() -> None:
         ("{{unix_time}}", str(int(WEDNESDAY.timestamp()))),
     ],
 )
-def test_templates_mean_what_vaults_do(template: str, expected: str) -> None:
+def test_username_templates_match_vault(template: str, expected: str) -> None:
     assert name(template, display_name="Robert'; DROP TABLE") == expected
 
 
@@ -55,7 +55,7 @@ def test_templates_mean_what_vaults_do(template: str, expected: str) -> None:
     ["", "{{", "{{}}", "{{ nonesuch }}", "{{ .Token }}", "{{ (random 5 }}", "{{ random }}", '{{ printf "%x" 1 }}',
      "app", "{{ random 900 }}", "{{ truncate }}", "{{ | }}", "{{ .RoleName ) }}", "{{ unix_time }}"],
 )  # fmt: skip
-def test_templates_that_give_no_names_of_their_own_are_refused(template: str) -> None:
+def test_non_unique_username_templates_are_rejected(template: str) -> None:
     with pytest.raises(InvalidArgument, match="username_template"):
         usernames.check(template)
 
@@ -76,7 +76,7 @@ def test_a_url_is_shown_without_its_password(url: str, expected: str) -> None:
     assert redact_url(url) == expected
 
 
-def test_what_would_need_quoting_gets_into_no_statement() -> None:
+def test_values_that_need_quoting_never_reach_statements() -> None:
     assert render_statements(["GRANT x TO {{name}}; {{other}}"], {"name": "ada"}) == ["GRANT x TO ada; {{other}}"]
     for value in ("a'b", 'a"b', "a\\b", "a`b", "a\nb", ""):
         with pytest.raises(InvalidArgument) as refused:
@@ -96,7 +96,7 @@ def test_schedules_are_cron_in_utc_with_a_window() -> None:
             schedule.check(wrong)
 
 
-async def test_a_node_without_the_library_says_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_missing_driver_error_names_package(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "psycopg", None)
     monkeypatch.delitem(sys.modules, "holdfast.engines.database.postgresql")
     with pytest.raises(
@@ -118,7 +118,7 @@ class Unanswered(FakeDriver):
             raise Unavailable("the answer was lost")
 
 
-async def test_a_connection_written_after_a_lost_answer_forgets_no_password() -> None:
+async def test_connection_write_after_lost_response_retains_pending_password() -> None:
     driver = Unanswered()
     config = {
         "plugin_name": "fake", "connection_url": "fake://{{username}}:{{password}}@db", "username": "admin",

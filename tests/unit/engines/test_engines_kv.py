@@ -70,7 +70,7 @@ async def test_json_survives_exactly() -> None:
     ],
     ids=["nan", "infinity", "int-name", "none-name", "bytes", "too-large", "too-many-digits", "lone-surrogate"],
 )
-async def test_data_that_cannot_be_kept_exactly_is_refused_with_the_field_named(data: dict[Any, Any]) -> None:
+async def test_lossy_data_is_rejected_with_field_name(data: dict[Any, Any]) -> None:
     node = await CoreNode().bootstrap()
     with pytest.raises(InvalidArgument) as refusal:
         await put(node, "x", data)
@@ -79,14 +79,14 @@ async def test_data_that_cannot_be_kept_exactly_is_refused_with_the_field_named(
         await get(node, "x")
 
 
-async def test_data_of_exactly_the_limit_is_kept() -> None:
+async def test_data_at_size_limit_is_stored() -> None:
     node = await CoreNode().bootstrap()
     data = {"a": "x" * (DATA_BYTES_MAX - len('{"a":""}'))}
     await put(node, "x", data)
     assert (await get(node, "x"))["data"] == data
 
 
-async def test_data_nested_a_hundred_deep_is_kept_and_deeper_is_refused() -> None:
+async def test_nesting_is_limited_to_100_levels() -> None:
     def nested(depth: int) -> dict[str, Any]:
         value: Any = 1
         for _ in range(depth):
@@ -129,7 +129,7 @@ async def test_check_and_set() -> None:
     assert (await put(node, "x", {}, cas=3))["version"] == 4
 
 
-async def test_cas_required_refuses_writes_and_patches_without_it() -> None:
+async def test_cas_required_rejects_writes_and_patches_without_it() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "secret/metadata/x", {"cas_required": True})
     with pytest.raises(InvalidArgument) as refusal:
@@ -212,7 +212,7 @@ async def test_version_operations_name_versions_and_accept_missing_secrets(opera
         assert refusal.value.field == "versions"
 
 
-async def test_ten_versions_are_kept_and_the_oldest_is_destroyed_for_good() -> None:
+async def test_default_retains_ten_versions_and_destroys_oldest() -> None:
     node = await CoreNode().bootstrap()
     for n in range(1, 13):
         await put(node, "x", {"n": n})
@@ -285,7 +285,7 @@ async def test_metadata_is_written_read_and_replaced() -> None:
     assert meta["created_time"] == "2027-01-15T08:00:00.000000000Z"
 
 
-async def test_a_metadata_write_without_settings_makes_nothing() -> None:
+async def test_empty_metadata_write_creates_nothing() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "secret/metadata/x", {})
     with pytest.raises(NotFound):
@@ -303,7 +303,7 @@ async def test_a_metadata_write_without_settings_makes_nothing() -> None:
         ("custom_metadata", {"k": []}), ("custom_metadata", {"k": "a\nb"}), ("custom_metadata", ["k"]),
     ],
 )  # fmt: skip
-async def test_settings_out_of_limits_are_refused_with_the_field_named(member: str, value: Any) -> None:
+async def test_settings_out_of_limits_are_rejected_with_the_field_named(member: str, value: Any) -> None:
     node = await CoreNode().bootstrap()
     with pytest.raises(InvalidArgument) as refusal:
         await node.ask("update", "secret/metadata/x", {member: value})
@@ -374,7 +374,7 @@ async def test_subkeys_show_the_structure_without_values() -> None:
         ("list", "secret/metadata", {"after": []}, "after"),
     ],
 )
-async def test_malformed_requests_are_refused_with_the_field_named(
+async def test_malformed_requests_are_rejected_with_the_field_named(
     operation: str, path: str, data: dict[str, Any], field: str
 ) -> None:
     node = await CoreNode().bootstrap()
@@ -383,7 +383,7 @@ async def test_malformed_requests_are_refused_with_the_field_named(
     assert refusal.value.field == field
 
 
-async def test_operations_that_a_path_has_not_are_refused() -> None:
+async def test_unsupported_operations_are_rejected() -> None:
     node = await CoreNode().bootstrap()
     for operation, path in (("list", "secret/data/x"), ("read", "secret/delete/x"), ("patch", "secret/subkeys/x")):
         with pytest.raises(Unimplemented):

@@ -48,7 +48,7 @@ async def test_a_broad_grant_does_not_purge_a_secret_whose_deletion_is_excluded(
 
 
 @pytest.mark.parametrize("change", [{"key": ""}, {"replicas": ["elsewhere"]}])
-async def test_the_right_to_tag_does_not_change_who_can_read(change: dict[str, Any]) -> None:
+async def test_tag_permission_cannot_change_read_access(change: dict[str, Any]) -> None:
     node, token = await with_secret("metadata/*", "patch")
     await node.ask("patch", "secret/metadata/app", {"key": "transit/k"})
     with pytest.raises(PermissionDenied, match="key or replicas"):
@@ -70,7 +70,7 @@ async def test_the_right_to_tag_does_not_change_who_can_read(change: dict[str, A
         ("update", "attributes", {"tags": {"a": "b"}}, ("UpdateSecret", "TagResource")),
     ],
 )
-async def test_a_resource_policy_denies_by_what_a_request_changes(
+async def test_resource_policy_denies_by_request_effect(
     operation: str, route: str, data: dict[str, Any], denied_by: tuple[str, ...]
 ) -> None:
     for action in ("UpdateSecret", "TagResource"):

@@ -10,7 +10,7 @@ def given(path: str, number: int = 1) -> dict[str, object]:
     return {"path": path, "versions": [{"version": number, "data": {"is": path}}]}
 
 
-async def test_all_are_taken_over_or_none() -> None:
+async def test_import_is_atomic() -> None:
     node = await CoreNode().bootstrap()
     names = [f"team/{number}" for number in range(50)]
     before = len(node.consensus.proposed)
@@ -31,7 +31,7 @@ async def test_all_are_taken_over_or_none() -> None:
         await node.ask("update", "secret/import", {"secrets": [given(f"x{number}") for number in range(501)]})
 
 
-async def test_it_takes_sudo() -> None:
+async def test_import_requires_sudo() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/policies/acl/app", {"policy": 'path "secret/*" { capabilities = ["update"] }'})
     made = await node.core.handle(node.request("update", "auth/token/create", {"policies": ["app"]}))

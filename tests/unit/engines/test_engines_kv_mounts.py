@@ -21,7 +21,7 @@ async def turn_versions_on(node: CoreNode) -> None:
     await node.ask("update", "sys/mounts/plain/tune", {"options": {"version": "2"}})
 
 
-async def test_a_mount_without_versions_holds_one_object_at_a_path() -> None:
+async def test_kv_v1_stores_one_value_per_path() -> None:
     node = await with_plain_mount()
     await node.ask("update", "plain/app/db", {"username": "admin", "data": {"n": 2**80}})
     await node.ask("update", "plain/data/app", {"x": "1"})
@@ -37,7 +37,7 @@ async def test_a_mount_without_versions_holds_one_object_at_a_path() -> None:
         await node.ask("list", "plain/app")
 
 
-async def test_what_a_mount_without_versions_cannot_do_is_refused() -> None:
+async def test_kv_v1_rejects_versioned_operations() -> None:
     node = await with_plain_mount()
     with pytest.raises(InvalidArgument):
         await node.ask("update", "plain/x", {})
@@ -45,7 +45,7 @@ async def test_what_a_mount_without_versions_cannot_do_is_refused() -> None:
         await node.ask("patch", "plain/x", {"a": "b"})
 
 
-async def test_versions_that_are_turned_on_make_what_was_there_version_one() -> None:
+async def test_upgrade_to_v2_makes_existing_data_version_1() -> None:
     node = await with_plain_mount()
     await node.ask("update", "plain/a", {"v": "one"})
     await node.ask("update", "plain/b", {"v": "b"})
@@ -75,7 +75,7 @@ async def test_versions_that_are_turned_on_make_what_was_there_version_one() -> 
         ("delete", "metadata", None),
     ],
 )
-async def test_the_first_change_after_turning_versions_on_may_be_any(operation: str, path: str, data: Any) -> None:
+async def test_any_write_can_follow_upgrade_to_v2(operation: str, path: str, data: Any) -> None:
     node = await with_plain_mount()
     await node.ask("update", "plain/a", {"v": "one"})
     await turn_versions_on(node)
@@ -92,14 +92,14 @@ async def test_the_first_change_after_turning_versions_on_may_be_any(operation: 
         assert outcomes[0] == outcomes[1], read
 
 
-async def test_versions_are_not_turned_off() -> None:
+async def test_versioning_cannot_be_disabled() -> None:
     node = await with_plain_mount()
     with pytest.raises(InvalidArgument) as refused:
         await node.ask("update", "sys/mounts/secret/tune", {"options": {"version": "1"}})
     assert refused.value.field == "options"
 
 
-async def test_the_settings_of_a_mount_hold_for_secrets_that_do_not_say() -> None:
+async def test_mount_settings_are_defaults_for_secrets() -> None:
     node = await with_plain_mount()
     empty = {"max_versions": 0, "cas_required": False, "delete_version_after": "0s"}
     assert await node.ask("read", "secret/config") == empty
@@ -142,7 +142,7 @@ def test_a_recursive_list_gives_every_secret_once_whatever_the_pages(names: set[
     asyncio.run(scenario())
 
 
-async def test_a_page_says_whether_names_follow_where_that_is_asked() -> None:
+async def test_page_reports_more_results_on_request() -> None:
     node = await with_plain_mount()
     for name in "abc":
         await node.ask("update", f"secret/data/{name}", {"data": {}})
@@ -161,7 +161,7 @@ path "secret/metadata/" { capabilities = ["list"] }
 """
 
 
-async def test_a_filtered_list_shows_what_the_token_may_read_or_list_below() -> None:
+async def test_filtered_list_shows_readable_or_listable_entries() -> None:
     node = await with_plain_mount()
     for name in ("team/mine", "team/theirs", "team/sub/x", "other/x", "hidden/x", "top"):
         await node.ask("update", f"secret/data/{name}", {"data": {}})

@@ -20,7 +20,7 @@ DENIED = {"Effect": "Deny", "Principal": "*", "Action": "secretsmanager:Get*"}
         {"Action": ["secretsmanager:GetSecretValue", "secretsmanager:ListSecretVersionIds"]},
     ],
 )
-def test_a_denial_that_would_deny_nothing_is_refused(changed: dict[str, Any]) -> None:
+def test_ineffective_deny_statement_is_rejected(changed: dict[str, Any]) -> None:
     assert parse_new_statements(json.dumps({"Statement": DENIED}))
     assert parse_new_statements(json.dumps({"Statement": {**DENIED, **changed, "Effect": "Allow"}}))
     with pytest.raises(InvalidArgument, match="can deny"):

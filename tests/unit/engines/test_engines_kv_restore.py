@@ -135,7 +135,7 @@ async def test_a_restore_obeys_todays_policies(restriction: str) -> None:
     assert await outcomes(rig, "secret/", at, await rig.token(rule("secret/*"))) == {"a": "write"}
 
 
-async def test_what_history_cannot_recover_exactly_is_named() -> None:
+async def test_secrets_unrecoverable_from_history_are_reported() -> None:
     rig = await KvRig().start()
     await rig.write("secret/metadata/pruned", {"max_versions": 1})
     names = ("pruned", "destroyed", "disabled", "recreated", "tagged", "pending")

@@ -36,7 +36,7 @@ class FakeDatabases:
                 self.users[changed] = password
 
 
-async def test_a_secret_has_its_old_value_until_the_new_one_is_made() -> None:
+async def test_old_value_stays_current_until_rotation_finishes() -> None:
     rig = RotationRig()
     await rig.start()
     await rig.ask("update", "data/app", {"text": '{"username": "a", "password": "old"}'})
@@ -63,7 +63,7 @@ async def test_a_secret_has_its_old_value_until_the_new_one_is_made() -> None:
     assert await rig.value() != new
 
 
-async def test_a_step_that_fails_is_seen_and_tried_again() -> None:
+async def test_failed_step_is_reported_and_retried() -> None:
     databases = FakeDatabases(app="old")
     rig = RotationRig(databases)
     await rig.start(type="postgresql", hosts=["db.example"])
@@ -80,7 +80,7 @@ async def test_a_step_that_fails_is_seen_and_tried_again() -> None:
     assert set(databases.urls) == {"postgresql://{{username}}:{{password}}@db.example:5432/"}
 
 
-async def test_a_rotation_goes_on_where_the_password_was_set_and_nothing_stored() -> None:
+async def test_rotation_resumes_after_password_was_set_but_not_stored() -> None:
     databases = FakeDatabases(app="old")
     rig = RotationRig(databases)
     await rig.start(type="postgresql", hosts=["*"])
@@ -94,7 +94,7 @@ async def test_a_rotation_goes_on_where_the_password_was_set_and_nothing_stored(
     assert await rig.value() == pending
 
 
-async def test_two_users_take_turns_so_that_the_value_before_still_works() -> None:
+async def test_alternating_users_keep_previous_value_valid() -> None:
     databases = FakeDatabases(app="old", root="master")
     rig = RotationRig(databases)
     await rig.start(type="postgresql", hosts=["db"], admin="admin")
@@ -122,7 +122,7 @@ async def test_two_users_take_turns_so_that_the_value_before_still_works() -> No
         ({"password": "old"}, "username"),
     ],
 )
-async def test_a_secret_leads_a_node_nowhere_but_to_the_rotators_hosts(value: dict[str, Any], problem: str) -> None:
+async def test_rotation_contacts_only_rotator_hosts(value: dict[str, Any], problem: str) -> None:
     databases = FakeDatabases(app="old")
     rig = RotationRig(databases)
     await rig.start(type="postgresql", hosts=["db"])
@@ -142,7 +142,7 @@ async def test_a_secret_leads_a_node_nowhere_but_to_the_rotators_hosts(value: di
         ("root_clone", {"username": "root", "password": "chosen"}),
     ],
 )
-async def test_who_writes_a_secret_has_the_administrator_do_nothing_else(current: str, pending: dict[str, Any]) -> None:
+async def test_secret_writer_cannot_misuse_admin_credentials(current: str, pending: dict[str, Any]) -> None:
     databases = FakeDatabases(app="old", root="master", other="theirs")
     rig = RotationRig(databases)
     await rig.start(type="postgresql", hosts=["db"], admin="admin")
@@ -156,7 +156,7 @@ async def test_who_writes_a_secret_has_the_administrator_do_nothing_else(current
     assert not databases.urls
 
 
-async def test_no_value_is_stored_in_the_clear_where_a_transit_key_is_wanted() -> None:
+async def test_rotated_value_is_encrypted_with_transit_key() -> None:
     rig = RotationRig()
     await rig.start()
     await rig.ask("update", "data/app", {"text": "old"})
@@ -167,7 +167,7 @@ async def test_no_value_is_stored_in_the_clear_where_a_transit_key_is_wanted() -
     assert await rig.value() == {"value": "old"}
 
 
-async def test_a_rotator_is_told_of_no_other_secret() -> None:
+async def test_rotator_receives_no_other_secret() -> None:
     rig = RotationRig()
     await rig.start()
     await rig.ask("update", "data/app", {"text": "old"})
@@ -179,7 +179,7 @@ async def test_a_rotator_is_told_of_no_other_secret() -> None:
     await rig.ask("update", "rotation/app", {"known_as": f"{arn}app-{arn_suffix(secret_id)}"})
 
 
-async def test_who_does_not_know_a_users_password_gets_no_second_one_like_it() -> None:
+async def test_cloning_user_requires_its_password() -> None:
     databases = FakeDatabases(other="theirs", root="master")
     rig = RotationRig(databases)
     await rig.start(type="postgresql", hosts=["db"], admin="admin")
@@ -248,7 +248,7 @@ async def test_a_cancelled_rotation_begins_again_once_nothing_is_pending() -> No
         ("cron(0 8 ? * SUN-TUE *)", "2027-01-17T08:00"),
     ],
 )
-async def test_schedules_are_those_of_aws(schedule: str, next_one: str) -> None:
+async def test_schedule_expressions_match_aws(schedule: str, next_one: str) -> None:
     rig = RotationRig()
     await rig.start()
     await rig.ask("update", "data/app", {"text": "a"})
@@ -257,7 +257,7 @@ async def test_schedules_are_those_of_aws(schedule: str, next_one: str) -> None:
 
 
 @pytest.mark.parametrize("schedule", ["rate(3 hours)", "cron(0 8 * * *)", "daily", "cron(0 8 ? * 9 *)"])
-async def test_what_is_no_schedule_is_refused(schedule: str) -> None:
+async def test_invalid_schedule_is_rejected(schedule: str) -> None:
     rig = RotationRig()
     await rig.start()
     await rig.ask("update", "data/app", {"text": "a"})

@@ -61,9 +61,7 @@ async def vault(node: CoreNode) -> Any:
         ({"data": {"value_base64": "?"}}, {"value_base64": "?"}, {"text": "?"}),
     ],
 )
-async def test_what_one_protocol_writes_reads_right_through_the_others(
-    written: dict[str, Any], as_object: Any, as_text: Any
-) -> None:
+async def test_writes_are_consistent_across_protocols(written: dict[str, Any], as_object: Any, as_text: Any) -> None:
     node = await CoreNode().bootstrap()
     await write(node, **written)
     assert await vault(node) == as_object
@@ -71,7 +69,7 @@ async def test_what_one_protocol_writes_reads_right_through_the_others(
     assert {name: answer[name] for name in ("text", "binary") if name in answer} == as_text
 
 
-async def test_a_pending_version_is_read_by_nobody_who_does_not_ask_for_it() -> None:
+async def test_pending_version_is_read_only_on_request() -> None:
     node = await CoreNode().bootstrap()
     await write(node, text="old")
     await write(node, text="next", version_id=ID, stages=["AWSPENDING"])
@@ -108,7 +106,7 @@ async def test_labels_follow_writes_of_any_protocol_and_take_no_room_then() -> N
     assert [one["stages"] for one in versions] == [[], ["AWSPREVIOUS"], ["AWSCURRENT"]]
 
 
-async def test_a_labelled_version_is_not_pushed_out() -> None:
+async def test_labeled_version_is_not_pruned() -> None:
     node = await CoreNode().bootstrap()
     await write(node, text="kept", stages=["AWSCURRENT", "RELEASE-1"])
     for number in range(12):
@@ -129,7 +127,7 @@ async def test_a_write_sent_again_under_its_version_id_changes_nothing() -> None
     assert (await read(node, version_id=ID.replace("-", "")))["metadata"]["version"] == 1
 
 
-async def test_a_disabled_version_is_refused_to_everybody_and_comes_back() -> None:
+async def test_disabled_version_is_unreadable_until_enabled() -> None:
     node = await CoreNode().bootstrap()
     await write(node, text="a", content_type="text/plain", expires="2030-01-01T00:00:00Z")
     await node.ask("update", "secret/attributes/app", {"enabled": False})
@@ -179,7 +177,7 @@ async def test_a_deleted_secret_is_recovered_whole_until_its_window_is_over() ->
     assert (await read(node))["metadata"]["version"] == 1
 
 
-async def test_periodic_work_removes_what_can_be_recovered_no_more() -> None:
+async def test_periodic_task_purges_secrets_after_recovery_window() -> None:
     node = await CoreNode().bootstrap()
     records = len(node.consensus.records)
     await write(node, text="a")
@@ -191,7 +189,7 @@ async def test_periodic_work_removes_what_can_be_recovered_no_more() -> None:
     assert len(node.consensus.records) == records + 1, "only the log of erasures remains"
 
 
-async def test_purge_protection_lets_nothing_be_removed_early_and_stays() -> None:
+async def test_purge_protection_blocks_early_purge_and_is_permanent() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "secret/config", {"recovery_window": "7d", "purge_protection": True})
     await write(node, text="a")
@@ -203,7 +201,7 @@ async def test_purge_protection_lets_nothing_be_removed_early_and_stays() -> Non
     assert await vault(node) == {"value": "a"}
 
 
-async def test_data_under_a_transit_key_takes_the_permission_to_use_it() -> None:
+async def test_transit_encrypted_data_requires_key_permission() -> None:
     node = await CoreNode(engines=[TransitEngine()]).bootstrap()
     await node.ask("update", "sys/mounts/transit", {"type": "transit"})
     with pytest.raises(FailedPrecondition):

@@ -47,7 +47,7 @@ async def test_the_detailed_list_has_a_certificate_with_overlong_names() -> None
     assert {one["common_name"] for one in listed.values()} == {"Root", "a " * 40 + "b"}
 
 
-async def test_a_certificate_says_what_role_and_request_say() -> None:
+async def test_certificate_matches_role_and_request() -> None:
     node = await pki({**WEB, "organization": "Example", "ttl": "1h", "max_ttl": "2h", "ext_key_usage": "TimeStamping"})
     found = await issued(node, alt_names="b.example.com", ip_sans="10.0.0.1,::1", ttl="90m")
     assert found.subject.rfc4514_string() == "CN=a.example.com,O=Example"
@@ -99,7 +99,7 @@ async def test_a_certificate_says_what_role_and_request_say() -> None:
         ({}, "a.example.com", False),
     ],
 )
-async def test_a_role_says_which_names_are_allowed(role: dict[str, Any], name: str, allowed: bool) -> None:
+async def test_role_restricts_allowed_names(role: dict[str, Any], name: str, allowed: bool) -> None:
     node = await pki(role)
     for data in ({"common_name": name}, {"common_name": "", "alt_names": name}):
         if data["common_name"] == "":
@@ -125,13 +125,13 @@ async def test_a_role_says_which_names_are_allowed(role: dict[str, Any], name: s
         {"not_after": "tomorrow"},
     ],
 )
-async def test_what_a_role_does_not_allow_is_refused(data: dict[str, str]) -> None:
+async def test_request_outside_role_is_rejected(data: dict[str, str]) -> None:
     node = await pki()
     with pytest.raises(InvalidArgument):
         await issued(node, **data)
 
 
-async def test_what_a_role_allows_by_a_pattern_stands_in_the_certificate() -> None:
+async def test_values_allowed_by_pattern_appear_in_certificate() -> None:
     allowed = {"allowed_uri_sans": "spiffe://example.com/*", "allowed_other_sans": "1.2.3.4;UTF-8:*@example.com"}
     node = await pki({**WEB, **allowed, "allowed_serial_numbers": "*", "allowed_user_ids": "dev-*"})
     more = {"uri_sans": "spiffe://example.com/web", "other_sans": "1.2.3.4;utf8:ada@example.com"}
@@ -143,13 +143,13 @@ async def test_what_a_role_allows_by_a_pattern_stands_in_the_certificate() -> No
     assert found.subject.get_attributes_for_oid(x509.NameOID.SERIAL_NUMBER)[0].value == "17"
 
 
-async def test_names_with_letters_beyond_ascii_stand_as_dns_has_them() -> None:
+async def test_international_names_are_punycode_encoded() -> None:
     node = await pki({"allowed_domains": "bücher.example,xn--bcher-kva.example", "allow_subdomains": True})
     found = await issued(node, "www.Bücher.example", alt_names="*.bücher.example")
     assert names(found) == ["*.xn--bcher-kva.example", "www.xn--Bcher-kva.example"]
 
 
-async def test_a_request_is_signed_within_the_role_or_as_it_is() -> None:
+async def test_sign_and_sign_verbatim() -> None:
     node = await pki()
     found = parsed(await node.ask("update", "pki/sign/r", {"csr": request("a.example.com", "b.example.com")}))
     assert names(found) == ["a.example.com", "b.example.com"]
@@ -164,7 +164,7 @@ async def test_a_request_is_signed_within_the_role_or_as_it_is() -> None:
         await node.ask("update", "pki/sign/r", {"csr": damaged})
 
 
-async def test_an_authority_below_signs_with_its_chain_and_within_its_bounds() -> None:
+async def test_intermediate_ca_signs_with_chain_within_constraints() -> None:
     node = await pki(max_path_length="1")
     await node.ask("update", "sys/mounts/below", {"type": "pki"})
     made = await node.ask("update", "below/intermediate/generate/internal", {"common_name": "Below", "key_type": "ec"})
@@ -194,7 +194,7 @@ async def test_an_authority_below_signs_with_its_chain_and_within_its_bounds() -
         await node.ask("update", "below/root/sign-intermediate", {"csr": more["csr"], "common_name": "x"})
 
 
-async def test_what_is_revoked_stands_in_the_list_at_once_and_the_list_is_kept_meanwhile() -> None:
+async def test_crl_is_cached_and_shows_revocation_immediately() -> None:
     node = await pki()
     first, second = await issued(node), await issued(node)
     before = await crl(node)
@@ -219,7 +219,7 @@ async def test_what_is_revoked_stands_in_the_list_at_once_and_the_list_is_kept_m
     }
 
 
-async def test_a_delta_has_what_came_after_the_whole_list() -> None:
+async def test_delta_crl_has_revocations_since_full_crl() -> None:
     node = await pki()
     await node.ask("update", "pki/config/crl", {"auto_rebuild": True, "enable_delta": True})
     node.time += 3 * 86400 - node.time % (3 * 86400)
@@ -232,7 +232,7 @@ async def test_a_delta_has_what_came_after_the_whole_list() -> None:
     assert ([one.serial_number for one in whole], len(list(delta))) == ([certificate.serial_number], 0)
 
 
-async def test_revocations_go_on_over_many_pages(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_revocations_span_many_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("holdfast.engines.pki.revocation.PAGE_SIZE", 2)
     node = await pki()
     serials = {(await issued(node)).serial_number for _ in range(5)}
@@ -252,7 +252,7 @@ async def test_a_request_may_name_the_issuer_as_vaults_guides_do() -> None:
             assert signed.issuer.rfc4514_string() == f"CN={name}"
 
 
-async def test_an_issuer_that_is_signed_anew_or_brought_again_still_says_what_was_revoked() -> None:
+async def test_reissued_or_reimported_issuer_keeps_revocations() -> None:
     node = await pki()
     certificate, root = await issued(node), parsed(await node.ask("read", "pki/cert/ca"))
     await node.ask("update", "pki/revoke", {"certificate": certificate.public_bytes(Encoding.PEM).decode()})
@@ -275,7 +275,7 @@ async def test_an_issuer_that_is_signed_anew_or_brought_again_still_says_what_wa
     await check()
 
 
-async def test_a_request_that_cannot_be_read_is_refused_as_one() -> None:
+async def test_malformed_csr_is_rejected() -> None:
     node, key = await pki(), ec.generate_private_key(ec.SECP256R1())
     strange = x509.UnrecognizedExtension(x509.SubjectAlternativeName.oid, bytes.fromhex("3002a300"))  # an X.400 address
     subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "a.example.com")])
@@ -287,13 +287,13 @@ async def test_a_request_that_cannot_be_read_is_refused_as_one() -> None:
 
 
 @pytest.mark.parametrize(("kind", "name"), [("email", "a.example.com"), ("hostname", "ada@example.com")])
-async def test_a_common_name_is_of_a_kind_that_the_role_takes_whatever_else_it_allows(kind: str, name: str) -> None:
+async def test_cn_validations_apply_regardless_of_allowed_names(kind: str, name: str) -> None:
     node = await pki({"allow_any_name": True, "cn_validations": kind})
     with pytest.raises(InvalidArgument, match="see cn_validations"):
         await issued(node, name)
 
 
-async def test_an_unchecked_common_name_is_no_host_of_others() -> None:
+async def test_unvalidated_common_name_cannot_claim_foreign_host() -> None:
     node = await pki({**WEB, "cn_validations": "disabled"})
     for name in ("evil.org", "ada@evil.org"):
         with pytest.raises(InvalidArgument, match="alternate name is not allowed"):
@@ -303,14 +303,14 @@ async def test_an_unchecked_common_name_is_no_host_of_others() -> None:
     assert (await issued(node, "Ada Lovelace")).subject.rfc4514_string() == "CN=Ada Lovelace"
 
 
-async def test_a_name_with_a_zero_byte_is_nobodys() -> None:
+async def test_name_with_nul_byte_is_rejected() -> None:
     node = await pki({**WEB, "enforce_hostnames": False})
     csr = request("evil.org\0.example.com")
     with pytest.raises(InvalidArgument, match="not allowed"):
         await node.ask("update", "pki/sign/r", {"csr": csr})
 
 
-async def test_ocsp_refuses_what_it_cannot_read() -> None:
+async def test_ocsp_rejects_malformed_request() -> None:
     node = await pki()
     certificate, root = await issued(node), parsed(await node.ask("read", "pki/cert/ca"))
     one = ocsp.OCSPRequestBuilder().add_certificate(certificate, root, hashes.SHA1()).build().public_bytes(Encoding.DER)
@@ -328,7 +328,7 @@ async def test_ocsp_refuses_what_it_cannot_read() -> None:
         assert told.response_status is ocsp.OCSPResponseStatus.MALFORMED_REQUEST
 
 
-async def test_a_list_is_made_once_however_many_ask_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_concurrent_requests_build_crl_once(monkeypatch: pytest.MonkeyPatch) -> None:
     node, made = await pki(), []
     real = revoking._build_crl
     monkeypatch.setattr(revoking, "_build_crl", lambda *args: made.append(1) or real(*args))
@@ -336,7 +336,7 @@ async def test_a_list_is_made_once_however_many_ask_for_it(monkeypatch: pytest.M
     assert len(made) == len({one.signature for one in lists}) == 1
 
 
-async def test_what_has_ended_is_not_revoked() -> None:
+async def test_expired_certificate_is_not_revoked() -> None:
     node = await pki()
     certificate = await issued(node, ttl="1h")
     node.time += 3601
@@ -396,7 +396,7 @@ async def issued_for_ocsp_by_get() -> tuple[CoreNode, x509.Certificate, x509.Cer
             return node, certificate, issuer
 
 
-async def test_ocsp_says_whether_a_certificate_counts() -> None:
+async def test_ocsp_reports_certificate_status() -> None:
     node, certificate, root = await issued_for_ocsp_by_get()
     for digest in (hashes.SHA1(), hashes.SHA256()):
         encoded = ocsp_request(certificate, root, digest)
@@ -414,7 +414,7 @@ async def test_ocsp_says_whether_a_certificate_counts() -> None:
         await node.ask("update", "pki/revoke", {"certificate": certificate.public_bytes(Encoding.PEM).decode()})
 
 
-async def test_a_certificate_that_was_not_kept_is_revoked_by_its_text_or_by_who_has_its_key() -> None:
+async def test_unstored_certificate_is_revoked_by_pem_or_private_key() -> None:
     node = await pki({**WEB, "no_store": True})
     made = await node.ask("update", "pki/issue/r", {"common_name": "a.example.com"})
     with pytest.raises(InvalidArgument, match="no certificate"):
@@ -432,7 +432,7 @@ async def test_a_certificate_that_was_not_kept_is_revoked_by_its_text_or_by_who_
         await node.ask("update", "pki/revoke", {"certificate": stranger["certificate"]})
 
 
-async def test_an_issuer_that_is_revoked_signs_nothing_and_stands_in_the_list_of_the_one_above() -> None:
+async def test_revoked_issuer_cannot_sign_and_is_in_parent_crl() -> None:
     node = await pki()
     made = await node.ask("update", "pki/intermediate/generate/internal", {"common_name": "Below", "key_type": "ec"})
     signed = await node.ask("update", "pki/root/sign-intermediate", {"csr": made["csr"], "common_name": "Below"})
@@ -447,7 +447,7 @@ async def test_an_issuer_that_is_revoked_signs_nothing_and_stands_in_the_list_of
     assert [one.serial_number for one in await crl(node)] == [parsed(signed).serial_number]
 
 
-async def test_tidying_removes_what_has_ended_and_nothing_else() -> None:
+async def test_tidy_removes_only_expired_certificates() -> None:
     node = await pki()
     short, long = await issued(node, ttl="1h"), await issued(node, ttl="700h")
     for certificate in (short, long):
@@ -488,7 +488,7 @@ async def test_tidy_removes_expired_issuers_except_the_default_only_in_vault_mod
     assert len((await node.ask("list", "pki/keys"))["keys"]) == 4
 
 
-async def test_who_checks_certificates_needs_no_token_and_learns_no_key() -> None:
+async def test_public_endpoints_need_no_token_and_reveal_no_key() -> None:
     node = await pki()
     await issued(node)
     for path in (

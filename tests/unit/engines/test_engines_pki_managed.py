@@ -20,7 +20,7 @@ async def kept(node: CoreNode) -> tuple[int, x509.Certificate, str]:
     return found["version"], x509.load_pem_x509_certificate(found["certificate"].encode()), found["renewal_error"]
 
 
-async def test_a_certificate_is_renewed_before_its_end_with_a_key_of_its_own() -> None:
+async def test_certificate_is_renewed_before_expiry_with_new_key() -> None:
     node = await pki()
     await node.ask("update", "pki/managed/certificates/web", {**POLICY, "issuer": "r", "renewed_days_before": 30})
     _, first, _ = await kept(node)
@@ -35,7 +35,7 @@ async def test_a_certificate_is_renewed_before_its_end_with_a_key_of_its_own() -
     assert second.public_key() != first.public_key()
 
 
-async def test_a_key_is_kept_where_the_policy_says_so() -> None:
+async def test_renewal_reuses_key_when_policy_requires() -> None:
     node = await pki()
     await node.ask("update", "pki/managed/certificates/web", {**POLICY, "reuse_key": True})
     _, first, _ = await kept(node)
@@ -64,7 +64,7 @@ async def test_a_renewal_that_fails_is_shown_and_tried_again() -> None:
     assert (number, failed) == (2, "")
 
 
-async def test_a_deleted_certificate_goes_with_its_keys_when_its_time_is_over() -> None:
+async def test_deleted_certificate_and_keys_are_purged_after_retention() -> None:
     node = await pki()
     records = len(node.consensus.records)
     await node.ask("update", "pki/managed/certificates/web", POLICY)
@@ -78,14 +78,14 @@ async def test_a_deleted_certificate_goes_with_its_keys_when_its_time_is_over() 
     assert len(node.consensus.records) == records
 
 
-async def test_a_key_that_is_to_stay_here_is_not_read() -> None:
+async def test_non_exportable_key_cannot_be_read() -> None:
     node = await pki()
     await node.ask("update", "pki/managed/certificates/web", {**POLICY, "exportable": False})
     with pytest.raises(FailedPrecondition, match="not exportable"):
         await node.ask("read", "pki/managed/private/web/latest")
 
 
-async def test_a_key_that_was_to_stay_here_stays_when_the_policy_changes() -> None:
+async def test_key_stays_non_exportable_after_policy_change() -> None:
     node = await pki()
     await node.ask("update", "pki/managed/certificates/web", {**POLICY, "exportable": False, "reuse_key": True})
     await node.ask("update", "pki/managed/policies/web", {"exportable": True})
@@ -102,7 +102,7 @@ async def test_a_key_that_was_to_stay_here_stays_when_the_policy_changes() -> No
 @pytest.mark.parametrize(
     "subject", ["www.example.com", "CN=a, X=b", "CN=" + "a" * 65, "C=Germany"], ids=["bare", "odd", "long", "country"]
 )
-async def test_a_subject_that_cannot_be_is_refused(subject: str) -> None:
+async def test_invalid_subject_is_rejected(subject: str) -> None:
     node = await pki()
     with pytest.raises(InvalidArgument):
         await node.ask("update", "pki/managed/certificates/web", {**POLICY, "subject": subject})
@@ -116,7 +116,7 @@ async def test_a_subject_may_hold_commas_and_spaces() -> None:
     assert found.subject.get_attributes_for_oid(x509.NameOID.ORGANIZATION_NAME)[0].value == "Example, Inc."
 
 
-async def test_who_may_not_issue_by_a_role_has_no_renewal_do_it() -> None:
+async def test_renewal_requires_permission_to_issue_by_role() -> None:
     node = await pki()
     await node.ask("update", "pki/managed/certificates/web", {**POLICY, "issuer": "r"})
     await node.ask("update", "pki/managed/certificates/own", POLICY)

@@ -46,7 +46,7 @@ async def test_a_restored_secret_has_its_resource_policy() -> None:
         ),
     ],
 )
-async def test_a_backup_is_restored_only_by_who_may_create_what_it_holds(
+async def test_backup_restore_requires_create_permission(
     make: str, data: dict[str, str], backup: str, restore: str
 ) -> None:
     node = await CoreNode(engines=[TransitEngine(), PkiEngine()]).bootstrap()

@@ -37,7 +37,7 @@ async def certificate(node: CoreNode, **data: Any) -> SSHCertificate:
     return found
 
 
-async def test_a_certificate_says_what_role_and_request_say() -> None:
+async def test_certificate_matches_role_and_request() -> None:
     node = await ssh(
         {
             **USERS,
@@ -58,7 +58,7 @@ async def test_a_certificate_says_what_role_and_request_say() -> None:
     assert (found.valid_principals, found.valid_before) == ([b"bob", b"ada"], int(node.time) + 3600)
 
 
-async def test_a_certificate_lives_as_the_mount_is_tuned_where_its_role_does_not_say() -> None:
+async def test_certificate_ttl_defaults_to_mount_tuning() -> None:
     node = await ssh({**USERS, "allowed_users": "ada", "default_user": "ada"})
     await node.ask("update", "sys/mounts/ssh/tune", {"default_lease_ttl": "1h", "max_lease_ttl": "2h"})
     assert (await certificate(node)).valid_before == int(node.time) + 3600
@@ -90,7 +90,7 @@ async def test_a_certificate_lives_as_the_mount_is_tuned_where_its_role_does_not
         (HOSTS | {"allowed_domains": "*"}, {}),
     ],
 )  # fmt: skip
-async def test_what_a_role_does_not_allow_is_refused(role: dict[str, Any], data: dict[str, Any]) -> None:
+async def test_request_outside_role_is_rejected(role: dict[str, Any], data: dict[str, Any]) -> None:
     node = await ssh(role)
     kind = {"cert_type": "host"} if role.get("allow_host_certificates") else {}
     with pytest.raises(InvalidArgument):
@@ -98,7 +98,7 @@ async def test_what_a_role_does_not_allow_is_refused(role: dict[str, Any], data:
 
 
 @pytest.mark.parametrize("algorithm", ["default", "rsa-sha2-256", "rsa-sha2-512"])
-async def test_an_rsa_authority_signs_as_its_role_says(algorithm: str) -> None:
+async def test_rsa_ca_uses_role_signature_algorithm(algorithm: str) -> None:
     node = await ssh(USERS | {"algorithm_signer": algorithm, "allowed_users": "ada", "default_user": "ada"}, "rsa")
     line = (await node.ask("update", "ssh/sign/r", {"public_key": PUBLIC}))["signed_key"]
     signed = load_ssh_public_identity(line.encode())
@@ -119,7 +119,7 @@ async def test_lengths_of_keys_are_allowed_by_type() -> None:
                 await certificate(node, **wanted)
 
 
-async def test_users_may_be_named_by_the_identity_of_who_asks() -> None:
+async def test_allowed_users_support_identity_templates() -> None:
     node = await ssh(
         {
             **USERS,
@@ -154,7 +154,7 @@ async def test_users_may_be_named_by_the_identity_of_who_asks() -> None:
         await node.ask("update", "ssh/sign/r", asked)
 
 
-async def test_a_one_time_password_is_good_once_for_whoever_asks_and_ends_with_its_lease() -> None:
+async def test_otp_is_single_use_and_expires_with_lease() -> None:
     role = {"key_type": "otp", "default_user": "ada", "allowed_users": "bob", "cidr_list": "10.0.0.0/8"}
     node = await ssh({**role, "exclude_cidr_list": "10.9.0.0/16"})
     shown = {**role, "exclude_cidr_list": "10.9.0.0/16", "port": 22}

@@ -29,13 +29,13 @@ async def totp() -> CoreNode:
         ("SHA512", 64, 20_000_000_000, "47863826"),
     ],
 )
-def test_codes_are_those_of_rfc_6238(algorithm: str, length: int, time: int, code: str) -> None:
+def test_codes_match_rfc_6238(algorithm: str, length: int, time: int, code: str) -> None:
     secret = (b"1234567890" * 7)[:length]
     key = Key(secret=secret, issuer="", account_name="", algorithm=algorithm, digits=8, period_s=30, skew=1)
     assert key.code(time // 30) == code
 
 
-async def test_a_code_is_taken_once_for_as_long_as_it_is_right() -> None:
+async def test_code_is_single_use_while_valid() -> None:
     node = await totp()
     await node.ask("update", "totp/keys/a", {"key": KEY})
     code = await node.ask("read", "totp/code/a")
@@ -52,7 +52,7 @@ async def test_a_code_is_taken_once_for_as_long_as_it_is_right() -> None:
     assert await node.ask("update", "totp/code/a", code) == {"valid": False}
 
 
-async def test_the_period_before_and_after_count_unless_there_is_no_skew() -> None:
+async def test_skew_accepts_adjacent_periods() -> None:
     node = await totp()
     for skew, valid in ((1, True), (0, False)):
         for off_s in (-30, 30):
@@ -62,7 +62,7 @@ async def test_the_period_before_and_after_count_unless_there_is_no_skew() -> No
             assert await node.ask("update", "totp/code/a", code) == {"valid": valid}
 
 
-async def test_a_key_that_is_made_here_is_shown_once_as_a_url_and_a_qr_code() -> None:
+async def test_generated_key_is_shown_once_as_url_and_qr_code() -> None:
     node = await totp()
     wanted = {"generate": True, "issuer": "Acme & Söhne", "account_name": "ada lovelace@example.com", "digits": 8}
     made = await node.ask("update", "totp/keys/a", {**wanted, "algorithm": "sha256", "period": "1m"})
@@ -92,7 +92,7 @@ async def test_a_key_that_is_made_here_is_shown_once_as_a_url_and_a_qr_code() ->
     "text",
     [KEY, KEY.lower(), "GEZD GNBV GY3T QOJQ GEZD GNBV GY3T QOJQ", f"{KEY}\n", URL, URL.replace("otpauth", "OTPAUTH")],
 )
-async def test_a_key_is_taken_as_services_show_it(text: str) -> None:
+async def test_key_is_imported_in_common_formats(text: str) -> None:
     node = await totp()
     node.time = 59
     member = "url" if "://" in text else "key"
@@ -110,7 +110,7 @@ async def test_a_key_is_taken_as_services_show_it(text: str) -> None:
         {"generate": True, "issuer": "a:b", "account_name": "b"},
     ],
 )  # fmt: skip
-async def test_what_is_no_key_is_refused(data: dict[str, object]) -> None:
+async def test_invalid_key_is_rejected(data: dict[str, object]) -> None:
     with pytest.raises(InvalidArgument) as refusal:
         await (await totp()).ask("update", "totp/keys/a", data)
     assert KEY not in str(refusal.value)

@@ -33,7 +33,7 @@ CARD = "1111-2222-3333-4444"
         (32, BASE36, "3737373770717273373737", "0123456789abcdefghi", "xs8a0azh2avyalyzuwd"),
     ],
 )
-def test_the_samples_of_nist(key_bytes: int, alphabet: str, tweak: str, plain: str, encrypted: str) -> None:
+def test_fpe_matches_nist_vectors(key_bytes: int, alphabet: str, tweak: str, plain: str, encrypted: str) -> None:
     cipher = Ff1(KEY[:key_bytes], alphabet)
     assert cipher.encrypt(plain, bytes.fromhex(tweak)) == encrypted
     assert cipher.decrypt(encrypted, bytes.fromhex(tweak)) == plain
@@ -44,9 +44,7 @@ def test_the_samples_of_nist(key_bytes: int, alphabet: str, tweak: str, plain: s
     st.binary(max_size=40),
     st.data(),
 )
-def test_whatever_is_encrypted_keeps_its_length_and_alphabet_and_comes_back(
-    characters: set[str], tweak: bytes, data: st.DataObject
-) -> None:
+def test_fpe_preserves_format_and_round_trips(characters: set[str], tweak: bytes, data: st.DataObject) -> None:
     alphabet = "".join(sorted(characters))
     text = data.draw(st.text(alphabet=alphabet, min_size=20, max_size=90))
     cipher = Ff1(KEY, alphabet)
@@ -56,7 +54,7 @@ def test_whatever_is_encrypted_keeps_its_length_and_alphabet_and_comes_back(
     assert cipher.decrypt(encrypted, tweak) == text
 
 
-def test_values_of_which_there_are_few_are_refused() -> None:
+def test_small_domain_is_rejected() -> None:
     assert Ff1(KEY, DECIMAL).encrypt("123456")
     with pytest.raises(InvalidArgument, match=r"fewer than 1,000,000"):
         Ff1(KEY, DECIMAL).encrypt("12345")
@@ -64,7 +62,7 @@ def test_values_of_which_there_are_few_are_refused() -> None:
         Ff1(KEY, DECIMAL).encrypt("12345x")
 
 
-def test_a_pattern_that_others_would_never_finish_is_matched_at_once() -> None:
+def test_pattern_matching_does_not_backtrack_catastrophically() -> None:
     with pytest.raises(InvalidArgument, match="does not match"):
         extract_groups(r"((?:a+)+)$", "a" * 4000 + "b")
     with pytest.raises(InvalidArgument, match="nested capture groups"):
@@ -81,7 +79,7 @@ async def node(**transformations: dict[str, Any]) -> CoreNode:
     return made
 
 
-async def test_a_card_number_looks_like_one_and_comes_back_whole_or_in_part() -> None:
+async def test_card_number_keeps_format_and_decodes_fully_or_partially() -> None:
     made = await node(ccn={"type": "fpe", "tweak_source": "internal"})
     encoded = (await made.ask("update", "transform/encode/payments", {"value": CARD}))["encoded_value"]
     assert [len(part) for part in encoded.split("-")] == [4, 4, 4, 4]
@@ -105,9 +103,7 @@ async def test_a_card_number_looks_like_one_and_comes_back_whole_or_in_part() ->
         (r"Nr\. ([a-zäöüß]{6})-(\pL{2,9})", "deutsch", ["Nr. straße-öl", "Nr. übermu-äöüß", "Nr. abcdef-abcdefghi"]),
     ],
 )
-async def test_whatever_a_pattern_matches_is_encoded_so_that_it_matches_and_comes_back(
-    pattern: str, alphabet: str, values: list[str]
-) -> None:
+async def test_encoded_value_matches_template_and_round_trips(pattern: str, alphabet: str, values: list[str]) -> None:
     made = await node()
     await made.ask("update", "transform/alphabet/deutsch", {"alphabet": "abcdefghijklmnopqrstuvwxyzäöüß"})
     await made.ask("update", "transform/template/mine", {"pattern": pattern, "alphabet": alphabet})
@@ -125,7 +121,7 @@ async def test_whatever_a_pattern_matches_is_encoded_so_that_it_matches_and_come
     assert [one["decoded_value"] for one in decoded] == values
 
 
-async def test_what_nobody_could_decode_is_not_encoded() -> None:
+async def test_undecodable_value_is_not_encoded() -> None:
     made = await node(ccn={"type": "fpe", "tweak_source": "internal", "template": "builtin/socialsecuritynumber"})
     for template, problem in (
         ({"pattern": r"(\d{4})-(\d{4})", "encode_format": "$1$2"}, "encode_format"),
@@ -153,7 +149,7 @@ async def test_tweaks_are_supplied_or_generated_and_decide() -> None:
     assert (await made.ask("update", "transform/decode/payments", back))["decoded_value"] == CARD
 
 
-async def test_what_is_masked_is_gone_and_a_batch_says_what_failed() -> None:
+async def test_masking_is_irreversible_and_batch_reports_failures() -> None:
     made = await node(ccn={"type": "fpe", "tweak_source": "internal"}, hidden={"type": "masking"})
     items = [
         {"value": CARD, "transformation": "hidden", "reference": "order"},
@@ -176,7 +172,7 @@ async def test_a_transformation_is_used_where_it_and_the_role_name_each_other() 
         await made.ask("update", "transform/encode/nobody", {"value": CARD})
 
 
-async def test_a_token_stands_for_a_value_until_it_ends_or_is_removed() -> None:
+async def test_token_decodes_until_expiry_or_deletion() -> None:
     made = await node(token={"type": "tokenization", "max_ttl": "1h"})
     asked = {"value": CARD, "metadata": {"order": "17"}}
     first = (await made.ask("update", "transform/encode/payments", asked))["encoded_value"]
@@ -273,7 +269,7 @@ async def _work(made: CoreNode) -> int:
     return pieces
 
 
-async def test_tokens_that_end_together_are_forgotten_many_in_a_write() -> None:
+async def test_expired_tokens_are_deleted_in_batches() -> None:
     made = await node(token={"type": "tokenization"})
     stored = set(made.consensus.records)
     batch = {"batch_input": [{"value": str(number), "ttl": "60s"} for number in range(100)]}

@@ -41,7 +41,7 @@ async def work_until_idle(node: CoreNode) -> None:
     raise AssertionError("it does not come to an end")
 
 
-async def test_keys_are_rotated_when_their_time_has_come() -> None:
+async def test_keys_auto_rotate_when_due() -> None:
     node = await transit()
     names = [f"key-{number}" for number in range(ROTATIONS + 5)]
     for name in names:
@@ -63,7 +63,7 @@ async def test_keys_are_rotated_when_their_time_has_come() -> None:
     assert (await node.ask("read", "transit/keys/key-1"))["latest_version"] == 4
 
 
-async def test_terraforms_provider_configures_a_key_although_it_misspells_a_member() -> None:
+async def test_misspelled_terraform_parameter_is_accepted() -> None:
     node = await transit()
     await node.ask("update", "transit/keys/a", {"type": "aes256-gcm96", "derived": False, "key_size": 0})
     sent = {"min_decryption_version": 1, "min_encryption_versoin": 1, "exportable": False, "auto_rotate_period": 0}
@@ -109,7 +109,7 @@ async def test_ml_kem_encrypts_and_binds_associated_data(parameter_set: str) -> 
         await node.ask("update", "transit/decrypt/a", back)
 
 
-async def test_a_public_key_is_brought_alone_and_its_private_half_later() -> None:
+async def test_public_key_is_imported_before_private_key() -> None:
     node = await transit()
     wrapping_key = (await node.ask("read", "transit/wrapping_key"))["public_key"]
     key, other = ec.generate_private_key(ec.SECP256R1()), ec.generate_private_key(ec.SECP256R1())
@@ -130,7 +130,7 @@ async def test_a_public_key_is_brought_alone_and_its_private_half_later() -> Non
         await node.ask("update", "transit/keys/a/rotate")
 
 
-async def test_a_key_made_anew_under_an_old_name_opens_nothing_old() -> None:
+async def test_recreated_key_cannot_decrypt_old_ciphertext() -> None:
     node = await transit()
     old = await node.ask("update", "transit/encrypt/a", {"plaintext": TEXT})
     await node.ask("update", "transit/keys/a/config", {"deletion_allowed": True})
@@ -140,7 +140,7 @@ async def test_a_key_made_anew_under_an_old_name_opens_nothing_old() -> None:
         await node.ask("update", "transit/decrypt/a", {"ciphertext": old["ciphertext"]})
 
 
-async def test_too_many_items_are_refused_and_the_most_are_served() -> None:
+async def test_batch_size_limit() -> None:
     node = await transit()
     await node.ask("update", "transit/keys/a")
     answer = await node.ask("update", "transit/encrypt/a", {"batch_input": [{"plaintext": TEXT}] * ITEMS_MAX})
@@ -165,7 +165,7 @@ async def test_the_audit_log_holds_no_plaintext_and_no_key() -> None:
 
 
 @pytest.mark.parametrize("kind", ["rsa-2048", "ecdsa-p384", "ed25519"])
-async def test_a_key_asks_for_a_certificate_with_the_names_of_a_template(kind: str) -> None:
+async def test_csr_uses_template_names(kind: str) -> None:
     node = await transit()
     await node.ask("update", "transit/keys/a", {"type": kind})
     names = x509.SubjectAlternativeName([x509.DNSName("a.example")])
@@ -184,7 +184,7 @@ async def test_a_key_asks_for_a_certificate_with_the_names_of_a_template(kind: s
         assert public == serialization.load_pem_public_key(shown.encode())
 
 
-async def test_a_key_with_too_many_versions_says_so_before_it_is_full(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_key_with_too_many_versions_reports_it_before_it_is_full(monkeypatch: pytest.MonkeyPatch) -> None:
     node = await transit()
     monkeypatch.setattr(keys, "VERSIONS_WARNING_THRESHOLD", 2)
     await node.ask("update", "transit/keys/a")
@@ -196,7 +196,7 @@ async def test_a_key_with_too_many_versions_says_so_before_it_is_full(monkeypatc
     assert (await node.ask("update", "transit/encrypt/a", {"plaintext": TEXT}))["key_version"] == 4
 
 
-async def test_many_signatures_wait_for_one_another_and_none_is_refused() -> None:
+async def test_concurrent_signatures_queue_without_rejection() -> None:
     node = await transit()
     await node.ask("update", "transit/keys/a", {"type": "ml-dsa-44"})
     asked = [node.ask("update", "transit/sign/a", {"input": TEXT}) for _ in range(3 * WAITING_MAX)]

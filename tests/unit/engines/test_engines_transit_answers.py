@@ -22,7 +22,7 @@ async def ask(node: CoreNode, method: str, path: str, data: dict[str, Any] | Non
     return await told(node.core.handle, method, f"transit/{path}", body, token=node.token)
 
 
-def test_requests_are_answered_as_vault_answers_them() -> None:
+def test_responses_match_vault() -> None:
     with asyncio.Runner() as runner:
         node = runner.run(CoreNode(engines=[TransitEngine()]).bootstrap())
         runner.run(node.ask("update", "sys/mounts/transit", {"type": "transit"}))

@@ -35,7 +35,7 @@ async def opened(node: CoreNode, ciphertext: str) -> Any:
     return (await node.ask("update", "transit/decrypt/k", {"ciphertext": ciphertext}))["plaintext"]
 
 
-async def test_a_version_is_used_in_its_time_and_reads_what_it_made_after_that() -> None:
+async def test_version_outside_validity_period_only_reads_existing_data() -> None:
     node = await transit()
     now = int(node.time)
     await node.ask("update", "transit/versions/k", {"not_before": now + 60, "expires": now + 120})
@@ -56,7 +56,7 @@ async def test_a_version_is_used_in_its_time_and_reads_what_it_made_after_that()
         await opened(node, sealed)
 
 
-async def test_versions_that_are_made_by_themselves_expire_when_the_key_says_so() -> None:
+async def test_auto_rotated_versions_expire_by_key_policy() -> None:
     node = await transit()
     await node.ask("update", "transit/versions/k", {"tags": {"a": "b"}})
     await node.ask("update", "transit/keys/k/config", {"auto_rotate_period": "60d", "version_ttl": "90d"})
@@ -66,7 +66,7 @@ async def test_versions_that_are_made_by_themselves_expire_when_the_key_says_so(
     assert (found["version"], found["expires"] - found["created"], found["tags"]) == (2, 90 * DAY_S, {"a": "b"})
 
 
-async def test_a_deleted_key_comes_back_with_all_it_had_until_its_time_is_over() -> None:
+async def test_deleted_key_is_recoverable_until_retention_ends() -> None:
     node = await transit()
     records = len(node.consensus.records)
     await node.ask("update", "transit/keys/k")
@@ -84,7 +84,7 @@ async def test_a_deleted_key_comes_back_with_all_it_had_until_its_time_is_over()
     assert len(node.consensus.records) == records
 
 
-async def test_no_key_is_lost_by_another_of_its_name() -> None:
+async def test_key_is_not_overwritten_by_same_name() -> None:
     node = await transit()
     await node.ask("update", "transit/keys/k")
     await node.ask("delete", "transit/versions/k")
@@ -94,7 +94,7 @@ async def test_no_key_is_lost_by_another_of_its_name() -> None:
             await node.ask(operation, f"transit/{path}")
 
 
-async def test_an_rsa_key_may_grow_and_opens_what_it_encrypted_before() -> None:
+async def test_rsa_key_size_can_grow_and_old_ciphertext_decrypts() -> None:
     node = await transit()
     await node.ask("update", "transit/versions/k", {"type": "rsa-2048"})
     sealed = (await node.ask("update", "transit/encrypt/k", TEXT))["ciphertext"]
@@ -110,7 +110,7 @@ async def test_an_rsa_key_may_grow_and_opens_what_it_encrypted_before() -> None:
         await node.ask("update", "transit/versions/k", {"type": "ecdsa-p256"})
 
 
-async def test_a_backup_in_vaults_form_keeps_what_a_version_may_be_used_for() -> None:
+async def test_vault_format_backup_preserves_key_operations() -> None:
     node = await transit()
     await node.ask("update", "transit/versions/k", {"enabled": False, "tags": {"a": "b"}})
     await node.ask("update", "transit/keys/k/config", {"exportable": True, "allow_plaintext_backup": True})
@@ -120,7 +120,7 @@ async def test_a_backup_in_vaults_form_keeps_what_a_version_may_be_used_for() ->
     assert (found["enabled"], found["tags"]) == (False, {"a": "b"})
 
 
-async def test_under_purge_protection_no_way_removes_a_key_for_good() -> None:
+async def test_purge_protection_blocks_every_permanent_deletion() -> None:
     node = await transit()
     await node.ask("update", "transit/config/recovery", {"purge_protection": True})
     await node.ask("update", "transit/keys/k")
@@ -136,7 +136,7 @@ async def test_under_purge_protection_no_way_removes_a_key_for_good() -> None:
         await node.ask("delete", "transit/deleted/k")
 
 
-async def test_an_id_of_a_version_means_none_of_a_key_that_was_made_anew() -> None:
+async def test_old_version_id_does_not_match_recreated_key() -> None:
     node = await transit()
     old = await node.ask("update", "transit/versions/k")
     await node.ask("delete", "transit/versions/k")
@@ -146,7 +146,7 @@ async def test_an_id_of_a_version_means_none_of_a_key_that_was_made_anew() -> No
         await node.ask("read", f"transit/versions/k/{old['id']}")
 
 
-async def test_a_disabled_version_signs_no_request_for_a_certificate() -> None:
+async def test_disabled_version_signs_no_csr() -> None:
     node = await transit()
     await node.ask("update", "transit/versions/k", {"type": "ecdsa-p256"})
     assert await node.ask("update", "transit/keys/k/csr")

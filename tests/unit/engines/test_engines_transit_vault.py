@@ -32,7 +32,7 @@ def genuine(answer: Any) -> bool:
 
 
 @pytest.mark.parametrize("name", KEYS)
-async def test_what_vault_made_opens_here_after_its_backup_was_restored(name: str) -> None:
+async def test_vault_output_is_accepted_after_backup_restore(name: str) -> None:
     node = await transit()
     await node.ask("update", f"transit/restore/{name}", {"backup": MADE[name]["backup"]})
     for made in MADE[name]["made"]:
@@ -40,7 +40,7 @@ async def test_what_vault_made_opens_here_after_its_backup_was_restored(name: st
     assert (await node.ask("read", f"transit/keys/{name}"))["latest_version"] == 2
 
 
-async def test_what_vault_made_opens_here_after_its_keys_were_exported_and_imported() -> None:
+async def test_vault_output_is_accepted_after_key_import() -> None:
     """Convergent keys cannot be imported, in Vault neither. HMACs beside another key are left out: their key is not
     what is imported."""
     node = await transit()
@@ -68,7 +68,7 @@ async def test_convergent_ciphertexts_are_the_very_same_as_vaults(name: str) -> 
 
 
 @pytest.mark.parametrize("name", KEYS)
-async def test_a_backup_of_a_restored_key_holds_what_vaults_did(name: str) -> None:
+async def test_backup_of_restored_key_matches_vault_backup(name: str) -> None:
     """So Vault can restore ours: `tests/integration/test_transit_beside_vault.py` has it do so."""
     node = await transit()
     await node.ask("update", f"transit/restore/{name}", {"backup": MADE[name]["backup"]})
@@ -103,7 +103,7 @@ def changed(value: Any, path: tuple[Any, ...] = ()) -> Iterator[tuple[Any, ...]]
 
 
 @pytest.mark.parametrize("name", ["convergent-aes256-gcm96", "ecdsa-p256", "ed25519", "rsa-2048", "hmac"])
-def test_a_backup_that_was_tampered_with_is_refused_or_gives_a_key_that_works(name: str) -> None:
+def test_backup_that_was_tampered_with_is_rejected_or_gives_a_key_that_works(name: str) -> None:
     backup = json.loads(base64.b64decode(MADE[name]["backup"]))
     backup["archived_keys"]["keys"] = []  # one version will do, and stands among the policy's keys
     del backup["policy"]["keys"]["1"]

@@ -22,7 +22,7 @@ async def refusal(aws: Any, operation: str, **members: Any) -> tuple[str, str]:
     return error["Code"], error["Message"]
 
 
-async def test_a_deleted_secret_is_refused_in_the_words_that_terraform_knows() -> None:
+async def test_deleted_secret_error_has_phrase_that_terraform_matches() -> None:
     aws = await client()
     await aws("create_secret", Name="app", SecretString="a")
     await aws("delete_secret", SecretId="app")
@@ -60,7 +60,7 @@ async def test_a_secret_has_fifty_tags_at_most_however_they_come() -> None:
     assert len((await aws("describe_secret", SecretId="app"))["Tags"]) == 59, "Vault's clients have more"
 
 
-async def test_a_value_in_the_place_of_a_word_is_not_quoted() -> None:
+async def test_invalid_enum_value_is_not_echoed() -> None:
     aws = await client()
     filters = [{"Key": "s3cr3t", "Values": ["a"]}]
     code, text = await refusal(aws, "list_secrets", Filters=filters)

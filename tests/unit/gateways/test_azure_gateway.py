@@ -59,7 +59,7 @@ async def told(
     return sent[0]["status"], found, json.loads(sent[1]["body"] or b"null")
 
 
-async def test_whoever_shows_no_token_is_told_where_to_log_in() -> None:
+async def test_missing_token_gets_authentication_challenge() -> None:
     node = await CoreNode().bootstrap()
     for token in ("", "unknown"):
         status, headers, body = await told(node, "GET", f"/secrets/db?{VERSION}", token=token)
@@ -95,7 +95,7 @@ class Listening:
     ],
     ids=["secret", "assertion"],
 )
-async def test_a_token_comes_of_a_login(form: str, path: str, data: dict[str, str]) -> None:
+async def test_login_issues_token(form: str, path: str, data: dict[str, str]) -> None:
     node, places = Listening(), AzureConfig(domain="vault.example.com")
     body = f"grant_type=client_credentials&scope=x&{form}".encode()
     status, _, answer = await told(node, "POST", "/adfs/oauth2/token", body, places=places)
@@ -117,7 +117,7 @@ async def test_a_login_that_waits_for_a_second_factor_gives_no_empty_token() -> 
     assert "requires MFA" in answer["error_description"]
 
 
-async def test_people_do_not_log_in_as_applications_do() -> None:
+async def test_user_credentials_cannot_log_in_as_application() -> None:
     node = Listening()
     status, _, answer = await told(
         node, "POST", "/adfs/oauth2/token", b"grant_type=password&username=a&password=s3cr3t"
@@ -144,9 +144,7 @@ async def test_people_do_not_log_in_as_applications_do() -> None:
         ("GET", f"/keys/db?{VERSION}", b"", 404),
     ],
 )
-async def test_what_cannot_be_is_refused_in_azures_form_and_not_quoted(
-    method: str, path: str, body: bytes, status: int
-) -> None:
+async def test_invalid_request_gets_azure_error_without_echo(method: str, path: str, body: bytes, status: int) -> None:
     node = await CoreNode().bootstrap()
     found, _, answer = await told(node, method, path, body)
     assert found == status
@@ -154,7 +152,7 @@ async def test_what_cannot_be_is_refused_in_azures_form_and_not_quoted(
     assert "s3cr3t" not in json.dumps(answer)
 
 
-async def test_a_byte_order_mark_and_letters_of_all_kinds_are_taken() -> None:
+async def test_byte_order_mark_and_unicode_are_accepted() -> None:
     node = await CoreNode().bootstrap()
     status, _, made = await told(node, "PUT", f"/secrets/a%2Fb?{VERSION}", '\ufeff{"value": "grün 🔑"}'.encode())
     assert (status, made["id"].rpartition("/")[0]) == (200, "https://prod.vault.example.com/secrets/a%2Fb")
@@ -163,7 +161,7 @@ async def test_a_byte_order_mark_and_letters_of_all_kinds_are_taken() -> None:
     assert (await node.ask("read", "secret/data/a/b"))["data"] == {"value": "grün 🔑"}
 
 
-async def test_nothing_is_written_to_a_mount_without_versions() -> None:
+async def test_kv_v1_mount_is_not_written() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/mounts/plain", {"type": "kv", "options": {"version": "1"}})
     places = AzureConfig(secrets="plain")
@@ -174,14 +172,14 @@ async def test_nothing_is_written_to_a_mount_without_versions() -> None:
         await node.ask("list", "plain")
 
 
-async def test_a_sealed_node_says_when_to_try_again() -> None:
+async def test_sealed_node_returns_retry_after() -> None:
     node = await CoreNode().bootstrap()
     node.sealed = True
     status, headers, _ = await told(node, "GET", f"/secrets/db?{VERSION}")
     assert (status, headers["retry-after"]) == (503, "1")
 
 
-async def test_names_below_the_domain_are_vaults_of_their_own() -> None:
+async def test_subdomains_are_separate_vaults() -> None:
     node = await CoreNode().bootstrap()
     places = AzureConfig(domain="vault.example.com")
     await node.ask("update", "sys/namespaces/prod")
@@ -203,13 +201,13 @@ async def test_names_below_the_domain_are_vaults_of_their_own() -> None:
         ("localhost", "https://localhost", ""),
     ],
 )
-def test_the_name_says_the_vault(host: str, resource: str, namespace: str) -> None:
+def test_hostname_selects_vault(host: str, resource: str, namespace: str) -> None:
     place = resolve_host(host, AzureConfig(domain="vault.example.com"))
     assert (place.url, place.resource, place.namespace) == (f"https://{host}", resource, namespace)
 
 
 @pytest.mark.parametrize("host", ["", 'a"b', "a b", "a\r\nb"])
-def test_a_name_that_would_spoil_the_answer_is_refused(host: str) -> None:
+def test_name_that_would_corrupt_response_is_rejected(host: str) -> None:
     with pytest.raises(InvalidArgument):
         resolve_host(host, AzureConfig())
 
@@ -226,26 +224,26 @@ def test_a_name_that_would_spoil_the_answer_is_refused(host: str) -> None:
         ("/", False),
     ],
 )
-def test_its_paths_are_distinguished_from_others(path: str, azures: bool) -> None:
+def test_azure_paths_are_recognized(path: str, azures: bool) -> None:
     assert is_azure_path(path) is azures
 
 
-def test_what_is_encrypted_does_not_show_in_a_repr() -> None:
+def test_repr_hides_plaintext() -> None:
     assert "text" not in repr(Use(alg="RSA-OAEP", value="text", aad="text"))
 
 
-def test_no_number_is_computed_with_that_is_longer_than_any_keys() -> None:
+def test_oversized_key_numbers_are_rejected_before_computation() -> None:
     with pytest.raises(InvalidArgument, match="too long"):
         private(Jwk(kty="RSA", n="A" * 3000, e="AQAB"))
 
 
-async def test_a_rotation_policy_that_says_no_period_is_refused() -> None:
+async def test_rotation_policy_without_period_is_rejected() -> None:
     node = await CoreNode().bootstrap()
     body = json.dumps({"attributes": {"expiryTime": 5, "created": 1}}).encode()
     assert (await told(node, "PUT", f"/keys/k/rotationpolicy?{VERSION}", body))[0] == 400
 
 
-async def test_every_answer_about_a_secret_says_whether_it_can_be_recovered() -> None:
+async def test_secret_responses_include_recovery_level() -> None:
     node = await CoreNode().bootstrap()
     for protected, level, days in ((False, "Recoverable+Purgeable", 90), (True, "Recoverable", 30)):
         if protected:

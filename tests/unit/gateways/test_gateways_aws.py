@@ -66,7 +66,7 @@ def test_the_load_generators_sign_as_the_gateway_expects() -> None:
     assert check([(name.encode(), value.encode()) for name, value in headers.items()]).is_signed_with("a-token")
 
 
-def test_a_signature_is_that_of_its_secret_and_request_alone(headers: Headers) -> None:
+def test_signature_is_bound_to_secret_and_request(headers: Headers) -> None:
     said = check(headers)
     assert (said.key_id, said.token) == ("AKID", "a-token")
     assert said.is_signed_with(SECRET)
@@ -89,7 +89,7 @@ def test_a_signature_is_that_of_its_secret_and_request_alone(headers: Headers) -
         ({}, -SKEW - timedelta(minutes=1), "InvalidSignatureException"),
     ],
 )
-def test_what_is_not_signed_whole_and_now_is_refused(
+def test_partial_or_stale_signature_is_rejected(
     headers: Headers, changed: dict[bytes, bytes | None], later: timedelta, code: str
 ) -> None:
     found = [(name, value) for name, value in (dict(headers) | changed).items() if value is not None]
@@ -99,7 +99,7 @@ def test_what_is_not_signed_whole_and_now_is_refused(
     assert SECRET not in str(refused.value)
 
 
-def test_a_header_that_is_named_twice_is_refused(headers: Headers) -> None:
+def test_header_that_is_named_twice_is_rejected(headers: Headers) -> None:
     found = [
         (name, value.replace(b"=host;", b"=host;host;").replace(b";host;", b";host;host;")) for name, value in headers
     ]
@@ -107,7 +107,7 @@ def test_a_header_that_is_named_twice_is_refused(headers: Headers) -> None:
         check(found)
 
 
-def test_a_signature_for_another_service_is_refused(headers: Headers) -> None:
+def test_signature_for_another_service_is_rejected(headers: Headers) -> None:
     found = [(name, value.replace(b"/secretsmanager/", b"/s3/")) for name, value in headers]
     with pytest.raises(HoldfastError, match="a service other than"):
         check(found)
@@ -120,7 +120,7 @@ def test_every_name_has_a_path_of_its_own(name: str) -> None:
     assert name_of(path) == name
 
 
-def test_an_arn_ends_with_what_tells_one_secret_from_the_next_of_its_name() -> None:
+def test_arn_suffix_distinguishes_recreated_secret() -> None:
     places = AwsConfig(region="eu-central-1", account="123456789012")
     arn = places.arn("app", "0123456789abcdef" * 2)
     name, suffix = without_suffix(places.name_in(arn))
@@ -129,7 +129,7 @@ def test_an_arn_ends_with_what_tells_one_secret_from_the_next_of_its_name() -> N
     assert without_suffix("app") == ("app", "")
 
 
-async def test_a_secret_is_made_with_all_that_aws_lets_one_say() -> None:
+async def test_create_secret_accepts_all_aws_parameters() -> None:
     node = await CoreNode(engines=[TransitEngine()]).bootstrap()
     await node.ask("update", "sys/mounts/transit", {"type": "transit"})
     await node.ask("update", "transit/keys/shop")
@@ -217,7 +217,7 @@ async def test_a_mount_without_versions_is_not_written_to() -> None:
         await node.ask("list", "plain")
 
 
-async def test_more_secrets_than_can_be_put_in_order_come_in_that_of_the_store(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_list_beyond_sort_limit_uses_storage_order(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lists, "SORTED_MAX", 4)
     monkeypatch.setattr(lists, "_FETCH_SIZE", 2)
     node = await CoreNode().bootstrap()
@@ -285,7 +285,7 @@ async def test_an_access_key_in_use_outlives_its_period() -> None:
     assert await ask() == 400, "nobody used it for longer than its period"
 
 
-def test_a_retry_of_aws_s_clients_counts_as_old_as_one_can_be() -> None:
+def test_aws_client_retry_is_given_maximum_age() -> None:
     id_ = b"a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
 
     def asked(attempt: bytes) -> RequestId | None:

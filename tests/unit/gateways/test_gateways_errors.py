@@ -30,7 +30,7 @@ def unpack(status: status_pb2.Status, kind: type) -> object | None:
 
 
 @pytest.mark.parametrize("cls", BY_REASON.values(), ids=BY_REASON.keys())
-def test_every_class_of_the_tree_has_its_code_and_its_reason_on_the_wire(cls: type[HoldfastError]) -> None:
+def test_every_error_class_has_wire_code_and_reason(cls: type[HoldfastError]) -> None:
     error = cls("what happened; what to do", details={"a": "b"})
     code, message, rich_status = rich(error)
     assert code == rich_status.code == grpc.StatusCode[cls.grpc_code].value[0]

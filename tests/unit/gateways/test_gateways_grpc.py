@@ -126,7 +126,7 @@ async def test_a_call_that_a_proxy_sends_in_http1_is_rejected_before_it_runs(tmp
         assert (status_line.split()[1], front.meter.done) == (b"505", [])
 
 
-async def test_a_message_of_a_mebibyte_passes_and_a_larger_one_than_is_taken_in_is_refused(tmp_path: Path) -> None:
+async def test_one_mebibyte_message_passes_and_oversized_one_is_rejected(tmp_path: Path) -> None:
     async with serving(tmp_path) as (_, channel, __):
         filler = pb.SaveSnapshotResponse(data=b"x" * (1 << 20)).SerializeToString()
         for compression in (None, grpc.Compression.Gzip, grpc.Compression.Deflate):
@@ -138,7 +138,7 @@ async def test_a_message_of_a_mebibyte_passes_and_a_larger_one_than_is_taken_in_
             assert str(RECEIVED_BYTES_MAX) in message
 
 
-async def test_messages_that_have_not_come_whole_take_a_bounded_share_of_a_node(tmp_path: Path) -> None:
+async def test_partial_messages_use_bounded_memory(tmp_path: Path) -> None:
     async with serving(tmp_path) as (front, channel, _):
         front.interceptor.intake = Intake(bytes_max=100_000)
         filler = pb.SaveSnapshotResponse(data=b"x" * (1 << 20)).SerializeToString()
@@ -183,7 +183,7 @@ async def _all(call: Any) -> list[bytes]:
     return [message async for message in call]
 
 
-async def test_answers_and_questions_stream_and_an_error_in_the_middle_ends_the_stream(tmp_path: Path) -> None:
+async def test_bidirectional_stream_ends_on_error(tmp_path: Path) -> None:
     async with serving(tmp_path) as (_, channel, __):
         answers = await _all(channel.unary_stream(SAVE)(b""))
         assert [pb.SaveSnapshotResponse.FromString(answer).offset for answer in answers] == [0, 1, 2]
@@ -196,7 +196,7 @@ async def test_answers_and_questions_stream_and_an_error_in_the_middle_ends_the_
         assert pb.RestoreSnapshotResponse.FromString(await channel.stream_unary(RESTORE)(iter([]))).index == 0
 
 
-async def test_requests_above_the_cap_are_refused_with_a_hint_to_come_back(tmp_path: Path) -> None:
+async def test_requests_above_cap_are_rejected_with_retry_hint(tmp_path: Path) -> None:
     async with serving(tmp_path, in_flight_max=1) as (_, channel, snapshots):
         hanging = ask(channel, "hang")
         await snapshots.begun.wait()
@@ -242,7 +242,7 @@ async def test_reflection_knows_services_methods_and_fields_in_both_versions(tmp
             assert SERVICE.full_name in [one.name for one in answers[-1].list_services_response.service]
 
 
-async def test_a_client_that_reads_nothing_stops_its_own_stream_and_nobody_elses_call(tmp_path: Path) -> None:
+async def test_stalled_client_blocks_only_its_own_stream(tmp_path: Path) -> None:
     async with serving(tmp_path) as (front, channel, snapshots):
         unread = channel.unary_stream(SAVE)(b"", metadata=[("x-holdfast-token", "endless")])
         await unread.read()
@@ -252,7 +252,7 @@ async def test_a_client_that_reads_nothing_stops_its_own_stream_and_nobody_elses
         unread.cancel()
 
 
-async def test_a_call_whose_message_does_not_come_holds_no_place_and_is_ended(
+async def test_call_without_message_holds_no_slot_and_times_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("holdfast.gateways.listener.STALL_S", 0.5)

@@ -47,7 +47,7 @@ async def test_every_service_serves_exactly_while_the_node_is_active_or_standby(
     assert await shown(health, "") == NOT_SERVING
 
 
-async def test_a_change_that_nobody_announces_is_seen_too() -> None:
+async def test_unannounced_health_change_is_detected() -> None:
     state = "active"
     health = GrpcHealth(services=["a.Service"], state=lambda: state)
     await health.start()
@@ -74,7 +74,7 @@ async def test_a_watcher_learns_of_every_change_and_of_the_stop() -> None:
         assert (await anext(watching)).status == NOT_SERVING
 
 
-async def test_a_service_that_is_not_there_is_not_found() -> None:
+async def test_unknown_service_is_not_found() -> None:
     health = GrpcHealth(services=["a.Service"], state=lambda: "active")
     with pytest.raises(NotFound):
         await shown(health, "b.Service")

@@ -15,7 +15,7 @@ from holdfast.proto.errors import Unavailable
 from holdfast.server.telemetry.metrics import Metrics
 
 
-def test_numbers_drawn_in_bulk_are_those_of_the_source_each_given_once() -> None:
+def test_buffered_random_numbers_match_source_without_reuse() -> None:
     drawn: list[bytes] = []
 
     def source(size: int) -> bytes:

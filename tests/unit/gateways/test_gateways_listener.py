@@ -50,7 +50,7 @@ async def test_a_connection_above_the_limit_waits_for_the_place_of_one_that_ends
             writer.close()
 
 
-async def test_the_port_is_served_again_after_the_process_could_open_no_more_files(tmp_path: Path) -> None:
+async def test_listener_recovers_from_file_descriptor_exhaustion(tmp_path: Path) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     async with asyncio.timeout(60), served(tmp_path, {}) as front:
         clients = [socket.socket() for _ in range(3)]
@@ -71,7 +71,7 @@ async def test_the_port_is_served_again_after_the_process_could_open_no_more_fil
         writer.close()
 
 
-async def test_little_is_held_of_a_call_that_has_only_begun(tmp_path: Path) -> None:
+async def test_incomplete_call_holds_little_memory(tmp_path: Path) -> None:
     async with asyncio.timeout(30), served(tmp_path, {}) as front:
         reader, writer = await connected(front, "http/1.1")
         fields = b"".join(b"x-%d: %b\r\n" % (number, b"x" * 15_000) for number in range(3))

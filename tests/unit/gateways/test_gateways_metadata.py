@@ -19,7 +19,7 @@ def test_a_bare_call_has_the_defaults() -> None:
     assert parsed(("user-agent", "x")) == Call(id="id", remote_address="127.0.0.1:5000")
 
 
-def test_everything_is_read() -> None:
+def test_all_metadata_keys_are_parsed() -> None:
     call = parsed(
         ("x-holdfast-token", "hvs.abc"),
         ("x-holdfast-request-id", f"{CLIENT}-42"),
@@ -50,14 +50,14 @@ def test_everything_is_read() -> None:
         ("x-holdfast-consistency", "eventual"),
     ],
 )
-def test_what_is_malformed_is_refused_by_name_and_not_quoted(name: str, value: str) -> None:
+def test_malformed_metadata_is_rejected_by_name_without_echo(name: str, value: str) -> None:
     with pytest.raises(InvalidArgument) as caught:
         parsed((name, value))
     assert caught.value.field == name
     assert value not in caught.value.message or len(value) < 3
 
 
-def test_a_key_given_twice_is_refused() -> None:
+def test_key_given_twice_is_rejected() -> None:
     with pytest.raises(InvalidArgument, match="given twice"):
         parsed(("x-holdfast-token", "a"), ("x-holdfast-token", "b"))
 
@@ -81,7 +81,7 @@ def test_the_deadline_is_the_clients_up_to_ninety_seconds(sent: str | None, expe
 
 
 @pytest.mark.parametrize("sent", ["", "5", "S", "-1S", "1.5S", "123456789S", "5s"])
-def test_a_deadline_that_is_none_is_refused(sent: str) -> None:
+def test_invalid_deadline_is_rejected(sent: str) -> None:
     with pytest.raises(InvalidArgument) as caught:
         parsed(("grpc-timeout", sent))
     assert caught.value.field == "grpc-timeout"
@@ -92,7 +92,7 @@ def test_the_callers_address_is_known(client: tuple[str, int], expected: str) ->
     assert parsed(client=client).remote_address == expected
 
 
-def test_the_certificates_that_a_client_proved_to_hold_are_handed_on() -> None:
+def test_verified_client_certificates_are_passed_on() -> None:
     tls = {"client_cert_chain": ("leaf", "issuer")}
     call = call_of({"headers": [], "client": ("::1", 1), "extensions": {"tls": tls}}, "id")
     assert call.certificates == ("leaf", "issuer")

@@ -68,7 +68,7 @@ async def asks_and_never_reads(front: Served, calls: int) -> asyncio.StreamWrite
     return writer
 
 
-async def test_large_answers_are_refused_while_a_client_lets_too_many_wait(tmp_path: Path) -> None:
+async def test_grpc_large_responses_are_rejected_under_backpressure(tmp_path: Path) -> None:
     answering = Answering()
     async with (
         asyncio.timeout(60),
@@ -97,7 +97,9 @@ async def test_large_answers_are_refused_while_a_client_lets_too_many_wait(tmp_p
 
 
 @pytest.mark.parametrize("protocol", ["vault", "aws"])
-async def test_so_they_are_over_http(protocol: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_http_large_responses_are_rejected_under_backpressure(
+    protocol: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     unused: Any = None
     interceptor = Interceptor(meter=Meter(), runtime=Runtime())
     gateway: Any = (

@@ -8,14 +8,14 @@ from holdfast.gateways.common.interceptor import with_stall_timeout
 from holdfast.proto.errors import Unavailable
 
 
-def test_a_part_that_goes_through_is_handed_on() -> None:
+def test_successful_chunk_is_forwarded() -> None:
     async def part() -> int:
         return 7
 
     assert asyncio.run(with_stall_timeout(part(), stall_s=60)) == 7
 
 
-def test_a_part_that_does_not_go_through_ends_the_whole() -> None:
+def test_failed_chunk_aborts_stream() -> None:
     async def stuck() -> None:
         await asyncio.Event().wait()
 

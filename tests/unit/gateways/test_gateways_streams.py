@@ -24,7 +24,7 @@ async def refused(call: grpc.aio.StreamStreamCall | grpc.aio.UnaryStreamCall) ->
     return False
 
 
-async def test_streams_above_the_cap_are_refused_and_single_answers_still_given(tmp_path: Path) -> None:
+async def test_stream_cap_does_not_affect_unary_calls(tmp_path: Path) -> None:
     node = GrpcHealth(services=[], state=lambda: "active", watches_max=2)
     await node.start()
     methods = {**methods_of(SERVICE, node), **Reflection([]).methods}

@@ -14,7 +14,7 @@ BAD_PATHS = ["/a", "a/", "a//b", "a/../b", ".", "a/./b", "a\x00b", "a\nb", "a\x7
 
 
 @pytest.mark.parametrize("path", [*BAD_PATHS, "", "p" * 1025, "é" * 513])
-def test_bad_paths_are_refused_and_not_quoted(path: str) -> None:
+def test_bad_paths_are_rejected_and_not_quoted(path: str) -> None:
     with pytest.raises(InvalidArgument) as caught:
         v.check_path(path)
     assert caught.value.field == "path"
@@ -27,13 +27,13 @@ def test_good_paths_are_taken_as_they_are(path: str) -> None:
 
 
 @pytest.mark.parametrize("mount", [*BAD_PATHS, "m" * 129])
-def test_bad_mounts_are_refused(mount: str) -> None:
+def test_bad_mounts_are_rejected(mount: str) -> None:
     with pytest.raises(InvalidArgument) as caught:
         v.check_mount(mount)
     assert caught.value.field == "mount"
 
 
-def test_no_mount_means_secret() -> None:
+def test_mount_defaults_to_secret() -> None:
     assert v.check_mount("") == "secret"
     assert v.check_mount("team/kv") == "team/kv"
 
@@ -44,13 +44,13 @@ def test_a_folder_may_end_in_a_slash(path: str, folder: str) -> None:
 
 
 @pytest.mark.parametrize("path", ["/", "//", "/a", "a//"])
-def test_a_folder_is_a_path_otherwise(path: str) -> None:
+def test_folder_is_validated_as_path(path: str) -> None:
     with pytest.raises(InvalidArgument):
         v.check_folder(path)
 
 
 @pytest.mark.parametrize("versions", [[], [0], [1, 0], [2**63], list(range(1, 1002))])
-def test_bad_versions_are_refused(versions: list[int]) -> None:
+def test_bad_versions_are_rejected(versions: list[int]) -> None:
     with pytest.raises(InvalidArgument) as caught:
         v.check_versions(versions)
     assert caught.value.field == "versions"
@@ -70,7 +70,7 @@ def test_page_sizes() -> None:
 
 @settings(deadline=None, max_examples=examples(200))
 @given(st.text(st.characters(exclude_categories=("Cs", "Cc")), min_size=1, max_size=200))
-def test_a_page_token_brings_its_name_back(name: str) -> None:
+def test_page_token_round_trips(name: str) -> None:
     name = name.replace("/", "") or "x"
     if name not in (".", ".."):
         assert v.decode_page_token(v.encode_page_token(name)) == name
@@ -78,7 +78,7 @@ def test_a_page_token_brings_its_name_back(name: str) -> None:
 
 
 @pytest.mark.parametrize("token", ["x", "====", "AA", "AQ", "!!", "Ag" * 3, "A" * 5000, "AWE vYg", "AWEvL2I", "AS4u"])
-def test_other_tokens_are_refused(token: str) -> None:
+def test_invalid_page_tokens_are_rejected(token: str) -> None:
     with pytest.raises(InvalidArgument) as caught:
         v.decode_page_token(token)
     assert caught.value.field == "page_token"
@@ -86,7 +86,7 @@ def test_other_tokens_are_refused(token: str) -> None:
 
 @settings(deadline=None, max_examples=examples(200))
 @given(st.text())
-def test_checks_end_in_an_answer_or_in_invalid_argument(text: str) -> None:
+def test_validators_return_or_raise_invalid_argument(text: str) -> None:
     checks: list[Callable[[str], str]] = [
         v.check_mount,
         v.check_path,

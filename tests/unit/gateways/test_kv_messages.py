@@ -8,7 +8,7 @@ from holdfast.proto.errors import NotFound
 from holdfast.proto.v1 import kv_pb2 as pb
 
 
-def test_what_protobuf_would_make_of_them_is_sent() -> None:
+def test_encoding_matches_protobuf() -> None:
     metadata = {"version": 3, "created_time": "2026-01-02T03:04:05.000000006Z"}
     texts = [b"{}", *(b'{"a":"%b"}' % (b"x" * size) for size in (1, 50, 100, 110, 120, 16_300, 16_370, 3_000_000))]
     answers = [
@@ -22,7 +22,7 @@ def test_what_protobuf_would_make_of_them_is_sent() -> None:
 
 
 @pytest.mark.parametrize("message", ["", "nothing is there", "é" * 200])
-def test_a_failure_stands_among_them(message: str) -> None:
+def test_batch_encodes_failed_item(message: str) -> None:
     sent = b"".join(
         [
             *secret_in_batch({"data": {"a": 1}, "metadata": {"version": 1, "created_time": ""}}, None),

@@ -35,7 +35,7 @@ def answer(response, operation=Operation.READ, path="secret/data/app"):
     return status, json.loads(body) if body else None
 
 
-def test_numbers_are_answered_as_they_were_written() -> None:
+def test_numbers_keep_their_spelling() -> None:
     stored = json_codec.loads('{"price":3.10}')
     assert (
         b'"data":{"price":3.10}'
@@ -43,7 +43,7 @@ def test_numbers_are_answered_as_they_were_written() -> None:
     )
 
 
-def test_an_answer_has_vaults_envelope() -> None:
+def test_response_has_vaults_envelope() -> None:
     status, body = answer(Response(data={"a": 2**70}, warnings=("w",), mount_type="kv"))
     assert status == 200
     assert body == {
@@ -59,12 +59,12 @@ def test_an_answer_has_vaults_envelope() -> None:
     }
 
 
-def test_answers_of_sys_have_their_members_at_the_top_too_and_none_hides_the_envelope() -> None:
+def test_sys_fields_are_repeated_at_top_level_without_hiding_envelope() -> None:
     _, body = answer(Response(data={"secret/": {"type": "kv"}, "data": "x"}), path="sys/mounts")
     assert body["secret/"] == body["data"]["secret/"] == {"type": "kv"}
 
 
-def test_what_is_no_json_object_is_sent_as_it_is_and_nothing_stored_is_taken_for_it() -> None:
+def test_raw_body_is_sent_unchanged_and_stored_data_is_never_raw() -> None:
     raw = RawBody(content_type="text/plain", body=b"a 1", status=202)
     assert build_response(Response(raw=raw), Operation.READ, "sys/metrics", "id-1") == (202, b"a 1", (), b"text/plain")
     stored = {"http_raw_body": "YQ==", "http_content_type": "text/html", "raw": {"content_type": "text/html"}}
@@ -72,7 +72,7 @@ def test_what_is_no_json_object_is_sent_as_it_is_and_nothing_stored_is_taken_for
 
 
 @pytest.mark.parametrize("path", ["sys/seal-status", "sys/unseal"])
-def test_clients_get_the_version_of_the_api_as_a_semantic_one(path) -> None:
+def test_api_version_is_semver(path) -> None:
     _, body = answer(Response(data={"version": "0.2.0.dev1+local"}), path=path)
     assert body["version"] == body["data"]["version"] == "1.21.0+holdfast.0.2.0.dev1-local"
     assert answer(Response(data={"version": "mine"}))[1]["data"] == {"version": "mine"}
@@ -81,24 +81,24 @@ def test_clients_get_the_version_of_the_api_as_a_semantic_one(path) -> None:
 @pytest.mark.parametrize(
     "path", ["sys/raw", "sys/raw/core/keyring", "sys/config/ui/custom-messages", "sys/mfa/method/totp/x"]
 )
-def test_what_vault_has_and_holdfast_lacks_is_explained(path) -> None:
+def test_unsupported_vault_feature_is_explained(path) -> None:
     assert explain_unsupported(path).startswith("this path is not supported: ")
     assert not explain_unsupported("sys/rawer")
     assert not explain_unsupported("secret/data/x")
 
 
-def test_a_write_with_nothing_to_answer_has_no_content() -> None:
+def test_write_without_data_returns_no_content() -> None:
     assert answer(Response(), Operation.UPDATE) == (204, None)
     assert answer(Response(), Operation.DELETE) == (204, None)
 
 
-def test_what_is_not_there_is_404_with_no_error() -> None:
+def test_missing_object_is_404_without_errors() -> None:
     assert answer(Response()) == (404, {"errors": []})
     assert answer(Response(data={"keys": []}), Operation.LIST) == (404, {"errors": []})
     assert error_response(NotFound("no secret is stored at this path")) == NOT_FOUND
 
 
-def test_a_path_that_nothing_serves_is_404_with_a_reason() -> None:
+def test_unrouted_path_is_404_with_reason() -> None:
     for path, phrase in (
         ("a/b", 'no handler for route "a/b". route entry not found. '),
         ("sys/b", "unsupported path: "),
@@ -107,7 +107,7 @@ def test_a_path_that_nothing_serves_is_404_with_a_reason() -> None:
         assert (status, json.loads(body)["errors"]) == (404, [f"{phrase}why"])
 
 
-def test_a_deleted_version_is_404_with_what_is_left_of_it() -> None:
+def test_deleted_version_is_404_with_metadata() -> None:
     metadata = dict.fromkeys(("created_time", "custom_metadata", "deletion_time", "destroyed", "version"))
     assert answer(Response(data={"data": None, "metadata": metadata}))[0] == 404
     assert answer(Response(data={"data": None, "metadata": {"mine": 1}}))[0] == 200
@@ -126,7 +126,7 @@ def test_a_deleted_version_is_404_with_what_is_left_of_it() -> None:
         (Sealed("x"), 503),
     ],
 )
-def test_refusals_have_vaults_statuses(error, status) -> None:
+def test_rejections_have_vaults_statuses(error, status) -> None:
     found, body, *_ = error_response(error)
     assert found == status
     [message] = json.loads(body)["errors"]
@@ -156,7 +156,7 @@ def test_refusals_have_vaults_statuses(error, status) -> None:
         (NotFound("x"), "auth/token/create/r", 400, "unknown role r"),
     ],
 )
-def test_refusals_have_the_phrases_that_scripts_look_for(error, path, status, phrase) -> None:
+def test_rejections_have_the_phrases_that_scripts_look_for(error, path, status, phrase) -> None:
     found, body, *_ = error_response(error, path, "PUT")
     assert (found, json.loads(body)["errors"]) == (status, [f"{phrase}: x"])
 
@@ -191,7 +191,7 @@ def test_only_vault_mode_reports_internal_errors_as_vault_does(error, path, stat
     assert on.body == off.body
 
 
-def test_what_was_gone_before_is_revoked_disabled_and_cancelled_without_a_fault() -> None:
+def test_revoke_disable_and_cancel_are_idempotent() -> None:
     for error, method, path in (
         (NotFound("x"), "PUT", "auth/token/revoke"),
         (NotFound("x"), "POST", "auth/token/revoke-accessor"),
@@ -202,7 +202,7 @@ def test_what_was_gone_before_is_revoked_disabled_and_cancelled_without_a_fault(
         assert error_response(error, path) != NO_CONTENT
 
 
-def test_a_change_of_what_is_not_there_says_what_is_missing() -> None:
+def test_update_of_missing_object_names_it() -> None:
     status, body, *_ = error_response(NotFound("no such node"), "sys/storage/raft/remove-peer", "PUT")
     assert (status, json.loads(body)) == (404, {"errors": ["no such node"]})
 
@@ -225,16 +225,16 @@ def test_a_change_of_what_is_not_there_says_what_is_missing() -> None:
         ("no_leader", {"haunhealthycode": "474"}, 474),
     ],
 )
-def test_health_says_the_state_by_the_status_that_was_asked_for(state, query, status) -> None:
+def test_health_uses_requested_status_codes(state, query, status) -> None:
     assert health_response({"state": state}, {**query, "other": "1"})[0] == status
 
 
-def test_a_health_status_must_be_one() -> None:
+def test_invalid_health_status_code_is_rejected() -> None:
     with pytest.raises(InvalidArgument):
         health_response({"state": "active"}, {"activecode": "99"})
 
 
-def test_an_openid_client_learns_in_its_own_words_that_its_token_is_not_valid() -> None:
+def test_invalid_token_gets_openid_error_format() -> None:
     status, body, headers, _ = error_response(Unauthenticated("ended"), "identity/oidc/provider/default/userinfo")
     assert (status, json.loads(body)["error"]) == (401, "invalid_token")
     assert headers == ((b"www-authenticate", b'Bearer error="invalid_token"'),)

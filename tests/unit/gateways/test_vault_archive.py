@@ -33,11 +33,11 @@ def restored(sent: bytes, size: int) -> bytes:
 
 
 @given(st.lists(st.binary(max_size=2000), max_size=5), st.integers(1, 3000))
-def test_a_file_comes_back_however_it_is_cut(parts: list[bytes], size: int) -> None:
+def test_archive_round_trips_with_any_chunking(parts: list[bytes], size: int) -> None:
     assert restored(archive(parts), size) == b"".join(parts)
 
 
-def test_it_ends_with_the_member_that_clients_look_for() -> None:
+def test_archive_ends_with_member_that_clients_expect() -> None:
     with tarfile.open(fileobj=io.BytesIO(archive(PARTS)), mode="r:gz") as found:
         members = found.getmembers()
         inside = [found.extractfile(member).read() for member in members]  # type: ignore[union-attr]
@@ -46,11 +46,11 @@ def test_it_ends_with_the_member_that_clients_look_for() -> None:
     assert b"".join(inside[:-1]) == b"".join(PARTS)
 
 
-def test_a_file_of_our_own_command_is_taken_as_it_is() -> None:
+def test_native_snapshot_file_is_accepted() -> None:
     assert restored(b"HF" + b"z" * 100, 1) == b"HF" + b"z" * 100
 
 
-def test_what_is_cut_off_changed_or_another_archive_is_refused() -> None:
+def test_truncated_altered_or_foreign_archive_is_rejected() -> None:
     whole = archive(PARTS)
     other = io.BytesIO()
     with tarfile.open(fileobj=other, mode="w:gz") as vaults:
@@ -61,11 +61,11 @@ def test_what_is_cut_off_changed_or_another_archive_is_refused() -> None:
             restored(sent, 1000)
 
 
-def test_nothing_behind_the_end_of_an_archive_is_looked_at() -> None:
+def test_data_after_archive_end_is_ignored() -> None:
     assert restored(gzip.compress(gzip.decompress(archive(PARTS)) + b"more" * 1000), 1000) == b"".join(PARTS)
 
 
-def test_a_member_of_less_than_nothing_is_refused() -> None:
+def test_negative_member_size_is_rejected() -> None:
     header = tarfile.TarInfo("holdfast.snapshot.00000001")
     header.size = -5
     with pytest.raises(InvalidArgument):

@@ -47,7 +47,7 @@ def test_a_read_waits_for_a_leader_too() -> None:
 
 
 @pytest.mark.parametrize("error", [Sealed("x"), Conflict("x")])
-def test_other_refusals_are_reported_at_once(error: HoldfastError) -> None:
+def test_other_rejections_are_reported_at_once(error: HoldfastError) -> None:
     with pytest.raises(type(error)):
         served(WRITE, [error, None])
 
@@ -56,14 +56,12 @@ def test_other_refusals_are_reported_at_once(error: HoldfastError) -> None:
     ("error", "told"),
     [(Unauthenticated("x"), OutcomeUnknown), (Sealed("x"), OutcomeUnknown), (Conflict("x"), Conflict)],
 )
-def test_a_write_that_may_have_happened_is_not_said_to_have_failed_by_what_refuses_its_repetition(
-    error: HoldfastError, told: type[HoldfastError]
-) -> None:
+def test_rejected_retry_does_not_hide_unknown_outcome(error: HoldfastError, told: type[HoldfastError]) -> None:
     with pytest.raises(told):
         served(WRITE, [LOST, error])
 
 
-def test_what_has_no_id_is_not_sent_again_when_it_may_have_happened() -> None:
+def test_request_without_id_is_not_retried_after_unknown_outcome() -> None:
     assert len(served(WITHOUT_ID, [ELECTION, None])) == 2
     with pytest.raises(OutcomeUnknown):
         served(WITHOUT_ID, [LOST, None])

@@ -20,7 +20,7 @@ from holdfast.proto.errors import NotFound, ShareRejected
 
 
 @pytest.mark.parametrize(("bytes_max", "status"), [(1_000, 429), (3_000, 204)])
-async def test_bodies_that_have_not_come_whole_take_a_bounded_share_of_a_node(bytes_max: int, status: int) -> None:
+async def test_partial_bodies_use_bounded_memory(bytes_max: int, status: int) -> None:
     interceptor = Interceptor(meter=Meter(), runtime=Runtime(on_fatal=pytest.fail))
     interceptor.intake = Intake(bytes_max)
 
@@ -45,7 +45,7 @@ async def test_bodies_that_have_not_come_whole_take_a_bounded_share_of_a_node(by
 
 
 @pytest.mark.parametrize(("path", "status"), [("sys/unseal", 400), ("secret/x", 204)])
-async def test_what_unknown_clients_may_ask_takes_small_requests_only(path: str, status: int) -> None:
+async def test_unauthenticated_endpoints_accept_only_small_bodies(path: str, status: int) -> None:
     interceptor = Interceptor(meter=Meter(), runtime=Runtime(on_fatal=pytest.fail))
 
     async def handle(request: Request) -> Response:
@@ -65,7 +65,7 @@ async def test_what_unknown_clients_may_ask_takes_small_requests_only(path: str,
     assert sent[0]["status"] == status
 
 
-async def test_a_share_that_is_given_again_is_answered_with_the_progress() -> None:
+async def test_repeated_share_returns_unseal_progress() -> None:
     async def handle(request: Request) -> Response:
         if request.path == "sys/unseal":
             raise ShareRejected("given already", details={"kind": request.data["key"]})
@@ -77,7 +77,7 @@ async def test_a_share_that_is_given_again_is_answered_with_the_progress() -> No
     assert (await told(handle, "PUT", "sys/unseal", b'{"key": "other_set"}'))[0] == 400
 
 
-async def test_who_forgets_that_a_mount_has_versions_is_reported() -> None:
+async def test_kv_v1_path_on_v2_mount_is_explained() -> None:
     async def handle(request: Request) -> Response:
         if request.path.startswith("sys/internal/ui/mounts/"):
             version = "2" if "/secret/" in request.path else "1"
@@ -89,7 +89,7 @@ async def test_who_forgets_that_a_mount_has_versions_is_reported() -> None:
     assert "errors" in (await told(handle, "GET", "other/foo"))[1]
 
 
-async def test_what_vault_has_and_holdfast_lacks_is_refused_and_not_taken_for_empty() -> None:
+async def test_unsupported_vault_feature_is_rejected_not_empty() -> None:
     async def handle(request: Request) -> Response:
         raise NotFound("nothing", details=NO_ROUTE)
 
@@ -97,7 +97,7 @@ async def test_what_vault_has_and_holdfast_lacks_is_refused_and_not_taken_for_em
     assert (status, "see sys/metrics" in body["errors"][0]) == (405, True)
 
 
-async def test_a_token_is_shown_to_who_renews_it_and_lists_are_in_order() -> None:
+async def test_renewal_returns_token_and_lists_are_sorted() -> None:
     async def handle(request: Request) -> Response:
         return Response(auth={"client_token": ""}) if "renew" in request.path else Response(data={"keys": ["b", "a"]})
 
@@ -106,7 +106,7 @@ async def test_a_token_is_shown_to_who_renews_it_and_lists_are_in_order() -> Non
     assert (await told(handle, "LIST", "secret/metadata"))[1]["data"]["keys"] == ["a", "b"]
 
 
-async def test_a_secret_that_is_read_often_is_answered_in_the_same_bytes() -> None:
+async def test_cached_read_returns_identical_bytes() -> None:
     node = await CoreNode().bootstrap()
     data = '{"text":"ü \\u2028 \\" \\\\ \\t","price":3.10,"large":123456789012345678901234567890,"none":null,"in":[{}]}'
     stored = {"data": parse_object(data.encode()), "options": {}}

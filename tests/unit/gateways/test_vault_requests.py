@@ -31,7 +31,7 @@ def asked(method, path="/v1/secret/data/app", query=b"", body=b"", kind=JSON):
         ("DELETE", b"versions=1&versions=2", Operation.DELETE, {"versions": ["1", "2"]}),
     ],
 )
-def test_method_and_query_say_what_is_done(method, query, operation, data) -> None:
+def test_method_and_query_select_operation(method, query, operation, data) -> None:
     found = asked(method, query=query)
     assert (found.operation, found.path, found.data) == (operation, "secret/data/app", data)
 
@@ -44,17 +44,17 @@ def test_json_is_read_whatever_the_content_type_says(method, kind) -> None:
 
 
 @pytest.mark.parametrize("kind", [JSON, "application/x-www-form-urlencoded"])
-def test_a_files_byte_order_mark_says_nothing(kind) -> None:
+def test_byte_order_mark_is_ignored(kind) -> None:
     assert asked("POST", body=b'\xef\xbb\xbf{"a": "b"}', kind=kind).data == {"a": "b"}
 
 
-def test_who_sends_another_encoding_hears_that_it_is_the_body() -> None:
+def test_wrong_encoding_error_names_body() -> None:
     for body in ('{"a": "b"}'.encode("utf-16"), gzip.compress(b'{"a": "b"}')):
         with pytest.raises(InvalidArgument, match="neither JSON in UTF-8 nor a form"):
             asked("POST", body=body, kind="application/x-www-form-urlencoded")
 
 
-def test_a_form_is_read_as_members() -> None:
+def test_form_body_is_parsed_as_parameters() -> None:
     found = asked("POST", body=b"password=a%26b+c", kind="application/x-www-form-urlencoded; charset=utf-8")
     assert found.data == {"password": "a&b c"}
 
@@ -78,12 +78,12 @@ def test_a_path_is_decoded_once_and_loses_one_slash_at_its_end() -> None:
         lambda: asked("POST", body=b'{"a": 1'),
     ],
 )
-def test_what_does_not_parse_is_refused(broken) -> None:
+def test_malformed_request_is_rejected(broken) -> None:
     with pytest.raises(InvalidArgument):
         broken()
 
 
-def test_another_method_is_refused() -> None:
+def test_another_method_is_rejected() -> None:
     with pytest.raises(Unimplemented):
         asked("TRACE")
 
@@ -110,19 +110,19 @@ def call(*headers):
     return call_of("id", headers_of(headers), remote_address="127.0.0.1:5", certificates=())
 
 
-def test_the_token_comes_in_either_header_and_vaults_own_counts() -> None:
+def test_vault_token_header_takes_precedence_over_authorization() -> None:
     assert call((b"x-vault-token", b"one"), (b"authorization", b"Bearer two")).token == "one"
     assert call((b"authorization", b"bearer two")).token == "two"
     assert call((b"authorization", b"Basic dXNlcg==")).token == ""
     assert call((b"x-vault-token", b"first"), (b"x-vault-token", b"second")).token == "first"
 
 
-def test_headers_say_namespace_and_wrapping() -> None:
+def test_namespace_and_wrap_ttl_headers_are_parsed() -> None:
     found = call((b"x-vault-namespace", b"team/"), (b"x-vault-wrap-ttl", b"5m"))
     assert (found.namespace, found.wrap_ttl_s) == ("team/", 300)
 
 
-def test_a_malformed_token_is_refused_without_being_quoted() -> None:
+def test_malformed_token_is_rejected_without_being_quoted() -> None:
     with pytest.raises(InvalidArgument) as refused:
         call((b"x-vault-token", b"not a token"))
     assert "not a token" not in refused.value.message

@@ -89,7 +89,7 @@ async def mounted(hsm: Any) -> Node:
     return node
 
 
-async def test_keys_of_every_type_are_made_in_the_module_and_never_leave_it(softhsm: SoftHsm, make: Any) -> None:
+async def test_generated_keys_never_leave_hsm(softhsm: SoftHsm, make: Any) -> None:
     async with make() as hsm:
         node = await mounted(hsm)
         made = await node.ask("update", "transit/versions/k", {"type": "ecdsa-p256", "hsm": True, "tags": {"a": "b"}})
@@ -139,7 +139,7 @@ async def test_keys_of_every_type_are_made_in_the_module_and_never_leave_it(soft
         assert softhsm.locked_keys("holdfast-") == []
 
 
-async def test_keys_made_elsewhere_are_put_into_the_module_and_never_leave_it(softhsm: SoftHsm, make: Any) -> None:
+async def test_imported_keys_never_leave_hsm(softhsm: SoftHsm, make: Any) -> None:
     async with make() as hsm:
         node = await mounted(hsm)
         before = len(softhsm.locked_keys("holdfast-"))
@@ -177,7 +177,7 @@ async def test_keys_made_elsewhere_are_put_into_the_module_and_never_leave_it(so
         assert (len(locked), all(locked)) == (before + 5, True)
 
 
-async def test_vaults_way_of_importing_leads_into_the_module_too(make: Any) -> None:
+async def test_vault_byok_import_stores_key_in_hsm(make: Any) -> None:
     kind = TYPES["ecdsa-p256"]
     async with make() as hsm:
         node = await mounted(hsm)
@@ -297,7 +297,7 @@ class Fake:
 NEW = {"type": "aes256-gcm96", "hsm": True}
 
 
-async def test_what_a_crash_leaves_behind_in_the_module_is_destroyed_and_nothing_else() -> None:
+async def test_only_keys_orphaned_by_crash_are_destroyed() -> None:
     module = Fake()
     node = await mounted(module)
     await node.ask("update", "transit/versions/kept", NEW)
@@ -315,7 +315,7 @@ async def test_what_a_crash_leaves_behind_in_the_module_is_destroyed_and_nothing
     assert module.count == 1
 
 
-async def test_a_key_is_purged_while_the_module_is_away_and_destroyed_when_it_is_back() -> None:
+async def test_key_purged_during_hsm_outage_is_destroyed_later() -> None:
     module = Fake()
     node = await mounted(module)
     for _ in range(2):
@@ -334,7 +334,7 @@ async def test_a_key_is_purged_while_the_module_is_away_and_destroyed_when_it_is
     assert module.count == 0
 
 
-async def test_versions_that_are_made_at_once_are_all_there() -> None:
+async def test_concurrent_rotations_keep_all_versions() -> None:
     module = Fake()
     node = await mounted(module)
     for name in "kk":
@@ -364,7 +364,7 @@ async def test_versions_that_are_trimmed_are_destroyed_alone() -> None:
     assert module.count == 1
 
 
-async def test_a_key_in_the_module_is_rotated_by_itself_and_keeps_no_other_waiting() -> None:
+async def test_hsm_key_auto_rotates_without_blocking_others() -> None:
     module = Fake()
     node = await mounted(module)
     for name, given in (("k", NEW), ("stored", {})):
@@ -389,7 +389,7 @@ async def test_a_key_in_the_module_is_rotated_by_itself_and_keeps_no_other_waiti
     assert module.count == 2, "what was made and not stored is destroyed"
 
 
-async def test_a_node_without_a_module_says_so() -> None:
+async def test_node_without_a_module_reports_it() -> None:
     node = await mounted(None)
     with pytest.raises(Unimplemented, match=r"`hsm` to every node's node\.yaml"):
         await node.ask("update", "transit/versions/k", NEW)
@@ -423,7 +423,7 @@ async def test_a_module_that_was_unplugged_is_found_again_and_a_sealed_node_does
         assert await encrypt() == sealed
 
 
-async def test_a_refused_pin_is_given_once(softhsm: SoftHsm, make: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_rejected_pin_is_not_retried(softhsm: SoftHsm, make: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     async with make() as hsm:
         monkeypatch.setenv("HSM_PIN", "9999")
         refusals = await asyncio.gather(*(hsm.destroy("nothing") for _ in range(3)), return_exceptions=True)

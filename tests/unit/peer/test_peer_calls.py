@@ -68,7 +68,7 @@ class Hanging:
         raise AssertionError
 
 
-async def test_many_calls_are_in_flight_at_once_and_each_gets_its_own_answer(certs: Certs, loop: str) -> None:
+async def test_concurrent_calls_get_their_own_responses(certs: Certs, loop: str) -> None:
     async with pair(certs) as (one, two):
         arrived: list[bytes] = []
         doors = [asyncio.Event() for _ in range(200)]
@@ -101,7 +101,7 @@ async def test_calls_go_both_ways(certs: Certs) -> None:
 
 
 @pytest.mark.parametrize("reason", sorted(BY_REASON))
-async def test_an_error_of_the_tree_reaches_the_caller_as_it_was_raised(certs: Certs, reason: str) -> None:
+async def test_holdfast_error_reaches_caller_unchanged(certs: Certs, reason: str) -> None:
     async with pair(certs) as (one, two):
 
         async def fail(_: str, payload: bytes) -> bytes:
@@ -188,7 +188,7 @@ async def test_a_call_that_waited_through_a_suspension_is_not_sent(
         assert not arrived
 
 
-async def test_a_call_that_a_refused_member_makes_is_unavailable(certs: Certs) -> None:
+async def test_call_that_a_rejected_member_makes_is_unavailable(certs: Certs) -> None:
     async with node(certs, "node-1") as one, node(certs, "node-2") as two:
         two.network.serve("echo", echo)
         one.network.set_peers({"node-2": two.network.address})
@@ -199,7 +199,7 @@ async def test_a_call_that_a_refused_member_makes_is_unavailable(certs: Certs) -
         assert await one.network.call("node-2", "echo", b"x", timeout_s=LONG_S) == b"x"
 
 
-async def test_a_peer_lost_before_it_answers_leaves_the_outcome_unknown(certs: Certs, loop: str) -> None:
+async def test_peer_lost_before_response_gives_unknown_outcome(certs: Certs, loop: str) -> None:
     async with node(certs, "node-1") as one:
         async with node(certs, "node-2", limits=patient(drain_s=0)) as two:
             two.network.set_peers({"node-1": one.network.address})
@@ -242,7 +242,7 @@ async def test_a_call_of_which_nothing_was_sent_when_the_session_broke_is_unavai
         one.network.set_peers({})
 
 
-async def test_a_call_that_takes_too_long_leaves_the_outcome_unknown_and_is_cancelled_over_there(certs: Certs) -> None:
+async def test_timed_out_call_has_unknown_outcome_and_is_cancelled_remotely(certs: Certs) -> None:
     async with pair(certs) as (one, two):
         hanging = Hanging(two)
         assert await one.network.call("node-2", "echo", b"x", timeout_s=LONG_S) == b"x"
@@ -264,7 +264,7 @@ async def test_the_serving_node_keeps_the_callers_deadline_itself(certs: Certs) 
             assert isinstance(answer.error(), OutcomeUnknown)
 
 
-async def test_a_cancelled_call_is_cancelled_over_there(certs: Certs, loop: str) -> None:
+async def test_cancellation_propagates_to_peer(certs: Certs, loop: str) -> None:
     async with pair(certs) as (one, two):
         hanging = Hanging(two)
         call = asyncio.ensure_future(one.network.call("node-2", "hang", b"x", timeout_s=LONG_S))
@@ -276,7 +276,7 @@ async def test_a_cancelled_call_is_cancelled_over_there(certs: Certs, loop: str)
         assert await one.network.call("node-2", "echo", b"x", timeout_s=LONG_S) == b"x"
 
 
-async def test_a_caller_that_gives_up_on_a_dial_does_not_spoil_it_for_the_others(certs: Certs) -> None:
+async def test_cancelled_caller_does_not_abort_shared_dial(certs: Certs) -> None:
     async with pair(certs) as (one, _):
         first = asyncio.ensure_future(one.network.call("node-2", "echo", b"1", timeout_s=LONG_S))
         second = asyncio.ensure_future(one.network.call("node-2", "echo", b"2", timeout_s=LONG_S))
@@ -287,13 +287,13 @@ async def test_a_caller_that_gives_up_on_a_dial_does_not_spoil_it_for_the_others
             await first
 
 
-async def test_a_name_that_nobody_serves_is_unimplemented(certs: Certs) -> None:
+async def test_unknown_method_is_unimplemented(certs: Certs) -> None:
     async with pair(certs) as (one, _):
         with pytest.raises(Unimplemented):
             await one.network.call("node-2", "nothing", b"", timeout_s=LONG_S)
 
 
-async def test_requests_and_answers_that_do_not_fit_are_refused(certs: Certs) -> None:
+async def test_oversized_requests_and_responses_are_rejected(certs: Certs) -> None:
     async with pair(certs) as (one, two):
         fits = bytes(CALL_FRAME_BYTES_MAX - 100)
         assert await one.network.call("node-2", "echo", fits, timeout_s=LONG_S) == fits
@@ -305,7 +305,7 @@ async def test_requests_and_answers_that_do_not_fit_are_refused(certs: Certs) ->
         assert await one.network.call("node-2", "echo", b"x", timeout_s=LONG_S) == b"x"
 
 
-async def test_calls_over_the_limit_are_refused_at_either_end(certs: Certs) -> None:
+async def test_calls_over_the_limit_are_rejected_at_either_end(certs: Certs) -> None:
     async with pair(certs, patient(calls_max=2, call_bytes_max=100)) as (one, two):
         door = asyncio.Event()
 
@@ -328,7 +328,7 @@ async def test_calls_over_the_limit_are_refused_at_either_end(certs: Certs) -> N
         assert sorted(type(answer).__name__ for answer in answers) == ["Overloaded", "bytes", "bytes"]
 
 
-async def test_the_serving_end_counts_for_itself(certs: Certs) -> None:
+async def test_server_enforces_its_own_call_limit(certs: Certs) -> None:
     async with node(certs, "node-1", allow=lambda *_: True, limits=patient(calls_max=1)) as one:
         one.network.serve("hang", lambda *_: asyncio.sleep(LONG_S, b""))
         async with stranger(one.network.address, certs.context("node-2", Kind.CALL)) as caller:
@@ -347,7 +347,7 @@ async def test_the_serving_end_counts_for_itself(certs: Certs) -> None:
         await eventually(lambda: one.network.stats().calls_being_served == 0)
 
 
-async def test_an_answer_to_a_call_that_was_not_made_closes_the_session(certs: Certs) -> None:
+async def test_unsolicited_response_closes_session(certs: Certs) -> None:
     async def liar(peer: Stranger) -> None:
         peer.send(WELCOME)
         request = decode_request(await peer.frame())
@@ -400,7 +400,7 @@ async def test_stopping_lets_calls_finish_and_takes_no_more(certs: Certs) -> Non
         await stopping
 
 
-async def test_stopping_answers_callers_that_wait(certs: Certs) -> None:
+async def test_stop_releases_waiting_callers(certs: Certs) -> None:
     async with pair(certs) as (one, two):
         hanging = Hanging(two)
         call = asyncio.ensure_future(one.network.call("node-2", "hang", b"x", timeout_s=LONG_S))

@@ -45,14 +45,14 @@ async def test_one_message_over_the_write_buffer_arrives_whole(certs: Certs, loo
         assert two.messages == [("node-1", large)]
 
 
-async def test_a_message_over_the_frame_limit_is_refused_before_it_is_sent(certs: Certs) -> None:
+async def test_message_over_the_frame_limit_is_rejected_before_it_is_sent(certs: Certs) -> None:
     async with cluster(certs, "node-1", "node-2") as (one, _):
         with pytest.raises(ValueError, match="limit"):
             one.network.send("node-2", bytes(RAFT_FRAME_BYTES_MAX + 1))
         assert one.connected("node-2")
 
 
-async def test_sending_without_a_session_says_so(certs: Certs) -> None:
+async def test_sending_without_a_session_reports_it(certs: Certs) -> None:
     async with node(certs, "node-1") as one:
         one.network.set_peers({"node-2": closed_port()})
         assert not one.network.send("node-2", b"x")
@@ -77,7 +77,7 @@ async def test_a_peer_that_restarts_is_found_again(certs: Certs, loop: str) -> N
             assert two.messages == [("node-1", b"again")]
 
 
-async def test_it_is_said_once_that_a_peer_is_away_and_once_that_it_is_back(certs: Certs) -> None:
+async def test_peer_disconnect_and_reconnect_are_logged_once(certs: Certs) -> None:
     async with node(certs, "node-1") as one:
         address = closed_port()
         with capture_logs() as lines:
@@ -90,7 +90,7 @@ async def test_it_is_said_once_that_a_peer_is_away_and_once_that_it_is_back(cert
         assert said == [("peer_reachable_again", "node-2")]
 
 
-async def test_a_peer_that_moves_is_dialled_at_its_new_address(certs: Certs) -> None:
+async def test_peer_that_moves_is_dialed_at_its_new_address(certs: Certs) -> None:
     async with node(certs, "node-1") as one:
         one.network.set_peers({"node-2": closed_port()})
         async with node(certs, "node-2") as two:
@@ -108,7 +108,7 @@ async def test_a_peer_that_moves_is_dialled_at_its_new_address(certs: Certs) -> 
                 assert two.messages == []
 
 
-async def test_an_address_that_is_no_host_name_does_not_end_the_link(certs: Certs) -> None:
+async def test_invalid_hostname_does_not_stop_link(certs: Certs) -> None:
     async with node(certs, "node-1") as one, node(certs, "node-2", allow=lambda *_: True) as two:
         one.network.set_peers({"node-2": "a" * 64 + ".test:8201"})
         await eventually(lambda: one.network.stats().dial_failures.get("address", 0) >= 2)
@@ -116,7 +116,7 @@ async def test_an_address_that_is_no_host_name_does_not_end_the_link(certs: Cert
         await eventually(lambda: one.connected("node-2"))
 
 
-async def test_a_connection_that_was_ended_and_closed_can_be_ended_again(certs: Certs, loop: str) -> None:
+async def test_closing_connection_is_idempotent(certs: Certs, loop: str) -> None:
     async with node(certs, "node-1") as one:
         host, port = one.network.address.split(":")
         context = certs.context("node-2", Kind.RAFT)
@@ -306,7 +306,7 @@ async def test_new_certificates_count_for_new_sessions(certs: Certs, tmp_path: P
                 await eventually(lambda: one.messages)
 
 
-def test_unfit_settings_are_refused_at_once_and_say_what_to_do(certs: Certs, tmp_path: Path) -> None:
+def test_invalid_settings_are_rejected_with_hint(certs: Certs, tmp_path: Path) -> None:
     with pytest.raises(InvalidArgument) as caught:
         PeerNetwork(node_id="node-1", bind="nowhere", tls=certs.tls("node-1"))
     assert caught.value.field == "cluster.bind"

@@ -34,9 +34,7 @@ async def two_clusters(certs: Certs) -> AsyncIterator[tuple[Node, Node, RemoteCl
             await way.close()
 
 
-async def test_a_node_of_another_cluster_reaches_what_is_meant_for_it_once_its_authority_is_trusted(
-    certs: Certs, loop: str
-) -> None:
+async def test_remote_cluster_reaches_its_methods_once_its_ca_is_trusted(certs: Certs, loop: str) -> None:
     del loop
     async with two_clusters(certs) as (here, _, way):
         with pytest.raises(Unavailable):
@@ -55,7 +53,7 @@ async def test_a_node_of_another_cluster_reaches_what_is_meant_for_it_once_its_a
             await way.call("node-3", "outer", b"x", timeout_s=50)
 
 
-async def test_a_cluster_that_is_trusted_no_more_is_cut_off_at_once(certs: Certs) -> None:
+async def test_untrusted_cluster_is_disconnected_immediately(certs: Certs) -> None:
     async with two_clusters(certs) as (here, _, way):
         here.network.trust((certs.foreign / "ca.crt").read_text())
         arrived = asyncio.Event()
@@ -87,7 +85,7 @@ async def test_members_are_not_trusted_as_nodes_of_another_cluster(certs: Certs)
         await way.close()
 
 
-async def test_what_is_no_certificate_changes_nothing(certs: Certs) -> None:
+async def test_invalid_certificate_changes_nothing(certs: Certs) -> None:
     async with two_clusters(certs) as (here, _, way):
         here.network.trust((certs.foreign / "ca.crt").read_text())
         with pytest.raises(FailedPrecondition):
@@ -98,9 +96,7 @@ async def test_what_is_no_certificate_changes_nothing(certs: Certs) -> None:
 @pytest.mark.parametrize(
     "beside", ["# CA für Paris\n".encode(), "# CA für Paris\n".encode("latin-1"), b"\xef\xbb\xbf"], ids=ascii
 )
-async def test_what_people_write_beside_a_certificate_keeps_nobody_from_trusting_it(
-    certs: Certs, beside: bytes
-) -> None:
+async def test_text_around_pem_certificate_is_ignored(certs: Certs, beside: bytes) -> None:
     authority = (certs.foreign / "ca.crt").read_bytes()
     async with two_clusters(certs) as (here, _, way):
         here.network.trust(certificates(beside + authority.replace(b"\n", b"\r\n")))

@@ -57,7 +57,7 @@ async def test_no_certificate_gets_no_session(certs: Certs) -> None:
 
 
 @pytest.mark.parametrize("kind", [Kind.RAFT, Kind.CALL])
-async def test_a_node_of_the_ca_that_is_no_member_is_refused_with_the_reason(certs: Certs, kind: Kind) -> None:
+async def test_non_member_with_valid_certificate_is_rejected_with_reason(certs: Certs, kind: Kind) -> None:
     async with node(certs, "node-1") as one:
         async with stranger(one.network.address, certs.context("node-2", kind)) as visitor:
             visitor.send(b"let me in")
@@ -95,7 +95,7 @@ async def test_the_allow_hook_lets_a_joining_node_in(certs: Certs) -> None:
             assert await visitor.frame() == Opening.NOT_A_MEMBER.value
 
 
-async def test_whoever_dials_gets_the_lineage_whether_welcome_or_not(certs: Certs) -> None:
+async def test_lineage_is_sent_to_accepted_and_rejected_peers(certs: Certs) -> None:
     async with node(certs, "node-1", allow=lambda node_id, _: node_id == "node-2", lineage=lambda: b"l1") as one:
         for visitor_id, opening in (("node-2", Opening.WELCOME), ("node-3", Opening.NOT_A_MEMBER)):
             async with stranger(one.network.address, certs.context(visitor_id, Kind.RAFT)) as visitor:
@@ -103,7 +103,7 @@ async def test_whoever_dials_gets_the_lineage_whether_welcome_or_not(certs: Cert
 
 
 @pytest.mark.parametrize("opening", [Opening.WELCOME, Opening.NOT_A_MEMBER])
-async def test_a_dialled_peer_is_judged_by_its_lineage_before_anything_is_sent(certs: Certs, opening: Opening) -> None:
+async def test_dialed_peer_is_judged_by_its_lineage_before_anything_is_sent(certs: Certs, opening: Opening) -> None:
     async def other(peer: Stranger) -> None:
         peer.send(opening.value + b"l2")
         await peer.ended()
@@ -123,7 +123,7 @@ async def test_a_dialled_peer_is_judged_by_its_lineage_before_anything_is_sent(c
 
 
 @pytest.mark.parametrize("alpn", [None, "http/1.1"])
-async def test_another_protocol_is_refused(certs: Certs, alpn: str | None) -> None:
+async def test_another_protocol_is_rejected(certs: Certs, alpn: str | None) -> None:
     async with node(certs, "node-1", allow=lambda *_: True) as one:
         context = certs.context("node-2", None)
         if alpn is not None:
@@ -132,7 +132,7 @@ async def test_another_protocol_is_refused(certs: Certs, alpn: str | None) -> No
         await eventually(lambda: one.network.stats().rejections == {"protocol": 1})
 
 
-def test_a_plain_tcp_unknown_client_is_closed_whatever_it_sends(certs: Certs, loop: str) -> None:
+def test_plain_tcp_connection_is_closed(certs: Certs, loop: str) -> None:
     class Opened:
         def __reduce__(self) -> tuple[object, ...]:
             return (Path.touch, (marker,))
@@ -175,7 +175,7 @@ async def test_a_members_pickle_is_bytes_like_any_other(certs: Certs) -> None:
         await eventually(lambda: one.network.stats().closed.get("malformed") == 1)
 
 
-async def test_an_unknown_client_who_says_nothing_is_closed_after_a_while(certs: Certs, loop: str) -> None:
+async def test_silent_client_times_out(certs: Certs, loop: str) -> None:
     async with node(certs, "node-1", limits=patient(handshake_timeout_s=0.05)) as one:
         async with stranger(one.network.address) as visitor:
             await visitor.ended()
@@ -183,7 +183,7 @@ async def test_an_unknown_client_who_says_nothing_is_closed_after_a_while(certs:
         assert sum(one.network.stats().rejections.values()) == 1
 
 
-async def test_half_open_unknown_clients_do_not_keep_members_out(certs: Certs, loop: str) -> None:
+async def test_half_open_connections_do_not_block_members(certs: Certs, loop: str) -> None:
     limits = patient(handshakes_max=8, handshake_timeout_s=600)
     async with node(certs, "node-1", limits=limits) as one, contextlib.AsyncExitStack() as stack:
         for _ in range(40):
@@ -221,7 +221,7 @@ async def test_a_malformed_call_closes_the_session(certs: Certs, payload: bytes)
         await eventually(lambda: one.network.stats().closed == {"malformed": 1})
 
 
-async def test_a_dialled_peer_must_be_the_one_that_was_asked_for(certs: Certs, loop: str) -> None:
+async def test_dialed_peer_must_be_the_one_that_was_asked_for(certs: Certs, loop: str) -> None:
     async with node(certs, "node-1") as one, node(certs, "node-2", allow=lambda *_: True) as two:
         two.network.serve("echo", lambda _, payload: asyncio.sleep(0, payload))
         one.network.set_peers({"node-3": two.network.address})
@@ -234,7 +234,7 @@ async def test_a_dialled_peer_must_be_the_one_that_was_asked_for(certs: Certs, l
 
 
 @pytest.mark.parametrize("which", ["foreign", "expired"])
-async def test_a_dialled_peer_must_have_a_valid_certificate_of_the_ca(certs: Certs, which: str) -> None:
+async def test_dialed_peer_must_have_a_valid_certificate_of_the_ca(certs: Certs, which: str) -> None:
     seen: list[bytes] = []
 
     async def collect(peer: Stranger) -> None:
@@ -249,7 +249,7 @@ async def test_a_dialled_peer_must_have_a_valid_certificate_of_the_ca(certs: Cer
 
 
 @pytest.mark.parametrize("opening", [b"", b"\x07", b"welcome", Opening.WELCOME.value + bytes(4096)])
-async def test_a_dialled_peer_that_opens_with_something_else_is_dropped(certs: Certs, opening: bytes) -> None:
+async def test_dialed_peer_that_opens_with_something_else_is_dropped(certs: Certs, opening: bytes) -> None:
     async def odd(peer: Stranger) -> None:
         peer.send(opening)
         await peer.ended()
@@ -261,7 +261,7 @@ async def test_a_dialled_peer_that_opens_with_something_else_is_dropped(certs: C
         assert one.events == []
 
 
-async def test_nothing_may_come_back_on_a_raft_session(certs: Certs) -> None:
+async def test_raft_session_is_unidirectional(certs: Certs) -> None:
     async def chatty(peer: Stranger) -> None:
         peer.send(WELCOME)
         peer.send(b"an unasked word")
@@ -274,7 +274,7 @@ async def test_nothing_may_come_back_on_a_raft_session(certs: Certs) -> None:
         assert one.messages == []
 
 
-async def test_a_peer_that_never_answers_a_dial_is_given_up(certs: Certs) -> None:
+async def test_unresponsive_dial_times_out(certs: Certs) -> None:
     async def silent(peer: Stranger) -> None:
         await peer.ended()
 
@@ -286,7 +286,7 @@ async def test_a_peer_that_never_answers_a_dial_is_given_up(certs: Certs) -> Non
         assert one.events == []
 
 
-def test_unknown_clients_do_not_flood_the_log(certs: Certs) -> None:
+def test_unauthenticated_clients_do_not_flood_log(certs: Certs) -> None:
     async def main() -> None:
         async with node(certs, "node-1", limits=patient(log_interval_s=600)) as one:
             for _ in range(20):
@@ -300,7 +300,7 @@ def test_unknown_clients_do_not_flood_the_log(certs: Certs) -> None:
     assert sorted(line["cause"] for line in refused) == ["not_a_member", "tls"]
 
 
-def test_a_certificate_without_exactly_one_common_name_is_nobody(certs: Certs, tmp_path: Path) -> None:
+def test_certificate_needs_exactly_one_common_name(certs: Certs, tmp_path: Path) -> None:
     async def main() -> None:
         async with node(certs, "node-1", allow=lambda *_: True) as one:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

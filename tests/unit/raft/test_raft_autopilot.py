@@ -80,18 +80,18 @@ def test_the_longest_dead_is_removed_first_and_only_when_it_was_dead_for_long() 
     assert piloted(CLEANUP, seen).to_remove(999.9, CLEANUP, seen) is None
 
 
-def test_nobody_is_removed_unless_it_is_switched_on() -> None:
+def test_dead_server_cleanup_is_opt_in() -> None:
     seen = views("abc", "d", heard_s=0.0, now_s=1000 * DAY_S)
     assert piloted(AutopilotConfig(), seen, now_s=1000 * DAY_S).to_remove(1000 * DAY_S, AutopilotConfig(), seen) is None
 
 
-def test_a_new_leader_counts_from_its_own_beginning() -> None:
+def test_new_leader_restarts_health_timers() -> None:
     seen = views("abc", "d", heard_s=0.0)
     assert piloted(CLEANUP, seen, began_s=950.0).to_remove(1000.0, CLEANUP, seen) is None
     assert piloted(CLEANUP, seen, began_s=940.0).to_remove(1000.0, CLEANUP, seen) == "d"
 
 
-def test_what_is_left_has_min_quorum_voters_and_a_healthy_quorum() -> None:
+def test_cleanup_preserves_min_quorum_and_healthy_majority() -> None:
     seen = views("ab", "c", heard_s=0.0)
     assert piloted(CLEANUP, seen).to_remove(1000.0, CLEANUP, seen) is None, "two would be left"
     seen = views("abc", "de", heard_s=0.0)
@@ -114,7 +114,7 @@ def test_what_is_left_has_min_quorum_voters_and_a_healthy_quorum() -> None:
         ({"server_stabilization_time_s": -1.0}, "configuration"),
     ],
 )
-def test_a_configuration_that_makes_no_sense_is_refused(change: dict[str, object], field: str) -> None:
+def test_invalid_configuration_is_rejected(change: dict[str, object], field: str) -> None:
     error = raises(lambda: validate_config(msgspec.structs.replace(AutopilotConfig(), **change)))
     assert isinstance(error, InvalidArgument)
     assert error.field == field

@@ -13,7 +13,7 @@ from holdfast.cluster.raft.consensus import Role
 from holdfast.proto.errors import Fatal
 
 
-def test_another_pysyncobj_is_refused_with_what_to_do(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unsupported_pysyncobj_version_is_rejected_with_hint(monkeypatch: pytest.MonkeyPatch) -> None:
     chassis.check_source()
     monkeypatch.setattr(chassis, "SOURCE_SHA256", "0" * 64)
     with pytest.raises(ChassisMismatch, match="require-hashes") as refused:
@@ -36,7 +36,7 @@ def test_a_machine_opens_no_thread_and_no_descriptor() -> None:
      "_SyncObj__doApplyCommand", "_SyncObj__sendAppendEntries", "_SyncObj__applyLogEntries",
      "_SyncObj__deleteEntriesFrom", "_SyncObj__doChangeCluster", "_SyncObj__sendNextNodeIdx"],
 )  # fmt: skip
-def test_unsafe_parts_are_overridden_by_their_exact_names_and_refuse(name: str) -> None:
+def test_unsafe_parts_are_overridden_by_their_exact_names_and_reject(name: str) -> None:
     assert hasattr(pysyncobj.syncobj.SyncObj, name), "the name exists in the base, so the override takes effect"
     with pytest.raises(AssertionError):
         getattr(Alone().machine, name)()

@@ -9,7 +9,7 @@ from holdfast.cluster.raft.messages import Append, AppendReply, Commit, ReadInde
 from holdfast.cluster.raft.timing import Timing
 
 
-def test_what_is_committed_is_reported_with_the_next_entries_or_alone_a_moment_later() -> None:
+def test_commit_index_is_piggybacked_or_sent_shortly_after() -> None:
     node = Alone(timing=Timing(commit_lag_s=0.005))
     node.lead()
     node.acknowledge("c")
@@ -29,7 +29,7 @@ def test_what_is_committed_is_reported_with_the_next_entries_or_alone_a_moment_l
     assert node.take(Commit, "c") == []
 
 
-def test_a_follower_that_asks_for_a_read_index_gets_first_what_is_committed() -> None:
+def test_commit_index_precedes_read_index_response() -> None:
     node = Alone(timing=Timing(commit_lag_s=0.005))
     node.lead()
     node.acknowledge("c")
@@ -56,7 +56,7 @@ def test_heartbeats_without_news_need_no_tick() -> None:
     assert woken == []
 
 
-def test_a_leader_shows_itself_less_often_while_nobody_asks_anything() -> None:
+def test_idle_leader_sends_fewer_heartbeats() -> None:
     node = Alone(timing=Timing(heartbeat_s=0.06, idle_heartbeat_s=0.1))
     node.lead()
     leadership = node.machine.leadership
@@ -76,7 +76,7 @@ def test_a_leader_shows_itself_less_often_while_nobody_asks_anything() -> None:
     assert round(leadership.heartbeat_due_s - node.now_s, 3) == 0.06
 
 
-def test_a_leader_at_rest_looks_after_the_rest_with_every_second_heartbeat(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_idle_leader_runs_housekeeping_every_second_heartbeat(monkeypatch: pytest.MonkeyPatch) -> None:
     node = Alone(timing=Timing(idle_heartbeat_s=0.12, rest_s=0.25, tick_s=0.01))
     node.lead()
     leadership = node.machine.leadership

@@ -19,7 +19,7 @@ def mark(index: int, digest: bytes = RIGHT) -> StateMark:
     return StateMark(index, digest)
 
 
-def test_what_a_majority_has_is_agreed() -> None:
+def test_majority_digest_is_agreed() -> None:
     comparison = Comparison("a")
     comparison.take(mark(5), "abc")
     assert comparison.agreed == StateMark()
@@ -37,7 +37,7 @@ def test_a_leader_that_a_majority_contradicts_stops_itself() -> None:
     assert comparison.agreed == StateMark(), "it tells nobody that its state is right"
 
 
-def test_one_against_one_decides_nothing() -> None:
+def test_tied_digests_decide_nothing() -> None:
     comparison = Comparison("a")
     comparison.take(mark(5), "abc")
     assert comparison.reported("b", mark(5, WRONG), "abc")
@@ -47,7 +47,7 @@ def test_one_against_one_decides_nothing() -> None:
     assert comparison.agreed == mark(5)
 
 
-def test_who_does_not_vote_is_compared_but_not_counted() -> None:
+def test_non_voter_is_compared_but_not_counted() -> None:
     comparison = Comparison("a")
     comparison.take(mark(5, WRONG), "ab")
     comparison.reported("x", mark(5), "ab")
@@ -55,7 +55,7 @@ def test_who_does_not_vote_is_compared_but_not_counted() -> None:
     assert comparison.agreed == StateMark()
 
 
-def test_reports_come_late_and_of_other_indexes() -> None:
+def test_late_reports_and_other_indexes_are_handled() -> None:
     comparison = Comparison("a")
     for index in range(1, SAMPLES_KEPT + 2):
         comparison.take(mark(index), "abc")
@@ -76,7 +76,7 @@ def test_a_member_reports_on_the_latest_sample_that_it_has_come_to() -> None:
     assert [reporting.due(applied) for applied in (4, 5, 11, 12)] == [0, 5, 9, 12]
 
 
-def test_a_member_that_differs_from_what_is_agreed_stops() -> None:
+def test_member_with_divergent_digest_stops() -> None:
     reporting = FollowerComparison()
     reporting.received(mark(5), mark(5))
     reporting.compare(mark(4, WRONG))
@@ -156,7 +156,7 @@ def go_on(node: Alone, seconds: float = 1.1) -> Append:
     return node.take(Append, "b")[-1]
 
 
-def test_a_leader_takes_samples_and_shows_what_is_agreed() -> None:
+def test_leader_samples_and_publishes_agreed_digest() -> None:
     node = Alone()
     node.lead()
     node.propose(put(b"k", b"v"))
@@ -188,7 +188,7 @@ def test_a_leader_stops_when_both_others_have_another_state() -> None:
 # The digest of a state
 
 
-def test_the_kept_content_is_what_the_records_amount_to() -> None:
+def test_incremental_digest_matches_records() -> None:
     store = MemoryStore()
     machine = StateMachine(store)
     batches = [put(b"a", b"1"), put(b"b", b"2"), Batch(deletes=(b"a", b"x")), put(b"b", b"3", revision=1)]
@@ -221,7 +221,7 @@ def filled(count: int, size: int = 100) -> tuple[MemoryStore, StateMachine]:
 
 
 @pytest.mark.parametrize("damage", ["altered", "lost", "added", "moved"])
-def test_a_pass_finds_what_was_changed_where_it_lies(damage: str) -> None:
+def test_scrub_detects_record_altered_on_disk(damage: str) -> None:
     store, machine = filled(40)
     stored = store.get(DATA + b"k0007")
     assert stored is not None
@@ -239,7 +239,7 @@ def test_a_pass_finds_what_was_changed_where_it_lies(damage: str) -> None:
         Scrub(machine, Timing(), 0.0).step(0.0)
 
 
-def test_a_pass_goes_step_by_step_and_no_faster_than_the_rate_while_writes_go_on() -> None:
+def test_scrub_is_incremental_and_rate_limited_during_writes() -> None:
     _, machine = filled(2000)
     scrub = Scrub(machine, Timing(scrub_bytes_per_s=STEP_BYTES), 0.0)
     now_s, steps = 0.0, 0
@@ -255,7 +255,7 @@ def test_a_pass_goes_step_by_step_and_no_faster_than_the_rate_while_writes_go_on
     assert now_s > read_bytes / STEP_BYTES - 2
 
 
-def test_passes_follow_at_an_interval_or_when_there_is_doubt() -> None:
+def test_scrub_runs_periodically_or_on_suspicion() -> None:
     store, machine = filled(3)
     scrub = Scrub(machine, Timing(), 0.0)
     scrub.step(0.0)
@@ -271,7 +271,7 @@ def test_passes_follow_at_an_interval_or_when_there_is_doubt() -> None:
         later.step(100.0)
 
 
-def test_a_pass_that_was_abandoned_begins_anew() -> None:
+def test_abandoned_scrub_restarts() -> None:
     _, machine = filled(2000)
     scrub = Scrub(machine, Timing(), 0.0)
     scrub.step(0.0)

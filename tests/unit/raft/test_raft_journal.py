@@ -94,7 +94,7 @@ def test_truncate_append_term_vote_and_trim_are_one_write() -> None:
     assert again.base == journal.base
 
 
-def test_a_truncation_during_a_sync_lowers_what_the_sync_makes_durable() -> None:
+def test_truncation_during_sync_lowers_durable_index() -> None:
     journal = filled(MemoryStore(), 3)
     for entry in entries_of(journal.last, put(b"x", b"1"), put(b"y", b"1"), term=2):
         journal.append(entry)
@@ -115,7 +115,7 @@ def test_a_hole_is_corruption(victim: int) -> None:
         Journal(store, initial=INITIAL)
 
 
-def test_an_entry_that_is_not_what_was_written_is_corruption() -> None:
+def test_altered_entry_is_corruption() -> None:
     for change in ("payload", "digest", "garbage", "beyond"):
         store = MemoryStore()
         journal = filled(store, 4)

@@ -66,13 +66,13 @@ def test_a_voter_gives_no_vote_right_after_its_restart() -> None:
     assert votes(node) == [True, True]
 
 
-def test_the_only_voter_waits_for_nobody_after_its_restart() -> None:
+def test_sole_voter_does_not_wait_after_restart() -> None:
     node = Alone("a", just_started=True)
     node.tick()
     assert node.machine.leadership is not None
 
 
-def test_a_voter_says_for_how_long_it_holds_its_votes() -> None:
+def test_voter_reports_vote_hold_duration() -> None:
     node = Alone()
     node.append([], previous=node.machine.log.last, term=1)
     assert node.only(AppendReply, "b").votes_held_ms == HELD_MS
@@ -102,7 +102,7 @@ def test_a_voter_of_a_version_that_votes_right_after_a_restart_gives_no_lease() 
     assert node.machine.current()
 
 
-def test_there_is_no_lease_for_the_rest_of_a_term_in_which_a_successor_was_asked_to_stand() -> None:
+def test_no_lease_for_rest_of_term_after_leadership_transfer() -> None:
     node = leader()
     node.machine.transfer("b")
     assert node.machine.current()
@@ -117,7 +117,7 @@ def test_there_is_no_lease_for_the_rest_of_a_term_in_which_a_successor_was_asked
     assert not node.machine.current()
 
 
-def test_a_read_under_the_lease_waits_until_what_is_committed_by_now_is_applied_here() -> None:
+def test_lease_read_waits_for_commit_index_to_be_applied() -> None:
     """A follower may have shown it to a client already."""
     node = leader()
     node.auto_sync = False
@@ -150,13 +150,13 @@ def test_a_leader_that_does_not_vote_has_no_lease() -> None:
     assert not node.machine.current()
 
 
-def test_a_node_that_ends_has_no_lease() -> None:
+def test_stopping_node_has_no_lease() -> None:
     node = leader()
     node.machine.fail_all(lambda: Unavailable("the node ends"))
     assert not node.machine.current()
 
 
-def test_followers_are_answered_under_the_lease_but_not_when_they_ask_for_contact() -> None:
+def test_lease_serves_follower_reads_but_not_contact_probes() -> None:
     node = leader()
     node.hear("c", ReadIndex(node.machine.term, 7))
     assert node.only(ReadIndexReply, "c").index == node.machine.commit
@@ -200,7 +200,7 @@ class ReleasedQuestion(msgspec.Struct, frozen=True, array_like=True, tag=9):
     question: int
 
 
-def test_nodes_of_the_released_version_are_understood_and_understand() -> None:
+def test_lease_messages_are_compatible_with_released_version() -> None:
     reply = AppendReply(3, True, 7, 0, 40, True, votes_held_ms=HELD_MS)
     released = msgspec.msgpack.decode(encode(reply), type=ReleasedReply)
     assert released == ReleasedReply(3, True, 7, 0, 40, True)

@@ -72,7 +72,7 @@ def candidate() -> Alone:
 # Reads over distance
 
 
-def test_an_answer_that_takes_longer_than_a_follower_waits_before_it_asks_again_is_an_answer() -> None:
+def test_read_index_response_after_retry_interval_is_accepted() -> None:
     node = follower()
     results = node.read()
     first = node.only(ReadIndex, "b").question
@@ -86,7 +86,7 @@ def test_an_answer_that_takes_longer_than_a_follower_waits_before_it_asks_again_
     assert results == [1]
 
 
-def test_a_question_put_again_is_answered_once_while_it_waits() -> None:
+def test_repeated_read_index_request_gets_one_response() -> None:
     node = Alone()
     node.lead()
     for _ in range(20):
@@ -98,7 +98,7 @@ def test_a_question_put_again_is_answered_once_while_it_waits() -> None:
     assert len(node.take(ReadIndexReply, "c")) == 1
 
 
-def test_a_leader_whose_no_op_does_not_commit_does_not_collect_questions() -> None:
+def test_read_index_requests_do_not_accumulate_before_no_op_commits() -> None:
     node = Alone()
     node.become_leader()
     assert node.machine.leadership is not None
@@ -137,7 +137,7 @@ def test_reads_that_gave_up_are_not_held_while_no_leader_is_known() -> None:
 # Contact that is what it says
 
 
-def test_heartbeats_that_waited_while_the_process_was_stopped_are_no_contact() -> None:
+def test_heartbeats_buffered_during_pause_do_not_count_as_contact() -> None:
     node = follower()
     assert node.machine.quorum_contact_age_s() == 0.0
     node.now_s += 60.0
@@ -154,7 +154,7 @@ def test_heartbeats_that_waited_while_the_process_was_stopped_are_no_contact() -
     assert node.machine.quorum_contact_age_s() == 0.0
 
 
-def test_the_question_for_contact_is_put_until_a_leader_with_a_quorum_answers() -> None:
+def test_contact_probe_repeats_until_leader_with_quorum_responds() -> None:
     node = follower()
     node.now_s += 60.0
     heartbeat(node)
@@ -217,7 +217,7 @@ def test_a_node_whose_disk_hangs_does_not_take_over() -> None:
     assert node.machine.role is Role.FOLLOWER
 
 
-def test_a_disk_that_hangs_for_long_does_not_fill_the_memory_with_answers() -> None:
+def test_hung_disk_does_not_accumulate_responses() -> None:
     node = Alone(auto_sync=False)
     node.sync()
     first = node.machine.log.last
@@ -269,7 +269,7 @@ def test_a_voter_does_not_campaign_while_its_vote_is_on_its_way_to_the_disk() ->
 # A leader under load
 
 
-def test_one_tick_appends_only_so_much() -> None:
+def test_appends_per_tick_are_bounded() -> None:
     node = Alone(limits=Limits(group_count=1, tick_bytes=100))
     node.lead()
     before = node.machine.log.last_index
@@ -338,7 +338,7 @@ def test_a_leader_that_removes_itself_reports_it_when_its_own_disk_is_the_slow_o
     assert isinstance(late[0], NotLeader)
 
 
-def test_a_proposal_that_was_never_taken_says_that_nothing_was_changed() -> None:
+def test_unaccepted_proposal_reports_no_change() -> None:
     proposals = Proposals(queue_count=9, queue_bytes=99, group_count=9, group_bytes=99, groups_in_flight=1)
     results: list[object] = []
     queued = proposals.add(b"x", results.append)
@@ -367,7 +367,7 @@ def test_an_ineligible_leader_takes_proposals_between_two_attempts_to_hand_over(
 # Trimming
 
 
-def test_the_tail_that_is_kept_is_bounded_in_bytes_too() -> None:
+def test_retained_log_tail_is_bounded_in_bytes() -> None:
     node = Alone("a", limits=Limits(log_tail_bytes=1000, trim_step_bytes=1000))
     node.tick()
     assert node.machine.ready
@@ -403,7 +403,7 @@ def test_the_tail_is_counted_in_entries_and_in_bytes() -> None:
     assert journal.before_tail(2, count=1, bytes_max=0) == 4
 
 
-def test_a_member_that_is_added_while_a_trim_is_under_way_still_gets_the_whole_log() -> None:
+def test_member_added_during_compaction_gets_whole_log() -> None:
     node = Alone("a", auto_sync=False, limits=Limits(log_tail=2, trim_step=5))
     for _ in range(4):
         node.tick()
@@ -496,7 +496,7 @@ class HangingStore(MemoryStore):
         super().sync()
 
 
-def test_stop_does_not_wait_for_a_hung_disk_for_ever() -> None:
+def test_stop_does_not_wait_for_a_hung_disk_forever() -> None:
     async def main() -> None:
         store, fatal = HangingStore(), list[Fatal]()
         node = RaftNode(
@@ -523,7 +523,7 @@ def test_stop_does_not_wait_for_a_hung_disk_for_ever() -> None:
     asyncio.run(main())  # with the thread that a disk hangs in
 
 
-def test_a_leader_that_was_short_of_processor_time_keeps_its_office() -> None:
+def test_cpu_starved_leader_keeps_leadership() -> None:
     timing = Timing()
     node = Alone(timing=timing)
     node.lead()

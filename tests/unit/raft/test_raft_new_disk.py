@@ -36,7 +36,7 @@ def test_a_new_disk_gives_no_vote_to_a_candidate_that_knows_of_a_commit_not_even
     assert "remove-peer" in said[0]["advice"]
 
 
-def test_founding_nodes_vote_for_each_other_and_keep_to_it() -> None:
+def test_bootstrapping_nodes_vote_for_each_other_durably() -> None:
     node = fresh()
     node.hear("c", PreVote(8, 1, 0, "c.test:8201", founding=True))
     reply = node.only(PreVoteReply, "c")
@@ -52,7 +52,7 @@ def test_founding_nodes_vote_for_each_other_and_keep_to_it() -> None:
     assert again.only(VoteReply, "c").granted
 
 
-def test_a_founding_node_says_so_and_gives_up_when_a_voter_knows_of_a_commit() -> None:
+def test_bootstrap_is_abandoned_when_voter_knows_of_commit() -> None:
     node = Alone(fresh=True)
     node.advance(2.0)
     asked = node.take(PreVote, "b")[-1]
@@ -79,7 +79,7 @@ def test_a_new_disk_learns_from_a_leader_that_something_was_committed_before_it_
     assert (node.machine.commit, node.machine.log.last_index) == (0, first.index)
 
 
-def test_a_candidate_that_learned_of_a_commit_in_its_pre_vote_no_longer_says_that_it_founds() -> None:
+def test_candidate_stops_bootstrapping_after_pre_vote_reveals_commit() -> None:
     node = fresh()
     node.hear("b", Vote(1, 1, 0, False, "", founding=True))
     node.advance(2.0)
@@ -89,7 +89,7 @@ def test_a_candidate_that_learned_of_a_commit_in_its_pre_vote_no_longer_says_tha
     assert not node.only(Vote, "c").founding
 
 
-def test_a_transfer_founds_nothing() -> None:
+def test_leadership_transfer_does_not_bootstrap() -> None:
     node = fresh()
     first = node.machine.log.last
     node.append([noop(first, term=1)], previous=first, term=1)
@@ -121,7 +121,7 @@ def test_a_new_disk_votes_once_it_holds_an_entry_of_its_leaders_own_term() -> No
     assert again.only(VoteReply, "c").granted
 
 
-def test_a_disk_that_went_back_gives_no_vote_until_it_has_all_that_it_had_acknowledged() -> None:
+def test_rolled_back_disk_does_not_vote_until_it_has_acknowledged_entries() -> None:
     node = Alone()
     first = node.machine.log.last
     own = noop(first, term=3)
@@ -152,7 +152,7 @@ def test_a_disk_that_went_back_gives_no_vote_until_it_has_all_that_it_had_acknow
     assert restarted()[1]
 
 
-def test_a_disk_that_went_back_votes_when_it_has_an_entry_of_a_later_leader() -> None:
+def test_rolled_back_disk_votes_after_entry_from_later_leader() -> None:
     """Who holds all that was committed; what else the disk had acknowledged may be gone for good."""
     node = Alone()
     first = node.machine.log.last
@@ -171,7 +171,7 @@ def test_a_new_disk_that_is_behind_does_not_campaign() -> None:
     assert node.machine.role is Role.FOLLOWER
 
 
-def test_a_node_with_an_empty_log_votes_for_nobody() -> None:
+def test_node_with_empty_log_does_not_vote() -> None:
     node = Alone("bc", node_id="a", fresh=True)
     for founding in (False, True):
         node.hear("b", PreVote(8, 1, 0, "b.test:8201", founding))
@@ -199,7 +199,7 @@ def test_a_leader_knows_of_its_first_commit() -> None:
     assert node.restarted(fresh=True).machine.log.founded
 
 
-def test_the_rules() -> None:
+def test_new_disk_voting_rules() -> None:
     assert may_vote(log_complete=True, founded=True, last_index=9, founding=False)
     assert may_vote(log_complete=False, founded=False, last_index=1, founding=True)
     assert not may_vote(log_complete=False, founded=False, last_index=1, founding=False)

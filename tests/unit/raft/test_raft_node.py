@@ -44,7 +44,7 @@ async def followers_of(cluster: LoopCluster) -> list[RaftNode]:
     return [node for node in cluster.nodes.values() if node is not leader]
 
 
-async def test_others_have_a_turn_after_a_large_record() -> None:
+async def test_large_record_yields_to_event_loop() -> None:
     async with running("a") as cluster:
         node = await cluster.leader()
         for key, size in ((b"small", 1), (b"large", LARGE_RECORD_BYTES + 1)):
@@ -92,7 +92,7 @@ async def test_listeners_learn_of_changes_and_roles_until_they_unsubscribe() -> 
         assert len(changes) == 1
 
 
-async def test_three_nodes_agree_and_every_one_reads_what_was_written() -> None:
+async def test_three_nodes_replicate_and_read_writes() -> None:
     async with running("abc") as cluster:
         for n in range(20):
             await cluster.write(put(b"k", b"%d" % n))
@@ -128,7 +128,7 @@ async def test_a_dead_leader_is_replaced_and_comes_back_with_everything() -> Non
         await cluster.everywhere(b"after", b"2")
 
 
-async def test_all_nodes_lose_power_at_once_and_keep_what_was_acknowledged() -> None:
+async def test_power_loss_of_all_nodes_keeps_acknowledged_writes() -> None:
     async with running("abc") as cluster:
         leader = await cluster.leader()
         for n in range(30):
@@ -141,7 +141,7 @@ async def test_all_nodes_lose_power_at_once_and_keep_what_was_acknowledged() -> 
             await cluster.everywhere(b"k%d" % n, b"v%d" % n)
 
 
-async def test_an_isolated_leader_steps_down_and_says_what_it_does_not_know() -> None:
+async def test_isolated_leader_steps_down_and_reports_unknown_outcome() -> None:
     async with running("abc") as cluster:
         leader = await cluster.leader()
         cluster.network.isolate(leader.status().node_id)
@@ -241,7 +241,7 @@ async def settled(change: Callable[[], Awaitable[int]]) -> int:
             await asyncio.sleep(0.005)
 
 
-async def test_a_voter_is_made_a_learner_and_a_voter_again() -> None:
+async def test_voter_is_demoted_and_promoted() -> None:
     async with running("abc") as cluster:
         leader = await cluster.leader()
         await reached(leader)
@@ -263,7 +263,7 @@ async def test_a_voter_is_made_a_learner_and_a_voter_again() -> None:
         await until(lambda: voters() == ["a", "b", "c"])
 
 
-async def test_a_leader_that_is_to_vote_no_more_steps_down() -> None:
+async def test_demoted_leader_steps_down() -> None:
     async with running("abc") as cluster:
         leader = await cluster.leader()
         await reached(leader)
@@ -293,7 +293,7 @@ async def test_the_last_voter_cannot_be_removed() -> None:
             await leader.remove_member("a", timeout_s=WAIT_S)
 
 
-async def test_batches_that_a_replica_could_not_apply_are_refused() -> None:
+async def test_batches_that_a_replica_could_not_apply_are_rejected() -> None:
     async with running("a") as cluster:
         node = await cluster.leader()
         for batch in (
@@ -372,7 +372,7 @@ async def test_nodes_configured_with_different_members_fail_stop_and_say_why() -
         await cluster.stop()
 
 
-async def test_the_log_is_kept_for_a_member_that_was_in_contact_not_long_ago() -> None:
+async def test_log_is_retained_for_recently_seen_member() -> None:
     limits = Limits(log_tail=5, trim_step=5)
     async with running("abc", limits=limits) as cluster:
         leader = await cluster.leader()
@@ -405,7 +405,7 @@ async def test_a_node_that_follows_its_leader_stays_when_another_member_was_reco
         await leader.propose(put(b"k", b"2"), timeout_s=WAIT_S)
 
 
-async def test_a_node_whose_own_leader_shows_that_it_was_given_up_ends_for_good() -> None:
+async def test_node_excluded_by_recovery_stops_permanently() -> None:
     async with running("abc") as cluster:
         leader = await cluster.leader()
         await leader.propose(put(b"k", b"1"), timeout_s=WAIT_S)
@@ -476,7 +476,7 @@ def test_a_node_that_had_no_cpu_reads_its_sockets_before_it_steps(
     run_loop(main())
 
 
-async def test_nobody_waits_for_a_tick_that_has_nothing_to_do_yet(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_requests_do_not_wait_for_idle_tick(monkeypatch: pytest.MonkeyPatch) -> None:
     """As while a vote is on its way to a slow disk: the election is over its time, and no tick gets on with it."""
     now_s = 10.0
     node = RaftNode(

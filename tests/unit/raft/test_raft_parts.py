@@ -28,7 +28,7 @@ def test_a_majority_is_more_than_half() -> None:
 @pytest.mark.parametrize(
     ("values", "reached"), [([5], 5), ([5, 3], 3), ([5, 3, 1], 3), ([5, 4, 3, 1], 3), ([1, 9, 9, 9, 1], 9)]
 )
-def test_what_a_majority_has_reached(values: list[int], reached: int) -> None:
+def test_majority_match_index(values: list[int], reached: int) -> None:
     assert reached_by_majority(values) == reached
 
 
@@ -82,7 +82,7 @@ def test_messages_survive_the_wire() -> None:
         bytes(messages.MESSAGE_BYTES_MAX + 1),
     ],
 )
-def test_bytes_that_are_no_message_are_malformed(payload: bytes) -> None:
+def test_invalid_message_bytes_are_malformed(payload: bytes) -> None:
     with pytest.raises(MalformedMessage):
         messages.decode(payload)
 
@@ -139,7 +139,7 @@ def test_proposals_share_an_entry_up_to_its_count_and_bytes() -> None:
     assert groups == [[10, 10, 10], [30], [25, 1]]
 
 
-def test_a_group_grows_while_another_is_under_way_unless_it_is_full() -> None:
+def test_proposal_group_grows_while_another_is_in_flight_until_full() -> None:
     proposals = queue()
     assert not proposals.due
     proposals.add(b"x", lambda _: None)
@@ -163,7 +163,7 @@ def test_one_proposal_may_exceed_the_group_alone() -> None:
     assert len(proposals.take_group()) == 1
 
 
-def test_a_full_queue_refuses() -> None:
+def test_full_queue_rejects() -> None:
     proposals = queue(queue_count=2)
     proposals.add(b"x", lambda _: None)
     proposals.add(b"x", lambda _: None)
@@ -183,7 +183,7 @@ def test_an_abandoned_proposal_is_not_appended() -> None:
     assert len(results) == 1
 
 
-def test_lost_leadership_shows_the_queued_and_the_appended_apart() -> None:
+def test_leadership_loss_distinguishes_queued_from_appended_proposals() -> None:
     proposals = queue()
     appended: list[object] = []
     queued: list[object] = []
@@ -210,7 +210,7 @@ def test_an_entry_of_another_term_at_the_index_is_not_ours() -> None:
 # Reads
 
 
-def test_a_round_answers_what_was_asked_before_it_and_nothing_later() -> None:
+def test_read_round_covers_only_earlier_requests() -> None:
     rounds, answers = ReadRounds(), []  # type: ignore[var-annotated]
     rounds.ask(("b", 1), lambda index: answers.append(("first", index)))
     rounds.begin(10, 5)
@@ -223,7 +223,7 @@ def test_a_round_answers_what_was_asked_before_it_and_nothing_later() -> None:
     assert answers == [("first", 5), ("second", None)]
 
 
-def test_barriers_wait_for_the_answer_and_then_for_the_state() -> None:
+def test_barriers_wait_for_the_response_and_then_for_the_state() -> None:
     barriers = Barriers(count_max=2, first_question=40)
     results: list[object] = []
     barriers.add(results.append)
@@ -238,7 +238,7 @@ def test_barriers_wait_for_the_answer_and_then_for_the_state() -> None:
     assert results == [8]
 
 
-def test_unanswered_questions_are_asked_again_and_too_many_refused() -> None:
+def test_read_index_requests_are_retried_and_bounded() -> None:
     barriers = Barriers(count_max=1, first_question=0)
     results: list[object] = []
     barriers.add(results.append)
@@ -272,7 +272,7 @@ def test_a_log_is_compared_by_term_first() -> None:
     assert [newer(3, 6), newer(2, 99)] == [False, False]
 
 
-def test_who_gets_a_vote() -> None:
+def test_vote_granting_rules() -> None:
     def vote(*, term: int = 4, voted: str | None = None, good: bool = True) -> bool:
         return grants_vote(asked_term=term, own_term=4, voted_for=voted, candidate="b", up_to_date=good)
 
@@ -283,7 +283,7 @@ def test_who_gets_a_vote() -> None:
     assert not vote(good=False)
 
 
-def test_who_gets_a_pre_vote() -> None:
+def test_pre_vote_granting_rules() -> None:
     def pre_vote(*, term: int = 5, good: bool = True, held: bool = False) -> bool:
         return grants_pre_vote(asked_term=term, own_term=4, up_to_date=good, votes_held=held)
 

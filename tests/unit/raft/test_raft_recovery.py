@@ -66,7 +66,7 @@ def test_the_best_log_is_of_the_latest_term_and_then_the_longest() -> None:
     assert made.term == 3 + TERM_STEP
 
 
-def test_a_majority_that_waits_for_a_file_that_nobody_has_can_give_the_restore_up() -> None:
+def test_majority_can_abandon_restore_with_lost_file() -> None:
     stuck = {"restores": ((3, "aa"), (4, "bb")), "files": ("aa",)}
     disks = [Disk(name, [1, 1, 1, 1], names="abc") for name in "ab"]
     survivors = [disk.survey(**stuck) for disk in disks]
@@ -82,7 +82,7 @@ def test_a_majority_that_waits_for_a_file_that_nobody_has_can_give_the_restore_u
         plan([survivors[0], disks[1].survey(**stuck | {"files": ("bb",)})], give_up_restore=True)
 
 
-def test_a_restore_that_a_survivor_has_carried_out_is_not_given_up() -> None:
+def test_applied_restore_cannot_be_abandoned() -> None:
     waits = Disk("d", [1, 1, 1]).survey(restores=((3, "aa"),))
     with pytest.raises(FailedPrecondition, match="e already applied the restore that d is waiting for: leave d out"):
         plan([waits, Disk("e", [1, 1], applied=3).survey()], give_up_restore=True)
@@ -147,7 +147,7 @@ def test_a_learner_can_be_the_best() -> None:
         ),
     ],
 )  # fmt: skip
-def test_what_is_no_case_for_a_recovery_is_refused(survivors: list[Survivor], said: str) -> None:
+def test_inapplicable_recovery_is_rejected(survivors: list[Survivor], said: str) -> None:
     with pytest.raises((FailedPrecondition, InvalidArgument), match=said):
         plan(survivors)
 
@@ -158,7 +158,7 @@ def test_a_new_disk_that_was_not_brought_up_to_date_makes_no_quorum() -> None:
     assert made.may_lose
 
 
-def test_a_founding_that_never_committed_anything_is_no_lost_quorum() -> None:
+def test_uncommitted_bootstrap_is_not_quorum_loss() -> None:
     fresh = [Disk(name, [], names="abc").survey(log_complete=False, founded=False) for name in "ab"]
     with pytest.raises(FailedPrecondition, match="nothing is lost"):
         plan(fresh)
@@ -178,7 +178,7 @@ def test_a_recovered_log_has_one_voter_a_later_term_and_a_longer_lineage() -> No
     assert again.configurations.current.lineage == FIRST + SECOND
 
 
-def test_a_recovered_membership_keeps_what_autopilot_was_configured_with() -> None:
+def test_recovery_preserves_autopilot_config() -> None:
     disk = Disk("d", [1])
     told = msgspec.structs.replace(
         disk.journal.configurations.current, autopilot=AutopilotConfig(server_stabilization_time_s=77.0)
@@ -197,7 +197,7 @@ def test_a_lineage_outlives_every_change_of_members() -> None:
     assert {c.lineage for c in (grown, grown.promoted("f"), grown.without("d"))} == {FIRST}
 
 
-def test_a_cluster_is_not_recovered_for_ever() -> None:
+def test_recovery_count_is_limited() -> None:
     disk = Disk("d", [1])
     payload = membership.encode(Configuration((member("d"),), (), FIRST * RECOVERIES_MAX))
     disk.journal.append(follow(disk.journal.last, term=1, cluster_time_ms=9, kind=Kind.MEMBERSHIP, payload=payload))
@@ -263,7 +263,7 @@ def test_a_crash_anywhere_in_a_recovery_leaves_the_old_membership_or_the_new_one
         (FIRST + SECOND, FIRST + FIRST, LineageRelation.FOREIGN),
     ],
 )
-def test_lineages_are_compared_by_what_they_begin_with(own: bytes, other: bytes, expected: LineageRelation) -> None:
+def test_lineages_are_compared_by_prefix(own: bytes, other: bytes, expected: LineageRelation) -> None:
     assert compare_lineages(own, other) is expected
 
 
@@ -280,7 +280,7 @@ def test_lineages_are_compared_by_what_they_begin_with(own: bytes, other: bytes,
         (FIRST, SECOND, False, False, PeerDecision.REJECT),
     ],
 )
-def test_a_node_that_was_given_up_stops_unless_it_belongs_to_something_alive(
+def test_excluded_node_stops_unless_in_live_cluster(
     own: bytes, peer: bytes, vouched: bool, lives: bool, expected: PeerDecision
 ) -> None:
     assert judge(own, peer, log_complete=vouched, has_led_or_heard=lives) is expected

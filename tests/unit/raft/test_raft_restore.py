@@ -56,7 +56,7 @@ async def equal_everywhere(cluster: LoopCluster) -> dict[bytes, bytes]:
 
 
 @pytest.mark.parametrize("replace_keys", [False, True])
-async def test_the_state_is_that_of_the_file_everywhere_and_the_seal_as_the_entry_says(replace_keys: bool) -> None:
+async def test_restore_replaces_state_everywhere_and_sets_seal_from_entry(replace_keys: bool) -> None:
     async with healthy() as cluster:
         leader = await filled(cluster)
         told: list[bool] = []
@@ -77,7 +77,7 @@ async def test_the_state_is_that_of_the_file_everywhere_and_the_seal_as_the_entr
         assert await leader.duplicate_of(b"id") is None, "a retry must be done again"
 
 
-async def test_what_was_read_before_is_no_ground_for_a_write_after() -> None:
+async def test_read_before_restore_conflicts_with_write_after() -> None:
     async with healthy() as cluster:
         leader = await filled(cluster)
         read = await leader.get(b"s1")
@@ -111,7 +111,7 @@ async def test_a_write_that_waits_while_the_state_is_replaced_is_not_done() -> N
         assert b"s5" not in await equal_everywhere(cluster)
 
 
-async def test_a_node_without_the_content_waits_asks_and_goes_on() -> None:
+async def test_node_without_snapshot_fetches_it_and_continues() -> None:
     async with healthy() as cluster:
         leader = await filled(cluster)
         without = next(node for node in cluster.nodes.values() if node is not leader)
@@ -165,7 +165,7 @@ async def test_a_precondition_that_does_not_hold_changes_nothing_anywhere() -> N
         await cluster.everywhere(b"s1", b"then")
 
 
-async def test_what_is_not_prepared_is_not_put_into_the_log() -> None:
+async def test_unprepared_restore_is_not_appended() -> None:
     async with healthy() as cluster:
         leader = await filled(cluster)
         last = leader.status().last_index
@@ -290,7 +290,7 @@ def test_memory_and_rocksdb_restore_to_the_same(tmp_path: Path) -> None:
     assert found[0] == found[1]
 
 
-def test_content_that_is_gone_by_the_time_it_is_needed_is_no_empty_state(tmp_path: Path) -> None:
+def test_missing_snapshot_content_is_not_empty_state(tmp_path: Path) -> None:
     home = RocksHome.open(tmp_path / "state")
     content = home.stage()
     machine = StateMachine(home.store)

@@ -91,7 +91,7 @@ def test_nodes_with_different_initial_members_find_out_with_the_first_append() -
     assert "initial_members" in error.message
 
 
-def test_entries_that_break_the_digest_chain_are_refused_before_anything_changes() -> None:
+def test_entries_that_break_the_digest_chain_are_rejected_before_anything_changes() -> None:
     node = follower_with(2)
     log = node.machine.log
     stranger = entries_of(Position(3, 1, 0, b"\x07" * 16), BATCHES[4], term=2)
@@ -100,7 +100,7 @@ def test_entries_that_break_the_digest_chain_are_refused_before_anything_changes
     assert log.last_index == 3
 
 
-def test_a_log_that_is_too_short_says_where_to_go_on() -> None:
+def test_short_log_returns_next_index_hint() -> None:
     node = follower_with(1)
     node.take(AppendReply)
     node.append([], previous=Position(9, 1, 0, bytes(16)), term=1)
@@ -114,7 +114,7 @@ def test_a_conflict_skips_the_whole_term_but_nothing_committed() -> None:
     assert node.only(AppendReply, "b") == AppendReply(2, False, 4, 6, 1, True, votes_held_ms=300)
 
 
-def test_an_append_that_begins_below_the_base_is_about_what_is_committed() -> None:
+def test_append_below_log_base_counts_as_committed() -> None:
     """Everything below the base is committed, so every leader has it: there is nothing to compare or to take."""
     node = follower_with(4, commit=5)
     entries = [node.machine.log.entry(index) for index in range(1, 6)]
@@ -152,7 +152,7 @@ def test_an_acknowledgement_leaves_only_after_the_sync() -> None:
     assert node.only(AppendReply, "b").index == 2
 
 
-def test_a_term_is_durable_before_anything_is_answered_in_it() -> None:
+def test_term_is_durable_before_any_response() -> None:
     node = Alone(auto_sync=False)
     node.sync()
     node.append([], previous=node.machine.log.last, term=7)
@@ -175,7 +175,7 @@ def test_an_acknowledgement_of_an_earlier_term_never_leaves_after_a_later_term_w
     assert [reply.term for reply in node.take(AppendReply)] == [2]
 
 
-def test_nothing_is_applied_that_is_not_durable_here() -> None:
+def test_only_locally_durable_entries_are_applied() -> None:
     node = Alone(auto_sync=False)
     node.sync()
     first = node.machine.log.last
@@ -188,7 +188,7 @@ def test_nothing_is_applied_that_is_not_durable_here() -> None:
     assert node.machine.applied == 2
 
 
-def test_an_append_of_an_earlier_term_is_answered_with_the_term_and_changes_nothing() -> None:
+def test_stale_term_append_is_rejected_with_current_term() -> None:
     node = follower_with(2, term=3)
     node.take(AppendReply)
     first = node.machine.log.entry(1)
@@ -258,7 +258,7 @@ def test_an_acknowledgement_of_something_never_sent_is_malformed() -> None:
         node.hear("b", AppendReply(node.machine.term, True, 1, 0, 10**15, True))
 
 
-def test_next_never_falls_to_or_below_what_is_known_to_match() -> None:
+def test_next_index_stays_above_match_index() -> None:
     node = follower_with(3)
     node.lead()
     assert node.machine.leadership is not None
@@ -270,7 +270,7 @@ def test_next_never_falls_to_or_below_what_is_known_to_match() -> None:
     assert progress.next > match
 
 
-def test_a_member_that_lost_acknowledged_entries_is_not_answered_in_a_loop() -> None:
+def test_member_that_lost_entries_causes_no_append_loop() -> None:
     node = follower_with(3)
     node.lead()
     assert node.machine.leadership is not None
@@ -284,7 +284,7 @@ def test_a_member_that_lost_acknowledged_entries_is_not_answered_in_a_loop() -> 
     assert "b" not in node.machine.leadership.successors()
 
 
-def test_a_member_that_forgot_is_filled_again_once_it_knows_that_it_may_not_vote() -> None:
+def test_member_that_lost_entries_is_refilled_after_voting_is_suspended() -> None:
     node = follower_with(3)
     node.lead()
     assert node.machine.leadership is not None
@@ -353,7 +353,7 @@ def test_any_reply_with_a_higher_term_ends_leadership() -> None:
 # Elections
 
 
-def test_no_vote_for_a_log_that_lacks_what_this_one_has() -> None:
+def test_no_vote_for_less_up_to_date_log() -> None:
     node = follower_with(2, term=3)
     node.advance(5.0)
     node.links.sent.clear()
@@ -452,7 +452,7 @@ def test_a_node_that_has_no_leader_follows_one_that_its_log_does_not_name() -> N
     assert set(node.links.guests) == {"d", "e"}
 
 
-def test_a_candidate_that_the_log_does_not_name_is_answered_where_it_says() -> None:
+def test_unknown_candidate_gets_response_at_its_address() -> None:
     node = Alone()
     node.advance(2.0)
     node.links.up.add("d")
@@ -465,7 +465,7 @@ def test_a_candidate_that_the_log_does_not_name_is_answered_where_it_says() -> N
     assert set(node.links.dialled) == {"b", "c"}
 
 
-def test_while_a_leader_is_in_contact_nobody_else_than_the_members_is_listened_to() -> None:
+def test_non_members_are_ignored_while_leader_is_in_contact() -> None:
     follower = follower_with(2, term=3)
     assert not follower.machine.has_no_leader
     leader = Alone()
@@ -491,7 +491,7 @@ def test_while_a_leader_is_in_contact_nobody_else_than_the_members_is_listened_t
         assert not [to for to, _ in node.links.sent if to == "d"]
 
 
-def test_a_node_that_has_no_leader_takes_no_replies_from_those_it_does_not_know() -> None:
+def test_leaderless_node_ignores_replies_from_unknown_nodes() -> None:
     node = Alone()
     node.advance(2.0)
     term = node.machine.term
@@ -513,7 +513,7 @@ def test_the_leaders_addresses_beat_those_of_an_older_log_until_it_has_caught_up
     assert node.links.dialled == {"b": "b.test:8201", "c": "c.test:8201"}
 
 
-def test_a_learner_forgets_a_leader_that_it_has_no_contact_with() -> None:
+def test_learner_clears_leader_after_losing_contact() -> None:
     node = Alone("abc", node_id="a")
     first = node.machine.log.last
     payload = membership.encode(membership.initial([*members("bc"), member("a", voter=False)]))
@@ -525,7 +525,7 @@ def test_a_learner_forgets_a_leader_that_it_has_no_contact_with() -> None:
     assert node.machine.leader_id == ""
 
 
-def test_a_node_whose_disk_hangs_forgets_a_leader_that_it_has_no_contact_with() -> None:
+def test_node_with_hung_disk_clears_leader_after_losing_contact() -> None:
     node = Alone(auto_sync=False)
     first = node.machine.log.last
     node.append([noop(first, term=3)], previous=first, term=3)
@@ -612,7 +612,7 @@ def test_another_leader_of_the_same_term_stops_a_leader() -> None:
     assert "data directories were copied or restored" in error.message
 
 
-def test_a_leader_without_quorum_contact_steps_down_and_answers_its_writers() -> None:
+def test_leader_without_quorum_steps_down_and_fails_pending_writes() -> None:
     node = Alone()
     node.lead()
     appended = node.propose(BATCHES[0])
@@ -624,7 +624,7 @@ def test_a_leader_without_quorum_contact_steps_down_and_answers_its_writers() ->
     assert isinstance(queued[0], NotLeader)
 
 
-def test_a_leader_that_was_stopped_serves_nothing_before_it_has_looked_at_its_contact() -> None:
+def test_resumed_leader_checks_quorum_before_serving() -> None:
     node = Alone()
     node.lead()
     results = node.read()
@@ -733,7 +733,7 @@ def test_a_follower_asks_the_leader_and_waits_until_it_has_applied_that_much() -
     assert results == [3]
 
 
-def test_an_answer_to_an_earlier_life_of_the_node_answers_nothing() -> None:
+def test_response_from_before_restart_is_ignored() -> None:
     node = follower_with(2, commit=1)
     results = node.read()
     question = node.only(ReadIndex, "b").question
@@ -755,7 +755,7 @@ def test_reads_are_asked_again_of_a_new_leader() -> None:
     assert results == [3]
 
 
-def test_a_node_that_does_not_lead_answers_that_it_does_not_know() -> None:
+def test_non_leader_rejects_read_index_request() -> None:
     node = follower_with(2, commit=1)
     node.hear("c", ReadIndex(1, 7))
     assert node.only(ReadIndexReply, "c").index is None
@@ -773,7 +773,7 @@ def test_a_node_that_does_not_lead_is_not_asked_in_a_loop() -> None:
 # Preconditions, revisions, exactly once
 
 
-def test_preconditions_see_what_earlier_batches_of_the_same_entry_and_chunk_did() -> None:
+def test_preconditions_see_earlier_batches_of_same_entry_and_chunk() -> None:
     node = Alone()
     node.lead()
     first, second, third = [], [], []  # type: ignore[var-annotated]
@@ -792,7 +792,7 @@ def test_preconditions_see_what_earlier_batches_of_the_same_entry_and_chunk_did(
     assert (record.value, record.revision) == (b"1", index)
 
 
-def test_cluster_time_is_time_spent_leading_and_goes_on_from_the_log() -> None:
+def test_cluster_time_is_time_spent_leading_and_continues_from_the_log() -> None:
     """It says for how long a request is remembered. Time without a leader and a node's own clock do not count."""
     node = follower_with(0)
     first = node.machine.log.last
@@ -842,7 +842,7 @@ def test_the_terms_no_op_guards_membership_even_when_the_change_before_is_commit
     assert isinstance(error, Conflict)
 
 
-def test_no_voter_goes_when_the_rest_would_need_one_that_was_not_reached() -> None:
+def test_voter_removal_is_rejected_if_quorum_needs_unreached_voter() -> None:
     node = Alone()
     node.become_leader()
     node.acknowledge("b")  # and not c, whose disk may be a new one: it answers that it has nothing
@@ -859,7 +859,7 @@ def test_no_voter_goes_when_the_rest_would_need_one_that_was_not_reached() -> No
 
 
 @pytest.mark.parametrize("silent", [False, True], ids=["its session ended", "it is not heard"])
-def test_no_healthy_voter_goes_when_the_rest_would_need_one_that_is_down(silent: bool) -> None:
+def test_healthy_voter_removal_is_rejected_if_quorum_needs_down_voter(silent: bool) -> None:
     node = Alone()
     node.lead()
     node.acknowledge("c")
@@ -875,7 +875,7 @@ def test_no_healthy_voter_goes_when_the_rest_would_need_one_that_is_down(silent:
     node.machine.change_members(lambda c: c.without("c"), lambda _: None)
 
 
-def test_a_voter_goes_while_the_rest_would_need_one_that_must_catch_up_only_when_that_is_insisted_on() -> None:
+def test_voter_removal_needs_force_if_quorum_needs_lagging_voter() -> None:
     node = Alone()
     node.lead()
     node.acknowledge("c")
@@ -946,7 +946,7 @@ def test_a_membership_change_that_is_truncated_goes_out_of_effect() -> None:
 # Restart
 
 
-def test_a_restart_after_power_loss_keeps_what_was_acknowledged_and_applies_it_again() -> None:
+def test_restart_after_power_loss_reapplies_acknowledged_entries() -> None:
     node = follower_with(4, commit=5)
     assert node.machine.applied == 5
     again = node.restarted()

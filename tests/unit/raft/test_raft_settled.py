@@ -18,7 +18,7 @@ def proposals(*written: Sequence[bytes]) -> tuple[Proposals, list[Proposal]]:
     return made, [made.add(b"x", lambda _: None, keys) for keys in written]
 
 
-def test_a_batch_counts_from_the_queue_until_it_is_applied() -> None:
+def test_batch_is_pending_from_queue_until_applied() -> None:
     made, _ = proposals([KEY])
     assert made.write_any([OTHER, KEY])
     assert not made.write_any([OTHER])
@@ -28,7 +28,7 @@ def test_a_batch_counts_from_the_queue_until_it_is_applied() -> None:
     assert not made.write_any([KEY])
 
 
-def test_a_key_that_two_batches_write_counts_until_both_are_applied() -> None:
+def test_key_is_pending_until_all_its_batches_are_applied() -> None:
     made, _ = proposals([KEY], [KEY, OTHER])
     first, second = made.take_group()
     made.appended(5, 1, [first])
@@ -39,7 +39,7 @@ def test_a_key_that_two_batches_write_counts_until_both_are_applied() -> None:
     assert not made.write_any([KEY, OTHER])
 
 
-def test_a_batch_whose_outcome_is_unknown_counts_until_it_is_applied() -> None:
+def test_batch_with_unknown_outcome_is_pending_until_applied() -> None:
     made, (proposal,) = proposals([KEY])
     made.appended(5, 1, made.take_group())
     proposal.abandon()
@@ -48,14 +48,14 @@ def test_a_batch_whose_outcome_is_unknown_counts_until_it_is_applied() -> None:
     assert not made.write_any([KEY])
 
 
-def test_a_batch_that_was_given_up_in_the_queue_counts_no_more() -> None:
+def test_abandoned_queued_batch_is_not_pending() -> None:
     made, (proposal,) = proposals([KEY])
     proposal.abandon()
     assert made.take_group() == []
     assert not made.write_any([KEY])
 
 
-def test_nothing_is_settled_before_a_leader_has_applied_the_noop_of_its_term() -> None:
+def test_all_keys_are_pending_until_leader_applies_no_op() -> None:
     node = Alone()
     assert node.machine.stable_position([OTHER]) is None
     node.become_leader()
@@ -64,7 +64,7 @@ def test_nothing_is_settled_before_a_leader_has_applied_the_noop_of_its_term() -
     assert node.machine.stable_position([OTHER]) is not None
 
 
-def test_what_a_leader_left_behind_in_the_log_counts_when_it_leads_again() -> None:
+def test_entries_of_earlier_leadership_are_pending_after_reelection() -> None:
     node = Alone()
     node.lead()
     node.machine.propose(admit(put(KEY, b"v")), lambda _: None, [KEY])

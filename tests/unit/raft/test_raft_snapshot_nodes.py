@@ -51,7 +51,7 @@ async def same_everywhere(cluster: LoopCluster) -> None:
     assert all(content == contents[0] for content in contents)
 
 
-async def test_a_member_that_was_away_returns_by_a_snapshot() -> None:
+async def test_offline_member_catches_up_by_snapshot() -> None:
     async with small_log() as cluster:
         away = await one_away(cluster)
         await cluster.start(away)
@@ -102,7 +102,7 @@ async def test_all_cluster_keys_are_announced_after_an_install() -> None:
         assert await node.get(gone) is None
 
 
-async def test_a_receiver_that_dies_again_and_again_is_served_in_the_end() -> None:
+async def test_transfer_completes_despite_repeated_receiver_crashes() -> None:
     slow = Timing(away_s=0.2, snapshot_retry_s=0.2, snapshot_keep_s=1.0, snapshot_bytes_per_s=20_000)
     async with small_log(timing=slow) as cluster:
         away = await one_away(cluster)
@@ -115,7 +115,7 @@ async def test_a_receiver_that_dies_again_and_again_is_served_in_the_end() -> No
         assert cluster.stores[away][1].installs == 1
 
 
-async def test_a_lost_session_is_taken_up_where_it_broke() -> None:
+async def test_transfer_resumes_after_lost_session() -> None:
     slow = Timing(away_s=0.2, snapshot_retry_s=0.2, snapshot_keep_s=20.0, snapshot_bytes_per_s=20_000)
     async with small_log(timing=slow) as cluster:
         away = await one_away(cluster)
@@ -133,7 +133,7 @@ async def test_a_lost_session_is_taken_up_where_it_broke() -> None:
         await same_everywhere(cluster)
 
 
-async def test_another_leader_begins_anew_with_its_own_snapshot() -> None:
+async def test_another_leader_begins_again_with_its_own_snapshot() -> None:
     slow = Timing(away_s=0.2, snapshot_retry_s=0.2, snapshot_keep_s=1.0, snapshot_bytes_per_s=20_000)
     async with small_log(timing=slow) as cluster:
         away = await one_away(cluster)
@@ -148,7 +148,7 @@ async def test_another_leader_begins_anew_with_its_own_snapshot() -> None:
         assert cluster.stores[away][1].installs == 1
 
 
-async def test_writes_go_on_while_a_snapshot_is_sent() -> None:
+async def test_writes_continue_while_a_snapshot_is_sent() -> None:
     slow = Timing(away_s=0.2, snapshot_retry_s=0.2, snapshot_keep_s=1.0, snapshot_bytes_per_s=100_000)
     async with small_log(timing=slow, limits=replace(SMALL, log_lag=100000)) as cluster:
         away = await one_away(cluster)

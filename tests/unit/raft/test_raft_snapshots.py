@@ -67,7 +67,7 @@ class Leader:
             self.node.hear("b", self.chunk(at, 100, digest=digest))
 
 
-def test_a_snapshot_takes_the_place_of_state_and_log() -> None:
+def test_snapshot_replaces_state_and_log() -> None:
     node = Alone()
     leader = Leader(node)
     leader.offer()
@@ -133,7 +133,7 @@ def test_a_snapshot_that_is_dropped_while_it_is_verified_is_closed_first(monkeyp
     assert node.home.installs == 0
 
 
-def test_a_snapshot_of_an_earlier_term_is_refused_with_the_term() -> None:
+def test_snapshot_of_an_earlier_term_is_rejected_with_the_term() -> None:
     node = Alone()
     node.hear(
         "c", SnapshotOffer(9, ID, 1, Position(5, 4, 0, bytes(16)), node.machine.log.configurations.at(1), (), bytes(16))
@@ -191,7 +191,7 @@ def test_a_snapshot_moves_no_commit_index_over_a_tail_that_was_not_compared() ->
     assert node.machine.machine.get(b"other1") is None
 
 
-def test_the_same_place_with_another_digest_is_a_divergence() -> None:
+def test_same_position_with_another_digest_is_divergence() -> None:
     node = Alone()
     leader = Leader(node)
     node.append(leader.log[1:], previous=leader.log[0], term=3, commit=0)
@@ -199,7 +199,7 @@ def test_the_same_place_with_another_digest_is_a_divergence() -> None:
     assert isinstance(raises(lambda: leader.offer(at=wrong)), Diverged)
 
 
-def test_a_node_whose_disk_failed_says_nothing_more_of_what_it_received() -> None:
+def test_node_with_failed_disk_stops_acknowledging_chunks() -> None:
     """The worker reports both at once when a disk that hung goes on."""
     node = Alone(auto_sync=False)
     leader = Leader(node)
@@ -233,7 +233,7 @@ def test_a_damaged_chunk_costs_the_session_and_nothing_else() -> None:
     assert node.home.installs == 1
 
 
-def test_a_wrong_digest_installs_nothing_and_the_next_offer_begins_anew() -> None:
+def test_wrong_digest_installs_nothing_and_the_next_offer_begins_again() -> None:
     node = Alone()
     leader = Leader(node)
     leader.offer()
@@ -248,7 +248,7 @@ def test_a_wrong_digest_installs_nothing_and_the_next_offer_begins_anew() -> Non
 
 @pytest.mark.parametrize("kind", [NoSpace, StorageFailed])
 @pytest.mark.parametrize("step", ["write", "finish"])
-def test_a_snapshot_that_the_disk_does_not_take_ends_nothing_and_is_taken_when_it_does(
+def test_snapshot_write_failure_is_not_fatal_and_is_retried(
     monkeypatch: pytest.MonkeyPatch, kind: type[HoldfastError], step: str
 ) -> None:
     def refuse(*_: object) -> None:
@@ -267,7 +267,7 @@ def test_a_snapshot_that_the_disk_does_not_take_ends_nothing_and_is_taken_when_i
     assert node.machine.applied == leader.at.index
 
 
-def test_a_snapshot_that_stands_elsewhere_than_it_says_is_not_installed() -> None:
+def test_snapshot_with_wrong_position_is_not_installed() -> None:
     node = Alone()
     leader = Leader(node)
     leader.offer(at=position(leader.log[-2]))
@@ -287,7 +287,7 @@ def test_chunks_out_of_order_or_twice_change_nothing() -> None:
     assert node.home.installs == 1
 
 
-def test_an_offer_repeated_after_a_lost_session_is_answered_with_what_there_is() -> None:
+def test_repeated_offer_returns_received_offset() -> None:
     node = Alone()
     leader = Leader(node)
     leader.offer()
@@ -301,7 +301,7 @@ def test_an_offer_repeated_after_a_lost_session_is_answered_with_what_there_is()
     assert node.home.installs == 1
 
 
-def test_a_log_that_overtook_the_snapshot_is_kept() -> None:
+def test_log_ahead_of_snapshot_is_retained() -> None:
     node = Alone()
     leader = Leader(node)
     leader.offer()
@@ -338,7 +338,7 @@ def test_the_stores_are_exchanged_only_when_no_job_uses_them() -> None:
 
 
 @pytest.mark.parametrize("exchanged", [False, True])
-def test_a_start_in_the_middle_of_an_install_finds_one_or_the_other(*, exchanged: bool) -> None:
+def test_restart_during_install_finds_old_or_new_state(*, exchanged: bool) -> None:
     node = Alone()
     leader = Leader(node)
     step = "after" if exchanged else "before"
@@ -364,7 +364,7 @@ def test_a_start_in_the_middle_of_an_install_finds_one_or_the_other(*, exchanged
     assert Journal(again.journal_store, initial=None).announced is None, "what was found out is durable"
 
 
-def test_a_state_that_was_not_announced_is_still_refused() -> None:
+def test_state_that_was_not_announced_is_still_rejected() -> None:
     node = Alone()
     leader = Leader(node)
     assert isinstance(
@@ -372,7 +372,7 @@ def test_a_state_that_was_not_announced_is_still_refused() -> None:
     )
 
 
-def test_the_journal_begins_anew_as_announced_and_keeps_term_and_vote() -> None:
+def test_journal_begins_again_as_announced_and_keeps_term_and_vote() -> None:
     store = MemoryStore()
     node = Alone(journal_store=store)
     journal = Journal(store, initial=None)
@@ -425,7 +425,7 @@ def keep_contact(node: Alone, seconds: float) -> None:
     node.acknowledge("b")
 
 
-def test_a_member_in_need_is_offered_a_snapshot_and_sent_a_window() -> None:
+def test_lagging_member_is_offered_snapshot_and_sent_a_window() -> None:
     node = sending()
     need(node)
     offer = node.take(SnapshotOffer, "c")[-1]
@@ -441,7 +441,7 @@ def test_a_member_in_need_is_offered_a_snapshot_and_sent_a_window() -> None:
     assert [chunk.offset for chunk in node.take(SnapshotChunk, "c")] == [400]
 
 
-def test_what_the_member_has_is_not_sent_again() -> None:
+def test_received_chunks_are_not_resent() -> None:
     node = sending()
     need(node)
     offer = node.take(SnapshotOffer, "c")[-1]
@@ -479,7 +479,7 @@ def test_a_transfer_without_progress_is_offered_again() -> None:
     assert later[-1].attempt > first.attempt
 
 
-def test_the_rate_is_kept() -> None:
+def test_transfer_respects_rate_limit() -> None:
     node = sending()
     sender = node.machine._sender
     assert sender is not None
@@ -495,7 +495,7 @@ def test_the_rate_is_kept() -> None:
     assert 200 < sent <= 1000 * (node.now_s - began_s) + 2 * 200
 
 
-def test_nothing_is_applied_while_the_copy_is_made() -> None:
+def test_apply_pauses_during_checkpoint() -> None:
     node = sending()
     sender = node.machine._sender
     assert sender is not None
@@ -522,7 +522,7 @@ def test_a_member_that_has_lost_acknowledged_entries_is_sent_no_snapshot() -> No
     assert not node.take(SnapshotOffer)
 
 
-def test_the_log_is_kept_for_the_one_who_receives_and_trimmed_when_it_is_gone() -> None:
+def test_log_is_retained_for_receiver_until_it_leaves() -> None:
     node = sending()
     need(node)
     offer = node.take(SnapshotOffer, "c")[-1]
@@ -587,7 +587,7 @@ def test_the_log_keeps_its_limits_while_a_member_is_sent_a_snapshot(stuck: bool)
     assert len({offer.id for offer in member.offers}) > 1
 
 
-def test_an_answer_to_an_offer_is_no_progress_and_holds_no_snapshot() -> None:
+def test_offer_response_does_not_count_as_progress_or_pin_snapshot() -> None:
     """The copy takes up disk, and the log is kept for it."""
     node = sending()
     need(node)
@@ -598,7 +598,7 @@ def test_an_answer_to_an_offer_is_no_progress_and_holds_no_snapshot() -> None:
     assert len({offer.id for offer in member.offers}) > 1
 
 
-def test_a_snapshot_that_is_being_verified_is_kept() -> None:
+def test_snapshot_is_retained_during_verification() -> None:
     node = sending()
     need(node)
     member = Taking(node)

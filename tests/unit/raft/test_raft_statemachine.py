@@ -48,7 +48,7 @@ def test_a_chunk_is_one_write_of_data_and_position() -> None:
     assert StateMachine(MemoryStore()).applied.index == 0
 
 
-def test_how_entries_are_cut_into_chunks_makes_no_difference() -> None:
+def test_apply_is_independent_of_chunking() -> None:
     batches = [put(b"k", b"%d" % n, revision=n % 3, request=b"r%d" % (n % 4)) for n in range(12)]
     whole, pieces = StateMachine(MemoryStore()), StateMachine(MemoryStore())
     entries = entries_of(whole.applied, *batches, term=1)
@@ -59,7 +59,7 @@ def test_how_entries_are_cut_into_chunks_makes_no_difference() -> None:
     assert whole.get(b"k") == pieces.get(b"k")
 
 
-def test_all_of_a_batch_happens_or_nothing() -> None:
+def test_batch_is_atomic() -> None:
     machine = StateMachine(MemoryStore())
     batch = Batch(
         puts=(Put(b"a", b"1"),), deletes=(b"b",), preconditions=(Precondition(b"c", 0), Precondition(b"b", 9))
@@ -78,7 +78,7 @@ def test_a_conflicted_request_is_not_remembered() -> None:
     assert machine.apply(entries).outcomes == [[Conflicted(b"k")], [Applied(2)]]
 
 
-def test_a_request_is_remembered_for_the_window_of_cluster_time_and_then_given_up() -> None:
+def test_request_id_expires_after_idempotency_window() -> None:
     store = MemoryStore()
     machine = StateMachine(store)
     first = entries_of(machine.applied, put(b"k", b"1", request=b"r"), term=1, time_ms=1000)
@@ -111,7 +111,7 @@ def test_no_apply_walks_over_the_requests_that_earlier_ones_removed() -> None:
     assert store.scanned_from == sorted(set(store.scanned_from))
 
 
-def test_requests_are_removed_that_were_too_old_when_their_chunk_ended() -> None:
+def test_expired_request_ids_are_removed_at_chunk_end() -> None:
     store = MemoryStore()
     machine = StateMachine(store)
     first = entries_of(machine.applied, put(b"k", b"1", request=b"a"), term=1, time_ms=1000)
@@ -121,7 +121,7 @@ def test_requests_are_removed_that_were_too_old_when_their_chunk_ended() -> None
     assert len(list(store.scan(b"t", b"u"))) == 1
 
 
-def test_the_window_is_kept_inside_a_chunk_too() -> None:
+def test_idempotency_window_applies_within_chunk() -> None:
     machine = StateMachine(MemoryStore())
     first = entries_of(machine.applied, put(b"k", b"1", request=b"r"), term=1, time_ms=0)
     late = entries_of(first[-1], put(b"k", b"2", request=b"r"), term=1, time_ms=REQUEST_WINDOW_MS + 1)
@@ -144,7 +144,7 @@ def test_a_gap_is_fatal() -> None:
         machine.apply(entries[1:])
 
 
-def test_memberships_are_kept_beside_the_data() -> None:
+def test_memberships_are_stored_with_data() -> None:
     store = MemoryStore()
     machine = StateMachine(store)
     payload = membership.encode(membership.initial(members("abc")))
@@ -162,7 +162,7 @@ def test_a_header_that_does_not_decode_or_is_missing_is_corruption() -> None:
             StateMachine(store)
 
 
-def test_a_state_of_another_version_is_refused_with_what_to_do_and_left_as_it_was() -> None:
+def test_unsupported_state_version_is_rejected_with_hint_and_unchanged() -> None:
     store = MemoryStore()
     store.write([(b"m", msgspec.msgpack.encode(AppliedMeta(format=1)))])
     before = list(store.scan(b"", b"\xff"))
@@ -182,7 +182,7 @@ def test_a_scan_goes_through_all_records_page_by_page_and_through_nothing_else()
     assert machine.scan(b"s4", 3) == []
 
 
-def test_records_of_another_cluster_keep_their_revisions_and_what_is_written_here_has_higher_ones() -> None:
+def test_replicated_records_keep_revisions_and_local_writes_exceed_them() -> None:
     machine = StateMachine(MemoryStore())
     changes = (Change(70, (Put(b"a", b"1"), Put(b"b", b"1"))), Change(90, (Put(b"a", b"2"),), (b"b",)))
     replicated = Batch(puts=(Put(b"own", b"x"),), replicated=Replicated(changes, revision=95))
@@ -197,7 +197,7 @@ def test_records_of_another_cluster_keep_their_revisions_and_what_is_written_her
     assert StateMachine(machine.store).last_revision == 96
 
 
-def test_a_request_of_another_cluster_is_remembered_here() -> None:
+def test_replicated_request_id_is_deduplicated() -> None:
     machine = StateMachine(MemoryStore())
     change = Change(9, (Put(b"k", b"1"),), request=RequestRecord(b"r", b"done"))
     entries = entries_of(

@@ -30,7 +30,7 @@ async def assert_remains_a_secondary(secondary: Site, primary: Site, base: str =
     assert (status["mode"], status["promotion"]) == ("secondary", None)
 
 
-def test_a_long_promotion_says_what_it_began_and_finishes_only_after_the_primary_has_stopped() -> None:
+def test_long_promotion_reports_progress_and_waits_for_primary_to_stop() -> None:
     async def test(london: Site, paris: Site) -> None:
         await follow_with_fence(paris, london, 30)
         began = await paris.recover(PROMOTE)
@@ -146,7 +146,7 @@ def test_a_report_that_is_stored_just_before_a_write_of_a_promotion_does_not_fai
     run_sites(test)
 
 
-def test_a_failure_after_the_point_of_no_return_says_so_and_the_leader_finishes() -> None:
+def test_failure_after_the_point_of_no_return_reports_it_and_the_leader_finishes() -> None:
     async def test(london: Site, paris: Site) -> None:
         await paris.follow(london)
         with mock.patch.object(

@@ -8,7 +8,7 @@ def entry(index: int, digest: bytes) -> Entry:
     return Entry(index, 1, 0, Kind.NOOP, b"", digest)
 
 
-def test_a_place_is_that_of_its_digest_and_not_of_its_index_alone() -> None:
+def test_backlog_position_needs_digest_and_index() -> None:
     backlog = Backlog(Position(index=4, digest=b"four"), count_max=2)
     assert backlog.knows(4, b"four")
     assert not backlog.knows(4, b"another log's")

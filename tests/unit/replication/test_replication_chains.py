@@ -39,7 +39,7 @@ async def chain() -> AsyncIterator[list[ReplicatingCluster]]:
 
 
 @virtual
-async def test_a_performance_secondary_s_own_secondary_takes_its_place_and_the_old_one_follows() -> None:
+async def test_dr_secondary_replaces_performance_secondary_and_old_one_follows() -> None:
     async with chain() as (london, rome, milan):
         await in_step(milan, rome)
         assert has(milan, local_key("token"), b"1"), "its own tokens, too"
@@ -132,7 +132,7 @@ async def test_an_old_primary_that_becomes_a_performance_secondary_keeps_its_sec
 
 
 @virtual
-async def test_what_a_performance_secondary_is_being_sent_goes_on_to_its_own_secondary_when_it_is_whole() -> None:
+async def test_copy_reaches_downstream_secondary_only_when_complete() -> None:
     async with chain() as (london, rome, milan):
         await london.fill(1500)
         await until(lambda: has(milan, secret_key("1499"), bytes(100)), "all of it")
@@ -158,7 +158,7 @@ async def test_what_a_performance_secondary_is_being_sent_goes_on_to_its_own_sec
 
 
 @virtual
-async def test_the_secondaries_of_a_performance_secondary_are_for_disaster_recovery_and_end_with_its_part() -> None:
+async def test_downstream_secondaries_are_dr_only_and_end_with_upstream_role() -> None:
     async with chain() as (_london, rome, milan):
         transitions = (await rome.leading()).transitions
         with pytest.raises(FailedPrecondition, match="only DR secondaries"):
@@ -217,7 +217,7 @@ async def test_a_primary_learns_of_its_secondaries_although_the_old_primary_neve
 
 
 @virtual
-async def test_a_secondary_keeps_what_the_one_that_was_promoted_had_not_got() -> None:
+async def test_secondary_retains_writes_that_promoted_sibling_lacks() -> None:
     async with clusters("A", "B", "C") as (a, b, c):
         await follow(b, a)
         await follow(c, a)

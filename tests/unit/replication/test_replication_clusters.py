@@ -15,7 +15,7 @@ from holdfast.storage.batch import Batch, Precondition, Put, RequestRecord
 
 
 @virtual
-async def test_a_secondary_gets_what_was_there_and_what_comes_and_can_be_promoted_without_its_primary() -> None:
+async def test_secondary_gets_existing_and_new_data_and_is_promotable_alone() -> None:
     async with clusters("A", "B") as (a, b):
         for number in range(30):
             await a.write(f"old {number}", b"1")
@@ -36,7 +36,7 @@ async def test_a_secondary_gets_what_was_there_and_what_comes_and_can_be_promote
 
 
 @virtual
-async def test_any_node_of_either_side_may_end_while_writes_go_on() -> None:
+async def test_replication_survives_node_failures_on_both_sides() -> None:
     async with clusters("A", "B", seed=1, nodes="abc") as (a, b):
         await follow(b, a)
         for number, (cluster, node) in enumerate([(b, "a"), (a, "b"), (b, "b"), (a, "c"), (b, "c"), (a, "a")]):
@@ -49,7 +49,7 @@ async def test_any_node_of_either_side_may_end_while_writes_go_on() -> None:
 
 
 @virtual
-async def test_an_old_primary_that_comes_back_keeps_what_it_had_not_sent_and_follows() -> None:
+async def test_returning_primary_retains_unsent_writes_and_follows() -> None:
     async with clusters("A", "B") as (a, b):
         await follow(b, a)
         await a.write("both", b"1")
@@ -77,7 +77,7 @@ async def test_an_old_primary_that_comes_back_keeps_what_it_had_not_sent_and_fol
 
 
 @virtual
-async def test_writes_that_are_under_way_when_a_primary_is_superseded_do_not_take_effect() -> None:
+async def test_writes_in_flight_at_superseded_primary_are_not_applied() -> None:
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
         part, leader = await a.leading(), await a.leader()
@@ -90,7 +90,7 @@ async def test_writes_that_are_under_way_when_a_primary_is_superseded_do_not_tak
 
 
 @virtual
-async def test_two_that_were_promoted_apart_say_so_and_go_on_until_one_is_demoted() -> None:
+async def test_split_brain_is_reported_until_one_primary_is_demoted() -> None:
     async with clusters("A", "B", "C") as (a, b, c):
         await follow(b, a)
         await follow(c, a)
@@ -112,7 +112,7 @@ async def test_two_that_were_promoted_apart_say_so_and_go_on_until_one_is_demote
 
 
 @virtual
-async def test_there_and_back_again_five_times() -> None:
+async def test_five_failovers_and_failbacks() -> None:
     async with clusters("A", "B") as (a, b):
         await follow(b, a)
         here, there = a, b
@@ -141,7 +141,7 @@ async def test_a_write_that_is_sent_again_after_a_failover_takes_effect_once() -
 
 
 @virtual
-async def test_a_primary_that_is_to_have_a_secondary_stops_in_time_and_a_promotion_waits_for_that() -> None:
+async def test_primary_is_fenced_before_promotion_completes() -> None:
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
         await (await a.leading()).transitions.stop_writes_after(10)
@@ -174,7 +174,7 @@ async def test_a_primary_that_is_to_have_a_secondary_stops_in_time_and_a_promoti
 
 
 @virtual
-async def test_a_primary_that_is_to_have_a_secondary_stops_when_that_is_there_and_does_not_get_on() -> None:
+async def test_primary_is_fenced_when_required_secondary_stalls() -> None:
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
         await (await a.leading()).transitions.stop_writes_after(10)
@@ -193,7 +193,7 @@ async def test_a_primary_that_is_to_have_a_secondary_stops_when_that_is_there_an
 
 
 @virtual
-async def test_a_node_of_the_primary_that_does_not_answer_keeps_no_report_from_the_others() -> None:
+async def test_unresponsive_primary_node_does_not_block_reports() -> None:
     async with clusters("A", "B", nodes="abc") as (a, b):
         await copy(b, a)
         leading = await a.leading()
@@ -211,7 +211,7 @@ async def test_a_node_of_the_primary_that_does_not_answer_keeps_no_report_from_t
 
 
 @virtual
-async def test_a_secondary_that_was_never_whole_is_not_promoted_unless_somebody_insists() -> None:
+async def test_incomplete_secondary_needs_force_to_promote() -> None:
     async with clusters("A", "B") as (a, b):
         a.world.cut = {frozenset("AB")}
         await follow(b, a)
@@ -222,7 +222,7 @@ async def test_a_secondary_that_was_never_whole_is_not_promoted_unless_somebody_
 
 
 @virtual
-async def test_a_token_lets_one_cluster_in_once_and_in_its_time() -> None:
+async def test_activation_token_is_single_use_and_expires() -> None:
     async with clusters("A", "B") as (a, b):
         part, site = await a.leading(), (await b.leading()).site()
         with pytest.raises(FailedPrecondition, match="not a primary"):
@@ -281,7 +281,7 @@ async def test_a_demoted_primary_can_be_promoted_again() -> None:
 
 
 @virtual
-async def test_a_canary_shows_how_long_a_write_takes_there_and_back_and_that_none_arrives() -> None:
+async def test_canary_reports_round_trip_time_and_stall() -> None:
     async with clusters("A", "B") as (a, b):
         await follow(b, a)
         canaries = (await a.leading()).canaries
@@ -305,9 +305,7 @@ async def test_a_canary_shows_how_long_a_write_takes_there_and_back_and_that_non
 
 
 @virtual
-async def test_a_write_that_is_sent_again_after_a_copy_and_a_promotion_is_refused_where_it_may_have_taken_effect() -> (
-    None
-):
+async def test_retry_with_unknown_outcome_is_rejected_after_copy_and_promotion() -> None:
     async with clusters("A", "B") as (a, b):
         await asyncio.sleep(100)
         await a.write("x", b"1", request=b"r")  # whoever sent that gets no answer, and sends it again
@@ -330,7 +328,7 @@ async def test_a_write_that_is_sent_again_after_a_copy_and_a_promotion_is_refuse
 
 
 @virtual
-async def test_a_write_that_was_put_away_is_not_taken_for_done_when_the_old_primary_is_promoted_again() -> None:
+async def test_retained_write_is_not_treated_as_applied_after_failback() -> None:
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
         a.world.cut = {frozenset("AB")}
@@ -348,7 +346,7 @@ async def test_a_write_that_was_put_away_is_not_taken_for_done_when_the_old_prim
 
 
 @virtual
-async def test_a_secondary_that_is_to_forget_its_primary_waits_and_can_be_promoted() -> None:
+async def test_secondary_detached_from_primary_waits_and_is_promotable() -> None:
     async with clusters("A", "B") as (a, b):
         await follow(b, a)
         await a.write("x", b"1")
@@ -362,7 +360,7 @@ async def test_a_secondary_that_is_to_forget_its_primary_waits_and_can_be_promot
 
 
 @virtual
-async def test_two_promotions_at_once_are_one_and_take_what_came_while_they_waited() -> None:
+async def test_concurrent_promotions_merge_and_include_late_writes() -> None:
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
         await (await a.leading()).transitions.stop_writes_after(10)

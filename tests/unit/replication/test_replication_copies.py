@@ -16,7 +16,7 @@ from holdfast.storage.batch import Batch, Put
 
 
 @virtual
-async def test_a_secondary_that_was_away_for_longer_than_the_primary_remembers_is_sent_what_differs() -> None:
+async def test_secondary_beyond_backlog_receives_only_differences() -> None:
     async with clusters("A", "B") as (a, b):
         await a.fill(2000)
         await copy(b, a)
@@ -35,7 +35,7 @@ async def test_a_secondary_that_was_away_for_longer_than_the_primary_remembers_i
 
 
 @virtual
-async def test_what_is_written_while_a_copy_is_made_is_in_it() -> None:
+async def test_copy_includes_concurrent_writes() -> None:
     async with clusters("A", "B") as (a, b):
         leader, written = await a.leader(), 0
         for part in range(3):
@@ -51,7 +51,7 @@ async def test_what_is_written_while_a_copy_is_made_is_in_it() -> None:
 
 
 @virtual
-async def test_a_secondary_does_not_follow_a_primary_that_lost_what_it_has() -> None:
+async def test_secondary_does_not_follow_primary_that_lost_writes() -> None:
     """As after `recover`: the log is another one from some place on, and has another lineage."""
     async with clusters("A", "B") as (a, b):
         await a.write("x", b"1")
@@ -75,7 +75,7 @@ async def test_a_secondary_does_not_follow_a_primary_that_lost_what_it_has() -> 
 
 
 @virtual
-async def test_a_secondary_whose_primary_is_lost_in_the_middle_of_a_copy_goes_back_to_what_it_had() -> None:
+async def test_copy_is_rolled_back_when_primary_is_lost() -> None:
     """Half of the copy is here: records that belong together are of different moments."""
     async with clusters("A", "B") as (a, b):
         await a.fill(1500)
@@ -128,7 +128,7 @@ async def test_a_copy_after_a_restore_at_the_primary_is_rolled_back_by_a_promoti
 
 
 @virtual
-async def test_a_write_that_going_back_undid_takes_effect_when_it_is_sent_again() -> None:
+async def test_rolled_back_write_applies_on_retry() -> None:
     """The primary is lost when the copy has ended and the feed has not come as far: its requests are undone, too."""
     async with clusters("A", "B") as (a, b):
         await a.fill(1500)

@@ -73,7 +73,7 @@ def count_copies(logged: Sequence[Any]) -> int:
 
 
 @virtual
-async def test_a_filter_sends_what_it_says_with_everything_in_a_namespace() -> None:
+async def test_filter_selects_paths_and_whole_namespaces() -> None:
     cases: list[tuple[bool, list[str], set[str]]] = [
         (False, ["kv"], {"x-kv/", "a/kv/", "a/x-kv/", "a/b/kv/", "c/kv/"}),
         (False, ["a/kv/", " /c/ "], {"kv/", "x-kv/", "a/x-kv/", "a/b/kv/"}),
@@ -318,7 +318,7 @@ async def test_a_change_of_the_filter_is_rolled_back_if_the_primary_is_lost_mean
 
 
 @virtual
-async def test_the_primary_rejects_changes_to_what_the_filter_excludes() -> None:
+async def test_primary_rejects_writes_to_filtered_data() -> None:
     async with sites() as both:
         london, rome = both.london, both.rome
         await london.enable_kv("gone")

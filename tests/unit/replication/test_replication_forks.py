@@ -134,7 +134,7 @@ async def test_update_primary_just_after_an_announcement_retains_the_rebuilt_pri
 @each_loss
 @pytest.mark.parametrize("noticed", [True, False])
 @virtual
-async def test_update_primary_retains_what_the_primary_lost(prepare: Prepare, noticed: bool, tmp_path: Path) -> None:
+async def test_update_primary_retains_writes_that_primary_lost(prepare: Prepare, noticed: bool, tmp_path: Path) -> None:
     async with keyed_clusters("London", "Paris") as (london, paris):
         await paris.follow(london)
         await fork(london, paris, await prepare(london, tmp_path))
@@ -231,7 +231,7 @@ async def test_restore_on_a_live_primary_replicates(force: bool, tmp_path: Path)
 
 @pytest.mark.parametrize("seed", range(4))
 @virtual
-async def test_elections_and_lost_backlogs_are_no_fork(seed: int) -> None:
+async def test_elections_and_lost_backlogs_are_not_forks(seed: int) -> None:
     async with clusters("A", "B", seed=seed, nodes="abc") as (a, b):
         await copy(b, a)
         for number in range(6):

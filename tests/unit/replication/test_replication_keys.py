@@ -219,7 +219,7 @@ async def test_a_re_encryption_from_before_a_failover_does_not_drop_terms_after_
 
 
 @virtual
-async def test_a_secondary_reports_records_whose_key_was_lost_and_goes_on_receiving() -> None:
+async def test_secondary_reports_records_whose_key_was_lost_and_continues_receiving() -> None:
     async with keyed_clusters("London", "Paris") as (london, paris):
         await paris.put(key_policy.PATH, encode_after_format(key_policy.KeyPolicy(rate=100)))
         await paris.follow(london)

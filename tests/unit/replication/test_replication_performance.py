@@ -28,7 +28,7 @@ async def write_there(secondary: ReplicatingCluster, batch: Batch) -> Outcome:
 
 
 @virtual
-async def test_whoever_writes_through_a_performance_secondary_reads_it_there_and_its_own_records_stay_its_own() -> None:
+async def test_performance_secondary_reads_its_writes_and_keeps_local_records() -> None:
     async with clusters("A", "B") as (a, b):
         await (await a.leader()).propose(Batch(puts=(Put(local_key("token of A"), b"1"),)), timeout_s=10)
         await (await b.leader()).propose(Batch(puts=(Put(local_key("token of B"), b"1"),)), timeout_s=10)
@@ -75,7 +75,7 @@ async def test_without_its_primary_a_performance_secondary_takes_writes_of_its_o
 
 
 @virtual
-async def test_what_is_filtered_out_while_it_runs_is_gone_and_comes_back_when_it_is_let_in() -> None:
+async def test_filter_change_removes_and_restores_data() -> None:
     async with clusters("A", "B") as (a, b):
         await a.fill(1500)
         hidden = secret_key("7")[:4]  # numbers that begin with 7
@@ -100,7 +100,7 @@ async def test_what_is_filtered_out_while_it_runs_is_gone_and_comes_back_when_it
 
 
 @virtual
-async def test_a_secondary_that_gets_less_cannot_ask_as_one_that_gets_all() -> None:
+async def test_filtered_secondary_cannot_request_unfiltered_data() -> None:
     async with clusters("A", "B", "C") as (a, b, c):
         await follow(b, a)
         await follow(c, a, mode=Mode.PERFORMANCE)
@@ -116,7 +116,7 @@ async def test_a_secondary_that_gets_less_cannot_ask_as_one_that_gets_all() -> N
 
 
 @virtual
-async def test_a_performance_primary_that_is_demoted_goes_on_serving_and_its_other_secondaries_stay() -> None:
+async def test_performance_primary_that_is_demoted_continues_serving_and_its_other_secondaries_stay() -> None:
     async with clusters("A", "B", "C") as (a, b, c):
         await follow(b, a, mode=Mode.PERFORMANCE)
         await follow(c, a)
@@ -139,7 +139,7 @@ async def test_a_performance_primary_that_is_demoted_goes_on_serving_and_its_oth
 
 
 @virtual
-async def test_an_end_for_one_kind_of_secondaries_is_none_for_the_other() -> None:
+async def test_disabling_one_replication_mode_keeps_the_other() -> None:
     async with clusters("A", "B", "C") as (a, b, c):
         await follow(b, a, mode=Mode.PERFORMANCE)
         await copy(c, a)
@@ -166,7 +166,7 @@ async def test_disabling_one_mode_does_not_stop_announcing_a_promotion_to_the_ot
 
 
 @virtual
-async def test_a_secondary_that_lacks_tokens_does_not_count_for_a_primary_that_is_to_have_one_with_everything() -> None:
+async def test_performance_secondary_does_not_satisfy_dr_fencing() -> None:
     async with clusters("A", "B", "C") as (a, b, c):
         await follow(b, a, mode=Mode.PERFORMANCE)
         await copy(c, a)

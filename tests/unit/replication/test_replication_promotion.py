@@ -279,7 +279,7 @@ async def delete_and_filter(*, twin: str) -> None:
 
 
 @virtual
-async def test_a_demotion_during_the_announcement_of_a_promotion_is_no_failure() -> None:
+async def test_demotion_during_promotion_announcement_is_not_a_failure() -> None:
     async with clusters("L", "P") as (london, paris):
         await copy(paris, london)
         transitions = (await paris.leading()).transitions

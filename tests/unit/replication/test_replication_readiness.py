@@ -53,7 +53,7 @@ async def replicating(mode: Mode = Mode.DR) -> AsyncIterator[tuple[ServedCluster
 
 
 @virtual
-async def test_the_status_says_whole_only_when_the_cluster_is_checked_and_unsealed() -> None:
+async def test_status_is_ready_only_when_checked_and_unsealed() -> None:
     async with replicating() as (_, paris):
         assert (paris.status()["copied"], paris.status()["whole"], paris.metric("whole")) == (True, False, 0)
         await paris.readiness.step()
@@ -90,7 +90,7 @@ async def test_a_mount_table_that_decrypts_but_does_not_load_is_reported() -> No
 
 
 @virtual
-async def test_a_dry_run_changes_nothing_and_reports_what_would_be_left_behind() -> None:
+async def test_dry_run_reports_data_loss_and_changes_nothing() -> None:
     async with replicating(Mode.PERFORMANCE) as (london, rome):
         await rome.readiness.step()
         await london.filters.set("paris", ["payments"])

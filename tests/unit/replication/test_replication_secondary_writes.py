@@ -45,7 +45,7 @@ async def single_use_login(primary: ConnectedCluster, secondary: ConnectedCluste
 
 
 @virtual
-async def test_a_delete_of_what_the_copy_lacks_is_rejected_or_takes_effect() -> None:
+async def test_delete_of_unreplicated_record_is_rejected_or_applied() -> None:
     async with primary_and_secondary() as (primary, secondary):
         token = await limited_token(secondary, 5)
         secondary.disconnect(primary)

@@ -81,7 +81,7 @@ async def attempted(consensus: LocalConsensus, manager: SealManager) -> asyncio.
     return attempt
 
 
-async def test_everything_is_one_batch_that_holds_only_if_there_are_no_keys() -> None:
+async def test_init_is_one_batch_conditional_on_no_keys() -> None:
     consensus, manager = await new_node()
     shares = await initialized(manager, shares=7, threshold=4)
     (batch,) = consensus.proposed
@@ -110,7 +110,7 @@ async def test_any_threshold_of_the_shares_opens_the_cluster(shares: int, thresh
         manager.seal("next subset")
 
 
-async def test_no_share_or_key_is_in_what_is_stored() -> None:
+async def test_storage_contains_no_share_or_key() -> None:
     consensus, manager = await new_node()
     shares = await initialized(manager)
     stored = b"".join(key + record.value for key, record in consensus.records.items())
@@ -123,7 +123,7 @@ async def test_no_share_or_key_is_in_what_is_stored() -> None:
     assert manager._keys._root_key not in stored
 
 
-async def test_a_second_initialisation_changes_nothing() -> None:
+async def test_second_initialization_changes_nothing() -> None:
     consensus, manager = await new_node()
     shares = await initialized(manager)
     with pytest.raises(AlreadyInitialized):
@@ -132,7 +132,7 @@ async def test_a_second_initialisation_changes_nothing() -> None:
     await unsealed(manager, shares)
 
 
-async def test_of_two_initialisations_that_race_on_one_node_one_gets_shares_that_work() -> None:
+async def test_of_two_initializations_that_race_on_one_node_one_gets_shares_that_work() -> None:
     _, manager = await new_node()
     results = await asyncio.gather(initialized(manager), initialized(manager), return_exceptions=True)
     errors = [result for result in results if isinstance(result, BaseException)]
@@ -141,7 +141,7 @@ async def test_of_two_initialisations_that_race_on_one_node_one_gets_shares_that
     await unsealed(manager, shares)
 
 
-async def test_of_two_initialisations_that_race_past_every_check_the_second_is_refused_at_apply() -> None:
+async def test_of_two_initializations_that_race_past_every_check_the_second_is_rejected_at_apply() -> None:
     consensus = LocalConsensus()
     # Two managers on one consensus stand for two leaders in turn: neither knows of the other.
     one, two = await manager_of(consensus, seed=1), await manager_of(consensus, seed=2)
@@ -161,7 +161,7 @@ async def test_of_two_initialisations_that_race_past_every_check_the_second_is_r
         (Role.CANDIDATE, "", NoLeader),
     ],
 )
-async def test_a_node_that_does_not_lead_refuses_before_it_makes_anything(
+async def test_non_leader_rejects_init_before_generating_keys(
     role: Role, leader: str, error: type[HoldfastError]
 ) -> None:
     consensus, manager = await new_node()
@@ -172,7 +172,7 @@ async def test_a_node_that_does_not_lead_refuses_before_it_makes_anything(
     assert consensus.proposed == []
 
 
-async def test_a_leader_that_is_not_ready_refuses() -> None:
+async def test_leader_that_is_not_ready_rejects() -> None:
     consensus, manager = await new_node()
     consensus.set_role(Role.LEADER, ready=False)
     with pytest.raises(NoLeader):
@@ -180,7 +180,7 @@ async def test_a_leader_that_is_not_ready_refuses() -> None:
 
 
 @pytest.mark.parametrize(("fault", "error"), [(Fault.NOT_LEADER, NotLeader), (Fault.OVERLOADED, Overloaded)])
-async def test_a_refused_proposal_is_reported_as_it_is_and_can_be_tried_again(
+async def test_rejected_proposal_is_reported_as_it_is_and_can_be_tried_again(
     fault: Fault, error: type[HoldfastError]
 ) -> None:
     consensus, manager = await new_node()
@@ -201,7 +201,7 @@ async def test_a_refused_proposal_is_reported_as_it_is_and_can_be_tried_again(
     ],
     ids=lambda faults: "+".join(fault.name for fault in faults),
 )
-async def test_a_lost_outcome_is_asked_for_until_it_is_known(faults: list[Fault]) -> None:
+async def test_unknown_outcome_is_polled_until_resolved(faults: list[Fault]) -> None:
     consensus, manager = await new_node()
     consensus.fail_next(*faults)
     shares = await initialized(manager)
@@ -230,7 +230,7 @@ async def test_the_own_seal_in_the_state_is_success_on_a_node_that_lost_leadersh
     await unsealed(manager, shares)
 
 
-async def test_a_leader_of_a_later_term_without_the_seal_settles_that_nothing_happened() -> None:
+async def test_later_term_without_seal_proves_init_failed() -> None:
     consensus, manager = await new_node()
     consensus.fail_next(Fault.LOST_PROPOSAL)
     attempt = asyncio.create_task(initialized(manager))
@@ -242,7 +242,7 @@ async def test_a_leader_of_a_later_term_without_the_seal_settles_that_nothing_ha
     assert len(consensus.proposed) == 1
 
 
-async def test_a_read_barrier_of_the_term_in_which_the_batch_was_sent_settles_nothing() -> None:
+async def test_same_term_read_barrier_does_not_resolve_outcome() -> None:
     consensus, manager = await new_node(outcome_wait_s=0.05)
     consensus.fail_next(Fault.LATE)
     attempt = await attempted(consensus, manager)
@@ -271,7 +271,7 @@ async def test_another_clusters_seal_that_came_first_makes_the_own_shares_void()
     assert manager.status().last_seal_reason == ""
 
 
-async def test_an_outcome_that_stays_unknown_is_reported_plainly_and_so_is_what_came_of_it() -> None:
+async def test_unknown_outcome_and_its_resolution_are_reported() -> None:
     consensus, manager = await new_node(outcome_wait_s=0.05)
     consensus.fail_next(Fault.LATE, *[Fault.NOT_LEADER] * 50)
     with pytest.raises(OutcomeUnknown, match=r"shares are lost.*empty their data directories") as caught:
@@ -286,7 +286,7 @@ async def test_an_outcome_that_stays_unknown_is_reported_plainly_and_so_is_what_
 
 
 @pytest.mark.parametrize("sent", [False, True])
-async def test_a_node_that_stops_in_the_middle_says_what_it_knows(sent: bool) -> None:
+async def test_shutdown_during_init_reports_known_outcome(sent: bool) -> None:
     consensus, manager = await new_node()
     consensus.fail_next(Fault.LATE)
     if sent:
@@ -343,7 +343,7 @@ async def test_a_keyring_without_a_seal_is_corruption() -> None:
         await initialized(manager)
 
 
-async def test_a_source_of_randomness_that_runs_dry_makes_nothing() -> None:
+async def test_random_source_failure_stores_nothing() -> None:
     consensus = LocalConsensus()
     with pytest.raises((AssertionError, ValueError)):
         await prepare(
@@ -357,7 +357,7 @@ async def test_a_source_of_randomness_that_runs_dry_makes_nothing() -> None:
         )
 
 
-async def test_a_prepared_initialisation_shows_no_share_and_commits_once() -> None:
+async def test_prepared_initialization_shows_no_share_and_commits_once() -> None:
     consensus = LocalConsensus()
     made = await prepare(
         consensus,

@@ -59,7 +59,7 @@ def keeper_of(
     )
 
 
-async def test_a_term_is_replaced_when_it_is_old_and_not_before() -> None:
+async def test_key_rotates_at_its_interval() -> None:
     async with open_node() as (consensus, manager, _):
         clock, rotations = Clock(), []
         keeper = keeper_of(consensus, manager, clock, rotations=rotations)
@@ -71,7 +71,7 @@ async def test_a_term_is_replaced_when_it_is_old_and_not_before() -> None:
         assert rotations == ["age", "age"]
 
 
-async def test_a_term_is_replaced_before_it_has_encrypted_too_much() -> None:
+async def test_key_rotates_before_encryption_limit() -> None:
     async with open_node() as (consensus, manager, _):
         rotations: list[str] = []
         keeper = keeper_of(consensus, manager, Clock(), rotations=rotations)
@@ -94,7 +94,7 @@ async def test_a_higher_limit_does_not_delay_rotation() -> None:
         assert [keeper._due(policy, reserved) for reserved in (2**30, 2**31)] == ["", "count"]
 
 
-async def test_the_count_survives_leaders_and_is_only_ever_too_high() -> None:
+async def test_encryption_count_survives_leaders_and_never_undercounts() -> None:
     async with open_node() as (consensus, manager, _):
         used = 0
         for _ in range(4):
@@ -109,7 +109,7 @@ async def test_the_count_survives_leaders_and_is_only_ever_too_high() -> None:
         assert await usage.reserved(Transaction(consensus, manager.barrier), 1) < used + 4 * 300
 
 
-async def test_the_count_goes_on_over_a_seal_that_does_not_end_the_leadership() -> None:
+async def test_count_continues_over_a_seal_that_does_not_end_the_leadership() -> None:
     async with open_node() as (consensus, manager, shares):
         count, used, total = EncryptionCount(consensus, manager, block=100, slack=10), 0, 0
         for _ in range(4):
@@ -164,7 +164,7 @@ async def test_a_term_is_replaced_after_a_restore_since_its_count_went_back(coun
         assert key_term(manager).term == 2
 
 
-async def test_a_reservation_that_is_lost_is_made_again() -> None:
+async def test_lost_reservation_is_repeated() -> None:
     async with open_node() as (consensus, manager, _):
         count = EncryptionCount(consensus, manager, block=100, slack=10)
         for fault in (Fault.LOST_PROPOSAL, Fault.LOST_REPLY):
@@ -174,7 +174,7 @@ async def test_a_reservation_that_is_lost_is_made_again() -> None:
         assert await count.step() == 220
 
 
-async def test_after_a_rotation_everything_comes_under_the_new_term_and_the_old_one_goes() -> None:
+async def test_rotation_reencrypts_all_data_and_drops_old_term() -> None:
     async with open_node() as (consensus, manager, shares):
         for number in range(300):
             await put(consensus, manager, f"shared/{number}", b"%d" % number)
@@ -224,7 +224,7 @@ async def test_a_write_that_comes_in_between_is_not_undone_by_the_re_encryption(
         assert await Transaction(consensus, manager.barrier).get("shared/x") == b"new"
 
 
-async def test_the_next_leader_goes_on_where_the_last_one_was() -> None:
+async def test_next_leader_resumes_reencryption() -> None:
     async with open_node() as (consensus, manager, _):
         for number in range(50):
             await put(consensus, manager, f"shared/{number}", b"v")
@@ -249,7 +249,7 @@ async def test_the_next_leader_goes_on_where_the_last_one_was() -> None:
         assert {envelope.term_of(r.value) for k, r in consensus.records.items() if k[:1] == b"s"} == {2}
 
 
-async def test_a_policy_that_forbids_it_leaves_old_data_as_it_is() -> None:
+async def test_policy_can_disable_reencryption() -> None:
     async with open_node() as (consensus, manager, _):
         await rotate(consensus, manager, random_bytes=stream("rotation"), now_ms=1)
         work = Reencryption(consensus, manager, runtime=Runtime(random_bytes=stream("work"), wall_clock=lambda: 0.001))
@@ -286,7 +286,7 @@ async def test_a_node_that_does_not_lead_or_is_sealed_does_nothing(role: Role) -
         ({"keep_terms": 0}, "keep_terms"),
     ],
 )
-async def test_a_policy_out_of_range_is_refused(change: dict[str, int], field: str) -> None:
+async def test_policy_out_of_range_is_rejected(change: dict[str, int], field: str) -> None:
     async with open_node() as (consensus, manager, _):
         transaction = Transaction(consensus, manager.barrier)
         with pytest.raises(InvalidArgument) as refused:

@@ -24,7 +24,7 @@ def test_the_receiver_of_the_request_gets_the_key() -> None:
     assert asked.open(wrapped, sender="node-1") == ROOT_KEY
 
 
-def test_a_request_is_answered_once() -> None:
+def test_key_request_is_single_use() -> None:
     asked = pending()
     wrapped = wrap(ROOT_KEY, asked.request, sender="node-1", receiver="node-2")
     asked.open(wrapped, sender="node-1")
@@ -41,7 +41,7 @@ def test_a_failure_spends_the_request() -> None:
 
 
 @pytest.mark.parametrize("changed", ["giver", "receiver", "cluster", "nonce", "key", "byte", "cut", "padded"])
-def test_what_was_wrapped_for_anything_else_does_not_open(changed: str) -> None:
+def test_key_wrapped_for_another_context_does_not_decrypt(changed: str) -> None:
     asked, request = pending(), pending().request
     if changed == "cluster":
         request = msgspec.structs.replace(request, cluster_id="another")
@@ -65,13 +65,13 @@ def test_what_was_wrapped_for_anything_else_does_not_open(changed: str) -> None:
         asked.open(wrapped, sender="node-1")
 
 
-def test_ids_that_run_into_each_other_are_distinguished() -> None:
+def test_ambiguous_id_concatenations_are_distinguished() -> None:
     asked = pending(receiver="bc")
     with pytest.raises(FailedPrecondition):
         asked.open(wrap(ROOT_KEY, asked.request, sender="a", receiver="bc"), sender="ab")
 
 
-def test_a_public_key_that_makes_a_known_secret_is_refused() -> None:
+def test_low_order_public_key_is_rejected() -> None:
     request = KeyRequest(cluster_id="cluster", nonce=bytes(16), public_key=bytes(32))
     with pytest.raises(InvalidArgument):
         wrap(ROOT_KEY, request, sender="node-1", receiver="node-2")

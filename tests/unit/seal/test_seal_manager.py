@@ -37,7 +37,7 @@ async def rotate(consensus: LocalConsensus, shares: Shares) -> None:
     assert isinstance(consensus.apply(batch), Applied)
 
 
-def test_the_states_and_their_transitions_are_these_and_no_others() -> None:
+def test_seal_states_and_transitions() -> None:
     for state in SealState:
         for event in SealEvent:
             if (state, event) in TRANSITIONS:
@@ -48,7 +48,7 @@ def test_the_states_and_their_transitions_are_these_and_no_others() -> None:
     assert len(TRANSITIONS) == 3
 
 
-async def test_an_uninitialised_node_says_so_everywhere() -> None:
+async def test_uninitialised_node_reports_it_everywhere() -> None:
     consensus = LocalConsensus()
     manager = await manager_of(consensus)
     assert (manager.initialized, manager.sealed, consensus.eligible) == (False, True, False)
@@ -78,7 +78,7 @@ async def test_an_uninitialised_node_says_so_everywhere() -> None:
     await manager.close()
 
 
-async def test_shares_open_the_node_and_its_data() -> None:
+async def test_shares_unseal_node_and_data() -> None:
     async with sealed_node() as (consensus, manager, shares):
         with pytest.raises(Sealed):
             _ = manager.barrier
@@ -93,14 +93,14 @@ async def test_shares_open_the_node_and_its_data() -> None:
         assert await Transaction(consensus, manager.barrier).get(BOOTSTRAP_PATH) == BOOTSTRAP_VALUE
 
 
-async def test_a_share_for_an_open_node_changes_nothing() -> None:
+async def test_share_for_unsealed_node_changes_nothing() -> None:
     async with sealed_node() as (_, manager, shares):
         await unsealed(manager, shares)
         status = await manager.unseal(shares.texts[0])
         assert (status.sealed, status.progress) == (False, 0)
 
 
-async def test_shares_given_at_the_same_time_open_the_node_once() -> None:
+async def test_concurrent_shares_unseal_once() -> None:
     async with sealed_node() as (_, manager, shares):
         changes: list[bool] = []
         manager.on_change(lambda status: changes.append(status.sealed))
@@ -109,7 +109,7 @@ async def test_shares_given_at_the_same_time_open_the_node_once() -> None:
 
 
 @pytest.mark.parametrize("mistake", ["mistyped", "not_a_share", "repeated", "other_set"])
-async def test_a_refused_share_is_reported_by_its_kind_and_costs_no_progress(mistake: str) -> None:
+async def test_rejected_share_is_reported_by_its_kind_and_costs_no_progress(mistake: str) -> None:
     async with sealed_node() as (_, manager, shares):
         other = await manager_of(LocalConsensus(), seed="another cluster")
         foreign = (await initialized(other)).texts[1]
@@ -129,7 +129,7 @@ async def test_a_refused_share_is_reported_by_its_kind_and_costs_no_progress(mis
         assert manager.status().progress == 1
 
 
-async def test_a_reset_forgets_the_shares_given() -> None:
+async def test_reset_discards_submitted_shares() -> None:
     async with sealed_node() as (_, manager, shares):
         await manager.unseal(shares.texts[0])
         assert manager.reset_unseal().progress == 0
@@ -137,7 +137,7 @@ async def test_a_reset_forgets_the_shares_given() -> None:
         assert manager.status().progress == 1
 
 
-async def test_sealing_takes_the_keys_from_requests_under_way_too() -> None:
+async def test_seal_removes_keys_from_requests_in_flight() -> None:
     async with sealed_node() as (consensus, manager, shares):
         await unsealed(manager, shares)
         barrier = manager.barrier
@@ -152,7 +152,7 @@ async def test_sealing_takes_the_keys_from_requests_under_way_too() -> None:
         assert not consensus.eligible
 
 
-async def test_sealing_a_sealed_node_forgets_shares_and_keeps_the_first_reason() -> None:
+async def test_repeated_seal_discards_shares_and_keeps_first_reason() -> None:
     async with sealed_node() as (_, manager, shares):
         await unsealed(manager, shares)
         manager.seal("first")
@@ -197,7 +197,7 @@ async def test_listeners_hear_each_change_of_state_when_it_is_complete() -> None
     await manager.close()
 
 
-async def test_a_node_learns_that_the_cluster_was_initialised_elsewhere_and_opens_with_the_same_shares() -> None:
+async def test_node_detects_remote_init_and_unseals_with_same_shares() -> None:
     leader, follower = LocalConsensus("node-1"), LocalConsensus("node-2", role=Role.FOLLOWER, leader_id="node-1")
     leader.attach(follower)
     there, here = await manager_of(leader), await manager_of(follower, seed="here")
@@ -224,7 +224,7 @@ async def test_a_restarted_node_comes_up_sealed_and_opens() -> None:
         await again.close()
 
 
-async def test_a_rotated_keyring_is_taken_up_by_whoever_holds_the_barrier() -> None:
+async def test_barrier_holders_see_rotated_keyring() -> None:
     async with sealed_node() as (consensus, manager, shares):
         await unsealed(manager, shares)
         barrier = manager.barrier
@@ -240,7 +240,7 @@ async def test_a_rotated_keyring_is_taken_up_by_whoever_holds_the_barrier() -> N
             barrier.physical("shared/new")
 
 
-async def test_shares_towards_a_set_that_is_replaced_are_forgotten() -> None:
+async def test_shares_of_replaced_set_are_discarded() -> None:
     async with sealed_node() as (consensus, manager, shares):
         await manager.unseal(shares.texts[0])
         elsewhere = LocalConsensus()
@@ -273,7 +273,7 @@ async def test_a_node_that_missed_a_rekey_learns_of_it_before_it_judges_the_new_
         await unsealed(manager, new)
 
 
-async def test_without_a_leader_a_share_of_another_set_is_refused_with_what_may_be_behind_it() -> None:
+async def test_foreign_share_without_leader_is_rejected_with_possible_cause() -> None:
     async with sealed_node() as (consensus, manager, shares):
         other = await manager_of(LocalConsensus(), seed="after a rekey")
         foreign = (await initialized(other)).texts[0]
@@ -345,7 +345,7 @@ async def test_closing_seals_and_stops_following() -> None:
         await manager.close()
 
 
-async def test_whoever_kept_the_open_keys_has_none_after_sealing() -> None:
+async def test_sealing_invalidates_held_key_references() -> None:
     async with sealed_node() as (_, manager, shares):
         await unsealed(manager, shares)
         kept = manager._keys
@@ -356,7 +356,7 @@ async def test_whoever_kept_the_open_keys_has_none_after_sealing() -> None:
         assert repr(kept) == "<OpenKeys <Barrier <Keyring closed>>>"
 
 
-async def test_keys_and_shares_refuse_to_be_serialised() -> None:
+async def test_keys_and_shares_reject_to_be_serialised() -> None:
     async with sealed_node() as (_, manager, shares):
         await unsealed(manager, shares)
         for thing in (manager._keys, shares, decode(shares.texts[0])):
@@ -371,7 +371,7 @@ async def test_no_repr_shows_a_key() -> None:
         assert repr(manager._keys) == "<OpenKeys <Barrier <Keyring terms=1 active=1>>>"
 
 
-async def test_a_node_that_is_open_stays_open_when_its_cluster_takes_over_anothers_keys() -> None:
+async def test_node_stays_unsealed_when_cluster_adopts_other_keys() -> None:
     async with sealed_node() as (consensus, manager, shares):
         await unsealed(manager, shares)
         before = manager.barrier

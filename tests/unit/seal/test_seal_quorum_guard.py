@@ -145,7 +145,7 @@ async def test_a_node_without_quorum_since_its_start_is_not_sealed_until_it_had_
         assert rig.seal.sealed
 
 
-async def test_a_node_that_people_open_without_quorum_stays_open_and_is_watched_from_the_next_contact() -> None:
+async def test_manual_unseal_without_quorum_holds_until_next_contact() -> None:
     async with guarded() as rig:
         rig.passes(GRACE_S + 1, contact=False)
         await unsealed(rig.seal, rig.shares)
@@ -175,7 +175,7 @@ async def test_a_node_that_another_reason_sealed_keeps_that_reason() -> None:
         assert (rig.sealings, rig.guard.lost_quorum) == (0, False)
 
 
-async def test_switched_off_it_never_seals() -> None:
+async def test_disabled_guard_never_seals() -> None:
     async with guarded(enabled=False) as rig:
         rig.passes(1, contact=True)
         rig.clock.now_s += 10 * GRACE_S
@@ -183,7 +183,7 @@ async def test_switched_off_it_never_seals() -> None:
         assert rig.guard.barrier is rig.seal.barrier
 
 
-async def test_the_only_voter_is_its_own_quorum_even_in_its_sleep() -> None:
+async def test_sole_voter_keeps_quorum_during_suspension() -> None:
     async with guarded(alone=True) as rig:
         rig.clock.now_s += 10 * GRACE_S
         assert rig.guard.barrier is rig.seal.barrier

@@ -33,7 +33,7 @@ def test_the_share_key_opens_the_root_key() -> None:
     assert decode_config(encode_config(config())) == config()
 
 
-def test_the_record_that_must_stay_readable() -> None:
+def test_seal_record_format_is_stable() -> None:
     stored = encode_config(config())
     assert stored[:1] == b"\x01"
     assert config().check_value.hex() == "4cda84da69057bbe"

@@ -91,9 +91,7 @@ async def test_until_the_new_shares_are_verified_the_old_ones_unseal() -> None:
 
 @pytest.mark.parametrize("verify", [True, False])
 @pytest.mark.parametrize("fault", [Fault.LOST_REPLY, Fault.LOST_PROPOSAL])
-async def test_an_outcome_that_was_lost_is_found_out_before_the_shares_are_handed_out(
-    fault: Fault, verify: bool
-) -> None:
+async def test_unknown_outcome_is_resolved_before_shares_are_returned(fault: Fault, verify: bool) -> None:
     async with rekeying() as (consensus, _, shares, ceremony):
         await ceremony.init(shares=1, threshold=1, verify=verify, recipients=None)
         consensus.fail_next(fault, fault, fault)
@@ -103,7 +101,7 @@ async def test_an_outcome_that_was_lost_is_found_out_before_the_shares_are_hande
         assert in_force.hex() == (shares.set_id.hex() if verify else made.set_id)
 
 
-async def test_shares_whose_outcome_stays_unknown_are_handed_out_and_said_to_be_so() -> None:
+async def test_shares_with_unknown_outcome_are_returned_with_warning() -> None:
     async with rekeying(wait_s=0.6) as (consensus, manager, shares, ceremony):
         await ceremony.init(shares=1, threshold=1, verify=False, recipients=None)
         consensus.fail_next(*[Fault.LATE] * 100)
@@ -129,7 +127,7 @@ async def test_a_sealed_node_stops_waiting_for_the_outcome_of_a_rekey(monkeypatc
         assert (await give_all(ceremony, shares)).in_force == "unknown"
 
 
-async def test_shares_that_could_not_be_answered_in_time_are_not_made() -> None:
+async def test_shares_are_not_generated_too_close_to_deadline() -> None:
     async with rekeying() as (consensus, _, shares, ceremony):
         began = await ceremony.init(shares=1, threshold=1, verify=False, recipients=None)
         before = consensus.records[SEAL_KEY]
@@ -186,7 +184,7 @@ async def test_a_node_that_is_sealed_or_does_not_lead_takes_no_share() -> None:
             await ceremony.submit_share(began.nonce, shares.texts[0])
 
 
-async def test_another_way_to_the_root_key_makes_new_shares_and_a_wrong_key_none() -> None:
+async def test_recovered_root_key_generates_shares_and_wrong_key_does_not() -> None:
     async with rekeying() as (_, manager, _, ceremony):
         began = await ceremony.init(shares=1, threshold=1, verify=False, recipients=None)
         with pytest.raises(FailedPrecondition, match="not this cluster's root key"):
@@ -248,7 +246,7 @@ E5HnJnpr5X4A/0+N3A2nIEDBaNBh8lvrlZ8gyG1edB5tPgovQ3dpX9GaAP98seSK3r8yo6kZSct1FfKO
         ("pgp", [""], "characters"),
     ],
 )
-def test_keys_that_cannot_be_used_are_refused_before_anything_begins(kind: str, keys: list[str], problem: str) -> None:
+def test_keys_that_cannot_be_used_are_rejected_before_anything_begins(kind: str, keys: list[str], problem: str) -> None:
     with pytest.raises(InvalidArgument, match=problem) as refused:
         validate_recipients(kind, keys, 1)
     assert refused.value.field == ("pgp_keys" if kind == "pgp" else "age_recipients")
@@ -285,7 +283,7 @@ def token_in(encoded: str, otp: str) -> str:
 
 
 @pytest.mark.parametrize("own", [True, False])
-async def test_a_threshold_of_shares_makes_a_root_token_for_whoever_has_the_otp(own: bool) -> None:
+async def test_generate_root_returns_token_encoded_with_otp(own: bool) -> None:
     async with rekeying() as (consensus, manager, shares, _):
         ceremony = root_of(consensus, manager)
         otp = make_otp(stream("otp"), len(TOKEN)) if own else ""
@@ -304,7 +302,7 @@ async def test_a_threshold_of_shares_makes_a_root_token_for_whoever_has_the_otp(
             await ceremony.submit_share(began.nonce, shares.texts[4])
 
 
-async def test_a_generation_goes_on_under_the_next_leader_and_its_shares_are_given_again() -> None:
+async def test_generate_root_continues_after_leader_change_with_resubmitted_shares() -> None:
     async with rekeying() as (consensus, manager, shares, _):
         first = root_of(consensus, manager)
         began = await first.init(otp="", recipients=None)
@@ -344,7 +342,7 @@ async def test_a_token_whose_outcome_is_unknown_is_not_shown() -> None:
 
 
 @pytest.mark.parametrize("otp", ["short", "é" * 47, "\n" * 47])
-async def test_an_otp_of_another_form_is_refused(otp: str) -> None:
+async def test_otp_of_another_form_is_rejected(otp: str) -> None:
     async with rekeying() as (consensus, manager, _, _):
         with pytest.raises(InvalidArgument, match="OTP"):
             await root_of(consensus, manager).init(otp=otp, recipients=None)
@@ -357,7 +355,7 @@ def test_otps_use_every_character_of_their_alphabet_about_equally() -> None:
     assert max(counts.values()) < 280
 
 
-def test_nothing_of_a_ceremony_prints_a_secret() -> None:
+def test_ceremony_objects_print_no_secret() -> None:
     shown = [
         NewShares(texts=("hfs1.secret",), set_id="00", threshold=1, in_force="yes"),
         generate_root.RootStatus(required=1, otp="secret", encoded="secret"),

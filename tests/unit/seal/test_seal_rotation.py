@@ -85,7 +85,7 @@ async def test_a_transaction_that_began_before_a_rotation_writes_under_the_new_t
         assert envelope.term_of(consensus.records[key].value) == 2
 
 
-async def test_rotations_at_the_same_time_make_a_term_each() -> None:
+async def test_concurrent_rotations_each_add_a_term() -> None:
     async with open_node() as (consensus, manager, _):
         await asyncio.gather(*(turn(consensus, manager, f"rotation {n}") for n in range(4)))
         assert key_term(manager).term == 5
@@ -119,7 +119,7 @@ async def test_a_sealed_node_rotates_nothing() -> None:
         assert consensus.records[KEYRING_KEY] == before
 
 
-async def test_a_dropped_term_is_gone_and_only_while_its_proof_stands() -> None:
+async def test_term_is_dropped_only_while_its_proof_holds() -> None:
     async with open_node() as (consensus, manager, _):
         await turn(consensus, manager)
         await put(consensus, manager, BOOTSTRAP_PATH, b"under the new term")
@@ -144,7 +144,7 @@ async def test_a_record_whose_term_no_stored_keyring_has_is_damage() -> None:
             await Transaction(consensus, manager.barrier).get(BOOTSTRAP_PATH)
 
 
-async def test_a_keyring_of_another_tree_is_not_taken_up() -> None:
+async def test_foreign_keyring_is_not_adopted() -> None:
     async with open_node() as (consensus, manager, _):
         foreign = manager.with_root_key(Keyring.generate(stream("foreign")).wrap)
         consensus.apply(Batch(puts=(Put(KEYRING_KEY, foreign),)))

@@ -25,7 +25,7 @@ def test_all_255_inverses_are_inverses() -> None:
 
 
 @pytest.mark.parametrize("scalar", [0, 256, -1])
-def test_what_has_no_inverse_is_refused(scalar: int) -> None:
+def test_non_invertible_element_is_rejected(scalar: int) -> None:
     with pytest.raises(ValueError, match="inverse"):
         inverse(scalar)
 
@@ -70,7 +70,7 @@ def test_shares_are_the_values_of_the_reference_polynomials_then_x() -> None:
         assert share == bytes(reference.evaluate(polynomial, x) for polynomial in polynomials) + bytes((x,))
 
 
-def test_a_split_that_must_never_change() -> None:
+def test_split_matches_golden_vector() -> None:
     draws = iter([bytes((0xFF,)) * 4, b"\x01\x02\x04\x80"])
     shares = split(b"\x00\x01\x80\xff", 3, 3, lambda _count: next(draws))
     assert [share.hex() for share in shares] == ["fefc7b8001", "e1ec752c02", "1f118e5303"]
@@ -118,12 +118,12 @@ def test_shares_below_the_threshold_fit_every_secret_equally_well() -> None:
 @pytest.mark.parametrize(
     ("shares", "threshold"), [(0, 0), (0, 1), (256, 3), (5, 0), (5, 6), (5, -1), (2, 1), (-1, -1), (255, 256)]
 )
-def test_numbers_out_of_range_are_refused(shares: int, threshold: int) -> None:
+def test_numbers_out_of_range_are_rejected(shares: int, threshold: int) -> None:
     with pytest.raises(ValueError, match="allowed"):
         split(b"secret", shares, threshold, stream(0))
 
 
-def test_an_empty_secret_is_refused() -> None:
+def test_empty_secret_is_rejected() -> None:
     with pytest.raises(ValueError, match="empty"):
         split(b"", 5, 3, stream(0))
 
@@ -133,6 +133,6 @@ def test_an_empty_secret_is_refused() -> None:
     [[], [b""], [b"\x01"], [b"a\x01", b"bb\x02"], [b"a\x00", b"b\x01"], [b"a\x01", b"b\x01"]],
     ids=["none", "empty", "no value", "two lengths", "x is 0", "x twice"],
 )
-def test_shares_that_cannot_be_combined_are_refused(shares: list[bytes]) -> None:
+def test_shares_that_cannot_be_combined_are_rejected(shares: list[bytes]) -> None:
     with pytest.raises(ValueError, match="must be"):
         combine(shares)

@@ -27,7 +27,7 @@ def forged(body: bytes) -> str:
     return "hfs1." + base64.urlsafe_b64encode(body + checksum).decode()
 
 
-def test_the_text_that_must_never_change() -> None:
+def test_share_text_matches_golden_vector() -> None:
     assert TEXT == "hfs1.AQIDBAMAAQIDBAUGBwgJCgsMDQ4PEBESExQVFhcYGRobHB0eHwfbImfr"
 
 
@@ -79,7 +79,7 @@ def test_a_lost_or_added_character_is_reported_with_the_counts() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "   ", "hello", TEXT[6:], "HFS1." + TEXT[5:], "hfs", "s.token", "\0" * 61])
-def test_what_does_not_look_like_a_share_is_reported(text: str) -> None:
+def test_non_share_text_is_reported(text: str) -> None:
     assert kind(text) == "not_a_share"
 
 
@@ -87,12 +87,12 @@ def test_a_share_of_a_later_format_is_reported() -> None:
     assert kind("hfs2." + TEXT[5:]) == "unknown_version"
 
 
-def test_numbers_that_cannot_be_are_refused_even_with_a_right_checksum() -> None:
+def test_invalid_numbers_are_rejected_despite_valid_checksum() -> None:
     assert kind(forged(b"\x01\x02\x03\x04" + b"\x00" + SHARE.core)) == "not_a_share"
     assert kind(forged(b"\x01\x02\x03\x04" + b"\x03" + bytes(33))) == "not_a_share"
 
 
-def test_an_error_never_echoes_what_was_typed() -> None:
+def test_error_never_echoes_input() -> None:
     planted = "hfs1.MARKERMARKERMARKER"
     for text in (planted, planted.ljust(61, "M"), "MARKER" * 10, "hfs9.MARKER"):
         with pytest.raises(ShareRejected) as caught:

@@ -131,7 +131,7 @@ async def until(condition: Callable[[], object]) -> None:
 # --- asking
 
 
-async def test_nodes_that_were_never_unsealed_ask_and_are_unsealed() -> None:
+async def test_new_nodes_are_unsealed_by_peers() -> None:
     async with three_nodes(ask=True) as three:
         await until(lambda: not any(node.seal.sealed for node in three.nodes))
         first, second, _ = three.nodes
@@ -139,7 +139,7 @@ async def test_nodes_that_were_never_unsealed_ask_and_are_unsealed() -> None:
         assert second.seal.barrier.physical("shared/x") == first.seal.barrier.physical("shared/x")
 
 
-async def test_a_node_that_met_the_unforeseen_asks_again(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_peer_unseal_retries_after_unexpected_error(monkeypatch: pytest.MonkeyPatch) -> None:
     ask, failures = KeyReceiver._request_from_members, [RuntimeError("unforeseen") for _ in NAMES]
 
     async def failing(receiver: KeyReceiver) -> None:
@@ -153,7 +153,7 @@ async def test_a_node_that_met_the_unforeseen_asks_again(monkeypatch: pytest.Mon
         assert not failures
 
 
-async def test_a_node_that_lost_its_quorum_asks_when_it_is_back_and_not_before() -> None:
+async def test_peer_unseal_waits_for_quorum_to_return() -> None:
     async with three_nodes(ask=True) as three:
         await until(lambda: not any(node.seal.sealed for node in three.nodes))
         first, second, _ = three.nodes
@@ -168,7 +168,7 @@ async def test_a_node_that_lost_its_quorum_asks_when_it_is_back_and_not_before()
         await until(lambda: not second.seal.sealed)
 
 
-async def test_a_node_that_people_sealed_does_not_ask() -> None:
+async def test_manually_sealed_node_does_not_request_key() -> None:
     async with three_nodes(ask=True) as three:
         await until(lambda: not any(node.seal.sealed for node in three.nodes))
         first, second, _ = three.nodes
@@ -179,7 +179,7 @@ async def test_a_node_that_people_sealed_does_not_ask() -> None:
         assert len(first.handovers) == given
 
 
-async def test_a_node_that_is_not_to_share_refuses_and_the_others_stay_sealed() -> None:
+async def test_node_with_sharing_disabled_rejects_key_requests() -> None:
     async with three_nodes(share=False, ask=True) as three:
         first, second, _ = three.nodes
         await until(lambda: ("asked", "PERMISSION_DENIED") in first.handovers)
@@ -197,32 +197,32 @@ async def refused(error: type[HoldfastError], prepare: Callable[[Three], None], 
         assert first.handovers == [("asked", raised.value.reason)]
 
 
-async def test_a_sealed_node_hands_nothing_over() -> None:
+async def test_sealed_node_shares_no_key() -> None:
     await refused(Sealed, lambda three: three.nodes[0].seal.seal("test"))
 
 
-async def test_a_node_without_quorum_hands_nothing_over() -> None:
+async def test_node_without_quorum_shares_no_key() -> None:
     await refused(NoLeader, lambda three: three.nodes[0].consensus.set_role(Role.CANDIDATE))
 
 
-async def test_who_is_no_member_any_more_is_refused() -> None:
+async def test_removed_member_is_denied_key() -> None:
     await refused(PermissionDenied, lambda three: three.nodes[0].consensus.members.pop("node-2"))
 
 
-async def test_a_node_that_was_removed_itself_hands_nothing_over() -> None:
+async def test_removed_node_shares_no_key() -> None:
     await refused(PermissionDenied, lambda three: three.nodes[0].consensus.members.pop("node-1"))
 
 
-async def test_another_cluster_is_refused() -> None:
+async def test_another_cluster_is_rejected() -> None:
     await refused(PermissionDenied, lambda _: None, cluster_id="another")
 
 
-async def test_a_short_nonce_and_a_short_key_are_refused() -> None:
+async def test_short_nonce_and_a_short_key_are_rejected() -> None:
     await refused(InvalidArgument, lambda _: None, nonce=b"short")
     await refused(InvalidArgument, lambda _: None, public_key=b"short")
 
 
-async def test_a_node_that_is_sealed_while_it_waits_for_the_quorum_hands_nothing_over() -> None:
+async def test_node_sealed_during_quorum_check_shares_no_key() -> None:
     async with three_nodes() as three:
         first, second, _ = three.nodes
         asked = asyncio.create_task(three.asked_by_hand(first, second))
@@ -232,7 +232,7 @@ async def test_a_node_that_is_sealed_while_it_waits_for_the_quorum_hands_nothing
             await asked
 
 
-async def test_a_member_that_asks_too_often_waits_and_the_others_do_not() -> None:
+async def test_key_requests_are_rate_limited_per_member() -> None:
     async with three_nodes() as three:
         first, second, third = three.nodes
         for _ in range(key_sender.ASKS_MAX):
@@ -329,7 +329,7 @@ async def test_a_rotation_names_a_member_that_does_not_respond_and_keeps_trying(
         await until(lambda: not any(node.seal.sealed for node in three.nodes))
 
 
-async def test_an_unknown_client_cannot_offer_the_key() -> None:
+async def test_non_member_cannot_offer_key() -> None:
     async with three_nodes() as three:
         first, second, _ = three.nodes
         del second.consensus.members["node-1"]
@@ -338,7 +338,7 @@ async def test_an_unknown_client_cannot_offer_the_key() -> None:
                 await first.port.call("node-2", name, b"", timeout_s=1)
 
 
-async def test_what_was_not_asked_for_twice_delivered_late_or_wrong_does_not_unseal() -> None:
+async def test_unsolicited_duplicate_late_or_wrong_key_does_not_unseal() -> None:
     async with three_nodes() as three:
         first, second, third = three.nodes
 
@@ -389,7 +389,7 @@ async def test_only_a_whole_threshold_given_for_the_cluster_counts() -> None:
         assert not third.seal.sealed
 
 
-async def test_an_open_node_takes_no_forged_share() -> None:
+async def test_unsealed_node_rejects_forged_share() -> None:
     async with three_nodes() as three:
         first = three.nodes[0]
         one, two, *_ = three.shares.texts

@@ -49,7 +49,7 @@ def test_each_ceremony_has_a_nonce_of_its_own() -> None:
     assert machine.nonce not in ("", first)
 
 
-def test_a_repeated_share_is_refused_and_the_progress_stays() -> None:
+def test_repeated_share_is_rejected_and_the_progress_stays() -> None:
     machine = progress()
     machine.submit_share(SHARES[0])
     machine.submit_share(SHARES[1])
@@ -58,7 +58,7 @@ def test_a_repeated_share_is_refused_and_the_progress_stays() -> None:
     assert machine.submit_share(SHARES[2]) == KEY
 
 
-def test_a_share_of_another_set_is_refused_at_once_and_the_progress_stays() -> None:
+def test_share_of_another_set_is_rejected_at_once_and_the_progress_stays() -> None:
     machine = progress()
     machine.submit_share(SHARES[0])
     assert refused(machine, Share(set_id=b"old!", threshold=3, core=SHARES[1].core)) == "other_set"
@@ -66,13 +66,13 @@ def test_a_share_of_another_set_is_refused_at_once_and_the_progress_stays() -> N
     assert machine.submitted == 1
 
 
-def test_a_refused_first_share_begins_no_ceremony() -> None:
+def test_rejected_first_share_begins_no_ceremony() -> None:
     machine = progress()
     assert refused(machine, Share(set_id=b"old!", threshold=3, core=SHARES[1].core)) == "other_set"
     assert machine.nonce == ""
 
 
-def test_a_set_that_does_not_make_the_key_is_refused_and_forgotten() -> None:
+def test_wrong_share_set_is_rejected_and_discarded() -> None:
     machine = progress()
     false = Share(set_id=SET, threshold=3, core=bytes(32) + b"\x09")
     machine.submit_share(SHARES[0])
@@ -82,7 +82,7 @@ def test_a_set_that_does_not_make_the_key_is_refused_and_forgotten() -> None:
     assert [machine.submit_share(share) for share in SHARES[:3]] == [None, None, KEY]
 
 
-def test_a_reset_forgets_all_shares() -> None:
+def test_reset_discards_all_shares() -> None:
     machine = progress()
     machine.submit_share(SHARES[0])
     machine.reset()

@@ -189,7 +189,7 @@ async def test_a_node_founds_no_cluster_while_a_peer_is_silent(
 
 
 @stops_nodes
-async def test_a_peer_without_a_cluster_does_not_answer_for_a_silent_one(nodes: Nodes) -> None:
+async def test_peer_without_cluster_does_not_vouch_for_unreachable_peer(nodes: Nodes) -> None:
     for number in (0, 2):
         await nodes.start(number)
     with pytest.raises(Unavailable, match=nodes.address(1)):

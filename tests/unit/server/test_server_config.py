@@ -129,7 +129,7 @@ def test_every_error_names_the_file_and_the_field(path: str, value: object, expe
         ("a: !!python/object/apply:os.system [true]", "not valid YAML"),
     ],
 )
-def test_what_is_not_a_strict_yaml_mapping_is_refused(text: str, expected: str) -> None:
+def test_non_strict_yaml_mapping_is_rejected(text: str, expected: str) -> None:
     with pytest.raises(ConfigError) as caught:
         parse(text, FILE)
     assert expected in str(caught.value)
@@ -157,7 +157,7 @@ def test_addresses_parse(text: str, expected: Address) -> None:
 @pytest.mark.parametrize(
     "text", ["", ":", "a:", ":1", "a:0", "a:65536", "[::1:1", "[x]:1", "a b:1", "a:\u0661", "1.2.3:4"]
 )
-def test_what_is_no_address_is_refused(text: str) -> None:
+def test_invalid_address_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match=r"."):
         parse_address(text)
 
@@ -193,13 +193,13 @@ def test_a_missing_certificate_is_named(node_files: Path) -> None:
         preflight(node_files)
 
 
-def test_a_file_that_is_no_certificate_is_named(node_files: Path) -> None:
+def test_invalid_certificate_file_is_named(node_files: Path) -> None:
     (node_files / "certs" / "ca.crt").write_text("nonsense")
     with pytest.raises(ConfigError, match=r"api\.tls\.ca_file: not a PEM certificate"):
         preflight(node_files)
 
 
-def test_a_key_that_anyone_can_read_is_refused(node_files: Path) -> None:
+def test_key_that_anyone_can_read_is_rejected(node_files: Path) -> None:
     key = node_files / "certs" / "node-1.key"
     key.chmod(0o644)
     preflight(node_files)  # the folder keeps other users out
@@ -219,14 +219,14 @@ def test_a_key_that_anyone_can_read_is_refused(node_files: Path) -> None:
         preflight(node_files)
 
 
-def test_another_nodes_key_is_refused(node_files: Path) -> None:
+def test_another_nodes_key_is_rejected(node_files: Path) -> None:
     certs = node_files / "certs"
     (certs / "node-1.key").write_bytes((certs / "node-2.key").read_bytes())
     with pytest.raises(ConfigError, match=r"api\.tls\.key_file: does not belong to the certificate"):
         preflight(node_files)
 
 
-def test_another_nodes_certificate_is_refused_on_the_cluster_port(node_files: Path) -> None:
+def test_another_nodes_certificate_is_rejected_on_the_cluster_port(node_files: Path) -> None:
     file = node_files / "node.yaml"
     config = yaml.safe_load(file.read_text())
     config["cluster"]["tls"] = {
@@ -239,20 +239,20 @@ def test_another_nodes_certificate_is_refused_on_the_cluster_port(node_files: Pa
         preflight(node_files)
 
 
-def test_a_certificate_of_another_ca_is_refused_on_the_cluster_port(node_files: Path) -> None:
+def test_certificate_of_another_ca_is_rejected_on_the_cluster_port(node_files: Path) -> None:
     create_ca(node_files / "other", "other")
     (node_files / "certs" / "ca.crt").write_bytes((node_files / "other" / "ca.crt").read_bytes())
     with pytest.raises(ConfigError, match=r"cluster\.tls\.cert_file: not signed by the CA in cluster\.tls\.ca_file"):
         preflight(node_files)
 
 
-def test_an_expired_certificate_is_refused(node_files: Path) -> None:
+def test_expired_certificate_is_rejected(node_files: Path) -> None:
     file = node_files / "node.yaml"
     with pytest.raises(ConfigError, match=r"api\.tls\.cert_file: expired on"):
         check(load(file), file=file, now=NOW + datetime.timedelta(days=4000))
 
 
-def test_a_data_folder_that_is_a_file_is_refused(node_files: Path) -> None:
+def test_data_folder_that_is_a_file_is_rejected(node_files: Path) -> None:
     (node_files / "data").write_text("")
     with pytest.raises(ConfigError, match=r"data_dir: .* is not a folder"):
         preflight(node_files)
@@ -274,7 +274,7 @@ def test_the_grace_is_a_duration_or_plain_seconds(given: object, grace_s: float)
     assert parse(yaml.safe_dump(config), FILE).seal.grace_s == grace_s
 
 
-def test_without_a_seal_section_a_node_seals_after_fifteen_seconds_and_waits_for_people() -> None:
+def test_default_seal_has_15_second_grace_and_manual_unseal() -> None:
     seal = parse(yaml.safe_dump(good()), FILE).seal
     assert (seal.grace_s, seal.on_quorum_return, seal.seal_on_quorum_loss) == (15, "manual", True)
 
@@ -310,7 +310,7 @@ def test_without_a_seal_section_a_node_seals_after_fifteen_seconds_and_waits_for
         ({"share_with_peers": "some"}, "seal.share_with_peers"),
     ],
 )
-def test_a_seal_section_that_cannot_be_used_is_refused_by_field(section: dict[str, Any], field: str) -> None:
+def test_seal_section_that_cannot_be_used_is_rejected_by_field(section: dict[str, Any], field: str) -> None:
     config = good()
     config["seal"] = section
     with pytest.raises(ConfigError) as refused:
@@ -327,9 +327,7 @@ def test_a_seal_section_that_cannot_be_used_is_refused_by_field(section: dict[st
         ({"on_quorum_return": "peers", "share_with_peers": False}, False),
     ],
 )
-def test_a_node_shares_the_root_key_with_peers_if_it_wants_it_from_them_or_says_so(
-    section: dict[str, Any], shares: object
-) -> None:
+def test_key_sharing_is_enabled_by_peer_unseal_or_explicitly(section: dict[str, Any], shares: object) -> None:
     config = good()
     config["seal"] = section
     assert parse(yaml.safe_dump(config), FILE).seal.shares_with_peers is shares
@@ -345,7 +343,7 @@ def test_a_node_shares_the_root_key_with_peers_if_it_wants_it_from_them_or_says_
         ({"module": "m.so", "token": "t", "pin": "1234", "pin_env": "PIN"}, "hsm.pin_file: set exactly one"),
     ],
 )
-def test_an_hsm_that_cannot_be_used_is_refused_by_field(section: dict[str, Any], field: str) -> None:
+def test_hsm_that_cannot_be_used_is_rejected_by_field(section: dict[str, Any], field: str) -> None:
     with pytest.raises(ConfigError) as refused:
         parse(yaml.safe_dump({**good(), "hsm": section}), FILE)
     assert field in str(refused.value)
@@ -377,7 +375,7 @@ def test_the_election_timeout_is_configured_and_never_changes_the_lease(
     assert timing.election_min_s == 0.3
 
 
-def test_the_tail_of_the_log_is_configured_and_5000_without_it() -> None:
+def test_log_tail_is_configurable_and_defaults_to_5000() -> None:
     assert parse(yaml.safe_dump(good()), FILE).raft.limits == Limits()
     config = good()
     config["raft"] = {"log_tail": 300}
@@ -401,7 +399,7 @@ def test_the_tail_of_the_log_is_configured_and_5000_without_it() -> None:
         ({"log_tails": 500}, "raft.log_tails: unknown field"),
     ],
 )
-def test_a_raft_section_that_cannot_be_used_is_refused_by_field(section: dict[str, Any], field: str) -> None:
+def test_raft_section_that_cannot_be_used_is_rejected_by_field(section: dict[str, Any], field: str) -> None:
     config = good()
     config["raft"] = section
     with pytest.raises(ConfigError) as refused:
@@ -432,7 +430,7 @@ def test_the_cache_size_has_a_default_and_a_minimum() -> None:
 
 
 @pytest.mark.parametrize("given", ["much", "-1GiB", -1, 1.5, "", "5 parsecs", True])
-def test_a_disk_reserve_that_is_no_size_is_refused(given: object) -> None:
+def test_invalid_disk_reserve_is_rejected(given: object) -> None:
     with pytest.raises(ConfigError, match="disk_reserve"):
         parse(yaml.safe_dump({**good(), "disk_reserve": given}), FILE)
 
@@ -443,7 +441,7 @@ def test_an_invalid_outbound_proxy_is_rejected(given: object) -> None:
         parse(yaml.safe_dump({**good(), "outbound_proxy": given}), FILE)
 
 
-def test_auto_with_a_provider_is_taken_and_its_files_start_at_the_folder_of_the_file() -> None:
+def test_auto_unseal_provider_paths_are_relative_to_config() -> None:
     config = good()
     config["seal"] = {
         "on_quorum_return": "auto",

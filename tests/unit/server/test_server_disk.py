@@ -94,7 +94,7 @@ def on_disks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[Calla
 Run = Callable[[Callable[[Disks], Awaitable[None]]], None]
 
 
-def test_nothing_more_is_stored_while_a_majority_has_no_room(on_disks: Run) -> None:
+def test_writes_stop_while_majority_has_full_disks(on_disks: Run) -> None:
     async def story(disks: Disks) -> None:
         await disks.measure()
         disks.leader.check()
@@ -116,7 +116,7 @@ def test_nothing_more_is_stored_while_a_majority_has_no_room(on_disks: Run) -> N
     on_disks(story)
 
 
-def test_a_node_looks_more_often_while_little_is_free_and_its_leader_knows_at_once(on_disks: Run) -> None:
+def test_low_disk_is_polled_faster_and_reported_to_leader(on_disks: Run) -> None:
     async def story(disks: Disks) -> None:
         looks_s = []
         for free in (200, 199, 100, 99):
@@ -130,7 +130,7 @@ def test_a_node_looks_more_often_while_little_is_free_and_its_leader_knows_at_on
     on_disks(story)
 
 
-def test_a_leader_without_room_hands_leadership_to_a_node_that_has_some(on_disks: Run) -> None:
+def test_leader_with_full_disk_transfers_leadership(on_disks: Run) -> None:
     async def story(disks: Disks) -> None:
         disks.free["node-1"] = disks.free["node-2"] = 50
         await disks.measure()
@@ -158,7 +158,7 @@ def test_the_reserve_covers_the_disks_of_audit_files(on_disks: Run, tmp_path: Pa
     on_disks(story)
 
 
-def test_a_node_whose_data_folder_was_replaced_says_so(on_disks: Run, tmp_path: Path) -> None:
+def test_node_whose_data_folder_was_replaced_reports_it(on_disks: Run, tmp_path: Path) -> None:
     async def story(disks: Disks) -> None:
         shutil.rmtree(tmp_path / "node-1")
         with DataFolder(tmp_path / "node-1"), pytest.raises(StorageFailed, match="removed, moved or replaced"):

@@ -62,7 +62,7 @@ async def test_the_error_says_that_the_token_is_used_and_its_advice_works(monkey
 
 
 @virtual
-async def test_a_cluster_with_too_much_data_of_its_own_is_told_what_to_remove() -> None:
+async def test_cluster_with_too_much_local_data_gets_removal_hint() -> None:
     async with keyed_clusters("london", "rome") as (london, rome):
         for name in "ab":
             await rome.put(f"local/token/id/{name}", bytes(MAX_BATCH_BYTES // 2))

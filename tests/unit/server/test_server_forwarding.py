@@ -49,7 +49,7 @@ requests = st.builds(
 
 @settings(deadline=None, max_examples=examples(200))
 @given(requests)
-def test_a_request_arrives_as_it_left_and_names_who_forwarded_it(request: Request) -> None:
+def test_request_round_trips_and_names_forwarder(request: Request) -> None:
     arrived = decode_request(encode_request(request), forwarded_by="node-2")
     assert arrived.forwarded_by == "node-2"
     for field in Request.__struct_fields__:
@@ -74,7 +74,7 @@ def test_a_request_arrives_as_it_left_and_names_who_forwarded_it(request: Reques
         granted=st.binary(max_size=9),
     )
 )
-def test_a_response_arrives_as_it_left(response: Response) -> None:
+def test_response_round_trips(response: Response) -> None:
     arrived = decode_response(response_codec.encode(response))
     assert (arrived.raw, arrived.granted) == (response.raw, response.granted)
     for field in set(Response.__struct_fields__) - {"raw", "granted"}:
@@ -84,7 +84,7 @@ def test_a_response_arrives_as_it_left(response: Response) -> None:
 @settings(deadline=None, max_examples=examples(200))
 @given(st.binary(max_size=200))
 @example(b"\x81\xa1\x80")
-def test_bytes_that_are_no_envelope_are_refused(payload: bytes) -> None:
+def test_malformed_envelope_is_rejected(payload: bytes) -> None:
     with pytest.raises(InvalidArgument):
         decode_request(payload, forwarded_by="node-2")
     with pytest.raises(HoldfastError):
@@ -92,7 +92,7 @@ def test_bytes_that_are_no_envelope_are_refused(payload: bytes) -> None:
 
 
 @pytest.mark.parametrize("error", [Conflict("no"), NotLeader("no", details={"leader_id": "node-3"})])
-async def test_what_the_leader_raises_is_raised_here_and_counted(error: HoldfastError) -> None:
+async def test_leader_error_is_reraised_and_counted(error: HoldfastError) -> None:
     board, metrics = Switchboard(), Metrics(version="test")
 
     async def handle(_request: Request) -> Response:
@@ -115,7 +115,7 @@ async def test_authorization_has_the_released_encoding_and_never_reaches_the_han
     assert msgspec.msgpack.decode(encode_request(request, authorize_only=True)) == {**ordinary, "leave": True}
 
 
-async def test_what_the_leader_cannot_name_has_an_unknown_outcome() -> None:
+async def test_unexpected_leader_error_has_unknown_outcome() -> None:
     board, metrics = Switchboard(), Metrics(version="test")
 
     async def handle(_request: Request) -> Response:

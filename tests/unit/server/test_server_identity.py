@@ -9,7 +9,7 @@ from holdfast.server.config import ConfigError
 
 
 @pytest.mark.parametrize("made_as", [False, True])
-def test_a_data_folder_keeps_whether_its_cluster_is_thrown_away(tmp_path: Path, *, made_as: bool) -> None:
+def test_data_directory_records_disposable_flag(tmp_path: Path, *, made_as: bool) -> None:
     identity.claim(tmp_path, node_id="node-1", cluster_name="c", throwaway=made_as)
     identity.claim(tmp_path, node_id="node-1", cluster_name="c", throwaway=made_as)
     with pytest.raises(ConfigError, match=r"contradicts chaos\.throwaway"):

@@ -109,7 +109,7 @@ async def test_a_redeemed_token_gives_a_certificate_of_the_nodes_own_key_and_nam
     assert told["ca_certificate"].encode() == joins.ca_pem
 
 
-async def test_of_many_machines_with_one_token_one_is_let_in(joins: Joins) -> None:
+async def test_join_token_admits_only_one_machine(joins: Joins) -> None:
     node = await joins.start()
     token = await create(node)
     tries = [redeem(node, token, node_id=f"node-{number}") for number in range(4, 10)]
@@ -150,7 +150,7 @@ async def test_two_tokens_do_not_give_two_certificates_in_one_name(joins: Joins)
         ({}, {"certificate_request": csr(ec.generate_private_key(ec.SECP384R1()))}, InvalidArgument, "P-256"),
     ],
 )  # fmt: skip
-async def test_what_a_token_does_not_allow_is_refused_and_spends_nothing(
+async def test_disallowed_join_is_rejected_without_consuming_token(
     joins: Joins, options: dict[str, Any], changes: dict[str, Any], error: type[HoldfastError], said: str
 ) -> None:
     node = await joins.start()
@@ -161,7 +161,7 @@ async def test_what_a_token_does_not_allow_is_refused_and_spends_nothing(
     assert read["used_by"] is None
 
 
-async def test_an_expired_token_says_so_and_is_forgotten_after_a_day(joins: Joins) -> None:
+async def test_expired_join_token_is_reported_and_deleted_after_a_day(joins: Joins) -> None:
     node = await joins.start()
     token = await create(node, ttl="10m")
     node.time += 601
@@ -173,7 +173,7 @@ async def test_an_expired_token_says_so_and_is_forgotten_after_a_day(joins: Join
         await redeem(node, token)
 
 
-async def test_a_request_whose_signature_is_another_keys_is_refused(joins: Joins) -> None:
+async def test_request_whose_signature_is_another_keys_is_rejected(joins: Joins) -> None:
     node = await joins.start()
     token = await create(node)
     forged = bytearray(base64.b64decode(csr()))
@@ -182,14 +182,14 @@ async def test_a_request_whose_signature_is_another_keys_is_refused(joins: Joins
         await redeem(node, token, certificate_request=base64.b64encode(bytes(forged)).decode())
 
 
-async def test_nobody_without_a_token_of_holdfasts_reaches_the_paths_but_through_the_open_call(joins: Joins) -> None:
+async def test_join_paths_require_token_except_public_call(joins: Joins) -> None:
     node = await joins.start()
     for operation, path in (("update", "sys/join"), ("update", "sys/join-token"), ("read", "sys/cluster-ca")):
         with pytest.raises(Unauthenticated):
             await node.ask(operation, path, token="")
 
 
-async def test_the_ca_must_be_a_ca_the_nodes_trust_and_its_key_is_never_answered(joins: Joins, tmp_path: Path) -> None:
+async def test_join_ca_must_be_trusted_and_its_key_is_never_returned(joins: Joins, tmp_path: Path) -> None:
     node = await joins.start()
     other = create_ca(tmp_path / "other", "other", now=NOW)
     with pytest.raises(FailedPrecondition, match="not among those that the nodes trust"):
@@ -211,7 +211,7 @@ async def test_the_ca_must_be_a_ca_the_nodes_trust_and_its_key_is_never_answered
         await create(node)
 
 
-async def test_without_a_ca_of_the_api_port_no_token_is_made(joins: Joins) -> None:
+async def test_join_token_requires_api_ca(joins: Joins) -> None:
     node = await joins.start(api_ca=None)
     with pytest.raises(FailedPrecondition, match=r"api\.tls\.ca_file"):
         await create(node)
@@ -230,7 +230,7 @@ async def test_the_number_of_tokens_has_a_limit(joins: Joins) -> None:
         await node.ask("read", f"sys/join-token/{name}")
 
 
-async def test_a_node_that_a_token_let_in_is_trusted_with_keys_only_when_people_say_so(joins: Joins) -> None:
+async def test_joined_node_gets_keys_only_after_operator_trust(joins: Joins) -> None:
     node = await joins.start()
     await redeem(node, await create(node))
     assert (await node.ask("read", "sys/join-node/node-4"))["share_keys"] is False
@@ -242,7 +242,7 @@ async def test_a_node_that_a_token_let_in_is_trusted_with_keys_only_when_people_
         await node.ask("update", "sys/join-node/node-6", {"share_keys": True})
 
 
-async def test_nothing_that_is_shown_holds_a_secret(joins: Joins) -> None:
+async def test_join_output_contains_no_secret(joins: Joins) -> None:
     node = await joins.start()
     token = await create(node)
     assert token.secret.hex() not in repr(token) + str(token)
@@ -281,7 +281,7 @@ def test_a_token_is_one_printable_line_and_no_changed_character_passes(token: Jo
 
 
 @given(st.text(max_size=200))
-def test_anything_else_is_no_token(text: str) -> None:
+def test_malformed_join_token_is_rejected(text: str) -> None:
     for candidate in (text, join_token.PREFIX + text):
         with pytest.raises(InvalidArgument):
             join_token.decode(candidate)
@@ -313,7 +313,7 @@ def test_failed_attempts_are_bounded_by_address_and_together() -> None:
         attempts.begin("10.0.0.1")
 
 
-def test_a_machine_with_files_of_an_earlier_node_asks_nobody(tmp_path: Path) -> None:
+def test_machine_with_old_node_files_sends_no_join_request(tmp_path: Path) -> None:
     wanted = client.JoinSettings("node-4", tmp_path, tmp_path / "data", "10.0.0.4:8201", "10.0.0.4:8200")
     wanted.config_file.write_text("node_id: node-4\n")
     token = JoinToken(bytes(32), ("127.0.0.1:1",), bytes(32))
@@ -338,7 +338,7 @@ class Trust:
         self.joining = Joining(config, consensus=node.consensus, barrier=node.open_barrier, runtime=node.runtime)
 
 
-async def test_founders_and_nodes_added_by_hand_are_trusted_with_the_keys_and_nobody_else(joins: Joins) -> None:
+async def test_only_founders_and_manually_added_nodes_are_trusted_with_keys(joins: Joins) -> None:
     node = await joins.start()
     trust = Trust(joins, node).joining
     assert not await trust.trusts("node-1")

@@ -48,7 +48,7 @@ async def test_a_rekey_through_any_node_ends_with_new_shares_that_unseal_every_n
     "method",
     ["RekeyInit", "RekeyCancel", "RekeyRecover", "Rotate", "KeyStatus", "ConfigureRotation"],
 )
-async def test_what_no_share_protects_needs_a_token(method: str) -> None:
+async def test_operations_without_shares_require_token(method: str) -> None:
     async with serving_node() as node:
         message = getattr(pb, f"{method}Request")()
         if method == "RekeyRecover":
@@ -62,7 +62,7 @@ async def test_what_no_share_protects_needs_a_token(method: str) -> None:
         assert not state.state.nonce
 
 
-async def test_a_root_token_is_made_without_a_token_and_opens_everything() -> None:
+async def test_generate_root_needs_no_token_and_grants_root() -> None:
     async with serving_node() as node:
         node.token = ""
         otp = make_otp(lambda size: bytes(range(size)), TOKEN_CHARS)
@@ -108,7 +108,7 @@ async def test_a_rotation_and_its_policy_show_in_the_status() -> None:
         assert refused.value.field == "interval"
 
 
-async def test_shares_given_to_one_leader_are_not_with_the_next_one() -> None:
+async def test_submitted_shares_do_not_survive_leader_change() -> None:
     async with serving_node() as node:
         shares = await rekeyed(node)
         began = await node.call(node.keys.RekeyInit, pb.RekeyInitRequest(secret_shares=1))
@@ -124,14 +124,14 @@ async def test_shares_given_to_one_leader_are_not_with_the_next_one() -> None:
     ("nonce", "share", "field"),
     [("", "hfs1.x", "nonce"), ("a b", "hfs1.x", "nonce"), ("00", "", "share"), ("00", "é", "share")],
 )
-async def test_what_cannot_be_a_share_or_a_nonce_is_refused(nonce: str, share: str, field: str) -> None:
+async def test_malformed_share_or_nonce_is_rejected(nonce: str, share: str, field: str) -> None:
     async with serving_node() as node:
         with pytest.raises(Refused) as refused:
             await node.call(node.keys.RekeyUpdate, pb.RekeyUpdateRequest(nonce=nonce, share=share))
         assert refused.value.field == field
 
 
-async def test_unknown_clients_are_slowed_down_and_who_has_a_token_is_not(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_only_unauthenticated_clients_are_rate_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(actions, "UNAUTHENTICATED_PER_MINUTE", 3)
     async with serving_node() as node:
         for _ in range(3):
@@ -169,7 +169,7 @@ async def test_new_shares_in_force_get_out_even_if_their_outcome_is_not_audited(
             assert len((await node.call(node.keys.RekeyUpdate, last)).new_shares.shares) == 1
 
 
-async def test_a_provider_that_is_not_there_recovers_nothing() -> None:
+async def test_missing_provider_cannot_recover_keys() -> None:
     async with serving_node() as node:
         began = await node.call(node.keys.RekeyInit, pb.RekeyInitRequest(secret_shares=1))
         with pytest.raises(Refused) as refused:

@@ -79,7 +79,7 @@ def test_fields_named_like_secrets_are_blanked_however_deep(output: Output, name
 @pytest.mark.parametrize(
     "name", ["method", "outcome", "request_id", "reason", "node_id", "term", "key_file", "database"]
 )
-def test_ordinary_fields_are_not(name: str) -> None:
+def test_ordinary_fields_are_not_redacted(name: str) -> None:
     assert not is_sensitive(name)
 
 
@@ -119,7 +119,7 @@ def test_our_own_errors_keep_their_text_which_is_safe(output: Output) -> None:
     assert line["exception"] == ["Corruption: the journal has a hole at 7"]
 
 
-def test_the_level_holds(output: Output) -> None:
+def test_log_level_filters_events(output: Output) -> None:
     structlog.stdlib.get_logger("x").debug("quiet")
     logging.getLogger("x").debug("quiet")
     assert output.lines() == []

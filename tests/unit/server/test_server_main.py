@@ -18,7 +18,7 @@ def started(*arguments: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-def test_the_version_comes_alone() -> None:
+def test_version_flag_prints_only_version() -> None:
     result = holdfastd("--version")
     assert (result.code, result.out.strip()) == (0, f"holdfastd {holdfast.__version__}")
 
@@ -53,7 +53,7 @@ def test_every_help_has_an_example(command: tuple[str, ...]) -> None:
         (("--check-config", "dev"), "cannot be used with 'dev'"),
     ],
 )
-def test_what_is_wrong_is_said_on_stderr_with_exit_code_1(arguments: tuple[str, ...], expected: str) -> None:
+def test_errors_go_to_stderr_with_exit_code_1(arguments: tuple[str, ...], expected: str) -> None:
     result = holdfastd(*arguments)
     assert result.code == 1
     assert expected in result.err
@@ -77,7 +77,7 @@ def test_a_development_node_says_that_its_port_is_taken() -> None:
         (("-config=/nonexistent/node.yaml",), "/nonexistent/node.yaml: cannot be read"),
     ],
 )
-def test_vaults_way_to_start_a_node_is_taken(arguments: tuple[str, ...], expected: str) -> None:
+def test_vault_server_arguments_are_accepted(arguments: tuple[str, ...], expected: str) -> None:
     result = started("server", *arguments)
     assert result.returncode == 1
     assert expected in result.stderr
@@ -90,7 +90,7 @@ def test_a_certificate_needs_a_ca(tmp_path: Path) -> None:
     assert "Create the CA first" in result.err
 
 
-def test_certificates_are_made_and_a_good_configuration_is_said_to_be_good(tmp_path: Path) -> None:
+def test_certificate_generation_and_config_validation_succeed(tmp_path: Path) -> None:
     certs = tmp_path / "certs"
     assert holdfastd("certs", "create-ca", str(certs)).code == 0
     made = holdfastd("certs", "issue", str(certs), "node-1", "--dns", "localhost", "--ip", "127.0.0.1")

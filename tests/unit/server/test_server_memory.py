@@ -31,7 +31,7 @@ def test_auto_and_on_lock_where_the_system_allows_it_and_off_never_does() -> Non
             assert "False" not in run(f"assert lock_memory('{mode}')\n{locked}")
 
 
-def test_without_permission_auto_goes_on_and_on_refuses() -> None:
+def test_without_permission_auto_continues_and_on_rejects() -> None:
     drop = (
         "import ctypes\n"
         "resource.setrlimit(resource.RLIMIT_MEMLOCK, (65536, 65536))\n"
@@ -46,7 +46,7 @@ def test_without_permission_auto_goes_on_and_on_refuses() -> None:
     assert "memory_lock: locked memory is limited" in refused
 
 
-def test_whether_there_is_swap_is_known() -> None:
+def test_swap_is_detected() -> None:
     assert swap_is_on() == (len(Path("/proc/swaps").read_text().splitlines()) > 1)
 
 

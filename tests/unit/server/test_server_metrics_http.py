@@ -121,13 +121,13 @@ async def test_health_has_vaults_codes(tls: TlsFiles) -> None:
         (b"GET /metrics HTTP/1.1\r\nX: " + b"a" * 20_000 + b"\r\n\r\n", 431),
     ],
 )
-async def test_other_requests_get_a_clear_refusal(tls: TlsFiles, request_bytes: bytes, status: int) -> None:
+async def test_other_requests_get_a_clear_rejection(tls: TlsFiles, request_bytes: bytes, status: int) -> None:
     async with serving(tls) as rig:
         answer = await rig.raw(request_bytes, context=rig.context)
         assert answer.startswith(f"HTTP/1.1 {status} ".encode())
 
 
-async def test_plaintext_gets_no_answer(tls: TlsFiles) -> None:
+async def test_plaintext_gets_no_response(tls: TlsFiles) -> None:
     async with serving(tls) as rig:
         try:
             answer = await rig.raw(b"GET /metrics HTTP/1.1\r\n\r\n")

@@ -31,7 +31,7 @@ def told(*, part: str = "follower", on_quorum_return: str = "manual", unhealthy:
     return next_step(status, part=part, on_quorum_return=on_quorum_return, unhealthy=unhealthy)  # type: ignore[arg-type]
 
 
-def test_who_serves_gets_nothing() -> None:
+def test_serving_node_has_no_next_step() -> None:
     assert told() == ""
     assert told(part="leader", on_quorum_return="auto") == ""
 
@@ -57,6 +57,6 @@ def test_each_state_has_its_next_step(facts: dict[str, object], words: str) -> N
     assert words in told(**facts)  # type: ignore[arg-type]
 
 
-def test_the_most_pressing_thing_comes_first() -> None:
+def test_most_urgent_step_comes_first() -> None:
     assert "majority" in told(leader_id="", sealed=True, unhealthy=[("kms", "timeout")])
     assert "unseal" in told(sealed=True, unhealthy=[("kms", "timeout")])

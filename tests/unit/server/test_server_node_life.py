@@ -42,7 +42,7 @@ async def test_a_node_asked_to_stop_before_it_has_started_stops_in_order(config:
     Node(config)._held.close()  # the folder is free again
 
 
-async def test_a_fatal_error_while_the_node_stops_ends_it_without_closing_the_books(config: NodeConfig) -> None:
+async def test_fatal_error_during_shutdown_skips_graceful_cleanup(config: NodeConfig) -> None:
     node, stopping, closed = Node(config), asyncio.Event(), []
     node._held.callback(lambda: closed.append(True))
 

@@ -94,14 +94,14 @@ def test_strict_tls_accepts_the_certificates_in_both_directions(folder: Path) ->
         handshake(server, client, "elsewhere.example.com")
 
 
-def test_strict_tls_refuses_a_certificate_of_another_ca(folder: Path, tmp_path: Path) -> None:
+def test_strict_tls_rejects_a_certificate_of_another_ca(folder: Path, tmp_path: Path) -> None:
     create_ca(tmp_path / "other", "demo")
     server, client = contexts(folder, issue_node(tmp_path / "other", "node-1"))
     with pytest.raises(ssl.SSLCertVerificationError):
         handshake(server, client, "node-1")
 
 
-def test_an_expired_certificate_is_refused(folder: Path) -> None:
+def test_expired_certificate_is_rejected(folder: Path) -> None:
     past = datetime.now(UTC) - timedelta(days=30)
     server, client = contexts(folder, issue_node(folder, "node-1", days=7, now=past))
     with pytest.raises(ssl.SSLCertVerificationError, match="expired"):
@@ -138,7 +138,7 @@ def test_private_keys_are_readable_by_their_owner_only(tmp_path: Path) -> None:
     assert modes == {"ca.crt": 0o644, "ca.key": 0o600, "node-1.crt": 0o644, "node-1.key": 0o600}
 
 
-def test_nothing_is_overwritten(folder: Path) -> None:
+def test_existing_files_are_not_overwritten(folder: Path) -> None:
     issue_node(folder, "node-1")
     before = {path: path.read_bytes() for path in folder.iterdir()}
     with pytest.raises(AlreadyExists):
@@ -152,13 +152,13 @@ def test_nothing_is_overwritten(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("node_id", ["", "ca", "Node", "a/b", "..", "-a", "a-", "a" * 64, "n\n"])
-def test_an_unfit_node_id_is_refused(folder: Path, node_id: str) -> None:
+def test_unfit_node_id_is_rejected(folder: Path, node_id: str) -> None:
     with pytest.raises(InvalidArgument) as caught:
         issue_node(folder, node_id)
     assert caught.value.field == "node_id"
 
 
-def test_unfit_names_addresses_and_days_are_refused_by_field(folder: Path, tmp_path: Path) -> None:
+def test_unfit_names_addresses_and_days_are_rejected_by_field(folder: Path, tmp_path: Path) -> None:
     with pytest.raises(InvalidArgument) as caught:
         issue_node(folder, "node-1", dns_names=["not a name"])
     assert caught.value.field == "dns_names"
@@ -175,7 +175,7 @@ def test_unfit_names_addresses_and_days_are_refused_by_field(folder: Path, tmp_p
     assert not (folder / "node-1.key").exists()
 
 
-def test_issuing_without_a_usable_ca_says_what_to_do(folder: Path, tmp_path: Path) -> None:
+def test_issuing_without_usable_ca_gives_hint(folder: Path, tmp_path: Path) -> None:
     with pytest.raises(FailedPrecondition, match="Create the CA first"):
         issue_node(tmp_path / "empty", "node-1")
     create_ca(tmp_path / "other", "demo")
@@ -187,7 +187,7 @@ def test_issuing_without_a_usable_ca_says_what_to_do(folder: Path, tmp_path: Pat
         issue_node(folder, "node-1")
 
 
-def test_a_folder_that_others_can_write_in_is_refused(tmp_path: Path) -> None:
+def test_folder_that_others_can_write_in_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "shared").mkdir()
     (tmp_path / "shared").chmod(0o777)
     with pytest.raises(FailedPrecondition, match="chmod"):

@@ -33,7 +33,7 @@ def test_an_engine_is_loaded_from_its_class_or_as_it_is(attribute: str) -> None:
         ("support.other_engines:AnotherKv", "the type 'kv' is already used by a built-in engine"),
     ],
 )
-def test_an_entry_that_gives_no_engine_is_refused_by_its_number(name: str, message: str) -> None:
+def test_entry_that_gives_no_engine_is_rejected_by_its_number(name: str, message: str) -> None:
     with pytest.raises(ConfigError) as refused:
         load(["support.other_engines:notes", name])
     assert str(refused.value).startswith(f"plugins[1]: {name!r}: ")
@@ -47,7 +47,7 @@ def test_a_type_is_given_once_and_the_number_of_entries_has_a_bound() -> None:
         load(["x:y"] * (PLUGINS_MAX + 1))
 
 
-async def test_the_catalog_lists_what_the_node_has_and_a_loaded_engine_serves() -> None:
+async def test_catalog_lists_engines_and_loaded_engine_serves() -> None:
     plugins = load(["support.other_engines:notes"])
     node = await CoreNode(engines=[plugins[-1].engine], system=catalog_mounts(plugins, ["file"])).bootstrap()
     listed = await node.ask("read", "sys/plugins/catalog")

@@ -17,13 +17,13 @@ print(*resource.getrlimit(resource.RLIMIT_NOFILE))
 """
 
 
-def test_a_node_opens_as_many_files_as_it_may() -> None:
+def test_open_file_limit_is_raised() -> None:
     printed = subprocess.run([sys.executable, "-c", LOWERED], capture_output=True, text=True, check=True).stdout
     files, files_max = printed.split()
     assert files == files_max != "256"
 
 
-def test_only_the_process_of_a_throw_away_node_may_be_looked_into() -> None:
+def test_only_disposable_node_is_dumpable() -> None:
     script = (
         "import ctypes, sys\nfrom holdfast.server.process import harden\nharden({})\nprint(ctypes.CDLL(None).prctl(3))"
     )

@@ -26,7 +26,7 @@ def write(file: Path, providers: dict[str, Any], stamp: int) -> None:
     os.utime(file, ns=(stamp, stamp))
 
 
-def test_what_is_written_into_node_yaml_holds_from_then_on_and_what_is_wrong_there_never_does(tmp_path: Path) -> None:
+def test_reload_applies_valid_provider_entries_and_ignores_invalid_ones(tmp_path: Path) -> None:
     file = tmp_path / "node.yaml"
     write(file, {"kms": {"type": "awskms"}}, 10**9)
     entries = ProviderEntries(load(file).seal.providers, file)

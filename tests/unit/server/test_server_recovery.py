@@ -69,7 +69,7 @@ def apply(
     )
 
 
-def test_a_report_says_what_its_folder_says_and_does_for_it(tmp_path: Path) -> None:
+def test_recovery_report_matches_and_replaces_data_directory(tmp_path: Path) -> None:
     better, other = stopped(tmp_path / "4", "node-4", 5), stopped(tmp_path / "5", "node-5", 3)
     report = tmp_path / "node-5.json"
     data_folders.write_report(report, data_folders.inspect(other))
@@ -88,7 +88,7 @@ def test_a_report_says_what_its_folder_says_and_does_for_it(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("damage", ["cut", "edited", "empty", "other", "reordered"])
-def test_a_report_that_is_not_as_it_was_written_is_refused(damage: str, tmp_path: Path) -> None:
+def test_altered_report_is_rejected(damage: str, tmp_path: Path) -> None:
     report = tmp_path / "report.json"
     whole = data_folders.encode_report(data_folders.inspect(stopped(tmp_path / "4", "node-4", 5)))
     edited = json.loads(whole)
@@ -105,7 +105,7 @@ def test_a_report_that_is_not_as_it_was_written_is_refused(damage: str, tmp_path
         data_folders.read_report(report)
 
 
-def test_nothing_changes_when_a_member_answers_or_nobody_agrees(tmp_path: Path) -> None:
+def test_recovery_aborts_with_live_member_or_without_confirmation(tmp_path: Path) -> None:
     folder = stopped(tmp_path / "4", "node-4", 5)
     before = data_folders.inspect(folder)
     with pytest.raises(FailedPrecondition, match=r"accepts connections at the address of node-2 \(127.0.0.2:1\)"):
@@ -115,7 +115,7 @@ def test_nothing_changes_when_a_member_answers_or_nobody_agrees(tmp_path: Path) 
     assert data_folders.inspect(folder) == before
 
 
-def test_the_folder_changed_is_that_of_the_best_survivor_or_none(tmp_path: Path) -> None:
+def test_only_best_survivor_is_modified(tmp_path: Path) -> None:
     worse, better = stopped(tmp_path / "4", "node-4", 2), stopped(tmp_path / "5", "node-5", 3)
     report = tmp_path / "5.json"
     data_folders.write_report(report, data_folders.inspect(better))
@@ -161,7 +161,7 @@ def test_a_survivor_is_not_left_to_wait_alone_for_the_file_of_a_restore(tmp_path
     assert apply([better, other], []).plan.lacking == ()
 
 
-def test_a_restore_whose_file_is_nowhere_can_be_given_up_with_all_that_follows(tmp_path: Path) -> None:
+def test_restore_with_lost_file_can_be_abandoned_with_later_entries(tmp_path: Path) -> None:
     sha256 = hashlib.sha256(b"lost").digest()
     folder = str(with_restore(stopped(tmp_path / "4", "node-4", 5), sha256))
     refused = recover("apply", "--data-dir", folder, "--confirm", "production")
@@ -177,7 +177,7 @@ def test_a_restore_whose_file_is_nowhere_can_be_given_up_with_all_that_follows(t
     assert (after.last.index, after.restores, [member.node_id for member in after.members]) == (7, (), ["node-4"])
 
 
-def test_no_other_restore_is_given_up(tmp_path: Path) -> None:
+def test_other_restores_cannot_be_abandoned(tmp_path: Path) -> None:
     with pytest.raises(FailedPrecondition, match="no restore to abandon"):
         apply([stopped(tmp_path / "4", "node-4", 5)], [], give_up_restore=True)
 
@@ -188,14 +188,14 @@ def test_a_node_that_runs_is_not_recovered(tmp_path: Path) -> None:
         data_folders.inspect(folder)
 
 
-def test_a_folder_that_is_no_nodes_is_refused_and_left_alone(tmp_path: Path) -> None:
+def test_non_node_directory_is_rejected_and_unchanged(tmp_path: Path) -> None:
     with pytest.raises(FailedPrecondition, match="not the data folder of a node"):
         data_folders.inspect(tmp_path / "nowhere")
     assert not (tmp_path / "nowhere").exists()
 
 
 @pytest.mark.parametrize("part", ["journal", "state"])
-def test_a_damaged_store_is_refused_with_the_nodes_name(part: str, tmp_path: Path) -> None:
+def test_damaged_store_is_rejected_with_the_nodes_name(part: str, tmp_path: Path) -> None:
     folder = stopped(tmp_path / "4", "node-4", 50)
     store = RocksStore.open(folder / part)
     store.write([(b"z%d" % n, b"x" * 500) for n in range(50)])
@@ -209,7 +209,7 @@ def test_a_damaged_store_is_refused_with_the_nodes_name(part: str, tmp_path: Pat
         data_folders.inspect(folder)
 
 
-def test_a_data_folder_is_one_nodes_and_stays_so(tmp_path: Path) -> None:
+def test_data_directory_is_bound_to_one_node(tmp_path: Path) -> None:
     identity.claim(tmp_path, node_id="node-1", cluster_name="production")
     identity.claim(tmp_path, node_id="node-1", cluster_name="renamed")
     assert identity.read(tmp_path) == Identity(node_id="node-1", cluster_name="renamed")
@@ -217,7 +217,7 @@ def test_a_data_folder_is_one_nodes_and_stays_so(tmp_path: Path) -> None:
         identity.claim(tmp_path, node_id="node-2", cluster_name="renamed")
 
 
-def test_a_node_that_was_given_up_does_not_start_again_and_says_how_to_go_on(tmp_path: Path) -> None:
+def test_excluded_node_does_not_restart_and_gives_hint(tmp_path: Path) -> None:
     folder = stopped(tmp_path / "4", "node-4", 1)
     identity.leave_behind(folder, b"\x01" * 8)
     with pytest.raises(ConfigError, match="join it as a new node"):
@@ -232,7 +232,7 @@ def test_a_damaged_identity_is_corruption(tmp_path: Path) -> None:
         identity.read(tmp_path)
 
 
-def test_the_command_asks_for_the_clusters_name_and_refuses_wrong_addresses(tmp_path: Path) -> None:
+def test_command_asks_for_the_clusters_name_and_rejects_wrong_addresses(tmp_path: Path) -> None:
     folder = str(stopped(tmp_path / "4", "node-4", 5))
     unasked = recover("apply", "--data-dir", folder)
     assert (unasked.code, "--confirm production" in unasked.err) == (1, True)
@@ -248,7 +248,7 @@ def test_the_command_asks_for_the_clusters_name_and_refuses_wrong_addresses(tmp_
     assert json.loads(recover("inspect", "--data-dir", folder, "--format", "json").out)["data"]["recoveries"] == 1
 
 
-def test_another_users_folder_is_refused_before_anything_is_written_there(
+def test_another_users_folder_is_rejected_before_anything_is_written_there(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     folder = stopped(tmp_path / "4", "node-4", 1)

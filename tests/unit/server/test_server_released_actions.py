@@ -47,7 +47,7 @@ class Released(Port):
         return self.answers[name]
 
 
-async def test_a_leader_of_the_release_is_asked_in_its_form_and_its_answer_is_understood() -> None:
+async def test_released_leader_is_called_in_its_encoding() -> None:
     port = Released({"raft.list-peers": MEMBERS, "sys.step-down": b"\x81\xadnew_leader_id\xa1b"})
     forwarder = PeerForwarder(port, Metrics(version="test"))
     told = (await forwarder.forward_action("node-1", ASKED)).data
@@ -71,7 +71,7 @@ async def test_a_leader_of_the_release_is_asked_in_its_form_and_its_answer_is_un
         await forwarder.forward_action("node-1", Request(operation=Operation.UPDATE, path="sys/rotate"))
 
 
-async def test_a_follower_of_the_release_is_answered_in_its_form() -> None:
+async def test_released_follower_gets_response_in_its_encoding() -> None:
     node = await one_node()
     order = released_actions.order(Request(operation=Operation.READ, path="", token=node.token, id="c1"))
     handler = node.port._board.handlers["node-1", "raft.list-peers"]
@@ -81,7 +81,7 @@ async def test_a_follower_of_the_release_is_answered_in_its_form() -> None:
     await node.seal.close()
 
 
-def test_the_two_forms_are_one_request_and_one_answer() -> None:
+def test_both_encodings_are_equivalent() -> None:
     asked = released_actions.ordered(ASKED.path, ORDER, forwarded_by="node-2")
     assert (asked.token, asked.id, asked.timeout_s, asked.forwarded_by) == ("hvs.t", "c1", 5.0, "node-2")
     assert released_actions.order(asked) == ORDER
@@ -90,7 +90,7 @@ def test_the_two_forms_are_one_request_and_one_answer() -> None:
 
 
 @pytest.mark.parametrize("payload", [b"", b"\x80", b"\xc1", b"\x81\xa1a\x01"])
-def test_what_has_another_form_is_refused(payload: bytes) -> None:
+def test_unknown_encoding_is_rejected(payload: bytes) -> None:
     with pytest.raises(InvalidArgument):
         released_actions.ordered(ASKED.path, payload, forwarded_by="node-2")
     with pytest.raises(OutcomeUnknown):

@@ -41,7 +41,7 @@ async def refused(call: Awaitable[object]) -> str:
     return str(caught.value.reason)
 
 
-async def test_a_follower_has_the_leader_add_and_remove_and_shows_what_every_member_says() -> None:
+async def test_follower_forwards_provider_changes_and_shows_member_status() -> None:
     async with two_with_vaults() as (leader, follower, vaults):
         service_of(leader, vaults)
         service = service_of(follower, vaults)
@@ -76,7 +76,7 @@ async def test_a_follower_has_the_leader_add_and_remove_and_shows_what_every_mem
         assert not (await follower.call(service.ListSealProviders, pb.ListSealProvidersRequest())).providers
 
 
-async def test_nobody_without_a_token_adds_removes_lists_or_tests() -> None:
+async def test_provider_operations_require_token() -> None:
     async with two_with_vaults() as (leader, follower, vaults):
         service_of(leader, vaults)
         for node in (leader, follower):
@@ -91,7 +91,7 @@ async def test_nobody_without_a_token_adds_removes_lists_or_tests() -> None:
         assert not vaults.vaults
 
 
-async def test_what_cannot_be_is_refused_by_name() -> None:
+async def test_invalid_provider_is_rejected_by_field() -> None:
     async with two_with_vaults() as (leader, _follower, vaults):
         service = service_of(leader, vaults)
         for message in (

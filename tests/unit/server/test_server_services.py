@@ -16,7 +16,7 @@ from holdfast.proto.v1 import kv_pb2, logical_pb2, raft_pb2, sys_pb2
 DATA = b'{"username":"admin","n":%d,"x":[1.5,null,{"y":true}]}' % 2**70
 
 
-async def test_a_secret_goes_through_its_whole_life() -> None:
+async def test_kv_secret_lifecycle() -> None:
     async with serving_node() as node:
         kv, call = node.kv, node.call
         put = await call(kv.Put, kv_pb2.PutRequest(path="myapp/db", data=DATA, cas=0))
@@ -114,7 +114,7 @@ async def test_a_listing_pages_to_its_end_and_no_further() -> None:
             assert pages == -(-6 // (size or 1000)), "no empty last page"
 
 
-async def test_batch_get_answers_each_item_and_waits_for_one_read_barrier() -> None:
+async def test_batch_get_returns_each_item_after_one_read_barrier() -> None:
     async with serving_node() as node:
         await node.call(node.kv.Put, kv_pb2.PutRequest(path="a", data=b'{"v":1}'))
         barriers = 0
@@ -171,7 +171,7 @@ async def test_the_generic_service_reaches_any_path() -> None:
             assert caught.value.field == field
 
 
-async def test_a_mount_without_versions_refuses_calls_for_versioned_secrets_and_keeps_nothing_of_them() -> None:
+async def test_mount_without_versions_rejects_calls_for_versioned_secrets_and_keeps_nothing_of_them() -> None:
     where = {"mount": "plain", "path": "a"}
     calls = [
         ("Put", kv_pb2.PutRequest(**where, data=DATA)),
@@ -265,7 +265,7 @@ async def test_seal_needs_a_token_and_then_nothing_is_served() -> None:
         assert caught.value.reason == "SHARE_REJECTED"
 
 
-async def test_one_ceremony_at_an_unsealed_node_unseals_the_other_and_no_unknown_client_can_hold_it() -> None:
+async def test_cluster_unseal_through_unsealed_node_requires_valid_shares() -> None:
     async with serving_nodes() as (leader, follower):
         members = {**leader.consensus.members, **follower.consensus.members}
         leader.consensus.members = follower.consensus.members = members
@@ -328,7 +328,7 @@ async def test_a_node_shows_whether_it_is_a_member() -> None:
         assert roles == ["follower", "removed", "joining"]
 
 
-async def test_a_node_that_no_cluster_has_let_in_does_not_ask_for_new_keys() -> None:
+async def test_unjoined_node_does_not_suggest_init() -> None:
     async with serving_nodes() as (leader, follower):
         del leader
         follower.consensus.members.clear()
@@ -339,7 +339,7 @@ async def test_a_node_that_no_cluster_has_let_in_does_not_ask_for_new_keys() -> 
         assert "holdfast operator raft join" in str(caught.value)
 
 
-async def test_who_leads_is_reported_with_its_address() -> None:
+async def test_leader_is_reported_with_address() -> None:
     async with serving_nodes() as (leader, follower):
         told = await leader.call(leader.sys.Leader, sys_pb2.LeaderRequest())
         assert (told.is_self, told.leader_id, told.leader_address) == (True, "node-1", "127.0.0.1:8200")
@@ -355,7 +355,7 @@ async def test_who_leads_is_reported_with_its_address() -> None:
         (raft_pb2.Peer(node_id="a", cluster_address="a:1", api_address="0.0.0.0:2"), "peer.api_address"),
     ],
 )
-async def test_a_wrong_member_is_refused_by_field(peer: raft_pb2.Peer, field: str) -> None:
+async def test_wrong_member_is_rejected_by_field(peer: raft_pb2.Peer, field: str) -> None:
     async with serving_node() as node:
         with pytest.raises(Refused) as caught:
             await node.call(node.raft.Join, raft_pb2.JoinRequest(peer=peer))
@@ -369,7 +369,7 @@ def failing(node: FrontEndNode, error: Exception) -> None:
     node.kv._handle = node.kv._read_all = handle
 
 
-async def test_a_fatal_error_is_answered_and_then_stops_the_node() -> None:
+async def test_fatal_error_is_returned_and_then_stops_node() -> None:
     async with serving_node() as node:
         failing(node, Corruption("a record does not decrypt"))
         with pytest.raises(Refused) as caught:
@@ -395,7 +395,7 @@ async def test_the_leaders_fatal_error_stops_the_leader_only() -> None:
         assert follower.fatal == []
 
 
-async def test_an_unexpected_exception_is_answered_with_a_request_id_only() -> None:
+async def test_unexpected_exception_returns_only_request_id() -> None:
     async with serving_node() as node:
         failing(node, RuntimeError("secret-marker"))
         with pytest.raises(Refused) as caught:
@@ -406,7 +406,7 @@ async def test_an_unexpected_exception_is_answered_with_a_request_id_only() -> N
         assert node.fatal == []
 
 
-async def test_a_full_node_refuses_requests_with_a_retry_hint_and_still_answers_probes() -> None:
+async def test_overloaded_node_gives_retry_hint_and_serves_probes() -> None:
     async with serving_node(in_flight_max=2) as node:
         release = asyncio.Event()
 

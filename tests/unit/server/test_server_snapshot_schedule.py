@@ -30,7 +30,7 @@ class Failing:
         raise RuntimeError("unforeseen")
 
 
-async def test_a_snapshot_is_put_off_while_there_is_no_room_and_an_unforeseen_error_is_counted(tmp_path: Path) -> None:
+async def test_full_disk_postpones_snapshot_and_unexpected_error_is_counted(tmp_path: Path) -> None:
     now_s, full, maker, metrics = 1000.0, True, Failing(), Metrics(version="test")
 
     def check_room() -> None:

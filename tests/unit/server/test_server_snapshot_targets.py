@@ -26,9 +26,7 @@ ages = st.lists(st.integers(0, 10_000), max_size=20)
 
 
 @given(ages, st.integers(1, 10), st.none() | st.integers(1, 10_000))
-def test_the_newest_is_never_removed_and_never_more_than_so_many_are_kept(
-    created: list[int], keep: int, keep_for_s: int | None
-) -> None:
+def test_retention_keeps_newest_and_respects_limit(created: list[int], keep: int, keep_for_s: int | None) -> None:
     stored = newest_first([Stored(f"{n}", 1, float(at), n) for n, at in enumerate(created)])
     old = outdated(stored, keep=keep, keep_for_s=keep_for_s, now_s=20_000.0)
     kept = [one for one in stored if one not in old]
@@ -41,7 +39,7 @@ def test_the_newest_is_never_removed_and_never_more_than_so_many_are_kept(
         assert len(kept) == min(keep, len(stored))
 
 
-def test_a_name_says_when_and_of_what_the_snapshot_is() -> None:
+def test_snapshot_name_has_time_and_source() -> None:
     name = name_of(metadata_of([], cluster_id=CLUSTER))
     assert name == "holdfast-8a7f0011-20261124T120000Z-41.hfsnap"
     assert read_name(name, 5, CLUSTER) == Stored(name, 5, 1795521600.0, 41)
@@ -76,9 +74,7 @@ def target(request: pytest.FixtureRequest, tmp_path: Path, s3: str) -> Target:
     return s3_target(s3, "bucket-" + hashlib.sha256(str(tmp_path).encode()).hexdigest()[:16])
 
 
-def test_what_is_stored_is_listed_and_removed_and_unknown_clients_are_left_alone(
-    target: Target, tmp_path: Path
-) -> None:
+def test_target_lists_and_deletes_snapshots_and_ignores_other_files(target: Target, tmp_path: Path) -> None:
     assert target.stored(CLUSTER) == []
     file = tmp_path / "file"
     names = [f"holdfast-8a7f0011-2026112{day}T120000Z-{day}.hfsnap" for day in range(3)]
@@ -93,7 +89,7 @@ def test_what_is_stored_is_listed_and_removed_and_unknown_clients_are_left_alone
     assert len(target.stored("00000000-1")) == 1
 
 
-def test_what_a_place_does_not_give_back_as_it_was_is_not_kept(target: Target, tmp_path: Path) -> None:
+def test_snapshot_that_fails_read_back_is_deleted(target: Target, tmp_path: Path) -> None:
     file = tmp_path / "file"
     file.write_bytes(b"content")
     with pytest.raises(Unavailable, match="returned different data"):
@@ -127,9 +123,7 @@ def _text(header: str | bytes) -> str:
     return header.decode() if isinstance(header, bytes) else header
 
 
-def test_a_store_that_refuses_or_is_gone_is_reported_without_a_word_of_keys(
-    s3: str, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_store_failure_is_reported_without_credentials(s3: str, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.DEBUG)
     missing = S3Target("no-such-bucket", "", S3Settings(endpoint=s3, region="us-east-1", path_style=True))
     with pytest.raises(Unavailable, match="no bucket no-such-bucket"):
@@ -162,7 +156,7 @@ def test_a_folder_that_cannot_be_used_is_reported(tmp_path: Path) -> None:
         (SnapshotSettings(target="s3://b", s3=S3Settings(endpoint="minio:9000")), "snapshots.s3.endpoint"),
     ],
 )
-def test_settings_that_cannot_be_meant_are_refused_by_name(settings: SnapshotSettings, field: str) -> None:
+def test_invalid_settings_are_rejected_by_name(settings: SnapshotSettings, field: str) -> None:
     assert [name for name, _ in problems(settings)] == [field]
 
 
@@ -177,7 +171,7 @@ def test_good_settings_pass_and_paths_begin_at_the_file(tmp_path: Path) -> None:
     assert bucket.bucket == ("bucket", "a/b")
 
 
-def test_what_a_node_left_unfinished_is_removed_but_not_what_another_writes(tmp_path: Path) -> None:
+def test_only_own_partial_uploads_are_removed(tmp_path: Path) -> None:
     folder = tmp_path / "target"
     folder.mkdir()
     names = [f".holdfast-8a7f0011-2026112{day}T120000Z-41.hfsnap.partial" for day in (1, 2)]

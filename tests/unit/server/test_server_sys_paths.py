@@ -62,7 +62,7 @@ async def ask(node: FrontEndNode, operation: str, path: str, data: Any = None, *
     return (await node.core.handle(request)).data
 
 
-async def test_every_path_has_help_for_itself_its_operations_and_its_members() -> None:
+async def test_sys_paths_operations_and_parameters_have_help() -> None:
     async with serving_node() as node:
         found = {mount.path.rstrip("/"): mount.engine.paths() for mount in node.operator_mounts()}
         assert {mount: [spec.pattern for spec in specs] for mount, specs in found.items()} == PATHS
@@ -95,7 +95,7 @@ async def test_a_rekey_without_verification_counts_at_once_as_vaults_clients_exp
         assert (status["sealed"], status["t"], status["n"]) == (False, 2, 3)
 
 
-async def test_a_rekey_is_verified_and_its_verification_begun_anew() -> None:
+async def test_rekey_is_verified_and_its_verification_begun_again() -> None:
     async with serving_node() as node:
         asked = {"secret_shares": 2, "secret_threshold": 2, "require_verification": True}
         began = await ask(node, "update", "rekey/init", asked)
@@ -110,7 +110,7 @@ async def test_a_rekey_is_verified_and_its_verification_begun_anew() -> None:
         assert done["complete"] is True
 
 
-async def test_who_may_not_rekey_or_rotate_may_not_under_another_name_either() -> None:
+async def test_rekey_and_rotate_denials_cover_route_aliases() -> None:
     async with serving_node() as node:
         for name, denied in (
             ("all", ""),
@@ -129,7 +129,7 @@ async def test_who_may_not_rekey_or_rotate_may_not_under_another_name_either() -
                     assert await ask(node, "update", path, data, token=auth["client_token"])
 
 
-async def test_who_may_begin_a_rekey_may_give_it_up_and_who_may_save_snapshots_may_list_them() -> None:
+async def test_rekey_grant_allows_cancel_and_snapshot_grant_allows_list() -> None:
     async with serving_node() as node:
         policy = """
             path "sys/rekey/init" { capabilities = ["update", "sudo"] }
@@ -166,14 +166,14 @@ async def test_who_may_begin_a_rekey_may_give_it_up_and_who_may_save_snapshots_m
         ("seal-provider/a", {"type": "age", "parameters": [1]}, "parameters"),
     ],
 )
-async def test_a_wrong_member_is_named(path: str, data: dict[str, Any], field: str) -> None:
+async def test_invalid_parameter_is_named(path: str, data: dict[str, Any], field: str) -> None:
     async with serving_node() as node:
         with pytest.raises(InvalidArgument) as refused:
             await ask(node, "update", path, data)
         assert refused.value.field == field
 
 
-async def test_a_node_without_a_quorum_is_sealed_by_whose_token_it_knows() -> None:
+async def test_node_without_quorum_can_be_sealed_with_known_token() -> None:
     leader, follower = await two_nodes()
     follower.consensus._leader_id = ""
     with pytest.raises(Unauthenticated):
@@ -253,7 +253,7 @@ def test_enabled_rotation_policy_has_only_the_fields_of_earlier_releases() -> No
     assert b"disabled" not in encode_after_format(KeyPolicy())
 
 
-async def test_a_node_logs_more_or_less_while_it_runs() -> None:
+async def test_log_level_changes_at_runtime() -> None:
     async with serving_node() as node:
         below, above = logging.getLogger("holdfast.server.sys"), logging.getLogger("holdfast")
         try:

@@ -182,7 +182,7 @@ def test_listener_settings_are_converted_from_vaults_spellings() -> None:
 
 
 @pytest.mark.parametrize("listed", [False, True])
-def test_json_says_the_same(listed: bool) -> None:
+def test_json_config_equals_hcl(listed: bool) -> None:
     tcp = {"address": "127.0.0.1:8200", **TLS}
     raft = {"path": "data", "node_id": "n1"}
     text = json.dumps({"listener": [{"tcp": tcp}] if listed else {"tcp": tcp}, "storage": {"raft": raft}})
@@ -224,7 +224,7 @@ def test_all_problems_are_reported_together_with_their_lines() -> None:
         ("disable_mlock = true", "require_something_new = true", "cannot enforce this restriction"),
     ],
 )
-def test_what_cannot_be_obeyed_is_rejected(before: str, after: str, expected: str) -> None:
+def test_unenforceable_setting_is_rejected(before: str, after: str, expected: str) -> None:
     assert before in HCL
     with pytest.raises(ConfigError, match=expected):
         read(HCL.replace(before, after))

@@ -43,7 +43,7 @@ def update(called_s: float, returned_s: float, seen: object, stored: object) -> 
         ([write(0, 1, "a"), write(2, 3, None), read(4, 5, None)], True),  # deleted
     ],
 )
-def test_a_history_is_explained_or_not(history: Sequence[Operation], explained: bool) -> None:
+def test_checker_classifies_known_histories(history: Sequence[Operation], explained: bool) -> None:
     assert linearizable(history) is explained
 
 
@@ -77,5 +77,5 @@ operations = st.builds(
 
 @settings(max_examples=examples(400), deadline=None)
 @given(st.lists(operations, max_size=5))
-def test_the_search_finds_what_every_order_finds(history: list[Operation]) -> None:
+def test_search_agrees_with_brute_force(history: list[Operation]) -> None:
     assert linearizable(history) is dumbly(history)

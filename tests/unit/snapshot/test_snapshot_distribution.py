@@ -140,7 +140,7 @@ async def test_a_file_is_fetched_from_the_first_that_has_it_whole_and_prepared(t
         await cluster.nodes["a"].prepare(SHA256, [])  # it is prepared already
 
 
-async def test_a_file_that_is_damaged_or_another_one_is_not_kept(tmp_path: Path) -> None:
+async def test_corrupt_or_mismatched_file_is_discarded(tmp_path: Path) -> None:
     async with three_nodes(tmp_path) as cluster:
         damaged = bytearray(FILE)
         damaged[300_000] ^= 1
@@ -167,7 +167,7 @@ async def test_a_file_that_was_damaged_since_it_came_is_fetched_again(tmp_path: 
         assert cluster.contents["a"].content_prepared(SHA256)
 
 
-async def test_a_disk_without_room_refuses_and_the_node_lives(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_full_disk_rejects_file_without_stopping_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with three_nodes(tmp_path) as cluster:
         cluster.give("b")
         monkeypatch.setattr(spooling, "ROOM_BYTES_MIN", 1 << 62)
@@ -176,7 +176,7 @@ async def test_a_disk_without_room_refuses_and_the_node_lives(tmp_path: Path, mo
         assert not cluster.fatal
 
 
-async def test_a_node_that_waits_for_content_goes_on_until_a_member_has_it(tmp_path: Path) -> None:
+async def test_node_that_waits_for_content_continues_until_a_member_has_it(tmp_path: Path) -> None:
     async with three_nodes(tmp_path) as cluster:
         contents = cluster.contents["a"]
         contents.wanted = SHA256
@@ -194,7 +194,7 @@ async def test_a_node_that_waits_for_content_goes_on_until_a_member_has_it(tmp_p
 
 
 @pytest.mark.parametrize("who", ["a", "b"])
-async def test_a_file_stays_while_a_log_may_lead_to_it_or_a_member_does_not_answer(tmp_path: Path, who: str) -> None:
+async def test_file_is_retained_while_log_needs_it_or_member_is_unreachable(tmp_path: Path, who: str) -> None:
     async with three_nodes(tmp_path) as cluster:
         cluster.give("a")
         spool = cluster.nodes["a"].spool
@@ -240,7 +240,7 @@ async def test_a_file_that_is_used_while_the_others_are_asked_stays(tmp_path: Pa
         assert node.spool.use(SHA256)
 
 
-async def test_what_a_restore_that_came_to_nothing_has_made_goes_with_its_file(tmp_path: Path) -> None:
+async def test_aborted_restore_staging_is_deleted_with_its_file(tmp_path: Path) -> None:
     async with three_nodes(tmp_path) as cluster:
         cluster.give("a")
         node = cluster.nodes["a"]
@@ -295,14 +295,14 @@ async def test_a_file_that_cannot_be_read_leaves_nothing_staged_and_the_node_liv
         assert discarded
 
 
-def test_what_never_became_whole_is_gone_after_a_restart(tmp_path: Path) -> None:
+def test_partial_files_are_removed_at_restart(tmp_path: Path) -> None:
     Spool(tmp_path / "spool")
     (tmp_path / "spool" / "7.partial").write_bytes(b"half")
     Spool(tmp_path / "spool")
     assert not list((tmp_path / "spool").iterdir())
 
 
-async def test_calls_of_no_known_form_are_refused(tmp_path: Path) -> None:
+async def test_malformed_calls_are_rejected(tmp_path: Path) -> None:
     async with three_nodes(tmp_path) as cluster:
         for name, payload in (
             ("snapshot.fetch", b"\xc1"),

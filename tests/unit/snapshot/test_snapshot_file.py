@@ -32,7 +32,7 @@ def verify(data: bytes) -> None:
         {"members": [{"node_id": "a"}]},
     ],
 )
-def test_metadata_that_is_not_true_or_has_another_form_is_refused(lie: dict[str, object]) -> None:
+def test_false_or_malformed_metadata_is_rejected(lie: dict[str, object]) -> None:
     verify(file_of(RECORDS))
     with pytest.raises(SnapshotDamaged):
         verify(file_of(RECORDS, **lie))
@@ -42,7 +42,7 @@ def test_metadata_that_is_not_true_or_has_another_form_is_refused(lie: dict[str,
     "records",
     [[(b"s2", b"v"), (b"s1", b"v")], [(b"s1", b"v"), (b"s1", b"w")], [(b"x1", b"v")]],
 )
-def test_records_out_of_order_twice_or_of_no_class_are_refused(records: list[tuple[bytes, bytes]]) -> None:
+def test_records_out_of_order_twice_or_of_no_class_are_rejected(records: list[tuple[bytes, bytes]]) -> None:
     with pytest.raises(SnapshotDamaged):
         verify(file_of(records))
 
@@ -54,6 +54,6 @@ def test_another_format_is_named() -> None:
         verify(bytes(data))
 
 
-def test_another_kind_of_file_is_called_that() -> None:
+def test_non_snapshot_file_is_reported() -> None:
     with pytest.raises(SnapshotDamaged, match="not a Holdfast snapshot"):
         verify(b"PK\x03\x04" + bytes(100))

@@ -23,7 +23,7 @@ def test_a_key_is_its_parents_key_and_one_segment() -> None:
     assert barrier.open_segment(parent, barrier.segment(parent, "b")) == "b"
 
 
-def test_a_remembered_key_equals_a_computed_one(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cached_key_equals_computed_key(monkeypatch: pytest.MonkeyPatch) -> None:
     ring = Keyring.generate(os.urandom)
     fresh, used = Barrier(ring, os.urandom), Barrier(ring, os.urandom)
     names = [f"shared/{a}/{b}/{c}" for a in "xy" for b in "xy" for c in "xyz"]
@@ -32,7 +32,7 @@ def test_a_remembered_key_equals_a_computed_one(monkeypatch: pytest.MonkeyPatch)
         assert used.physical(name) == fresh.physical(name)
 
 
-def test_it_remembers_a_bounded_number_of_paths_and_no_long_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_path_cache_is_bounded_and_skips_long_paths(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "CACHED_PATHS_MAX", 10)
     barrier = made()
     for number in range(50):
@@ -45,7 +45,7 @@ def test_it_remembers_a_bounded_number_of_paths_and_no_long_ones(monkeypatch: py
     assert long not in barrier._physical
 
 
-def test_names_that_were_listed_are_not_remembered_where_their_keys_are_long() -> None:
+def test_listed_names_with_long_keys_are_not_cached() -> None:
     barrier = made()
     for parent, remembered in ((barrier.physical("shared/a"), 1), (barrier.physical("shared" + "/a" * 100), 0)):
         barrier._listed.clear()
@@ -53,7 +53,7 @@ def test_names_that_were_listed_are_not_remembered_where_their_keys_are_long() -
         assert len(barrier._listed) == remembered
 
 
-def test_a_path_that_is_too_deep_or_too_long_is_refused() -> None:
+def test_path_that_is_too_deep_or_too_long_is_rejected() -> None:
     barrier = made()
     deepest = "shared" + "/a" * (3999 // 19)
     assert len(barrier.physical(deepest)) <= keys.KEY_BYTES_MAX
@@ -62,7 +62,7 @@ def test_a_path_that_is_too_deep_or_too_long_is_refused() -> None:
             barrier.physical(path)
 
 
-def test_a_value_opens_only_where_it_was_put() -> None:
+def test_value_decrypts_only_under_its_storage_key() -> None:
     barrier = made()
     here, there = barrier.physical("shared/a"), barrier.physical("shared/b")
     stored = barrier.encrypt(here, b"value")
@@ -86,7 +86,7 @@ def test_request_keys_are_stable_keyed_and_16_bytes() -> None:
     assert len(barrier.request_key(b"")) == 16
 
 
-def test_names_of_a_list_are_those_of_their_folder_and_a_damaged_one_is_refused_each_time() -> None:
+def test_names_of_a_list_are_those_of_their_folder_and_a_damaged_one_is_rejected_each_time() -> None:
     barrier = made()
     names = [*"abc", *(f"{number:02}" for number in range(50)), "longer"]
     here, there = ([barrier.segment(folder, name) for name in names] for folder in (b"s", b"t"))
@@ -99,7 +99,7 @@ def test_names_of_a_list_are_those_of_their_folder_and_a_damaged_one_is_refused_
                 barrier.open_segments(b"s", segments)
 
 
-def test_names_of_lists_are_remembered_up_to_a_bound(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_listed_name_cache_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("holdfast.storage.barrier.LISTED_NAMES_MAX", 30)
     barrier = made()
     names = [f"{number:02}" for number in range(50)]

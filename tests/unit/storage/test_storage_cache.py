@@ -37,7 +37,7 @@ class World:
         return record
 
 
-async def test_a_value_is_worked_out_once_for_each_change_of_its_record() -> None:
+async def test_value_is_computed_once_per_record_change() -> None:
     world = World()
     for _ in range(3):
         assert await world.begin().parsed("shared/a", world.note) is None
@@ -51,7 +51,7 @@ async def test_a_value_is_worked_out_once_for_each_change_of_its_record() -> Non
     assert world.worked_out == [None, b"one", b"two", b"two"]
 
 
-async def test_a_value_whose_record_changed_while_it_was_worked_out_is_not_kept() -> None:
+async def test_value_is_not_cached_if_record_changes_during_computation() -> None:
     world = World()
     await world.put("shared/a", b"old")
 
@@ -67,7 +67,7 @@ async def test_a_value_whose_record_changed_while_it_was_worked_out_is_not_kept(
 
 
 @pytest.mark.parametrize("parses", [True, False])
-async def test_a_value_whose_record_changed_while_it_was_read_is_not_kept(parses: bool) -> None:
+async def test_value_is_not_cached_if_record_changes_during_read(parses: bool) -> None:
     world = World()
 
     async def value(txn: Transaction) -> bytes | None:
@@ -89,7 +89,7 @@ async def test_a_value_whose_record_changed_while_it_was_read_is_not_kept(parses
     assert await value(world.begin()) == b"new"
 
 
-async def test_a_value_depends_on_the_records_of_the_values_that_it_is_made_of() -> None:
+async def test_dependencies_are_transitive() -> None:
     world = World()
 
     async def outer(txn: Transaction) -> list[bytes | None]:
@@ -102,7 +102,7 @@ async def test_a_value_depends_on_the_records_of_the_values_that_it_is_made_of()
         assert (await world.begin().cached("outer", outer)).count(b"1") == (1 if path == "shared/a" else 2)
 
 
-async def test_what_raises_is_not_kept_and_what_it_read_counts() -> None:
+async def test_exception_is_not_cached_and_its_reads_are_tracked() -> None:
     world = World()
 
     async def missing(txn: Transaction) -> bytes:
@@ -129,7 +129,7 @@ async def test_a_transaction_that_has_written_sees_its_own_writes() -> None:
     assert await world.begin().parsed("shared/a", world.note) is None
 
 
-async def test_a_transaction_that_has_written_something_else_uses_what_is_kept() -> None:
+async def test_transaction_with_unrelated_write_uses_cache() -> None:
     world = World()
     await world.put("shared/a", b"1")
     assert await world.begin().parsed("shared/a", world.note) == b"1"
@@ -146,7 +146,7 @@ async def test_a_transaction_that_has_written_something_else_uses_what_is_kept()
     assert not world.worked_out
 
 
-async def test_what_raises_for_the_state_before_a_write_is_worked_out_with_it() -> None:
+async def test_failed_computation_is_repeated_with_own_writes() -> None:
     world = World()
 
     def there(record: bytes | None) -> bytes:
@@ -164,7 +164,7 @@ async def test_what_raises_for_the_state_before_a_write_is_worked_out_with_it() 
 
 
 @pytest.mark.parametrize("read_as_well", [False, True])
-async def test_a_write_conflicts_when_what_it_relied_on_has_changed(read_as_well: bool) -> None:
+async def test_write_conflicts_when_cached_dependency_changed(read_as_well: bool) -> None:
     world = World()
     await world.begin().parsed("shared/a", world.note)
     txn = world.begin()
@@ -187,7 +187,7 @@ async def test_a_write_conflicts_when_it_relied_on_a_record_before_and_after_a_c
     assert isinstance(await world.consensus.propose(txn.batch(), timeout_s=1), Conflicted)
 
 
-async def test_nothing_is_left_of_a_value_that_was_being_worked_out_when_all_were_forgotten() -> None:
+async def test_clear_discards_computation_in_flight() -> None:
     world = World()
 
     async def meanwhile(txn: Transaction) -> bytes | None:
@@ -199,7 +199,7 @@ async def test_nothing_is_left_of_a_value_that_was_being_worked_out_when_all_wer
     assert len(world.cache) == 0
 
 
-async def test_records_that_are_settled_are_left_out_of_the_batch_and_those_read_for_the_write_are_not() -> None:
+async def test_batch_omits_dependencies_without_pending_writes_but_keeps_direct_reads() -> None:
     world = World()
     txn = world.begin()
     await txn.parsed("shared/a", world.note)
@@ -213,7 +213,7 @@ async def test_records_that_are_settled_are_left_out_of_the_batch_and_those_read
     assert isinstance(await world.consensus.propose(batch, timeout_s=1), Applied)
 
 
-async def test_values_are_bounded_and_records_watched_for_as_long_as_somebody_relies_on_them() -> None:
+async def test_cache_is_bounded_and_tracks_records_while_they_have_dependents() -> None:
     world = World(budget_bytes=10_000)
     held = world.begin()
     await held.parsed("shared/held", world.note)
@@ -226,7 +226,7 @@ async def test_values_are_bounded_and_records_watched_for_as_long_as_somebody_re
     assert not await held.unchanged()
 
 
-async def test_what_nobody_is_recognised_by_is_watched_no_more() -> None:
+async def test_unreferenced_records_are_no_longer_tracked() -> None:
     """Strangers with ever new tokens make a node watch ever new places where there is nothing."""
     world = World()
 
@@ -242,7 +242,7 @@ async def test_what_nobody_is_recognised_by_is_watched_no_more() -> None:
     assert len(world.cache._watches) == 1
 
 
-async def test_records_that_are_kept_as_they_are_stored_follow_every_change() -> None:
+async def test_raw_record_cache_follows_every_change() -> None:
     world = World()
     await world.put("shared/a", b"one")
     await world.put("shared/large", b"x" * 2000)
@@ -264,7 +264,7 @@ async def test_records_that_are_kept_as_they_are_stored_follow_every_change() ->
     assert asked[7:] == [a, a]
 
 
-async def test_a_record_that_changed_while_it_was_read_is_not_kept_as_it_was() -> None:
+async def test_record_changed_during_read_is_not_cached_stale() -> None:
     world = World()
     await world.put("shared/a", b"old")
     read = world.consensus.values

@@ -45,22 +45,22 @@ def test_the_stored_form_is_the_documented_one() -> None:
     assert len(sealed()) == len(SECRET) + envelope.OVERHEAD_BYTES
 
 
-def test_it_opens_at_its_place_and_names_its_term() -> None:
+def test_envelope_decrypts_under_its_key_and_names_its_term() -> None:
     assert envelope.decrypt(AESGCM(KEY), PLACE, sealed()) == SECRET
     assert envelope.term_of(sealed()) == 7
 
 
-def test_a_ciphertext_moved_to_another_key_is_refused() -> None:
+def test_ciphertext_moved_to_another_key_is_rejected() -> None:
     with pytest.raises(Corruption, match="moved"):
         envelope.decrypt(AESGCM(KEY), PLACE + b"x", sealed())
 
 
-def test_another_key_is_refused() -> None:
+def test_another_key_is_rejected() -> None:
     with pytest.raises(Corruption):
         envelope.decrypt(AESGCM(os.urandom(32)), PLACE, sealed())
 
 
-def test_every_changed_bit_is_refused() -> None:
+def test_every_changed_bit_is_rejected() -> None:
     for position in range(len(sealed())):
         for bit in range(8):
             changed = bytearray(sealed())
@@ -69,7 +69,7 @@ def test_every_changed_bit_is_refused() -> None:
                 envelope.decrypt(AESGCM(KEY), PLACE, bytes(changed))
 
 
-def test_every_truncation_and_an_extension_are_refused() -> None:
+def test_every_truncation_and_an_extension_are_rejected() -> None:
     for length in range(len(sealed())):
         with pytest.raises(Corruption):
             envelope.decrypt(AESGCM(KEY), PLACE, sealed()[:length])

@@ -117,7 +117,7 @@ def test_a_crash_at_any_step_of_an_install_leaves_the_old_state_or_the_new(step:
     one.close()
 
 
-def test_half_a_reception_and_a_forgotten_copy_are_removed_at_start(tmp_path: Path) -> None:
+def test_partial_transfer_and_stale_checkpoint_are_removed_at_start(tmp_path: Path) -> None:
     one, other = homes("rocks", tmp_path)
     fill(one, b"new")
     copy = one.copy()
@@ -131,7 +131,7 @@ def test_half_a_reception_and_a_forgotten_copy_are_removed_at_start(tmp_path: Pa
     assert [p.name for p in tmp_path.glob("*/*")] == ["state", "state"]
 
 
-def test_a_reception_begins_anew_where_an_earlier_one_was_left(tmp_path: Path) -> None:
+def test_reception_begins_again_where_an_earlier_one_was_left(tmp_path: Path) -> None:
     one, other = homes("rocks", tmp_path)
     fill(one, b"new")
     copy = one.copy()
@@ -175,7 +175,7 @@ def test_a_damaged_copy_does_not_open(damage: str, tmp_path: Path) -> None:
         [("a", 1), ("a", 1)],
     ],
 )
-def test_names_that_are_no_plain_names_are_refused(files: list[tuple[str, int]]) -> None:
+def test_unsafe_file_names_are_rejected(files: list[tuple[str, int]]) -> None:
     with pytest.raises(ValueError, match="plain names"):
         checked_files(files)
 
@@ -194,7 +194,7 @@ def test_a_home_stays_usable_while_it_is_copied(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("known_before", [True, False])
-def test_a_copy_that_does_not_fit_is_refused_and_the_state_stays(
+def test_copy_that_does_not_fit_is_rejected_and_the_state_stays(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, known_before: bool
 ) -> None:
     one, other = homes("rocks", tmp_path)

@@ -75,7 +75,7 @@ def test_a_wrong_root_key_and_every_changed_byte_give_one_clear_error() -> None:
     assert "root key is wrong" in messages.pop()
 
 
-def test_short_and_foreign_blobs_are_refused() -> None:
+def test_short_and_foreign_blobs_are_rejected() -> None:
     blob = Keyring.generate(os.urandom).wrap(ROOT)
     for length in range(len(blob)):
         with pytest.raises(Corruption):
@@ -96,7 +96,7 @@ def test_short_and_foreign_blobs_are_refused() -> None:
         msgspec.msgpack.encode([0, {0: b"k" * 32}, b"n" * 64, b"r" * 32]),
     ],
 )
-def test_a_blob_that_opens_and_is_no_keyring_is_refused(content: bytes) -> None:
+def test_decryptable_non_keyring_blob_is_rejected(content: bytes) -> None:
     header = b"\x01" + bytes(12)
     blob = header + AESGCM(ROOT).encrypt(header[1:], content, b"holdfast/keyring" + header)
     with pytest.raises(Corruption, match="not a valid keyring"):
@@ -108,7 +108,7 @@ def test_a_root_key_of_another_length_is_a_callers_mistake() -> None:
         Keyring.generate(os.urandom).wrap(b"short")
 
 
-def test_a_value_of_a_term_it_does_not_hold_is_refused() -> None:
+def test_value_of_a_term_it_does_not_hold_is_rejected() -> None:
     newer = Barrier(Keyring.generate(os.urandom).rotated(os.urandom), os.urandom)
     with pytest.raises(Corruption, match="key term 2"):
         Barrier(Keyring.generate(os.urandom), os.urandom).decrypt(b"sk", newer.encrypt(b"sk", b"v"))
@@ -121,13 +121,13 @@ def test_the_number_of_terms_has_a_limit(monkeypatch: pytest.MonkeyPatch) -> Non
         ring.rotated(os.urandom)
 
 
-def test_ciphers_are_made_once_per_term() -> None:
+def test_ciphers_are_created_once_per_term() -> None:
     ring = Keyring.generate(os.urandom).rotated(os.urandom)
     assert ring.cipher(1) is ring.cipher(1)
     assert ring.name_cipher() is ring.name_cipher()
 
 
-def test_close_lets_go_of_keys_and_ciphers_and_everything_after_is_sealed() -> None:
+def test_close_releases_keys_and_seals_keyring() -> None:
     ring = Keyring.generate(os.urandom)
     name_key = bytes(bytearray(os.urandom(64)))
     ring = Keyring(module._Keys(active=1, terms={1: os.urandom(32)}, name_key=name_key, request_key=os.urandom(32)))
@@ -151,7 +151,7 @@ def test_close_lets_go_of_keys_and_ciphers_and_everything_after_is_sealed() -> N
             use()
 
 
-def test_it_shows_copies_and_pickles_no_key() -> None:
+def test_keyring_exposes_no_key_by_repr_copy_or_pickle() -> None:
     ring = Keyring.generate(Counted())
     assert repr(ring) == "<Keyring terms=1 active=1>"
     assert repr(ring._keys) == "<_Keys>"

@@ -54,7 +54,7 @@ def test_the_neighbours_of_a_prefix_and_its_own_record_are_not_listed() -> None:
 
 
 @pytest.mark.parametrize("limit", [1, 5, 20])
-def test_it_reads_on_the_order_of_its_limit_whatever_lies_below(limit: int) -> None:
+def test_listing_cost_is_proportional_to_limit(limit: int) -> None:
     store = CountingStore()
     for child in range(50):
         top = b"s" + frame(b"c%02d" % child)

@@ -9,7 +9,7 @@ from holdfast.proto.errors import StorageFailed
 from holdfast.storage.store import STORE_KEY_BYTES_MAX, STORE_VALUE_BYTES_MAX
 
 
-def test_a_crash_keeps_what_was_synced_and_nothing_else() -> None:
+def test_crash_keeps_only_synced_writes() -> None:
     store = MemoryStore()
     store.write([(b"a", b"1")])
     store.sync()
@@ -27,7 +27,7 @@ def test_a_crash_may_keep_the_first_of_the_unsynced_writes_each_whole() -> None:
     assert list(survivor.crash().scan(b"")) == [(b"b", b"1")]
 
 
-def test_a_failed_sync_makes_nothing_durable_and_the_store_refuses_everything_after() -> None:
+def test_failed_sync_makes_nothing_durable_and_the_store_rejects_everything_after() -> None:
     store = MemoryStore()
     store.write([(b"a", b"1")])
     store.fail_next_sync = True

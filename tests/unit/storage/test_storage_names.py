@@ -31,12 +31,12 @@ def test_equal_names_are_equal_in_one_folder_and_different_in_two() -> None:
     assert encrypt_segment(CIPHER, b"sa", "db") != encrypt_segment(CIPHER, b"sb", "db")
 
 
-def test_a_segment_moved_to_another_folder_is_refused() -> None:
+def test_segment_moved_to_another_folder_is_rejected() -> None:
     with pytest.raises(Corruption, match="moved"):
         decrypt_segment(CIPHER, b"sb", encrypt_segment(CIPHER, b"sa", "db"))
 
 
-def test_every_changed_bit_and_every_wrong_length_is_refused() -> None:
+def test_every_changed_bit_and_every_wrong_length_is_rejected() -> None:
     segment = encrypt_segment(CIPHER, b"s", "name")
     for position in range(len(segment)):
         for bit in range(8):
@@ -49,7 +49,7 @@ def test_every_changed_bit_and_every_wrong_length_is_refused() -> None:
             decrypt_segment(CIPHER, b"s", wrong)
 
 
-def test_a_genuine_segment_that_is_not_utf_8_is_refused_without_its_bytes_in_the_error() -> None:
+def test_genuine_segment_that_is_not_utf_8_is_rejected_without_its_bytes_in_the_error() -> None:
     with pytest.raises(Corruption) as caught:
         decrypt_segment(CIPHER, b"s", keys.frame(CIPHER.encrypt(b"\xff\xfe", [b"s"])))
     assert caught.value.__suppress_context__
@@ -70,7 +70,7 @@ def test_a_readable_cluster_name_can_never_be_an_encrypted_one() -> None:
 
 
 @pytest.mark.parametrize("size", [0, keys.SEGMENT_BYTES_MAX + 1])
-def test_a_frame_refuses_sizes_out_of_limits(size: int) -> None:
+def test_frame_rejects_sizes_out_of_limits(size: int) -> None:
     with pytest.raises(ValueError, match="allowed"):
         keys.frame(bytes(size))
 
@@ -102,14 +102,14 @@ def test_successor_is_the_first_string_behind_a_prefix() -> None:
         ("shared/" + "\u00e9" * 257, "at most 512"),
     ],
 )
-def test_malformed_paths_are_refused_and_not_repeated(path: str, what: str) -> None:
+def test_malformed_paths_are_rejected_and_not_repeated(path: str, what: str) -> None:
     with pytest.raises(InvalidArgument, match=what) as caught:
         paths.split(path)
     assert "marker" not in caught.value.message
     assert caught.value.field == "path"
 
 
-def test_a_name_with_a_slash_is_refused() -> None:
+def test_name_with_a_slash_is_rejected() -> None:
     with pytest.raises(InvalidArgument, match="'/'"):
         paths.check_name("a/b")
 

@@ -64,14 +64,14 @@ def tables(folder: Path, count: int = 500) -> list[Path]:
     return found
 
 
-def test_a_log_torn_anywhere_gives_a_leading_part_of_the_writes_each_whole(cut_off: Path) -> None:
+def test_torn_wal_recovers_prefix_of_whole_writes(cut_off: Path) -> None:
     log = log_of(cut_off).read_bytes()
     assert len(log) == WRITES * RECORD
     for length in range(0, len(log) + 1, 41):
         assert reopened(variant(cut_off, log[:length])) == EXPECTED[: length // RECORD * 2], length
 
 
-def test_no_changed_byte_of_the_log_is_ever_a_shorter_log(cut_off: Path) -> None:
+def test_wal_corruption_never_looks_like_truncation(cut_off: Path) -> None:
     log = log_of(cut_off).read_bytes()
     inside = [n * RECORD + part for n in (0, 5, WRITES - 1) for part in (0, 3, 4, 5, 6, 7, 20, RECORD - 1)]
     for position in inside:
@@ -105,7 +105,7 @@ def test_zeros_over_one_write_of_a_short_log_do_not_end_it(cut_off: Path) -> Non
         reopened(variant(cut_off, log[:RECORD] + bytes(RECORD) + log[2 * RECORD :]))
 
 
-def test_a_log_torn_before_a_later_log_is_refused(cut_off: Path) -> None:
+def test_log_torn_before_a_later_log_is_rejected(cut_off: Path) -> None:
     log = log_of(cut_off)
     later = log.with_name(f"{int(log.stem) + 100:06}.log")
     later.write_bytes(log.read_bytes()[:RECORD])
@@ -132,7 +132,7 @@ def test_a_write_over_several_blocks_of_the_log_survives_and_its_damage_is_seen(
             reopened(variant(tmp_path / "cut-off", bytes(changed)))
 
 
-def test_a_damaged_table_gives_an_error_and_never_a_short_answer(tmp_path: Path) -> None:
+def test_corrupt_table_raises_instead_of_truncating_results(tmp_path: Path) -> None:
     (table,) = tables(tmp_path / "store")
     data = bytearray(table.read_bytes())
     data[len(data) // 3] ^= 1
@@ -153,7 +153,7 @@ def test_a_damaged_table_gives_an_error_and_never_a_short_answer(tmp_path: Path)
     store.close()
 
 
-def test_a_short_or_missing_table_is_refused_at_the_start(tmp_path: Path) -> None:
+def test_short_or_missing_table_is_rejected_at_the_start(tmp_path: Path) -> None:
     (table,) = tables(tmp_path / "store")
     whole = table.read_bytes()
     table.write_bytes(whole[: len(whole) // 2])
@@ -164,14 +164,14 @@ def test_a_short_or_missing_table_is_refused_at_the_start(tmp_path: Path) -> Non
         RocksStore.open(tmp_path / "store")
 
 
-def test_a_lost_file_current_is_never_answered_with_an_empty_store(tmp_path: Path) -> None:
+def test_missing_current_file_never_opens_empty_store(tmp_path: Path) -> None:
     tables(tmp_path / "store")
     (tmp_path / "store" / "CURRENT").unlink()
     with pytest.raises(Corruption, match="CURRENT"):
         RocksStore.open(tmp_path / "store")
 
 
-def test_a_folder_that_another_process_has_open_is_refused(tmp_path: Path) -> None:
+def test_folder_that_another_process_has_open_is_rejected(tmp_path: Path) -> None:
     script = (
         "import sys, pathlib; from holdfast.storage.rocksdb import RocksStore;"
         "store = RocksStore.open(pathlib.Path(sys.argv[1])); print('open', flush=True); sys.stdin.read()"
@@ -195,7 +195,7 @@ def test_a_folder_that_another_process_has_open_is_refused(tmp_path: Path) -> No
     RocksStore.open(tmp_path / "store").close()
 
 
-def test_what_was_written_survives_a_killed_process_unsynced(tmp_path: Path) -> None:
+def test_unsynced_writes_survive_process_kill(tmp_path: Path) -> None:
     script = (
         "import os, sys, pathlib; from holdfast.storage.rocksdb import RocksStore;"
         "store = RocksStore.open(pathlib.Path(sys.argv[1]));"
@@ -205,7 +205,7 @@ def test_what_was_written_survives_a_killed_process_unsynced(tmp_path: Path) -> 
     assert len(reopened(tmp_path / "store")) == 10
 
 
-def test_a_folder_in_the_other_key_encoding_is_refused(tmp_path: Path) -> None:
+def test_folder_in_the_other_key_encoding_is_rejected(tmp_path: Path) -> None:
     RocksStore.open(tmp_path / "store").close()
     config = tmp_path / "store" / "rocksdict-config.json"
     config.write_text(config.read_text().replace("true", "false"))
@@ -214,7 +214,7 @@ def test_a_folder_in_the_other_key_encoding_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("raw_mode", [True, False])
-def test_a_database_of_another_program_is_refused_and_not_touched(tmp_path: Path, raw_mode: bool) -> None:
+def test_database_of_another_program_is_rejected_and_not_touched(tmp_path: Path, raw_mode: bool) -> None:
     other = Rdict(str(tmp_path / "store"), Options(raw_mode=raw_mode))
     other[b"k"] = b"v"
     other.close()
@@ -239,14 +239,14 @@ def test_a_creation_that_was_cut_short_is_begun_again(tmp_path: Path) -> None:
     assert reopened(tmp_path / "store") == []
 
 
-def test_a_store_of_a_later_format_is_refused(tmp_path: Path) -> None:
+def test_store_of_a_later_format_is_rejected(tmp_path: Path) -> None:
     RocksStore.open(tmp_path / "store").close()
     (tmp_path / "store" / "holdfast-store").write_text("holdfast store, format 2\n")
     with pytest.raises(FailedPrecondition, match="does not know"):
         RocksStore.open(tmp_path / "store")
 
 
-def test_a_path_that_is_a_file_is_refused(tmp_path: Path) -> None:
+def test_path_that_is_a_file_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("x")
     with pytest.raises(StorageFailed, match="cannot be used"):
         RocksStore.open(tmp_path / "file")
@@ -325,7 +325,7 @@ def test_keys_and_values_have_limits(tmp_path: Path) -> None:
     store.close()
 
 
-def test_the_end_of_a_scan_stands_whatever_becomes_of_the_memory_it_was_given_in(tmp_path: Path) -> None:
+def test_scan_upper_bound_outlives_its_buffer(tmp_path: Path) -> None:
     store = RocksStore.open(tmp_path / "store")
     keys = [b"range-%03d" % n for n in range(9)]
     store.write([(key, b"") for key in keys])
@@ -387,7 +387,7 @@ def test_a_store_whose_folder_was_replaced_leaves_the_new_one_alone(
     }
 
 
-def test_a_store_whose_folder_has_gone_says_so(tmp_path: Path) -> None:
+def test_store_whose_folder_has_gone_reports_it(tmp_path: Path) -> None:
     store = RocksStore.open(tmp_path / "data")
     (tmp_path / "data").rename(tmp_path / "elsewhere")
     with pytest.raises(StorageFailed, match="removed, moved or replaced"):

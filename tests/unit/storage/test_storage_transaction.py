@@ -45,7 +45,7 @@ class Rig:
         self.reader.apply(transaction.batch())
 
 
-def test_what_was_committed_is_read_and_its_revision_becomes_a_precondition() -> None:
+def test_committed_read_becomes_revision_precondition() -> None:
     rig = Rig()
     rig.store("shared/a")
     transaction = rig.begin()
@@ -56,7 +56,7 @@ def test_what_was_committed_is_read_and_its_revision_becomes_a_precondition() ->
     assert not transaction.writes
 
 
-def test_what_was_written_since_a_savepoint_is_undone_and_what_was_read_is_not() -> None:
+def test_savepoint_rollback_undoes_writes_and_keeps_reads() -> None:
     rig = Rig()
     rig.store("shared/a", "shared/b")
     transaction = rig.begin()
@@ -75,7 +75,7 @@ def test_what_was_written_since_a_savepoint_is_undone_and_what_was_read_is_not()
     assert {p.key for p in batch.preconditions} >= {rig.barrier.physical("shared/b"), rig.barrier.physical("shared/c")}
 
 
-def test_own_writes_are_read_and_are_no_preconditions() -> None:
+def test_own_writes_are_readable_and_add_no_preconditions() -> None:
     rig = Rig()
     rig.store("shared/a")
     transaction = rig.begin()
@@ -87,7 +87,7 @@ def test_own_writes_are_read_and_are_no_preconditions() -> None:
     assert transaction.writes
 
 
-def test_a_path_read_again_is_what_it_was_the_first_time() -> None:
+def test_reads_are_repeatable() -> None:
     rig = Rig()
     rig.store("shared/a")
     transaction = rig.begin()
@@ -137,7 +137,7 @@ def test_a_name_that_is_record_and_folder_is_listed_as_both() -> None:
     assert run(view.list("b")) == ["x/"]
 
 
-def test_a_listing_shows_committed_state_and_is_no_precondition() -> None:
+def test_listing_shows_committed_state_and_adds_no_precondition() -> None:
     rig = Rig()
     rig.store("shared/a")
     transaction = rig.begin()
@@ -154,7 +154,7 @@ def test_the_clear_cluster_records_are_not_listed() -> None:
 
 
 @pytest.mark.parametrize("limit", [0, -1, 10_001])
-def test_a_list_limit_out_of_range_is_refused(limit: int) -> None:
+def test_list_limit_out_of_range_is_rejected(limit: int) -> None:
     with pytest.raises(InvalidArgument) as caught:
         run(Rig().begin().list("shared", limit=limit))
     assert caught.value.field == "limit"
@@ -221,7 +221,7 @@ def test_a_transaction_ends_with_its_barrier() -> None:
         transaction.batch()
 
 
-def test_a_view_is_the_plug_in_contracts_storage_view() -> None:
+def test_view_is_the_plugin_contracts_storage_view() -> None:
     for name in ("get", "put", "delete", "list"):
         ours, theirs = (inspect.signature(getattr(kind, name)) for kind in (View, StorageView))
         assert ours.parameters == theirs.parameters, name

@@ -29,7 +29,7 @@ def failed(provider: Provider, blob: bytes | None = None, binding: Binding = BIN
     return failure_of(provider, binding, blob, secret="AGE-SECRET-KEY-1Q")
 
 
-def test_what_was_wrapped_comes_back_to_the_same_identity_only(tmp_path: Path) -> None:
+def test_wrap_round_trips_only_with_same_identity(tmp_path: Path) -> None:
     recipient = identity(tmp_path / "a")
     identity(tmp_path / "b")
     one = provider(tmp_path / "a")
@@ -55,6 +55,6 @@ def test_a_file_that_cannot_be_used_is_reported(tmp_path: Path) -> None:
     assert failed(provider(path)).health is Health.MISCONFIGURED
 
 
-def test_a_recipient_must_be_one() -> None:
+def test_invalid_recipient_is_rejected() -> None:
     with pytest.raises(InvalidArgument, match="recipient"):
         AGE.checked({"recipient": "ssh-ed25519 AAAA"})

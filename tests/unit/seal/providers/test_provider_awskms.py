@@ -37,7 +37,7 @@ def health_of(provider: Provider, blob: bytes | None = None, binding: Binding = 
     return failure_of(provider, binding, blob).health
 
 
-def test_what_was_wrapped_comes_back_bound_to_its_context(kms: MotoKms) -> None:
+def test_wrap_round_trips_bound_to_context(kms: MotoKms) -> None:
     one = provider(kms, kms.make_key())
     blob = one.wrap(KEY, BINDING)
     assert one.unwrap(blob, BINDING) == KEY
@@ -45,7 +45,7 @@ def test_what_was_wrapped_comes_back_bound_to_its_context(kms: MotoKms) -> None:
     assert health_of(one, blob[:-1] + bytes([blob[-1] ^ 1])) is Health.WRONG_KEY
 
 
-def test_an_alias_that_has_moved_to_another_key_locks_nobody_out(kms: MotoKms) -> None:
+def test_unwrap_survives_moved_key_alias(kms: MotoKms) -> None:
     kms.client.create_alias(AliasName="alias/moves", TargetKeyId=kms.make_key())
     one = provider(kms, "alias/moves")
     blob = one.wrap(KEY, BINDING)
@@ -56,11 +56,11 @@ def test_an_alias_that_has_moved_to_another_key_locks_nobody_out(kms: MotoKms) -
     assert one.unwrap(blob, BINDING) == KEY
 
 
-def test_a_key_that_is_not_there_is_reported(kms: MotoKms) -> None:
+def test_missing_key_is_reported(kms: MotoKms) -> None:
     assert health_of(provider(kms, "00000000-0000-0000-0000-000000000000")) is Health.MISCONFIGURED
 
 
-def test_an_outage_is_reported_and_the_end_of_it_is_noticed(kms: MotoKms) -> None:
+def test_outage_and_recovery_are_reported(kms: MotoKms) -> None:
     one = provider(kms, kms.make_key())
     blob = one.wrap(KEY, BINDING)
     kms.relay.cut()
@@ -75,7 +75,7 @@ def test_a_refused_connection_is_reported_as_unreachable(kms: MotoKms) -> None:
     assert health_of(provider(kms, "k", endpoint="http://127.0.0.1:1")) is Health.UNREACHABLE
 
 
-def test_silence_is_reported(kms: MotoKms, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_timeout_is_reported(kms: MotoKms, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(awskms, "SOCKET_TIMEOUT_S", 0.3)
     one = provider(kms, kms.make_key())
     kms.freeze()
@@ -109,7 +109,7 @@ def test_a_node_without_credentials_or_region_is_reported(kms: MotoKms, monkeypa
         ("two words", Health.UNREACHABLE),
     ],
 )
-def test_the_codes_of_kms_are_distinguished(code: str, health: Health) -> None:
+def test_kms_error_codes_are_classified(code: str, health: Health) -> None:
     error = awskms._error_of(code)
     assert error.health is health
     assert "two words" not in error.message
@@ -119,7 +119,7 @@ def test_the_codes_of_kms_are_distinguished(code: str, health: Health) -> None:
     "given",
     [{}, {"key_id": "k", "endpoint": "ftp://kms.example.org"}, {"key_id": "k", "secret_access_key": "x"}],
 )
-def test_parameters_that_cannot_be_are_refused(given: dict[str, str]) -> None:
+def test_invalid_parameters_are_rejected(given: dict[str, str]) -> None:
     with pytest.raises(InvalidArgument):
         AWSKMS.checked(given)
 

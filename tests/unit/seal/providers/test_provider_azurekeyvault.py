@@ -29,11 +29,11 @@ PLACE = {"vault": "https://127.0.0.1:1", "key": "seal"}
         (503, True, Health.UNREACHABLE),
     ],
 )
-def test_the_answers_of_a_vault_are_distinguished(status: int, health: Health, *, unwraps: bool) -> None:
+def test_key_vault_errors_are_classified(status: int, health: Health, *, unwraps: bool) -> None:
     assert azurekeyvault._error_of(status, unwraps=unwraps).health is health
 
 
-def test_a_wrap_of_another_kind_and_an_open_secret_file_ask_nobody(tmp_path: Path) -> None:
+def test_foreign_wrap_and_readable_secret_file_fail_without_request(tmp_path: Path) -> None:
     file = tmp_path / "secret"
     file.write_text("s3cr3t")
     file.chmod(0o644)
@@ -48,12 +48,12 @@ def test_a_wrap_of_another_kind_and_an_open_secret_file_ask_nobody(tmp_path: Pat
 @pytest.mark.parametrize(
     "given", [{}, {**PLACE, "vault": "http://kv.example.org"}, {**PLACE, "vault": "a"}, {**PLACE, "key": "a/b"}]
 )
-def test_parameters_that_cannot_be_are_refused(given: dict[str, str]) -> None:
+def test_invalid_parameters_are_rejected(given: dict[str, str]) -> None:
     with pytest.raises(InvalidArgument):
         AZUREKEYVAULT.checked(given)
 
 
-def test_an_identity_is_given_whole_or_not_at_all() -> None:
+def test_partial_identity_is_rejected() -> None:
     assert not credentials.problems(AzureKeyVaultCredentials())
     assert [field for field, _ in credentials.problems(AzureKeyVaultCredentials(tenant_id="x"))] == ["client_id"]
 

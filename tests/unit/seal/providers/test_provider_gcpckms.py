@@ -37,7 +37,7 @@ def provider(kms: CloudKms, credentials_file: Path | None = None, **changes: str
     return ByProcess("gcpckms", {**PLACE, "endpoint": kms.address, **changes}, credentials)
 
 
-def test_what_was_wrapped_comes_back_bound_to_its_cluster(kms: CloudKms, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_wrap_round_trips_bound_to_cluster(kms: CloudKms, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("GRPC_DEFAULT_SSL_ROOTS_FILE_PATH", str(kms.ca_file))
     one = provider(kms)
     blob = one.wrap(KEY, BINDING)
@@ -95,7 +95,7 @@ def test_user_and_impersonated_credentials_are_parsed() -> None:
     assert gcpckms._parse_credentials(info).service_account_email == "seal@shop.invalid"
 
 
-def test_a_file_that_is_no_key_file_is_reported_and_not_quoted(kms: CloudKms, tmp_path: Path) -> None:
+def test_invalid_key_file_is_reported_without_content(kms: CloudKms, tmp_path: Path) -> None:
     file = tmp_path / "wrong.json"
     file.write_text('{"private_key": "s3cr3t"}')
     file.chmod(0o600)
@@ -112,11 +112,11 @@ def test_a_file_that_is_no_key_file_is_reported_and_not_quoted(kms: CloudKms, tm
         ("RESOURCE_EXHAUSTED", False, Health.UNREACHABLE),
     ],
 )
-def test_the_statuses_of_kms_are_distinguished(code: str, health: Health, *, unwraps: bool) -> None:
+def test_kms_statuses_are_classified(code: str, health: Health, *, unwraps: bool) -> None:
     assert gcpckms._error_of(code, unwraps=unwraps).health is health
 
 
 @pytest.mark.parametrize("given", [{}, {**PLACE, "key_ring": "a/b"}, {**PLACE, "endpoint": "http://kms.example.org"}])
-def test_parameters_that_cannot_be_are_refused(given: dict[str, str]) -> None:
+def test_invalid_parameters_are_rejected(given: dict[str, str]) -> None:
     with pytest.raises(InvalidArgument):
         GCPCKMS.checked(given)

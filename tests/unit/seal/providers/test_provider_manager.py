@@ -81,7 +81,7 @@ async def loaded(*, interval_s: float = NEVER_S, timeout_s: float = 30.0) -> Asy
         await rig.seal.close()
 
 
-async def test_an_unsealed_node_checks_again_and_again_and_shows_only_what_changed() -> None:
+async def test_health_checks_repeat_and_report_only_changes() -> None:
     async with loaded(interval_s=0.02) as rig:
         await rig.until("a", Health.HEALTHY)
         with capture_logs() as logs:
@@ -98,7 +98,7 @@ async def test_an_unsealed_node_checks_again_and_again_and_shows_only_what_chang
         assert told == [("a", "refused"), ("a", "healthy")]
 
 
-async def test_checks_go_on_after_the_unforeseen() -> None:
+async def test_health_checks_continue_after_unexpected_error() -> None:
     async with loaded(interval_s=0.02) as rig:
         stored, failures = rig.wraps.stored, [RuntimeError("unforeseen")]
 
@@ -113,7 +113,7 @@ async def test_checks_go_on_after_the_unforeseen() -> None:
         await eventually(lambda: len(rig.vaults["a"].calls) >= asked + 5)
 
 
-async def test_a_dead_provider_s_last_success_stays() -> None:
+async def test_failed_provider_retains_last_success_time() -> None:
     async with loaded() as rig:
         await rig.until("a", Health.HEALTHY)
         rig.wall.now_s = 5000.0
@@ -125,7 +125,7 @@ async def test_a_dead_provider_s_last_success_stays() -> None:
             await rig.keeper.test("c")
 
 
-async def test_a_sealed_node_tries_them_in_order_until_one_opens_it() -> None:
+async def test_auto_unseal_tries_providers_in_order() -> None:
     async with loaded() as rig:
         await rig.until("b", Health.HEALTHY)
         rig.seal.seal("test")
@@ -144,7 +144,7 @@ async def test_a_sealed_node_tries_them_in_order_until_one_opens_it() -> None:
         assert rig.keeper.statuses[0].health is Health.UNREACHABLE
 
 
-async def test_when_all_are_dead_or_wrong_the_node_stays_sealed_and_says_why_and_shares_open_it() -> None:
+async def test_all_providers_failing_leaves_node_sealed_and_shares_work() -> None:
     async with loaded() as rig:
         await rig.until("b", Health.HEALTHY)
         rig.seal.seal("test")
@@ -157,7 +157,7 @@ async def test_when_all_are_dead_or_wrong_the_node_stays_sealed_and_says_why_and
         assert not rig.fatal
 
 
-async def test_a_wrap_of_another_root_key_opens_no_node_and_ends_none() -> None:
+async def test_wrap_of_another_root_key_neither_unseals_nor_stops_node() -> None:
     async with loaded() as rig:
         renewal = await rig.wraps.renewed(b"another root key of 32 bytes....")
         await rig.consensus.propose(Batch(puts=renewal.puts, preconditions=renewal.preconditions), timeout_s=5)
@@ -168,7 +168,7 @@ async def test_a_wrap_of_another_root_key_opens_no_node_and_ends_none() -> None:
         assert not rig.fatal
 
 
-async def test_an_answer_that_comes_when_the_node_is_not_to_be_opened_any_more_opens_nothing() -> None:
+async def test_late_provider_response_does_not_unseal() -> None:
     async with loaded() as rig:
         await rig.until("b", Health.HEALTHY)
         rig.seal.seal("test")
@@ -183,7 +183,7 @@ async def test_an_answer_that_comes_when_the_node_is_not_to_be_opened_any_more_o
         assert rig.seal.sealed
 
 
-async def test_a_provider_that_hangs_neither_keeps_the_next_from_its_turn_nor_the_node_from_stopping() -> None:
+async def test_hanging_provider_blocks_neither_fallback_nor_shutdown() -> None:
     async with loaded(timeout_s=0.5) as rig:
         await rig.until("b", Health.HEALTHY)
         rig.seal.seal("test")
@@ -193,7 +193,7 @@ async def test_a_provider_that_hangs_neither_keeps_the_next_from_its_turn_nor_th
         assert rig.keeper.statuses[0].health is Health.TIMEOUT
 
 
-async def test_what_is_added_is_checked_at_once_and_what_is_removed_is_reported_no_more() -> None:
+async def test_added_provider_is_checked_and_removed_provider_is_dropped() -> None:
     async with loaded() as rig:
         await rig.until("b", Health.HEALTHY)
         await rig.wraps.remove("a", timeout_s=5)
@@ -203,7 +203,7 @@ async def test_what_is_added_is_checked_at_once_and_what_is_removed_is_reported_
         assert [status.name for status in rig.keeper.statuses] == ["b", "a"]
 
 
-async def test_what_is_added_and_removed_is_seen_while_a_check_hangs() -> None:
+async def test_provider_changes_are_seen_while_check_hangs() -> None:
     async with loaded(timeout_s=NEVER_S) as rig:
         await rig.until("b", Health.HEALTHY)
         vault = rig.vaults["a"]
@@ -222,7 +222,7 @@ async def test_a_damaged_record_ends_the_node() -> None:
         await eventually(lambda: bool(rig.fatal))
 
 
-async def test_the_table_drops_what_is_reported_of_a_provider_that_was_replaced() -> None:
+async def test_status_of_replaced_provider_is_dropped() -> None:
     async with loaded() as rig:
         providers = await rig.wraps.stored()
         table = HealthTable()
@@ -254,7 +254,7 @@ async def test_a_check_that_was_overtaken_by_a_later_one_is_not_reported() -> No
         assert (await overtaken).health is Health.REJECTED
 
 
-async def test_checks_under_way_end_at_once_when_the_node_is_sealed() -> None:
+async def test_seal_cancels_running_checks() -> None:
     async with loaded() as rig:
         await rig.until("b", Health.HEALTHY)
         vault = rig.vaults["a"]

@@ -41,7 +41,7 @@ def failed(provider: Provider, blob: bytes | None = None, binding: Binding = BIN
     return failure_of(provider, binding, blob, secret=PIN)
 
 
-def test_what_was_wrapped_comes_back_bound_to_its_cluster_and_key(hsm: SoftHsm) -> None:
+def test_wrap_round_trips_bound_to_cluster_and_key(hsm: SoftHsm) -> None:
     one = provider(hsm)
     blob = one.wrap(KEY, BINDING)
     assert KEY not in blob
@@ -53,7 +53,7 @@ def test_what_was_wrapped_comes_back_bound_to_its_cluster_and_key(hsm: SoftHsm) 
     assert failed(provider(hsm, key="second"), blob).health is Health.WRONG_KEY
 
 
-def test_a_token_a_key_and_a_module_that_are_not_there_are_distinguished(hsm: SoftHsm, tmp_path: Path) -> None:
+def test_missing_token_key_and_module_are_distinguished(hsm: SoftHsm, tmp_path: Path) -> None:
     assert failed(provider(hsm, token="gone")).health is Health.UNREACHABLE
     assert failed(provider(hsm, key="gone")).health is Health.WRONG_KEY
     assert failed(provider(hsm, module=str(tmp_path / "none.so"))).health is Health.MISCONFIGURED
@@ -73,7 +73,7 @@ def test_a_module_that_was_unplugged_and_came_back_is_found_again(hsm: SoftHsm) 
     assert one.unwrap(blob, BINDING) == KEY
 
 
-def test_a_pin_that_was_refused_is_given_once_and_again_only_when_it_changed(
+def test_rejected_pin_is_retried_only_after_change(
     hsm: SoftHsm, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pin = tmp_path / "pin"
@@ -90,7 +90,7 @@ def test_a_pin_that_was_refused_is_given_once_and_again_only_when_it_changed(
     assert one.wrap(KEY, BINDING)
 
 
-def test_a_pin_that_was_refused_is_remembered_over_a_restart(hsm: SoftHsm, tmp_path: Path) -> None:
+def test_pin_that_was_rejected_is_remembered_over_a_restart(hsm: SoftHsm, tmp_path: Path) -> None:
     pin, memory = tmp_path / "pin", tmp_path / "memory"
     pin.write_text("9999\n")
     pin.chmod(0o600)
@@ -103,7 +103,7 @@ def test_a_pin_that_was_refused_is_remembered_over_a_restart(hsm: SoftHsm, tmp_p
     assert memory.read_bytes() == b"{}"
 
 
-def test_no_node_takes_the_last_try_before_the_token_locks_itself(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_final_pin_attempt_is_never_used(monkeypatch: pytest.MonkeyPatch) -> None:
     token = SimpleNamespace(flags=library.TokenFlag.USER_PIN_COUNT_LOW | library.TokenFlag.USER_PIN_FINAL_TRY)
     monkeypatch.setenv("HSM_PIN", PIN)
     monkeypatch.setattr(pkcs11.Pkcs11Provider, "_find_token", lambda *_: token)  # SoftHSM never locks itself
@@ -143,6 +143,6 @@ def test_a_general_error_is_an_outage_unless_the_key_works_otherwise(
     assert failure_of(one, BINDING, bytes(60), secret=PIN).health is health
 
 
-def test_a_pin_that_is_nowhere_is_reported(hsm: SoftHsm, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_pin_is_reported(hsm: SoftHsm, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("HSM_PIN")
     assert failed(provider(hsm)).health is Health.MISCONFIGURED

@@ -51,7 +51,7 @@ def worker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Pro
     return make
 
 
-async def test_what_a_process_wrapped_another_one_unwraps_and_errors_come_back_as_they_are(identity: Path) -> None:
+async def test_wraps_and_errors_cross_process_boundary(identity: Path) -> None:
     processes = ProviderProcesses(timeout_s=60)
     blob = await processes.run(order_of(identity))
     assert await processes.run(order_of(identity, operation="unwrap", data=blob)) == KEY
@@ -91,7 +91,7 @@ def hanging(folder: Path) -> list[Path]:
     return [Path("/proc") / file.name[4:] for file in folder.glob("pid-*") if (Path("/proc") / file.name[4:]).exists()]
 
 
-async def test_a_process_that_hangs_is_ended_at_the_deadline(
+async def test_hanging_process_is_killed_at_deadline(
     worker: Callable[..., ProviderProcesses], identity: Path, tmp_path: Path
 ) -> None:
     processes = worker(HANG, timeout_s=1.0)
@@ -101,7 +101,7 @@ async def test_a_process_that_hangs_is_ended_at_the_deadline(
     assert not hanging(tmp_path)
 
 
-async def test_a_process_is_ended_when_nobody_waits_for_it_any_more(
+async def test_cancelled_call_kills_process(
     worker: Callable[..., ProviderProcesses], identity: Path, tmp_path: Path
 ) -> None:
     task = asyncio.create_task(worker(HANG).run(order_of(identity)))
@@ -114,7 +114,7 @@ async def test_a_process_is_ended_when_nobody_waits_for_it_any_more(
     assert not hanging(tmp_path)
 
 
-async def test_the_calls_of_one_provider_follow_each_other(
+async def test_provider_calls_are_serialized(
     worker: Callable[..., ProviderProcesses], identity: Path, tmp_path: Path
 ) -> None:
     program = """
@@ -130,7 +130,7 @@ sys.stdout.buffer.write(bytes.fromhex("81a464617461c40178"))
     assert answers == [b"x"] * 3
 
 
-async def test_what_was_refused_for_good_is_remembered_for_the_next_call_and_forgotten_with_the_provider(
+async def test_permanent_rejection_is_cached_until_provider_is_removed(
     worker: Callable[..., ProviderProcesses], identity: Path
 ) -> None:
     program = """
@@ -153,7 +153,7 @@ sys.stdout.buffer.write(msgspec.msgpack.encode({"health": "refused", "message": 
     assert await said() == "nothing"
 
 
-def test_whatever_a_library_raises_is_a_failure_without_its_text(identity: Path) -> None:
+def test_library_exception_is_failure_without_its_text(identity: Path) -> None:
     answer = call_provider(order_of(identity, credentials=AwsKmsCredentials()))
     assert answer.health is Health.FAILED
     assert "AttributeError" in answer.message

@@ -64,7 +64,7 @@ def test_no_changed_bit_of_a_wrap_goes_unnoticed() -> None:
 
 
 @given(st.binary(max_size=400))
-def test_what_is_no_wrap_is_refused(noise: bytes) -> None:
+def test_malformed_wrap_is_rejected(noise: bytes) -> None:
     with pytest.raises(ProviderError):
         _open(noise)
 
@@ -80,7 +80,7 @@ def _open(wrap: bytes) -> bytes:
     return envelope.unseal(wrap, WRAPPING_KEY, BINDING)
 
 
-def test_providers_are_kept_in_the_order_in_which_they_are_tried() -> None:
+def test_providers_are_stored_in_priority_order() -> None:
     providers = ProviderList().with_added(record("b", 2)).with_added(record("c", 1)).with_added(record("a", 2))
     assert [each.name for each in providers.providers] == ["c", "a", "b"]
     assert [each.name for each in providers.without("a").providers] == ["c", "b"]
@@ -129,7 +129,7 @@ RECORDS = st.builds(
 
 
 @given(st.lists(RECORDS, max_size=records.PROVIDERS_MAX, unique_by=lambda each: each.name))
-def test_every_list_comes_back_as_it_was(given_records: list[ProviderRecord]) -> None:
+def test_provider_list_round_trips(given_records: list[ProviderRecord]) -> None:
     providers = ProviderList()
     for each in given_records:
         providers = providers.with_added(each)

@@ -47,9 +47,7 @@ def health_of(provider: Provider, blob: bytes | None = None, binding: Binding = 
     return failure_of(provider, binding, blob, secret="s.token").health
 
 
-def test_what_was_wrapped_comes_back_and_the_token_and_the_key_stay_out_of_sight(
-    server: TransitServer, tmp_path: Path
-) -> None:
+def test_wrap_round_trips_without_exposing_token_or_key(server: TransitServer, tmp_path: Path) -> None:
     one = provider(server, tmp_path)
     blob = one.wrap(KEY, BINDING)
     assert blob.startswith(b"vault:v1:")
@@ -95,7 +93,7 @@ def test_a_wrap_of_another_key_or_binding_and_a_tampered_one_are_a_wrong_key(
         (200, b"[" * 60_000, Health.FAILED),
     ],
 )
-def test_what_it_answers_is_distinguished(
+def test_transit_errors_are_classified(
     server: TransitServer, tmp_path: Path, status: int, body: bytes, health: Health
 ) -> None:
     server.answer_with = (status, body)
@@ -119,7 +117,7 @@ def test_a_sealed_server_a_revoked_token_and_a_missing_key_or_namespace_are_dist
     assert provider(server, tmp_path, namespace="team").wrap(KEY, BINDING)
 
 
-def test_nobody_there_silence_and_a_certificate_of_another_ca_are_distinguished(
+def test_connection_failure_timeout_and_untrusted_ca_are_distinguished(
     server: TransitServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert health_of(provider(server, tmp_path, address="https://127.0.0.1:9")) is Health.UNREACHABLE
@@ -131,7 +129,7 @@ def test_nobody_there_silence_and_a_certificate_of_another_ca_are_distinguished(
     assert health_of(provider(server, tmp_path)) is Health.TIMEOUT
 
 
-def test_the_node_s_own_address_decides_where_its_token_goes(server: TransitServer, tmp_path: Path) -> None:
+def test_node_local_address_decides_token_destination(server: TransitServer, tmp_path: Path) -> None:
     one = provider(server, tmp_path, address="https://elsewhere.invalid", pinned=server.address)
     assert one.unwrap(one.wrap(KEY, BINDING), BINDING) == KEY
 
@@ -166,7 +164,7 @@ def test_a_token_file_that_cannot_be_used_is_named_and_not_quoted(server: Transi
         {"address": "https://v", "key": "k", "namespace": "x" * 600},
     ],
 )
-def test_parameters_that_cannot_be_are_refused_by_name(given: dict[str, str]) -> None:
+def test_invalid_parameters_are_rejected_by_name(given: dict[str, str]) -> None:
     with pytest.raises(InvalidArgument) as caught:
         TRANSIT.checked(given)
     assert caught.value.field

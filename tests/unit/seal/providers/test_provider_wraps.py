@@ -108,7 +108,7 @@ async def test_the_provider_is_never_given_the_root_key() -> None:
         assert rig.root_key not in rig.vaults["a"].given
 
 
-async def test_a_provider_that_fails_or_does_not_give_back_is_not_stored() -> None:
+async def test_provider_that_fails_round_trip_is_not_stored() -> None:
     async with loaded() as rig:
         vault = rig.vaults["a"]
         vault.failing = ProviderError(Health.REJECTED, "the token was revoked")
@@ -123,7 +123,7 @@ async def test_a_provider_that_fails_or_does_not_give_back_is_not_stored() -> No
             assert (await rig.refused(rig.add("a"), FailedPrecondition)).details == {"health": "failed"}
 
 
-async def test_what_cannot_be_added_is_refused_before_anybody_is_asked() -> None:
+async def test_invalid_provider_is_rejected_before_any_call() -> None:
     async with loaded() as rig:
 
         def bad(**changes: object) -> Awaitable[ProviderRecord]:
@@ -149,7 +149,7 @@ async def test_what_cannot_be_added_is_refused_before_anybody_is_asked() -> None
         assert not rig.vaults["b"].calls
 
 
-async def test_there_are_at_most_so_many() -> None:
+async def test_provider_count_is_limited() -> None:
     async with loaded() as rig:
         names = [f"p{number}" for number in range(PROVIDERS_MAX + 1)]
         rig.entries = entries(*names)
@@ -204,7 +204,7 @@ async def test_a_root_key_that_the_node_has_not_yet_taken_up_is_not_wrapped() ->
         await rig.refused(rig.add("a"), Conflict)
 
 
-async def test_a_wrong_answer_is_a_wrong_key_and_never_the_end_of_a_node() -> None:
+async def test_wrong_provider_response_is_wrong_key_and_not_fatal() -> None:
     async with loaded() as rig:
         record = await rig.add("a")
         vault = rig.vaults["a"]
@@ -226,7 +226,7 @@ async def test_a_wrap_of_another_root_key_is_a_wrong_key() -> None:
         assert caught.value.health is Health.WRONG_KEY
 
 
-async def test_a_renewal_makes_every_wrap_anew_in_one_batch() -> None:
+async def test_renewal_rewraps_all_providers_in_one_batch() -> None:
     async with loaded() as rig:
         none = await rig.wraps.renewed(b"n" * 32)
         assert none.puts == ()
@@ -258,7 +258,7 @@ async def test_damage_is_corruption() -> None:
             await rig.wraps.check(record)
 
 
-async def test_a_provider_is_opened_anew_when_this_node_s_credentials_changed_their_type() -> None:
+async def test_provider_is_reopened_when_credential_type_changes() -> None:
     async with loaded() as rig:
         record = await rig.add("a")
         await rig.wraps.check(record)
