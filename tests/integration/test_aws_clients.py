@@ -226,7 +226,7 @@ def test_token_signs_as_temporary_credentials(account: AwsAccount, running: Runn
 
 
 @pytest.mark.slow
-def test_example_commands_work_as_typed(account: AwsAccount, tmp_path: Path) -> None:
+def test_aws_cli_commands_work_as_typed(account: AwsAccount, tmp_path: Path) -> None:
     def typed(line: str) -> Any:
         done = subprocess.run(
             ["/bin/sh", "-c", f"{Path(sys.executable).parent}/{line}"],

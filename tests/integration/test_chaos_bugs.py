@@ -37,7 +37,7 @@ def resume(world: World, node_ids: list[str]) -> None:
         world.cluster.resume(node_id)
 
 
-def test_node_with_a_bug_reports_it_and_the_installed_source_has_none(tmp_path: Path) -> None:
+def test_injected_bug_is_announced_and_installed_source_is_unchanged(tmp_path: Path) -> None:
     with loopback_world(tmp_path, 2, broken("lose-audit-line", "node-1")) as world:
         with world.cluster.client("node-1") as client:
             assert client.sys.seal_status().version == f"{holdfast.__version__}+bug.lose-audit-line"

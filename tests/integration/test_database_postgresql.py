@@ -292,7 +292,7 @@ async def test_static_role_for_missing_user_is_rejected(server: Postgres) -> Non
         await rig.ask("read", "database/static-roles/nobody")
 
 
-async def test_rotation_waits_for_a_database_that_is_down_and_reports_it(server: Postgres) -> None:
+async def test_rotation_reports_database_outage_and_waits(server: Postgres) -> None:
     rig = await started(server)
     server.sql("CREATE ROLE app2 LOGIN PASSWORD 'first'")
     role = {"db_name": "postgresql", "username": "app2", "rotation_period": "1h"}

@@ -167,7 +167,7 @@ async def test_engine_works_after_root_rotation(directory: Slapd) -> None:
         ({"certificate": ""}, "cannot be reached"),
     ],
 )
-async def test_wrong_configuration_reports_it_and_leaves_no_lease(
+async def test_invalid_config_is_reported_and_leaves_no_lease(
     directory: Slapd, change: dict[str, str], message: str
 ) -> None:
     rig = await started(directory, web=ROLE)

@@ -161,7 +161,7 @@ def test_message_over_the_limit_is_rejected_before_it_is_read(served: Served) ->
     assert caught.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
 
 
-def test_sealed_node_reports_it_everywhere_and_serves_again_when_unsealed(served: Served) -> None:
+def test_seal_is_reported_everywhere_until_unseal(served: Served) -> None:
     served.sys.Seal(sys_pb2.SealRequest(), metadata=served.metadata)
     assert refused(lambda: served.kv.Get(kv_pb2.GetRequest(path="a"), metadata=served.metadata))[0] == "SEALED"
     health = served.sys.Health(sys_pb2.HealthRequest())

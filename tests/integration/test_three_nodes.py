@@ -149,7 +149,7 @@ def test_step_down_moves_leadership_and_loses_no_write(running: Running) -> None
         assert client.kv.get("stepping").data == {"n": 2}
 
 
-def test_without_quorum_nothing_is_acknowledged_or_read_and_the_error_reports_it(running: Running) -> None:
+def test_reads_and_writes_fail_with_quorum_error(running: Running) -> None:
     survivor, *rest = running.cluster.nodes
     for node in rest:
         node.kill()

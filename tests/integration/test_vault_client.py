@@ -223,7 +223,7 @@ def test_follower_redirects_to_leader_on_request(clients) -> None:
     eventually_passes(sent, "a follower names the leader")
 
 
-def test_sealed_node_reports_it(clients) -> None:
+def test_sealed_node_reports_seal(clients) -> None:
     client = next(client for client in clients if not leads(client))
     client.sys.seal()
     assert health(client).status_code == 503

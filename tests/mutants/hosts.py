@@ -52,7 +52,7 @@ MUTANTS = (
         "storage/folder.py",
         "        if not same:\n",
         "        if not same and not self._path:\n",
-        (_DISK + "node_whose_data_folder_was_replaced_reports_it",),
+        (_DISK + "replaced_data_directory_is_reported",),
     ),
     Mutant(
         "standstill_goes_unnoticed",

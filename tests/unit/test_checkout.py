@@ -43,7 +43,7 @@ def without_links(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_checkout_without_links_reports_it(without_links: Path) -> None:
+def test_checkout_without_symlinks_is_reported(without_links: Path) -> None:
     program = "import sys; sys.path.insert(0, 'src'); import holdfast.cluster"
     ran = subprocess.run(
         [sys.executable, "-c", program], cwd=without_links, capture_output=True, text=True, timeout=60, check=False

@@ -372,7 +372,7 @@ def test_failover_preserves_write_request_id(tmp_path: Path, node: Node, authori
         assert b"no node is available" in found
 
 
-def test_error_that_needs_an_operator_is_not_retried(tmp_path: Path, node: Node) -> None:
+def test_sealed_error_is_not_retried(tmp_path: Path, node: Node) -> None:
     node.responses = [ProxyResponse(503, (), b'{"errors":["Vault is sealed"]}')]
     with proxy(tmp_path, node.address) as ask:
         assert (ask()[0], len(node.asked)) == (503, 1)
@@ -529,7 +529,7 @@ def test_write_is_not_retried_after_idempotency_window(
         ("127.0.0.1", "", AutoAuthTokenMode.MISSING, False),
     ],
 )
-def test_access_granted_to_other_users_causes_warning(
+def test_exposed_auto_auth_token_causes_warning(
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
     host: str,

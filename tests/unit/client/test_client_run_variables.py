@@ -61,6 +61,6 @@ def test_error_names_missing_secret_among_several() -> None:
 
 
 @pytest.mark.parametrize("setting", [{"wrap_ttl_s": "60s"}, {"output_curl": True}])
-def test_response_cannot_replace_the_program(setting: dict[str, Any]) -> None:
+def test_run_fails_if_output_setting_would_skip_program(setting: dict[str, Any]) -> None:
     """Which would end with code 0, without having run."""
     assert main.run(["run", "-secret=secret/db", "--", "true"], App(environment={}, settings=setting)) == 1

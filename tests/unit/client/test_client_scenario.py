@@ -215,7 +215,7 @@ def test_sync_and_async_clients_have_same_interface(group: str, tmp_path: Path) 
         assert "client." in (one.__doc__ or ""), f"{name} shows no example"
 
 
-def test_closed_client_reports_it(tmp_path: Path) -> None:
+def test_closed_client_raises(tmp_path: Path) -> None:
     client = Client(ClientConfig())
     client.close()
     with pytest.raises(RuntimeError, match="closed"):

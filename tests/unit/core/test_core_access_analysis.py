@@ -174,7 +174,7 @@ async def test_a_path_in_a_child_namespace_shows_the_parent_only_to_the_parent()
         assert any("parent namespaces" in note for note in from_team["notes"])
 
 
-async def test_path_analysis_that_runs_out_of_time_reports_it(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_path_analysis_timeout_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = itertools.count()
     monkeypatch.setattr(path_access, "monotonic", lambda: next(clock))
     async with audited_node(None) as node:

@@ -112,7 +112,7 @@ async def test_a_defective_check_hides_no_other_mount_and_reveals_no_message() -
 
 
 @pytest.mark.parametrize(("limit", "truncated"), [(3, True), (4, False)])
-async def test_truncated_report_reports_it(monkeypatch: pytest.MonkeyPatch, limit: int, truncated: bool) -> None:
+async def test_truncated_report_is_marked(monkeypatch: pytest.MonkeyPatch, limit: int, truncated: bool) -> None:
     monkeypatch.setattr(diagnostics, "FINDINGS_MAX", limit)
     node = await node_with_keys()
     response = await node.core.handle(node.request("read", "sys/diagnostics"))

@@ -543,7 +543,7 @@ class Directory:
         return Response(login=Login(alias=name, alias_metadata={"dn": f"cn-{name}"}, groups=groups, type=type_))
 
 
-async def test_login_reports_identity_and_outcome() -> None:
+async def test_login_applies_alias_metadata_and_external_groups() -> None:
     node = await CoreNode(methods=[Directory()]).bootstrap()
     await node.ask("update", "sys/auth/corp", {"type": "directory"})
     accessor = (await node.ask("read", "sys/auth"))["corp/"]["accessor"]

@@ -184,7 +184,7 @@ async def test_csr_uses_template_names(kind: str) -> None:
         assert public == serialization.load_pem_public_key(shown.encode())
 
 
-async def test_key_with_too_many_versions_reports_it_before_it_is_full(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_key_version_limit_is_reported_before_record_is_full(monkeypatch: pytest.MonkeyPatch) -> None:
     node = await transit()
     monkeypatch.setattr(keys, "VERSIONS_WARNING_THRESHOLD", 2)
     await node.ask("update", "transit/keys/a")

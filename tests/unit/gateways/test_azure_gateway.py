@@ -117,7 +117,7 @@ async def test_a_login_that_waits_for_a_second_factor_gives_no_empty_token() -> 
     assert "requires MFA" in answer["error_description"]
 
 
-async def test_user_credentials_cannot_log_in_as_application() -> None:
+async def test_password_grant_is_rejected() -> None:
     node = Listening()
     status, _, answer = await told(
         node, "POST", "/adfs/oauth2/token", b"grant_type=password&username=a&password=s3cr3t"

@@ -8,14 +8,14 @@ from holdfast.gateways.common.interceptor import with_stall_timeout
 from holdfast.proto.errors import Unavailable
 
 
-def test_successful_chunk_is_forwarded() -> None:
+def test_chunk_within_stall_timeout_is_returned() -> None:
     async def part() -> int:
         return 7
 
     assert asyncio.run(with_stall_timeout(part(), stall_s=60)) == 7
 
 
-def test_failed_chunk_aborts_stream() -> None:
+def test_stalled_chunk_aborts_stream() -> None:
     async def stuck() -> None:
         await asyncio.Event().wait()
 

@@ -389,7 +389,7 @@ async def test_hsm_key_auto_rotates_without_blocking_others() -> None:
     assert module.count == 2, "what was made and not stored is destroyed"
 
 
-async def test_node_without_a_module_reports_it() -> None:
+async def test_missing_hsm_is_reported() -> None:
     node = await mounted(None)
     with pytest.raises(Unimplemented, match=r"`hsm` to every node's node\.yaml"):
         await node.ask("update", "transit/versions/k", NEW)

@@ -52,7 +52,7 @@ async def test_message_over_the_frame_limit_is_rejected_before_it_is_sent(certs:
         assert one.connected("node-2")
 
 
-async def test_sending_without_a_session_reports_it(certs: Certs) -> None:
+async def test_send_without_session_reports_failure(certs: Certs) -> None:
     async with node(certs, "node-1") as one:
         one.network.set_peers({"node-2": closed_port()})
         assert not one.network.send("node-2", b"x")

@@ -146,7 +146,7 @@ def test_a_report_that_is_stored_just_before_a_write_of_a_promotion_does_not_fai
     run_sites(test)
 
 
-def test_failure_after_the_point_of_no_return_reports_it_and_the_leader_finishes() -> None:
+def test_failure_after_point_of_no_return_is_reported_and_leader_finishes() -> None:
     async def test(london: Site, paris: Site) -> None:
         await paris.follow(london)
         with mock.patch.object(

@@ -48,7 +48,7 @@ def test_seal_states_and_transitions() -> None:
     assert len(TRANSITIONS) == 3
 
 
-async def test_uninitialised_node_reports_it_everywhere() -> None:
+async def test_uninitialized_state_is_reported_everywhere() -> None:
     consensus = LocalConsensus()
     manager = await manager_of(consensus)
     assert (manager.initialized, manager.sealed, consensus.eligible) == (False, True, False)

@@ -158,7 +158,7 @@ def test_the_reserve_covers_the_disks_of_audit_files(on_disks: Run, tmp_path: Pa
     on_disks(story)
 
 
-def test_node_whose_data_folder_was_replaced_reports_it(on_disks: Run, tmp_path: Path) -> None:
+def test_replaced_data_directory_is_reported(on_disks: Run, tmp_path: Path) -> None:
     async def story(disks: Disks) -> None:
         shutil.rmtree(tmp_path / "node-1")
         with DataFolder(tmp_path / "node-1"), pytest.raises(StorageFailed, match="removed, moved or replaced"):

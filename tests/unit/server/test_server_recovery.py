@@ -69,7 +69,7 @@ def apply(
     )
 
 
-def test_recovery_report_matches_and_replaces_data_directory(tmp_path: Path) -> None:
+def test_recovery_accepts_report_in_place_of_data_directory(tmp_path: Path) -> None:
     better, other = stopped(tmp_path / "4", "node-4", 5), stopped(tmp_path / "5", "node-5", 3)
     report = tmp_path / "node-5.json"
     data_folders.write_report(report, data_folders.inspect(other))

@@ -328,7 +328,7 @@ async def test_a_node_shows_whether_it_is_a_member() -> None:
         assert roles == ["follower", "removed", "joining"]
 
 
-async def test_unjoined_node_does_not_suggest_init() -> None:
+async def test_init_on_unjoined_node_suggests_raft_join() -> None:
     async with serving_nodes() as (leader, follower):
         del leader
         follower.consensus.members.clear()

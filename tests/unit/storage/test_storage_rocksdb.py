@@ -387,7 +387,7 @@ def test_a_store_whose_folder_was_replaced_leaves_the_new_one_alone(
     }
 
 
-def test_store_whose_folder_has_gone_reports_it(tmp_path: Path) -> None:
+def test_deleted_store_directory_is_reported(tmp_path: Path) -> None:
     store = RocksStore.open(tmp_path / "data")
     (tmp_path / "data").rename(tmp_path / "elsewhere")
     with pytest.raises(StorageFailed, match="removed, moved or replaced"):
