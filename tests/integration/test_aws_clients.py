@@ -86,7 +86,7 @@ def test_stages_move_as_in_the_docs(aws: Any) -> None:
     assert [one["VersionId"] for one in pages["Versions"] + rest["Versions"]] == [now, later["VersionId"]]
 
 
-def test_a_deleted_secret_is_restored_or_gone(aws: Any) -> None:
+def test_deleted_secret_is_restored_or_purged(aws: Any) -> None:
     made = aws.create_secret(Name="gone", SecretString="a", Tags=[{"Key": "team", "Value": ""}])
     assert code(aws.delete_secret, SecretId="gone", RecoveryWindowInDays=6) == "InvalidParameterException"
     deletion = aws.delete_secret(SecretId="gone")["DeletionDate"] - datetime.now(UTC)

@@ -39,7 +39,7 @@ def healthy(world: World) -> None:
         eventually(lambda node_id=node_id: caught_up(world, node_id), f"{node_id} serves")
 
 
-def test_a_killed_node_comes_back_and_serves(world: World) -> None:
+def test_killed_node_restarts_and_serves(world: World) -> None:
     injection = kill("leader").inject(world)
     (victim,) = injection.targets
     assert not world.cluster.nodes[victim].running
@@ -141,7 +141,7 @@ def test_the_wall_clock_of_the_leader_jumps_and_leadership_stays(world: World) -
         assert abs((client.kv.get("clock").created_time - datetime.now(UTC)).total_seconds()) < 100
 
 
-def test_a_drifting_clock_goes_at_its_own_rate(world: World) -> None:
+def test_clock_drift_changes_clock_rate(world: World) -> None:
     injection = drifting_clock("all", 100_000_000).inject(world)
     time.sleep(0.5)
     put(world, "drift", 1)

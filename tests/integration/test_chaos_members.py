@@ -114,7 +114,7 @@ def test_a_node_restored_from_an_old_image_catches_up(world: World) -> None:
     assert value(world, "image", victim) == 2
 
 
-def test_a_copy_of_a_node_runs_beside_it_until_it_is_healed(world: World) -> None:
+def test_cloned_node_runs_until_fault_is_healed(world: World) -> None:
     injection = clone("follower").inject(world)
     original, copy = injection.targets
     with world.cluster.client(copy) as client:

@@ -77,9 +77,7 @@ def test_repeated_leader_kills_under_load(running: Running, capsys: pytest.Captu
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-def test_all_nodes_are_killed_at_once_ten_times_under_load(
-    running: Running, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_ten_kills_of_all_nodes_under_load(running: Running, capsys: pytest.CaptureFixture[str]) -> None:
     everything: list[Writer] = []
     reconverged_s: list[float] = []
     trimmed = trims(running)

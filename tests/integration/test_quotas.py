@@ -8,7 +8,7 @@ from support.running import Running, eventually
 from holdfast.client import errors
 
 
-def test_every_node_limits_reads_and_writes_before_it_looks_at_the_token(running: Running) -> None:
+def test_rate_limit_precedes_authentication_on_every_node(running: Running) -> None:
     with running.client() as client:
         client.kv.put("limited", {"n": 1})
         client.logical.write("sys/quotas/rate-limit/few", {"path": "secret/data/limited", "rate": 2, "interval": "1h"})

@@ -31,7 +31,7 @@ STORED_JSON = {"text": "line1\nline2", "nested": {"list": [1, 2.5, True, None, "
 
 
 @pytest.mark.parametrize("commit", COMMITS)
-def test_no_name_argument_command_or_flag_of_a_release_is_gone(commit: str) -> None:
+def test_released_names_arguments_commands_and_flags_remain(commit: str) -> None:
     released = set((RELEASED / f"surface-{commit}.txt").read_text().splitlines())
     assert sorted(released - surface()) == []
 
@@ -173,7 +173,7 @@ def test_snapshot_of_0_3_0_works_in_a_new_cluster(level_2, tmp_path: Path) -> No
 
 
 @pytest.mark.slow
-def test_no_route_parameter_or_metric_of_a_release_is_gone() -> None:
+def test_released_routes_parameters_and_metrics_remain() -> None:
     current = api_surface.surface()
     released = [line for commit in COMMITS[1:] for line in (RELEASED / f"api-{commit}.txt").read_text().splitlines()]
     gone = []

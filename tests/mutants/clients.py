@@ -43,7 +43,7 @@ MUTANTS = (
         "            if needed < 0:\n",
         (
             scene("thesis_6_4_follower_read"),
-            safety("a_follower_asks_the_leader_and_waits_until_it_has_applied_that_much"),
+            safety("follower_read_waits_for_read_index"),
         ),
     ),
     Mutant(

@@ -75,7 +75,7 @@ MUTANTS = (
         "        if not message.transfer and self._holds_votes(self._clock()):\n            return\n",
         "",
         (
-            safety("while_a_leader_is_alive_votes_are_ignored_unless_it_asked_for_the_election_itself"),
+            safety("votes_are_ignored_under_live_leader_except_for_transfer"),
             scene("thesis_4_2_3_stickiness"),
         ),
     ),
@@ -104,7 +104,7 @@ MUTANTS = (
         raft("raft"),
         "if message.term == self.term and node_id == self.leader_id and self.is_voter and self.log.log_complete:",
         "if self.is_voter and self.log.log_complete:",
-        (safety("only_the_current_leader_can_make_a_node_campaign_at_once"),),
+        (safety("only_current_leader_can_trigger_immediate_election"),),
     ),
     Mutant(
         "replaced_disk_votes",

@@ -9,7 +9,7 @@ MUTANTS = (
         raft("lease"),
         "return votes_held_s * (1.0 - CLOCK_ERROR) / (1.0 + CLOCK_ERROR)",
         "return votes_held_s",
-        (unit("lease", "a_lease_ends_before_any_clock_within_the_bound_lets_a_voter_vote"),),
+        (unit("lease", "lease_expires_before_any_vote_within_clock_drift_bound"),),
     ),
     Mutant(
         "vote_given_too_early",

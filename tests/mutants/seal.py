@@ -33,7 +33,7 @@ MUTANTS = (
         "        slept = gap_s > self.grace_s and not alone",
         "        slept = gap_s < 0 and not alone",
         (
-            _GUARD + "the_first_request_after_a_long_sleep_finds_no_keys_whatever_the_contact_claims",
+            _GUARD + "first_request_after_long_suspension_finds_node_sealed",
             _PROPERTIES + "message_buffered_during_pause_does_not_prevent_seal",
         ),
     ),
@@ -59,7 +59,7 @@ MUTANTS = (
         "cluster/seal/quorum_guard.py",
         "        self.check()\n        return self._seal.barrier",
         "        return self._seal.barrier",
-        (_GUARD + "the_first_request_after_a_long_sleep_finds_no_keys_whatever_the_contact_claims",),
+        (_GUARD + "first_request_after_long_suspension_finds_node_sealed",),
     ),
     Mutant(
         "the_timer_does_not_ask_the_watch",

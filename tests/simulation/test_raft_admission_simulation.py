@@ -92,7 +92,7 @@ def test_a_voter_that_was_down_follows_a_leader_that_joined_meanwhile(seed: int)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_voter_whose_every_peer_was_replaced_while_it_was_down_comes_back(seed: int) -> None:
+def test_offline_voter_rejoins_after_all_peers_are_replaced(seed: int) -> None:
     world = replaced_while_away(seed)
     world.start("c")
     assert world.run(10.0, until=lambda: world.processes["c"].machine.machine.get(b"while-away") is not None)

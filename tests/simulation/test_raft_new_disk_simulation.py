@@ -84,7 +84,7 @@ def test_replaced_disk_elects_no_leader_without_acknowledged_writes(seed: int) -
 
 @pytest.mark.parametrize("dies", ["at once", "later"])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_disk_that_goes_back_to_an_earlier_image_costs_no_write(seed: int, dies: str) -> None:
+def test_disk_rollback_loses_no_write(seed: int, dies: str) -> None:
     """Two of three nodes serve on, with one of them on an old image; then the one that had everything dies."""
     world = World(seed, initial="abc", pool="abc", limits=Limits())
     assert world.run(5.0, until=lambda: ready(world))

@@ -60,5 +60,5 @@ def test_the_vocabulary_of_the_command_holds_every_flag() -> None:
     assert known.switches["cas-required"] == "no-cas-required"
 
 
-def test_a_name_that_is_a_switch_here_and_takes_a_value_there_keeps_its_value() -> None:
+def test_flag_that_is_switch_in_another_command_keeps_its_value() -> None:
     assert normalize(["kv", "get", "-version=1", "a/b"], Vocabulary.of(cli)) == ["kv", "get", "--version=1", "a/b"]

@@ -267,7 +267,7 @@ def test_file_is_never_world_readable_while_written(tmp_path: Path, monkeypatch:
     assert sorted(one.name for one in path.parent.iterdir()) == ["file", "file.bak"]
 
 
-def test_a_backup_is_readable_by_no_more_than_the_file(tmp_path: Path) -> None:
+def test_backup_permissions_are_no_wider_than_file(tmp_path: Path) -> None:
     path = tmp_path / "app.env"
     path.write_text("first")
     path.chmod(0o644)

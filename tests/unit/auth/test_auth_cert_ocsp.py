@@ -148,7 +148,7 @@ async def test_query_all_servers_needs_every_server(responder: Responder) -> Non
         assert not await logs_in(await node_with(responder, **role, ocsp_query_all_servers=True))
 
 
-async def test_without_an_override_the_server_in_the_certificate_is_asked(responder: Responder) -> None:
+async def test_ocsp_server_defaults_to_certificate_url(responder: Responder) -> None:
     node = await node_with(responder, ocsp_servers_override="")
     assert not await logs_in(node), "this certificate names no server"
     access = x509.AccessDescription(

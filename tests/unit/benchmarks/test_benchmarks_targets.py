@@ -119,7 +119,7 @@ def test_limits_are_judged_by_a_run_without_other_servers_and_ratios_beside_them
     assert "| 0.2 | vault-http | **FAIL**" in verdicts["CPU time of a cached read"]
 
 
-def test_a_page_says_that_the_machine_was_busy(tmp_path: Path) -> None:
+def test_report_warns_of_busy_machine(tmp_path: Path) -> None:
     found = comparison(series("get", "holdfast", 1)).comparison
     assert found is not None
     for load, busy in ((0.5, False), (9.0, True)):

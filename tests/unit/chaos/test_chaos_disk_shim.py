@@ -90,7 +90,7 @@ def test_power_loss_discards_only_unsynced_appends(disk: Disk) -> None:
     assert disk.shim.loaded()
 
 
-def test_overwritten_bytes_and_truncated_ends_come_back(disk: Disk) -> None:
+def test_power_loss_undoes_unsynced_overwrites_and_truncation(disk: Disk) -> None:
     disk.run(
         ["open", "f", "CREAT"],
         ["write", "f", 0, "0123456789"],

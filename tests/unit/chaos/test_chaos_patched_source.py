@@ -27,7 +27,7 @@ def test_every_bug_fits_the_source_exactly_once_and_leaves_it_readable(bug: Know
 
 
 @pytest.mark.parametrize("text", ["", "x = 1\nx = 1\n"])
-def test_patch_whose_text_is_not_there_exactly_once_is_rejected(text: str) -> None:
+def test_patch_must_match_exactly_once(text: str) -> None:
     with pytest.raises(DoesNotApply, match=r"core/core\.py: the text to be replaced occurs [02] times"):
         Patch("core/core.py", "x = 1", "x = 2").applied(text)
 
@@ -47,7 +47,7 @@ def test_patched_copy_shadows_installed_package(tmp_path: Path) -> None:
     assert (INSTALLED / "__init__.py").read_text() == before
 
 
-def test_no_copy_is_made_of_source_that_a_patch_does_not_fit(tmp_path: Path) -> None:
+def test_inapplicable_patch_creates_no_source_copy(tmp_path: Path) -> None:
     with pytest.raises(DoesNotApply):
         patched_source.copy(tmp_path / "copy", [Patch("core/core.py", "no such text", "")], "bug.some")
 

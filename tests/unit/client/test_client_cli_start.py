@@ -19,7 +19,7 @@ def imported(*arguments: str) -> set[str]:
 @pytest.mark.parametrize(
     "arguments", [["version"], ["kv", "get", "-h"], ["print", "token", "-token=x"], ["policy", "fmt", "/dev/null"]]
 )
-def test_a_command_that_asks_no_node_imports_neither_grpc_nor_yaml(arguments: list[str]) -> None:
+def test_offline_command_imports_neither_grpc_nor_yaml(arguments: list[str]) -> None:
     modules = imported(*arguments)
     assert not modules.intersection(HEAVY)
     assert sum(name.startswith("holdfast.") for name in modules) <= 32

@@ -52,9 +52,7 @@ def test_drill_reads_only_cluster_size(drill: Drill, node: FakeNode, handed_over
     assert node.address not in json.dumps(handed_over)
 
 
-def test_cluster_that_is_there_already_is_rejected_as_a_target(
-    drill: Drill, node: FakeNode, handed_over: list[Any]
-) -> None:
+def test_existing_cluster_is_rejected_as_drill_target(drill: Drill, node: FakeNode, handed_over: list[Any]) -> None:
     code, told = drill("seal", node.address)
     assert code == 1
     assert f"a drill runs only on a cluster that it creates, never on {node.address}" in told

@@ -28,7 +28,7 @@ def test_a_client_is_not_pickled_with_its_token(kind: type[Client | AsyncClient]
         pickle.dumps(kind(ClientConfig(token="t")))
 
 
-def test_a_client_says_that_it_belongs_to_another_event_loop() -> None:
+def test_client_rejects_use_from_another_event_loop() -> None:
     client = AsyncClient(ClientConfig(addresses="127.0.0.1:1", token="t", timeout_s=0.1, max_retries=0))
 
     async def ask() -> None:

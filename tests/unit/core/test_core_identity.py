@@ -92,7 +92,7 @@ async def policy(node: CoreNode, name: str, text: str) -> None:
     await node.ask("update", f"sys/policies/acl/{name}", {"policy": text})
 
 
-async def test_a_token_has_the_policies_of_its_entity_and_of_all_its_groups_at_once() -> None:
+async def test_token_gets_entity_and_group_policies_immediately() -> None:
     identity = await Identity.made()
     node = identity.node
     token, entity = await identity.login("ann")

@@ -9,7 +9,7 @@ from holdfast.cluster.raft.consensus import LARGE_RECORD_BYTES
 from holdfast.core.request import Response
 
 
-async def test_only_small_secrets_are_read_at_once(monkeypatch: Any) -> None:
+async def test_only_small_secrets_are_read_synchronously(monkeypatch: Any) -> None:
     node = await CoreNode().bootstrap()
     for name, size in (("small", 2000), ("large", LARGE_RECORD_BYTES)):
         await node.ask("update", f"secret/data/{name}", {"data": {"a": "x" * size}})

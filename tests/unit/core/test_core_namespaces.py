@@ -112,7 +112,7 @@ async def test_policy_names_are_scoped_to_namespace() -> None:
         assert await node.ask("read", "kv/data/x", namespace="a", token=tokens["a"])
 
 
-async def test_a_token_is_read_renewed_and_revoked_by_itself_from_the_namespaces_below_its_own() -> None:
+async def test_token_self_operations_work_from_descendant_namespaces() -> None:
     node = await made("a", "a/b")
     auth = await token_in(node, "a", ttl="1h")
     token = auth["client_token"]
@@ -130,7 +130,7 @@ async def test_a_token_is_read_renewed_and_revoked_by_itself_from_the_namespaces
         await node.ask("read", "auth/token/lookup-self", namespace="a", token=token)
 
 
-async def test_capabilities_and_why_denied_are_about_paths_of_the_namespace_that_is_asked() -> None:
+async def test_capabilities_and_why_denied_use_request_namespace() -> None:
     node = await made("a", "a/b")
     policy = """
         path "b/kv/*" { capabilities = ["read"] }

@@ -117,7 +117,7 @@ def test_create_and_update_fall_back_to_each_other() -> None:
         route("delete", "p/only-create/x")
 
 
-def test_the_first_matching_path_serves_and_knows_where_its_storage_is() -> None:
+def test_first_matching_route_serves_with_its_storage_prefix() -> None:
     found = route("read", "p/x")
     assert (found.view_prefix, found.path, found.object_key) == ("shared/mount/1", "x", "shared/mount/1/x")
     assert route("read", "sys/mounts").view_prefix == "shared/core"

@@ -135,7 +135,7 @@ async def test_a_changed_policy_counts_for_the_next_request() -> None:
         await node.ask("read", "secret/data/x", token=token)
 
 
-async def test_a_path_that_needs_sudo_needs_it_beside_the_capability() -> None:
+async def test_sudo_path_requires_sudo_and_capability() -> None:
     asked = {"path": "a", "policies": "default"}
     node, token = await with_policy(rule("sys/why-denied", "update"))
     with pytest.raises(PermissionDenied):

@@ -151,7 +151,7 @@ def test_heredocs_follow_hcl_1() -> None:
     assert rule.allowed == {"plain": ("  one\nENDING\n", "two\n  three\n"), "ragged": ("  one\n",)}
 
 
-def test_a_template_knows_its_parts_and_keeps_its_text() -> None:
+def test_template_exposes_parts_and_source_text() -> None:
     (rule,) = read('path "/u/{{ identity.entity.aliases.acc_1.metadata.a.b }}/*" { capabilities = ["read"] }')
     assert rule.pattern == "u/{{ identity.entity.aliases.acc_1.metadata.a.b }}/*"
     assert rule.template is not None

@@ -177,7 +177,7 @@ async def test_forwarded_request_counts_only_on_receiving_node() -> None:
     assert await node.let_in("secret/data/a", forwarded_by="node-2") == 20
 
 
-async def test_rejections_are_audited_when_that_is_asked_for_and_show_the_limit() -> None:
+async def test_rate_limit_rejections_are_audited_when_enabled() -> None:
     device = Recording()
     node = await Limited(audit=AuditBroker([device])).bootstrap()
     await node.limit("all", rate=1)

@@ -375,7 +375,7 @@ async def test_too_many_waiters_for_one_object_are_rejected_and_others_are_serve
     assert not isinstance(answers[-1], Exception)
 
 
-async def test_too_many_requests_at_once_are_rejected() -> None:
+async def test_excess_concurrent_requests_are_rejected() -> None:
     node = await CoreNode(limits=Limits(in_flight_max=3)).bootstrap()
     answers = await asyncio.gather(*(node.ask("read", "sys/mounts") for _ in range(5)), return_exceptions=True)
     assert sum(isinstance(answer, Overloaded) for answer in answers) == 2
@@ -449,7 +449,7 @@ async def test_invalid_request_is_rejected_before_any_other_work() -> None:
     assert refusal.value.field == "data"
 
 
-async def test_reads_and_writes_let_consensus_go_first() -> None:
+async def test_reads_and_writes_yield_to_consensus() -> None:
     node = await CoreNode().bootstrap()
     for operation, data in (("update", PUT), ("read", None)):
         node.consensus.overdue_turns = 3

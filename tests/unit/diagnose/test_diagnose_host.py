@@ -99,9 +99,7 @@ def test_the_hosts_limits() -> None:
         ("off", "", False, "pass"),
     ],
 )
-def test_memory_that_cannot_be_locked_matters_where_there_is_swap(
-    mode: str, problem: str, swap: bool, result: str
-) -> None:
+def test_mlock_failure_matters_only_with_swap(mode: str, problem: str, swap: bool, result: str) -> None:
     assert judge_memory(mode, problem, swap=swap).result == result
 
 

@@ -155,7 +155,7 @@ async def test_disabled_version_signs_no_csr() -> None:
         await node.ask("update", "transit/keys/k/csr")
 
 
-async def test_a_key_is_rotated_by_itself_after_a_version_was_imported() -> None:
+async def test_key_auto_rotates_after_version_import() -> None:
     node = await transit()
     await node.ask("update", "transit/keys/k", {"auto_rotate_period": "24h"})
     await node.ask("update", "transit/versions/k", {"private_key": base64.b64encode(bytes(32)).decode()})

@@ -186,7 +186,7 @@ async def test_create_secret_accepts_all_aws_parameters() -> None:
         assert code_of(refused.value) == "InvalidNextTokenException"
 
 
-async def test_an_access_key_works_in_its_namespace_and_goes_with_its_token() -> None:
+async def test_access_key_is_namespaced_and_revoked_with_token() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/namespaces/team")
     for namespace in ("", "team"):

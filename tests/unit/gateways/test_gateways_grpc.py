@@ -149,7 +149,7 @@ async def test_partial_messages_use_bounded_memory(tmp_path: Path) -> None:
         assert await ask(channel, "x") == b"\x12\x01x"
 
 
-async def test_work_ends_when_the_clients_deadline_has_passed_or_the_client_has_given_up(tmp_path: Path) -> None:
+async def test_deadline_or_client_cancellation_stops_work(tmp_path: Path) -> None:
     async with serving(tmp_path) as (_, channel, snapshots):
         while not snapshots.begun.is_set():  # the call may not come so far within its time on a busy machine
             with pytest.raises(grpc.aio.AioRpcError) as caught:

@@ -67,7 +67,7 @@ def test_request_without_id_is_not_retried_after_unknown_outcome() -> None:
         served(WITHOUT_ID, [LOST, None])
 
 
-def test_without_a_quorum_callers_learn_that_a_write_may_have_happened(monkeypatch) -> None:
+def test_write_without_quorum_reports_unknown_outcome(monkeypatch) -> None:
     monkeypatch.setattr(elections, "ELECTION_S", 0.2)
     with pytest.raises(OutcomeUnknown):
         served(WRITE, [LOST, ELECTION])

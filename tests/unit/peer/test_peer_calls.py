@@ -379,7 +379,7 @@ async def test_calls_work_again_after_the_peer_has_restarted(certs: Certs, loop:
                 await one.network.call("node-2", "echo", b"x", timeout_s=LONG_S)
 
 
-async def test_stopping_lets_calls_finish_and_takes_no_more(certs: Certs) -> None:
+async def test_stop_drains_calls_and_rejects_new_ones(certs: Certs) -> None:
     async with pair(certs, patient(drain_s=LONG_S)) as (one, two):
         entered, door = asyncio.Event(), asyncio.Event()
 

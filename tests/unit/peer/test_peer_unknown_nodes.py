@@ -221,7 +221,7 @@ async def test_a_malformed_call_closes_the_session(certs: Certs, payload: bytes)
         await eventually(lambda: one.network.stats().closed == {"malformed": 1})
 
 
-async def test_dialed_peer_must_be_the_one_that_was_asked_for(certs: Certs, loop: str) -> None:
+async def test_dialed_peer_identity_is_verified(certs: Certs, loop: str) -> None:
     async with node(certs, "node-1") as one, node(certs, "node-2", allow=lambda *_: True) as two:
         two.network.serve("echo", lambda _, payload: asyncio.sleep(0, payload))
         one.network.set_peers({"node-3": two.network.address})

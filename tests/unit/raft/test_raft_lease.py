@@ -81,7 +81,7 @@ def test_voter_reports_vote_hold_duration() -> None:
 # The leader
 
 
-def test_a_lease_ends_before_any_clock_within_the_bound_lets_a_voter_vote() -> None:
+def test_lease_expires_before_any_vote_within_clock_drift_bound() -> None:
     node = leader()
     sent_s = node.machine.leadership.progress["b"].contact_s  # type: ignore[union-attr]
     slow, fast = 1 - CLOCK_ERROR, 1 + CLOCK_ERROR
@@ -166,7 +166,7 @@ def test_lease_serves_follower_reads_but_not_contact_probes() -> None:
     assert node.only(ReadIndexReply, "c").question == 8
 
 
-def test_without_leases_a_quorum_is_asked_for_every_read() -> None:
+def test_reads_without_leader_lease_need_quorum_round() -> None:
     node = Alone(timing=Timing(leader_lease=False))
     node.lead()
     node.advance(0.04)

@@ -115,7 +115,7 @@ async def test_many_writers_share_entries() -> None:
         assert leader.status().last_index - before < 20
 
 
-async def test_a_dead_leader_is_replaced_and_comes_back_with_everything() -> None:
+async def test_dead_leader_is_replaced_and_catches_up() -> None:
     async with running("abc") as cluster:
         leader = await cluster.leader()
         await leader.propose(put(b"before", b"1"), timeout_s=WAIT_S)
@@ -193,7 +193,7 @@ async def test_an_ineligible_leader_hands_over_to_an_eligible_member_and_keeps_l
         await until(lambda: follower.status().ready)
 
 
-async def test_a_leader_knows_whose_disk_is_low_while_it_is_in_contact() -> None:
+async def test_leader_tracks_low_disk_of_connected_members() -> None:
     async with running("abc") as cluster:
         leader = await cluster.leader()
         low, other = await followers_of(cluster)

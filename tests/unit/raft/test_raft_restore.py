@@ -178,7 +178,7 @@ async def test_unprepared_restore_is_not_appended() -> None:
         assert leader.status().last_index == last
 
 
-async def test_a_member_that_comes_over_the_entry_by_a_snapshot_learns_that_the_keys_were_replaced() -> None:
+async def test_snapshot_install_past_restore_signals_key_replacement() -> None:
     async with healthy() as cluster:
         from holdfast.cluster.raft.timing import Limits, Timing
 

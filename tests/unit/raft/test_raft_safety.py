@@ -49,7 +49,7 @@ def test_entries_that_match_are_never_truncated_by_an_older_append() -> None:
     assert node.take(AppendReply)[-1].accepted
 
 
-def test_a_conflict_of_terms_truncates_from_there_on() -> None:
+def test_term_conflict_truncates_log_suffix() -> None:
     node = follower_with(4, commit=3)
     log = node.machine.log
     other = noop(log.entry(4), term=2)
@@ -534,7 +534,7 @@ def test_node_with_hung_disk_clears_leader_after_losing_contact() -> None:
     assert node.take(PreVote) == []
 
 
-def test_while_a_leader_is_alive_votes_are_ignored_unless_it_asked_for_the_election_itself() -> None:
+def test_votes_are_ignored_under_live_leader_except_for_transfer() -> None:
     node = follower_with(2, term=3)
     node.hear("c", Vote(9, 99, 9, transfer=False))
     assert (node.machine.term, node.take(VoteReply)) == (3, [])
@@ -542,7 +542,7 @@ def test_while_a_leader_is_alive_votes_are_ignored_unless_it_asked_for_the_elect
     assert node.only(VoteReply, "c").granted
 
 
-def test_only_the_current_leader_can_make_a_node_campaign_at_once() -> None:
+def test_only_current_leader_can_trigger_immediate_election() -> None:
     node = follower_with(2, term=3)
     node.hear("c", TimeoutNow(3))
     node.hear("b", TimeoutNow(2))
@@ -723,7 +723,7 @@ def test_many_reads_share_one_round() -> None:
     assert len(results) == 50
 
 
-def test_a_follower_asks_the_leader_and_waits_until_it_has_applied_that_much() -> None:
+def test_follower_read_waits_for_read_index() -> None:
     node = follower_with(2, commit=1)
     results = node.read()
     question = node.only(ReadIndex, "b").question
@@ -742,7 +742,7 @@ def test_response_from_before_restart_is_ignored() -> None:
     assert question > 2**40
 
 
-def test_reads_are_asked_again_of_a_new_leader() -> None:
+def test_reads_are_retried_at_new_leader() -> None:
     node = follower_with(2, commit=1)
     results = node.read()
     old = node.only(ReadIndex, "b").question
@@ -761,7 +761,7 @@ def test_non_leader_rejects_read_index_request() -> None:
     assert node.only(ReadIndexReply, "c").index is None
 
 
-def test_a_node_that_does_not_lead_is_not_asked_in_a_loop() -> None:
+def test_read_index_request_to_non_leader_does_not_loop() -> None:
     node = follower_with(2, commit=1)
     node.read()
     node.hear("b", ReadIndexReply(1, node.only(ReadIndex, "b").question, None))

@@ -653,7 +653,7 @@ def test_members_take_turns_and_voters_are_first() -> None:
     assert first == ["d", "e", "f"]
 
 
-def test_a_deposed_leader_sends_no_more() -> None:
+def test_deposed_leader_stops_snapshot_transfer() -> None:
     node = sending()
     need(node)
     offer = node.take(SnapshotOffer, "c")[-1]

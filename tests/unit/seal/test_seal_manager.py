@@ -180,7 +180,7 @@ async def test_no_object_on_the_heap_refers_to_a_key_or_share_after_sealing() ->
         assert config.wrapped_root_key  # what is stored stays
 
 
-async def test_listeners_hear_each_change_of_state_when_it_is_complete() -> None:
+async def test_listeners_are_notified_after_each_state_change() -> None:
     consensus = LocalConsensus()
     manager = await manager_of(consensus)
     heard: list[tuple[bool, bool, bool]] = []

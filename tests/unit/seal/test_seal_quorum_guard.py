@@ -96,7 +96,7 @@ async def test_contact_lost_for_the_grace_seals_with_a_reason_and_is_counted_onc
         assert rig.sealings == 1
 
 
-async def test_contact_that_comes_and_goes_within_the_grace_seals_nothing() -> None:
+async def test_flapping_contact_within_grace_period_does_not_seal() -> None:
     async with guarded() as rig:
         for _ in range(20):
             rig.passes(GRACE_S - 1, contact=False)
@@ -104,7 +104,7 @@ async def test_contact_that_comes_and_goes_within_the_grace_seals_nothing() -> N
         assert not rig.seal.sealed
 
 
-async def test_the_first_request_after_a_long_sleep_finds_no_keys_whatever_the_contact_claims() -> None:
+async def test_first_request_after_long_suspension_finds_node_sealed() -> None:
     async with guarded() as rig:
         rig.clock.now_s += GRACE_S + 1
         rig.consensus.quorum_contact_age_s = 0.0  # a message that was sent during the sleep, and read just now
@@ -158,7 +158,7 @@ async def test_manual_unseal_without_quorum_holds_until_next_contact() -> None:
         assert rig.sealings == 2
 
 
-async def test_a_node_opened_just_as_contact_goes_is_sealed_after_the_grace() -> None:
+async def test_node_unsealed_as_quorum_is_lost_seals_after_grace_period() -> None:
     async with guarded() as rig:
         rig.seal.seal("an operator sealed it")
         rig.passes(1, contact=False)

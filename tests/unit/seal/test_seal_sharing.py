@@ -402,7 +402,7 @@ async def test_unsealed_node_rejects_forged_share() -> None:
             await first.seal.unseal_for_cluster("garbage")
 
 
-async def test_a_member_that_is_not_trusted_is_given_the_key_neither_when_it_asks_nor_in_a_ceremony() -> None:
+async def test_untrusted_member_gets_no_key_by_request_or_ceremony() -> None:
     async with three_nodes() as three:
         first, second, third = three.nodes
         first.distrusted = {third.name}

@@ -208,7 +208,7 @@ async def test_force_init_does_not_override_a_peer_that_has_a_cluster(nodes: Nod
 
 
 @stops_nodes
-async def test_two_nodes_that_are_initialized_at_once_do_not_found_two_clusters(nodes: Nodes) -> None:
+async def test_concurrent_init_does_not_create_two_clusters(nodes: Nodes) -> None:
     for number in (0, 1):
         await nodes.start(number)
     results = await asyncio.gather(nodes.write(0, "sys/init"), nodes.write(1, "sys/init"), return_exceptions=True)

@@ -34,7 +34,7 @@ def config(tmp_path: Path) -> NodeConfig:
     )
 
 
-async def test_a_node_asked_to_stop_before_it_has_started_stops_in_order(config: NodeConfig) -> None:
+async def test_stop_before_start_shuts_down_cleanly(config: NodeConfig) -> None:
     stopping = asyncio.Event()
     stopping.set()
     node = Node(config)

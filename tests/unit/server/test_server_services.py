@@ -283,7 +283,7 @@ async def test_cluster_unseal_through_unsealed_node_requires_valid_shares() -> N
         assert b'holdfast_root_key_handovers_total{outcome="given",why="ceremony"} 1.0' in leader.metrics.exposition()
 
 
-async def test_a_follower_takes_writes_and_orders_to_the_leader_and_reads_by_itself() -> None:
+async def test_follower_forwards_writes_and_commands_and_reads_locally() -> None:
     async with serving_nodes() as (leader, follower):
         calls = follower.port._board.calls
         calls.clear()

@@ -224,7 +224,7 @@ async def test_content_without_its_file_does_not_count_as_prepared(tmp_path: Pat
         assert node.spool.use(SHA256), "a restart would find it"
 
 
-async def test_a_file_that_is_used_while_the_others_are_asked_stays(tmp_path: Path) -> None:
+async def test_file_used_during_peer_query_is_retained(tmp_path: Path) -> None:
     async with three_nodes(tmp_path) as cluster:
         cluster.give("a")
         node = cluster.nodes["a"]

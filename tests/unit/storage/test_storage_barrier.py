@@ -71,7 +71,7 @@ def test_value_decrypts_only_under_its_storage_key() -> None:
         barrier.decrypt(there, stored)
 
 
-def test_equal_values_never_look_equal_and_are_counted() -> None:
+def test_encryption_is_randomized_and_counted() -> None:
     barrier = made()
     assert len({barrier.encrypt(b"sk", b"value") for _ in range(100)}) == 100
     assert barrier.encryptions == 100

@@ -39,7 +39,7 @@ def test_failed_sync_makes_nothing_durable_and_the_store_rejects_everything_afte
     assert list(store.crash().scan(b"")) == []
 
 
-def test_a_crashed_store_and_a_scan_of_it_are_of_no_more_use() -> None:
+def test_crashed_store_and_its_scans_are_unusable() -> None:
     store = MemoryStore()
     store.write([(b"a", b"1")])
     scan = store.scan(b"")

@@ -100,7 +100,7 @@ def test_reads_are_repeatable() -> None:
     assert not run(transaction.unchanged())
 
 
-def test_each_key_is_in_a_batch_once_whatever_was_done_to_it() -> None:
+def test_batch_has_each_key_once() -> None:
     rig = Rig()
     transaction = rig.begin()
     transaction.put("shared/a", b"1")

@@ -55,7 +55,7 @@ def test_wrap_round_trips_without_exposing_token_or_key(server: TransitServer, t
     assert "s.token" not in repr(one)
 
 
-def test_a_key_that_was_rotated_there_opens_old_wraps_and_makes_new_ones(server: TransitServer, tmp_path: Path) -> None:
+def test_rotated_transit_key_decrypts_old_wraps_and_creates_new_ones(server: TransitServer, tmp_path: Path) -> None:
     one = provider(server, tmp_path, key="rotating")
     server.rotate("rotating")
     old = one.wrap(KEY, BINDING)

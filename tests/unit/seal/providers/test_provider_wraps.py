@@ -274,7 +274,7 @@ async def test_provider_is_reopened_when_credential_type_changes() -> None:
         assert caught.value.health is Health.MISCONFIGURED
 
 
-async def test_a_wrap_that_was_carried_over_from_another_cluster_opens_nothing_here() -> None:
+async def test_wrap_from_another_cluster_does_not_unseal() -> None:
     async with loaded() as rig:
         foreign = Rig(rig.vaults)
         foreign.seal = await manager_of(foreign.consensus, seed="another cluster")
