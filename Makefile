@@ -80,8 +80,8 @@ test-long: dev ## run the slow tests: repeated kills, memory scans, chaos, full 
 
 test-exhaustive: dev ## run what CI omits: full comparisons with Vault, more property examples, 300 simulations, self-checks of the tools
 	@! command -v cargo > /dev/null || cargo build -q --locked --manifest-path tests/clients/rust/Cargo.toml --target-dir $(VENV)/rust
-	@! command -v go > /dev/null || go build -C tests/plugins -buildvcs=false -o "$(abspath $(VENV))/vault-plugin-secrets-kv" \
-		github.com/hashicorp/vault-plugin-secrets-kv/cmd/vault-plugin-secrets-kv
+	@! command -v go > /dev/null || CGO_ENABLED=0 go build -C tests/plugins -buildvcs=false '-gcflags=all=-N -l -dwarf=false' \
+		-o "$(abspath $(VENV))/vault-plugin-secrets-kv" github.com/hashicorp/vault-plugin-secrets-kv/cmd/vault-plugin-secrets-kv
 	@$(call beside_simulations,300,-m "exhaustive or hypothesis" --hypothesis-profile=many)
 
 test-all: test test-long test-exhaustive ## run test, test-long and test-exhaustive; do this before a release
@@ -134,8 +134,12 @@ bench-consensus: dev ## measure consensus alone: writes, reads, failover, writes
 bench-stalls: dev ## measure how long the most expensive requests block the event loop
 	@$(BIN)/python -m holdfast.benchmarks stalls
 
-bench-fleet: dev ## compare a fleet with Vault, and write benchmarks/RESULTS.md: about 20 minutes (FLEET=more options)
-	@PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks fleet --workers 2 $(FLEET) --write benchmarks/RESULTS.md
+# The tests' build is not optimized, which would add the same cost to both servers and so flatter the slower one.
+$(VENV)/bench-plugin: $(wildcard tests/plugins/*) | dev
+	@PATH="$(abspath $(VENV))/go/bin:$$PATH" CGO_ENABLED=0 go build -C tests/plugins -buildvcs=false -o "$(abspath $@)" .
+
+bench-fleet: dev $(VENV)/bench-plugin ## compare a fleet with Vault, and write benchmarks/RESULTS.md: about 20 minutes (FLEET=more options)
+	@PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks fleet --workers 2 --plugin $(VENV)/bench-plugin $(FLEET) --write benchmarks/RESULTS.md
 
 bench-results: bench-fleet ## the same as bench-fleet
 

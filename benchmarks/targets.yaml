@@ -37,6 +37,9 @@
 - {name: CPU time of a read through the Azure API, workload: azure-get, figure: cpu_us, beside: {vault: 0.33}}
 - {name: CPU time of a list, workload: list, figure: cpu_us, beside: {vault: 0.5}}
 - {name: CPU time of certificate issuance, workload: pki-issue, figure: cpu_us, beside: {vault: 0.8}}
+- {name: CPU time of a read from a binary plugin, workload: plugin-get, figure: cpu_us, beside: {vault: 2}}
+- {name: CPU time of a write to a binary plugin, workload: plugin-put, figure: cpu_us, beside: {vault: 2}}
+- {name: CPU time of a lease from a binary plugin, workload: plugin-lease, figure: cpu_us, beside: {vault: 2}}
 - {name: time to save a snapshot, workload: snapshot, figure: p50_ms, beside: {vault: 1.5}}
 - {name: CPU time of a read with ten times the tokens, workload: get-all-tokens, figure: cpu_us, at_most: 1.5, beside_workload: get-few-tokens}
 - {name: CPU time of an idle leader in a second, workload: rest, figure: busiest_ms, at_most: 10}

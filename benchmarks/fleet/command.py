@@ -14,11 +14,12 @@ from holdfast.benchmarks.compare import fill
 from holdfast.benchmarks.fleet import report
 from holdfast.benchmarks.fleet.cluster import HttpCluster
 from holdfast.benchmarks.fleet.population import TARGET_NODES, TARGET_SIZE, Fleet, FleetSize, sign_identities
-from holdfast.benchmarks.fleet.workloads import DEFAULT_SERVERS, NATIVE_WORKLOADS, WORKLOADS
+from holdfast.benchmarks.fleet.workloads import DEFAULT_SERVERS, NATIVE_WORKLOADS, PLUGIN_SERVERS, WORKLOADS
 from holdfast.benchmarks.record import ServerSummary
 from holdfast.benchmarks.runner import Job, Runner, open_runner, publish, timed
 from holdfast.benchmarks.servers.contract import ServerError
 from holdfast.benchmarks.servers.holdfast import StartedHoldfast
+from holdfast.benchmarks.servers.plugin import plugin_setup
 from holdfast.benchmarks.servers.specs import parse
 from holdfast.benchmarks.servers.started_vault import StartedVault
 from holdfast.benchmarks.workloads.contract import Plan
@@ -70,6 +71,11 @@ _HTTP2_CONNECTIONS = 8
     type=click.Path(exists=True, dir_okay=False),
     help="Also start Holdfast with this interpreter, which must have it installed, and compare the two.",
 )
+@click.option(
+    "--plugin",
+    type=click.Path(path_type=Path, exists=True, dir_okay=False),
+    help="The program built from tests/plugins. Every server mounts it, which enables the plugin workloads.",
+)
 @click.option("--rounds", default=3, type=_COUNT, help="The number of rounds per server.")
 @click.option("--seconds", default=2.0, help="The length of a round. A warm-up of half this length comes first.")
 @click.option("--in-flight", default=48, type=_COUNT, help="The number of in-flight requests.")
@@ -97,6 +103,7 @@ def fleet(
     nodes: int,
     workers: int,
     python: str | None,
+    plugin: Path | None,
     rounds: int,
     seconds: float,
     in_flight: int,
@@ -119,19 +126,25 @@ def fleet(
       holdfast-bench fleet get-fleet --server holdfast --rounds 30 --seconds 30
       holdfast-bench fleet get get-all-tokens put --server holdfast --workers 2
     """
+    if plugin is None and PLUGIN_SERVERS.keys() & names:
+        raise click.UsageError("the plugin workloads need a binary plugin: name it with --plugin")
+    defaults = DEFAULT_SERVERS | (PLUGIN_SERVERS if plugin else {})
     size = FleetSize(tokens, policies, secrets, listed)
     plan = Plan(rounds, seconds, seconds / 2, in_flight, 0.0, _HTTP2_CONNECTIONS, seed)
     # The threads exit after the servers have stopped, which ends an interrupted load.
     with ThreadPoolExecutor() as threads, open_runner(directory) as runner:
         fleet_targets = targets.read(targets_file, targets.FLEET)
-        clusters = [_start(runner, spec, nodes) for spec in specs]
+        clusters = [_start(runner, spec, nodes, plugin) for spec in specs]
         if python:
-            clusters.append(_start(runner, "holdfast", nodes, python=python))
+            clusters.append(_start(runner, "holdfast", nodes, plugin, python=python))
         if workers:
-            clusters.append(_start(runner, "holdfast", nodes, workers=workers))
+            clusters.append(_start(runner, "holdfast", nodes, plugin, workers=workers))
+        for path, body in plugin_setup(plugin).items() if plugin else ():
+            for cluster in clusters:
+                cluster.write(path, body)
         run = runner.measure(
             [ServerSummary(each.name, None, version=each.read_version()) for each in clusters],
-            _plan_jobs(_load(threads, clusters, size, seed), names, size),
+            _plan_jobs(_load(threads, clusters, size, seed), names, defaults, size),
             plan,
             lambda: {each.name: each.read_term() for each in clusters},
         )
@@ -141,14 +154,18 @@ def fleet(
         publish(run, section, json_file, png_file)
 
 
-def _start(runner: Runner, text: str, nodes: int, *, workers: int = 0, python: str = "") -> HttpCluster:
+def _start(
+    runner: Runner, text: str, nodes: int, plugin: Path | None, *, workers: int = 0, python: str = ""
+) -> HttpCluster:
     spec = parse(text)
     if spec.address:
         raise ServerError("the fleet benchmark starts its own servers: use holdfast, holdfast@COMMIT or vault")
     with timed(f"{text}: start"):
         if spec.kind == "vault":
-            return HttpCluster(runner.start(partial(StartedVault, nodes=nodes, bulk_load=True)))
-        create = partial(StartedHoldfast, nodes=nodes, ref=spec.commit, bulk_load=True, workers=workers, python=python)
+            return HttpCluster(runner.start(partial(StartedVault, nodes=nodes, bulk_load=True, plugin=plugin)))
+        create = partial(
+            StartedHoldfast, nodes=nodes, ref=spec.commit, bulk_load=True, workers=workers, python=python, plugin=plugin
+        )
         return HttpCluster(runner.start(create))
 
 
@@ -167,11 +184,13 @@ def _load(threads: Executor, clusters: Sequence[HttpCluster], size: FleetSize, s
     return {loaded.cluster.name: loaded for loaded in threads.map(load, clusters)}
 
 
-def _plan_jobs(fleets: Mapping[str, Fleet], names: Sequence[str], size: FleetSize) -> Iterator[Job]:
+def _plan_jobs(
+    fleets: Mapping[str, Fleet], names: Sequence[str], defaults: Mapping[str, Sequence[str]], size: FleetSize
+) -> Iterator[Job]:
     """Yield the jobs. The native workloads come last, because they may add secrets to the folder that is listed."""
     loaded = size.names
-    for name in sorted(names or DEFAULT_SERVERS, key=NATIVE_WORKLOADS.__contains__):
-        clusters = [each.cluster for each in fleets.values() if names or each.cluster.kind in DEFAULT_SERVERS[name]]
+    for name in sorted(names or defaults, key=NATIVE_WORKLOADS.__contains__):
+        clusters = [each.cluster for each in fleets.values() if names or each.cluster.kind in defaults[name]]
         if name in WORKLOADS:
             yield WORKLOADS[name].bind(fleets, 1 if names else WORKLOADS[name].stretch), clusters
             continue

@@ -13,6 +13,7 @@ from typing import Any
 
 from holdfast.benchmarks import sample_secrets
 from holdfast.benchmarks.fleet.cluster import HttpCluster, build_request
+from holdfast.benchmarks.servers import plugin
 from holdfast.benchmarks.servers.fixtures import ENCRYPT, IMPORT
 from holdfast.benchmarks.servers.holdfast import StartedHoldfast
 from holdfast.benchmarks.wire.contract import Call
@@ -173,7 +174,7 @@ class Fleet:
             "sys/mounts/pki": {"type": "pki"},
             "pki/root/generate/internal": {"common_name": "Root", "ttl": "700h", **key},
             "pki/roles/web": {"allowed_domains": ["example.com"], "allow_subdomains": True, "ttl": "24h", **key},
-            "sys/policies/acl/single": _policy(allowed),
+            "sys/policies/acl/single": _policy({**allowed, f"{plugin.MOUNT}/*": ("create", "read", "update")}),
         }
         for path, body in setup.items():
             cluster.write(path, body)

@@ -19,6 +19,7 @@ from holdfast.benchmarks.fleet.cluster import build_request
 from holdfast.benchmarks.fleet.population import HOT, ISSUE, Fleet, read_secret
 from holdfast.benchmarks.histogram import Histogram
 from holdfast.benchmarks.load import LoadResult, run_closed_loop
+from holdfast.benchmarks.servers import plugin
 from holdfast.benchmarks.servers.contract import Server, ServerError
 from holdfast.benchmarks.servers.fixtures import ENCRYPT
 from holdfast.benchmarks.servers.holdfast import StartedHoldfast
@@ -191,6 +192,21 @@ def _azure_read(fleet: Fleet) -> list[Call]:
     return [replace(read_secret(HOT, ""), path=f"/secrets/{HOT}?api-version=7.5".encode(), headers=headers)]
 
 
+def _plugin_reads(fleet: Fleet) -> list[Call]:
+    path = f"{plugin.MOUNT}/data/read"
+    fleet.cluster.write(path, {"password": "correct-horse"})
+    return [build_request(path, fleet.token, expected="correct-horse")]
+
+
+def _plugin_writes(fleet: Fleet) -> Iterator[Call]:
+    for number in fleet.draw(SECRETS):
+        yield build_request(f"{plugin.MOUNT}/data/{number}", fleet.token, sample_secrets.content(number), '"operation"')
+
+
+def _plugin_leases(fleet: Fleet) -> list[Call]:
+    return [build_request(f"{plugin.MOUNT}/creds/web", fleet.token, expected='"password"')]
+
+
 _ALL_KINDS = ("holdfast", "workers", "vault")
 _WORKLOADS = (
     FleetWorkload(
@@ -260,7 +276,15 @@ _WORKLOADS = (
         once=True,
     ),
 )
-WORKLOADS = {workload.name: workload for workload in _WORKLOADS}
+_PLUGIN_WORKLOADS = (
+    FleetWorkload("plugin-get", "a binary plugin reads one entry", _closed_loop(_plugin_reads)),
+    FleetWorkload("plugin-put", "a binary plugin checks for an entry and writes it", _closed_loop(_plugin_writes)),
+    FleetWorkload("plugin-lease", "a binary plugin stores and returns a leased secret", _closed_loop(_plugin_leases)),
+)
+WORKLOADS = {workload.name: workload for workload in (*_WORKLOADS, *_PLUGIN_WORKLOADS)}
+
+PLUGIN_SERVERS = {workload.name: workload.kinds for workload in _PLUGIN_WORKLOADS}
+"""The workloads that need a binary plugin, and that join `DEFAULT_SERVERS` if one is given."""
 
 NATIVE_WORKLOADS = {name: workload for name, workload in catalogue.WORKLOADS.items() if name not in WORKLOADS}
 """The other workloads, which use one token and each server's own API: gRPC, or Vault's over HTTP/2."""

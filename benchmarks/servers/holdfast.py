@@ -18,6 +18,7 @@ from holdfast.benchmarks.servers import checkout
 from holdfast.benchmarks.servers.contract import ServerError
 from holdfast.benchmarks.servers.fixtures import prepare
 from holdfast.benchmarks.servers.grpc_calls import GrpcCalls
+from holdfast.benchmarks.servers.plugin import install_plugin
 from holdfast.benchmarks.wire.contract import Connection
 from holdfast.benchmarks.wire.http2 import Http2Connection
 from holdfast.benchmarks.wire.tls import context
@@ -83,12 +84,21 @@ class StartedHoldfast(Holdfast):
     """A loopback cluster that is stopped after the benchmark. `admin` is a client configuration with the root token."""
 
     def __init__(
-        self, folder: Path, nodes: int, ref: str = "", *, bulk_load: bool = False, workers: int = 0, python: str = ""
+        self,
+        folder: Path,
+        nodes: int,
+        ref: str = "",
+        *,
+        bulk_load: bool = False,
+        workers: int = 0,
+        python: str = "",
+        plugin: Path | None = None,
     ) -> None:
         """Start the nodes, from the commit `ref` if it is given.
 
         bulk_load: the caller calls `finish_setup` later. workers: the number of worker processes of each node.
         python: the interpreter of the nodes, if it is not this one.
+        plugin: a binary plugin to install in the plugin directory.
         """
         name = (f"holdfast@{ref}" if ref else "holdfast") + (WITH_WORKERS if workers else "")
         name += f"+{Path(python).name}" if python else ""
@@ -98,10 +108,11 @@ class StartedHoldfast(Holdfast):
         self.cluster = _create_cluster(folder, nodes, ref)
         for node in self.cluster.nodes if python else ():
             node.daemon[0] = python
-        for node in self.cluster.nodes if workers else ():
-            node.config_file.write_text(
-                yaml.safe_dump(yaml.safe_load(node.config_file.read_text()) | {"workers": workers})
-            )
+        settings: dict[str, object] = {"workers": workers} if workers else {}
+        if plugin:
+            settings |= {**install_plugin(plugin, folder), "plugin_allow_node_user": True}
+        for node in self.cluster.nodes if settings else ():
+            node.config_file.write_text(yaml.safe_dump(yaml.safe_load(node.config_file.read_text()) | settings))
         try:
             self.cluster.start()
             self.cluster.wait_listening()

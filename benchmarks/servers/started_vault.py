@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.benchmarks.servers.contract import ServerError
+from holdfast.benchmarks.servers.plugin import install_plugin
 from holdfast.benchmarks.servers.vault_http import VaultHttp
 from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LocalNode
@@ -25,12 +26,16 @@ _STOP_S = 10.0
 class StartedVault(VaultHttp):
     """A loopback Vault cluster that is stopped after the benchmark."""
 
-    def __init__(self, folder: Path, nodes: int, *, bulk_load: bool = False) -> None:
-        """Start the nodes. bulk_load: only the first node serves until the caller calls `finish_setup`."""
+    def __init__(self, folder: Path, nodes: int, *, bulk_load: bool = False, plugin: Path | None = None) -> None:
+        """Start the nodes. bulk_load: only the first node serves until the caller calls `finish_setup`.
+
+        plugin: a binary plugin to install in the plugin directory.
+        """
         program = shutil.which(_COMMAND)
         if program is None:
             raise ServerError(f"there is no `{_COMMAND}` command in PATH to start a server from")
         self.cluster = LocalCluster.create(folder, nodes)  # only for certificates, ports and folders
+        self._plugin_settings = install_plugin(plugin, folder) if plugin else {}
         self._processes: list[subprocess.Popen[bytes]] = []
         trust = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=str(self.cluster.ca_file)))
         self._direct = urllib.request.build_opener(urllib.request.ProxyHandler({}), trust)
@@ -86,6 +91,7 @@ class StartedVault(VaultHttp):
             "cluster_addr": f"https://{node.cluster_address}",
             "disable_mlock": True,
             "log_level": "error",
+            **self._plugin_settings,
         }
         node.data_dir.mkdir(exist_ok=True)
         (node.directory / "vault.json").write_text(json.dumps(config))

@@ -7,11 +7,12 @@ import sys
 from pathlib import Path
 
 import pytest
+from support.prerequisites import require
 from support.running import started_cluster
 from support.vault_server import vault_command
 
 from holdfast.benchmarks import sample_secrets
-from holdfast.benchmarks.fleet.workloads import DEFAULT_SERVERS
+from holdfast.benchmarks.fleet.workloads import DEFAULT_SERVERS, PLUGIN_SERVERS
 from holdfast.benchmarks.workloads.contract import SECRETS
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -130,7 +131,7 @@ def test_every_default_fleet_workload_runs_on_its_servers(tmp_path: Path) -> Non
     page, saved = tmp_path / "RESULTS.md", tmp_path / "fleet.json"
     page.write_text("# Results\n\n## Fleet\n\noutdated\n\n## Targets\n\nunchanged\n")
     size = ["--tokens=20", "--policies=4", "--secrets=12", "--names=30", "--nodes=1"]
-    plan = ["--rounds=1", "--seconds=0.04", "--in-flight=4"]
+    plan = ["--rounds=1", "--seconds=0.04", "--in-flight=4", f"--plugin={require('vault-test-plugin')}"]
     search = f"{os.environ['PATH']}:{Path(vault_command()).parent}"
     section = bench("fleet", *size, *plan, f"--write={page}", f"--json={saved}", PATH=search)
     assert page.read_text() == f"# Results\n\n{section}\n## Targets\n\nunchanged\n"
@@ -138,9 +139,12 @@ def test_every_default_fleet_workload_runs_on_its_servers(tmp_path: Path) -> Non
     assert ", with vault " in section
     run = json.loads(saved.read_text())["comparison"]
     results = {(series["workload"], series["server"]): series["rounds"][0]["done"] for series in run["series"]}
-    assert list(results) == [
-        (name, kind) for name, kinds in DEFAULT_SERVERS.items() for kind in kinds if kind != "workers"
-    ]
+    assert set(results) == {
+        (name, kind)
+        for name, kinds in (DEFAULT_SERVERS | PLUGIN_SERVERS).items()
+        for kind in kinds
+        if kind != "workers"
+    }
     assert results["cold-start", "holdfast"]["operations"] == results["cold-start", "vault"]["operations"] == 20
     assert results["cold-start", "holdfast"]["secrets"] == 20 * 6  # the login and five reads
     assert {name: done for name, done in results.items() if done["failures"] or not done["operations"]} == {}
