@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-import grpc
 import msgspec
 import structlog
+from google.protobuf.message import DecodeError
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
@@ -27,14 +25,15 @@ from holdfast.core.mounts.table import MOUNTS_NAME, Kind, MountTable, SpecialPat
 from holdfast.core.plugin import records
 from holdfast.core.plugin.binary.connection import Connection
 from holdfast.core.plugin.binary.host import PluginHost
+from holdfast.core.plugin.binary.rpc import RpcError
 from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.proto.errors import FailedPrecondition, NotLeader, OutcomeUnknown, Overloaded, Unavailable
 from holdfast.proto.v1 import plugin_backend_pb2 as pb
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
 
-CALL_S = 60.0
-"""The time after which a plugin that has not responded is restarted, in seconds."""
+CALL_S = 90.0
+"""The time after which a plugin that has not responded is restarted, in seconds. It is Vault's request timeout."""
 
 CALLS_MAX = 256
 """The limit on concurrent calls to the plugin of one mount."""
@@ -42,7 +41,6 @@ CALLS_MAX = 256
 HEADERS_MAX = 256
 """The limit on the distinct names of passthrough headers in a cluster."""
 
-_CLEANUP_S = 2.0
 _DESCRIPTION_BYTES_MAX = 1024 * 1024
 _TYPES = {Kind.SECRET: 1, Kind.AUTH: 2}
 _WITHHELD_HEADERS = frozenset(("x-vault-token", "x-holdfast-token", "x-vault-mfa", "x-holdfast-mfa"))
@@ -62,42 +60,26 @@ class Backend:
     paths: SpecialPaths = field(default_factory=SpecialPaths)
     headers: tuple[str, ...] = ()
     """The mount's passthrough headers that the gateways are known to collect."""
-    calls: int = 0
     is_used: bool = True
     """Whether the plugin was requested since the last search for unused ones."""
 
-    async def call(self, method: str, argument: Any, reply: Any, timeout_s: float = CALL_S) -> Any:
+    async def call(self, method: str, argument: Any, reply: Any) -> Any:
         """Call the plugin once. Raises Overloaded before the call, and OutcomeUnknown if it does not respond."""
-        if self.calls >= CALLS_MAX:
+        if self.connection.calls >= CALLS_MAX:
             raise Overloaded("too many requests are waiting for this mount's plugin: retry shortly")
-        self.calls += 1
         try:
-            send: Any = self.connection.channel.unary_unary(f"/pb.Backend/{method}", None, reply.FromString)
-            return await send(argument.SerializeToString(), timeout=timeout_s, metadata=self.connection.metadata)
-        except grpc.aio.AioRpcError as error:
-            if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
-                self.connection.fail("a call timed out")
-            problem = error.code().name
-        except grpc.aio.UsageError:
-            problem = "UNAVAILABLE"
-        except asyncio.CancelledError:
-            task = asyncio.current_task()
-            if task is None or task.cancelling():
-                raise
-            problem = "CANCELLED"  # closing a channel cancels its calls
-        finally:
-            self.calls -= 1
+            result = await self.connection.call(f"/pb.Backend/{method}", argument.SerializeToString(), CALL_S)
+            return reply.FromString(result)
+        except RpcError as error:
+            problem = error.code.name
+        except DecodeError:
+            problem = "invalid message"
         raise OutcomeUnknown(f"the plugin did not respond ({problem}): check the result before repeating the request")
 
     async def handle(self, request: pb.BackendRequest) -> pb.BackendReply:
         """Run a request."""
         reply: pb.BackendReply = await self.call("HandleRequest", pb.BackendCall(request=request), pb.BackendReply)
         return reply
-
-    async def clean_up(self) -> None:
-        """Let the plugin close its connections, before its process is ended."""
-        with contextlib.suppress(OutcomeUnknown, Overloaded):
-            await self.call("Cleanup", pb.BackendEmpty(), pb.BackendEmpty, _CLEANUP_S)
 
 
 @dataclass(eq=False, repr=False, kw_only=True)
@@ -171,7 +153,7 @@ class Backends:
         """Stop the plugins that this cluster must not run, and those of disabled mounts once they are idle."""
         locations = await self.locations()
         for uuid, backend in list(self._running.items()):
-            is_idle, backend.is_used = not (backend.is_used or backend.calls), False
+            is_idle, backend.is_used = not (backend.is_used or backend.connection.calls), False
             if (uuid not in locations and is_idle) or backend.is_secondary != self.is_secondary():
                 await self._stop(backend)
 
@@ -183,8 +165,8 @@ class Backends:
 
     async def _stop(self, backend: Backend) -> None:
         uuid = backend.location.mount.uuid
-        if not backend.connection.closed:
-            await backend.clean_up()
+        if await backend.storage.is_owner():
+            await backend.connection.finish_calls()
         if not backend.connection.closed:  # otherwise the mount may already have a new process
             self.host.release(uuid)
         if self._running.get(uuid) is backend:
@@ -207,7 +189,7 @@ class Backends:
         backend = Backend(connection, storage, location, system.is_secondary)
         try:
             await storage.claim()
-            await _initialize(backend, await connection.serve([Callbacks(storage, system, self.runtime.on_fatal)]))
+            await _initialize(backend, await connection.serve(Callbacks(storage, system, self.runtime.on_fatal).serve))
         except OutcomeUnknown:
             raise Unavailable("the mount's plugin did not start: check the node's log") from None
         return backend
@@ -220,6 +202,7 @@ async def _initialize(backend: Backend, broker_id: int) -> None:
     setup = pb.BackendSetup(broker_id=broker_id, options=options, mount_uuid=plugin.backend_uuid or mount.uuid)
     if problem := (await backend.call("Setup", setup, pb.BackendText)).text:
         raise FailedPrecondition(f"the plugin rejected its setup: {problem}")
+    backend.connection.shutdown_method = "/pb.Backend/Cleanup"
     if (await backend.call("Type", nothing, pb.BackendNumber)).number != _TYPES[mount.kind]:
         raise FailedPrecondition(f"the plugin is not of the type {mount.kind}: register it with its own type")
     paths = (await backend.call("SpecialPaths", nothing, pb.BackendSpecialPaths)).paths

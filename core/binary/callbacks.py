@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-import grpc
+from google.protobuf.message import DecodeError
+from grpc import StatusCode
 
 from holdfast.core.binary.storage import PluginStorage
 from holdfast.core.binary.system_view import SystemView
+from holdfast.core.plugin.binary.rpc import RpcError
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.proto.v1 import plugin_backend_pb2 as pb
 
@@ -19,7 +21,7 @@ _Method = tuple[Any, Callable[[Any], Awaitable[Any]]]
 """The class of a method's argument, and its implementation."""
 
 
-class Callbacks(grpc.GenericRpcHandler):
+class Callbacks:
     """Serves one plugin process. A method that is not listed here returns an error that names it."""
 
     def __init__(self, storage: PluginStorage, system: SystemView, on_fatal: Callable[[Fatal], object]) -> None:
@@ -49,22 +51,20 @@ class Callbacks(grpc.GenericRpcHandler):
             "/pb.Observations/RecordObservation": _constant(pb.BackendEmpty()),
         }
 
-    def service(self, handler_call_details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler[Any, Any]:
-        """Return the handler of a call."""
-        name = handler_call_details.method
-
-        async def serve(argument: bytes, context: Any) -> Any:
-            if name not in self._methods:
-                await context.abort(grpc.StatusCode.UNIMPLEMENTED, f"Holdfast does not support the plugin call {name}")
-            message, method = self._methods[name]
-            try:
-                return (await method(message.FromString(argument))).SerializeToString()
-            except HoldfastError as error:
-                if isinstance(error, Fatal):
-                    self._on_fatal(error)
-                await context.abort(grpc.StatusCode[error.grpc_code], error.message)
-
-        return grpc.unary_unary_rpc_method_handler(serve)
+    async def serve(self, name: str, argument: bytes) -> bytes:
+        """Return the encoded result of a call. Raises RpcError."""
+        if name not in self._methods:
+            raise RpcError(StatusCode.UNIMPLEMENTED, f"Holdfast does not support the plugin call {name}")
+        message, method = self._methods[name]
+        try:
+            result: bytes = (await method(message.FromString(argument))).SerializeToString()
+        except DecodeError:
+            raise RpcError(StatusCode.INVALID_ARGUMENT, f"the argument of {name} cannot be decoded") from None
+        except HoldfastError as error:
+            if isinstance(error, Fatal):
+                self._on_fatal(error)
+            raise RpcError(StatusCode[error.grpc_code], error.message) from None
+        return result
 
     async def _get(self, key: pb.BackendText) -> pb.BackendRecord:
         value = await self._storage.get(key.text)

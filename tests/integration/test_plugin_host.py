@@ -106,7 +106,7 @@ async def test_separate_user_has_no_privileges_and_cannot_list_sockets(harness):
     require("root")
     harness.configure(user=(65534, 65534))
     started = await harness.connect()
-    await started.serve([])
+    await started.serve(None)
     status = dict(line.split(":", 1) for line in proc(started, "status").read_text().splitlines())
     assert set(status["Uid"].split() + status["Gid"].split()) == {"65534"}
     assert (status["Groups"].strip(), int(status["CapPrm"], 16)) == ("", 0)

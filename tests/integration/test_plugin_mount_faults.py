@@ -2,7 +2,10 @@
 
 import asyncio
 import functools
+import os
+import signal
 
+import msgspec
 import pytest
 from support import plugins
 from support.core_node import CoreNode, Recording, request_id
@@ -14,11 +17,12 @@ from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker
 from holdfast.core.background.mount_index import MountIndex
+from holdfast.core.binary import backends
 from holdfast.core.binary.backends import Backends
 from holdfast.core.binary.engine import ROLLBACK_S, BinaryEngine
 from holdfast.core.imports.state import STATE_PATH
 from holdfast.core.leases.expiration_manager import ExpirationManager
-from holdfast.core.plugin.binary import catalog
+from holdfast.core.plugin.binary import catalog, connection
 from holdfast.core.plugin.binary.host import PluginHost, Settings
 from holdfast.proto.errors import (
     AuditFailed,
@@ -395,6 +399,80 @@ async def test_crash_has_an_unknown_outcome_and_the_mount_recovers(rig):
 
     await until(has_ended)
     assert await rig.ask("update", "s/counter") == {"stored": 1, "process": 1}
+
+
+def reload(rig):
+    rig.records[catalog.RELOAD_PATHS[0]] = msgspec.msgpack.encode(catalog.Reloads({f"secret/{plugins.SECRETS}": "1"}))
+    rig.host.end_stale()
+
+
+@started
+async def test_reload_lets_a_request_in_progress_finish(rig):
+    async def reload_and_read():
+        reload(rig)
+        later.append(asyncio.ensure_future(rig.ask("update", "s/counter")))
+        await asyncio.sleep(0.1)
+
+    later = []
+    rig.before_proposal(1, reload_and_read)
+    assert await rig.ask("update", "s/counter") == {"stored": 1, "process": 1}
+    assert await later[0] == {"stored": 2, "process": 1}
+
+
+@pytest.mark.parametrize("cause", ["seal", "reload", "unmount"])
+@started
+async def test_plugin_cleans_up_before_it_ends(rig, tmp_path, monkeypatch, cause):
+    monkeypatch.setattr(connection, "SHUTDOWN_S", 60)
+    await rig.ask("update", "sys/mounts/s/tune", {"options": {"cleanup_file": str(tmp_path / "cleaned")}})
+    exited = (await rig.backend()).connection._child.exited
+    if cause == "unmount":
+        await rig.ask("delete", "sys/mounts/s")
+        await rig.engine.turn()
+        await rig.engine.turn()
+    elif cause == "reload":
+        reload(rig)
+    else:
+        rig.host.end_all()
+    await asyncio.wait_for(asyncio.shield(exited), 60)
+    assert (tmp_path / "cleaned").exists()
+
+
+@started
+async def test_plugin_that_hangs_in_its_cleanup_has_no_storage_and_is_killed(rig, tmp_path):
+    os.mkfifo(tmp_path / "pipe")
+    await rig.ask("update", "sys/mounts/s/tune", {"options": {"cleanup_file": str(tmp_path / "pipe")}})
+    old = await rig.backend()
+    exited = old.connection._child.exited
+    rig.host.end_all()
+    with pytest.raises(Unavailable):
+        await old.storage.get("counter")
+    assert await asyncio.wait_for(asyncio.shield(exited), 60) == -signal.SIGKILL
+
+
+@started
+async def test_hung_request_restarts_the_plugin(rig, monkeypatch):
+    before = await rig.ask("read", "s/process")
+    with monkeypatch.context() as patch:
+        patch.setattr(backends, "CALL_S", 0.1)
+        with pytest.raises(OutcomeUnknown):
+            await rig.ask("read", "s/hang")
+    assert (await rig.ask("read", "s/process"))["pid"] != before["pid"]
+
+
+@started
+async def test_concurrent_large_values_pass_flow_control(rig):
+    async def write_and_read(size):
+        data = {"value": os.urandom(size).hex()}
+        await rig.ask("update", f"s/data/{size}", data)
+        return await rig.ask("read", f"s/data/{size}") == data
+
+    assert all(await asyncio.gather(*map(write_and_read, range(0, 400_000, 33_333))))
+
+
+@started
+async def test_calls_continue_after_the_last_stream_id(rig):
+    (await rig.backend()).connection._client._last_stream_id = 2**31 - 5
+    assert [(await rig.ask("update", "s/counter"))["process"] for _ in range(3)] == [1, 2, 3]
 
 
 @started

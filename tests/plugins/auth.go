@@ -68,7 +68,7 @@ func logIn(ctx context.Context, req *logical.Request, data *framework.FieldData)
 		return nil, err
 	}
 	if !found || account.Password != data.Get("password") {
-		return logical.ErrorResponse("invalid username or password"), nil
+		return logical.ErrorResponse("invalid username or password"), logical.ErrInvalidCredentials
 	}
 	return &logical.Response{Auth: &logical.Auth{
 		DisplayName:  name,
@@ -86,6 +86,12 @@ func renewLogin(ctx context.Context, req *logical.Request, _ *framework.FieldDat
 	var account user
 	if found, err := load(ctx, req.Storage, "users/"+name, &account); !found || err != nil {
 		return nil, errors.Join(errors.New("cannot read the user"), err)
+	}
+	if once, found := req.Auth.InternalData["renew_once"]; found {
+		if once != true {
+			return nil, errors.New("the token was already renewed")
+		}
+		req.Auth.InternalData["renew_once"] = false
 	}
 	req.Auth.TTL = time.Duration(account.TTL) * time.Second
 	req.Auth.GroupAliases = account.groupAliases()

@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -86,6 +88,9 @@ func diagnosticPaths() []*framework.Path {
 		path("echo", nil, readOrWrite(echo)),
 		path("public/echo", nil, readOrWrite(echo)),
 		path("root/echo", nil, readOrWrite(echo)),
+		path("binary/echo", nil, readOrWrite(echo)),
+		path("reply", nil, readOrWrite(reply)),
+		path("public/reply", nil, readOrWrite(reply)),
 		path("process", nil, readOrWrite(describeProcess)),
 		path("crash", nil, readOrWrite(crash)),
 		path("hang", fields{"seconds": framework.TypeDurationSecond}, readOrWrite(hang)),
@@ -104,6 +109,30 @@ func echo(_ context.Context, req *logical.Request, _ *framework.FieldData) (*log
 		"display_name": req.DisplayName, "entity_id": req.EntityID, "remote_address": address,
 		"mount_point": req.MountPoint, "mount_type": req.MountType, "mount_accessor": req.MountAccessor,
 	})
+}
+
+// reply returns the response and the error that the request describes.
+func reply(_ context.Context, req *logical.Request, _ *framework.FieldData) (*logical.Response, error) {
+	var wanted struct {
+		Response *logical.Response
+		Error    string
+		Code     int
+	}
+	if err := json.Unmarshal([]byte(fmt.Sprint(req.Data["reply"])), &wanted); err != nil || wanted.Error == "" {
+		return wanted.Response, err
+	}
+	if wanted.Code != 0 {
+		return wanted.Response, logical.CodedError(wanted.Code, wanted.Error)
+	}
+	for _, typed := range []error{
+		logical.ErrUnsupportedOperation, logical.ErrUnsupportedPath, logical.ErrInvalidRequest,
+		logical.ErrPermissionDenied, &logical.StatusBadRequest{Err: "bad request"},
+	} {
+		if typed.Error() == wanted.Error {
+			return wanted.Response, typed
+		}
+	}
+	return wanted.Response, errors.New(wanted.Error)
 }
 
 func describeProcess(context.Context, *logical.Request, *framework.FieldData) (*logical.Response, error) {

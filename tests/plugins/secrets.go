@@ -5,11 +5,14 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"os"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/vault/sdk/framework"
+	"github.com/hashicorp/vault/sdk/helper/pluginutil"
 	"github.com/hashicorp/vault/sdk/logical"
+	"github.com/hashicorp/vault/sdk/rotation"
 )
 
 type secretsEngine struct {
@@ -42,7 +45,7 @@ func newSecretsEngine(ctx context.Context, config *logical.BackendConfig) (logic
 		BackendType:    logical.TypeLogical,
 		Help:           "A secrets engine for tests.",
 		RunningVersion: version,
-		PathsSpecial:   &logical.Paths{Unauthenticated: []string{"public/*"}, Root: []string{"root/*"}},
+		PathsSpecial:   &logical.Paths{Unauthenticated: []string{"public/*"}, Root: []string{"root/*"}, Binary: []string{"binary/*"}},
 		Paths: append(diagnosticPaths(),
 			data,
 			path("creds/(?P<name>.+)", fields{"name": text, "ttl": duration, "max_ttl": duration}, readOrWrite(engine.issue)),
@@ -52,15 +55,39 @@ func newSecretsEngine(ctx context.Context, config *logical.BackendConfig) (logic
 			path("periodic", nil, operations{logical.ReadOperation: readEntry}),
 			path("wal", fields{"key": text}, operations{logical.UpdateOperation: writeWAL}),
 			path("system", fields{"policy": text, "wrap": framework.TypeBool}, readOrWrite(engine.describeSystem)),
+			path("enterprise", nil, readOrWrite(engine.callEnterprise)),
 			path("raw", fields{"status": framework.TypeInt}, readOrWrite(raw)),
 			path("error", fields{"code": framework.TypeInt}, readOrWrite(fail)),
 		),
 		Secrets:           []*framework.Secret{{Type: "credential", Renew: renew, Revoke: revoke}},
+		Clean:             engine.cleanUp,
 		PeriodicFunc:      periodic,
 		WALRollback:       rollBack,
 		WALRollbackMinAge: time.Nanosecond,
 	}
 	return engine, engine.Setup(ctx, config)
+}
+
+// cleanUp creates the file that the mount's options name. It hangs if that is a named pipe.
+func (engine *secretsEngine) cleanUp(context.Context) {
+	if name := engine.options["cleanup_file"]; name != "" {
+		_ = os.WriteFile(name, nil, 0o600)
+	}
+}
+
+// callEnterprise returns the errors of the calls that need Vault Enterprise.
+func (engine *secretsEngine) callEnterprise(ctx context.Context, req *logical.Request, _ *framework.FieldData) (*logical.Response, error) {
+	system := engine.System()
+	_, token := system.GenerateIdentityToken(ctx, &pluginutil.IdentityTokenRequest{Audience: "test"})
+	_, register := system.RegisterRotationJob(ctx,
+		&rotation.RotationJobConfigureRequest{MountPoint: req.MountPoint, ReqPath: req.Path, RotationPeriod: time.Hour})
+	deregister := system.DeregisterRotationJob(ctx,
+		&rotation.RotationJobDeregisterRequest{MountPoint: req.MountPoint, ReqPath: req.Path})
+	return respond(object{
+		"GenerateIdentityToken": fmt.Sprint(token),
+		"RegisterRotationJob":   fmt.Sprint(register),
+		"DeregisterRotationJob": fmt.Sprint(deregister),
+	})
 }
 
 func writeEntry(ctx context.Context, req *logical.Request, _ *framework.FieldData) (*logical.Response, error) {

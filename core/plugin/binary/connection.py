@@ -18,19 +18,24 @@ import socket
 import struct
 import tempfile
 import time
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any
 
 import grpc
 import structlog
 
+from holdfast.core.plugin.binary import rpc
 from holdfast.core.plugin.binary.catalog import Entry
 from holdfast.core.plugin.binary.process import Child, Executable, Settings
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.proto.v1.go_plugin_pb2 import BrokerAddress, PluginOutput
 
 START_S = 30.0
+DRAIN_S = 10.0
+"""How long a reload waits for the calls in progress."""
+SHUTDOWN_S = 1.0
+"""How long a process may take for its `shutdown_method`."""
 HEALTH_INTERVAL_S, HEALTH_TIMEOUT_S = 5.0, 15.0
 OUTPUT_BYTES_MAX, OUTPUT_WINDOW_S = 8 << 20, 10.0
 """A plugin that writes more than this within one window is killed."""
@@ -60,6 +65,12 @@ class Connection:
         self.metadata = (("multiplex_id", secrets.token_hex(16)),)
         """Send it with every call."""
         self.closed = False
+        self.shutdown_method = ""
+        """A method without arguments that is called before the process is killed, unless it has failed."""
+        self.calls = 0
+        """The number of invocations of `call` that are in progress."""
+        self._client: rpc.Client | None = None
+        self._client_lock = asyncio.Lock()
         self._settings = settings
         self._on_failure = on_failure
         self._child: Child | None = None
@@ -86,15 +97,46 @@ class Connection:
                 " plugin_user and the node's resource limits"
             ) from None
 
-    async def serve(self, handlers: Sequence[grpc.GenericRpcHandler]) -> int:
+    async def call(self, method: str, argument: bytes, timeout_s: float) -> bytes:
+        """Call a unary method once. Raises RpcError. A plugin that does not respond in time is killed."""
+        if self.closed:
+            raise rpc.RpcError(grpc.StatusCode.UNAVAILABLE)
+        self.calls += 1
+        try:
+            async with asyncio.timeout(timeout_s):
+                client = self._client if self._client is not None and self._client.is_usable else await self._dial()
+                return await client.call(method, argument)
+        except TimeoutError:
+            self.fail("a call timed out")
+            raise rpc.RpcError(grpc.StatusCode.DEADLINE_EXCEEDED) from None
+        finally:
+            self.calls -= 1
+
+    async def _dial(self) -> rpc.Client:
+        async with self._client_lock:
+            if self._client is None or not self._client.is_usable:
+                connect = asyncio.get_running_loop().create_unix_connection
+                try:  # the socket closes when the process ends
+                    _, self._client = await connect(lambda: rpc.Client(self.metadata), str(self._private / "plugin"))
+                except OSError:
+                    raise rpc.RpcError(grpc.StatusCode.UNAVAILABLE) from None
+            return self._client
+
+    async def finish_calls(self) -> None:
+        """Wait until no call is in progress, for at most DRAIN_S."""
+        until = time.monotonic() + DRAIN_S
+        while self.calls and time.monotonic() < until:  # noqa: ASYNC110 - an event would cost every call
+            await asyncio.sleep(0.02)
+
+    async def serve(self, handler: rpc.Handler) -> int:
         """Serve the plugin's callbacks until the connection closes, and return the broker ID by which it dials them."""
         async with self._broker_lock:
             service_id = next(self._broker_ids)
             bound, address = self._private / str(service_id), self._directory / secrets.token_hex(16)
-            server = grpc.aio.server(handlers=handlers, options=_OPTIONS)
-            server.add_insecure_port(f"unix:{bound}")
-            await server.start()
-            self._resources.push_async_callback(server.stop, None)
+            server = rpc.Server(handler)
+            self._resources.push_async_callback(server.stop)
+            listener = await asyncio.get_running_loop().create_unix_server(server.accept, str(bound))
+            self._resources.callback(listener.close)
             bound.chmod(0o666)
             bound.rename(address)
             if self._broker is None:
@@ -107,18 +149,28 @@ class Connection:
         """Kill a plugin that misbehaves. The reason is logged, so it must not contain secrets."""
         if not self.closed:
             log.warning("plugin_failed", kind=self.entry.kind, plugin=self.entry.name, reason=reason)
+            self.shutdown_method = ""
             self.close()
             self._on_failure()
 
     def close(self) -> None:
-        """Kill the process."""
+        """Accept no more calls. Kill the process, unless `cleanup` has yet to call its `shutdown_method`."""
         self.closed = True
-        if self._child is not None:
+        if self._child is not None and not self.shutdown_method:
             self._child.kill()
 
     async def cleanup(self) -> None:
-        """Kill the process, wait for it, and release its sockets."""
+        """End the process, wait for it, and release its sockets."""
         self.close()
+        try:
+            if self.shutdown_method and self._client is not None:
+                with contextlib.suppress(TimeoutError, rpc.RpcError):
+                    await asyncio.wait_for(self._client.call(self.shutdown_method, b""), SHUTDOWN_S)
+        finally:
+            self.shutdown_method = ""
+            self.close()
+        if self._client is not None:
+            self._client.close()
         if self._child is not None:
             await asyncio.wait([self._child.exited])
         for task in self._tasks:

@@ -42,7 +42,7 @@ class _Slot:
 
     plugin: tuple[str, str, str]
     """The kind, the name and the requested version."""
-    generation: Hashable
+    generation: tuple[Hashable, ...]
     """The leader's term and the reload IDs. A slot is replaced when they change."""
     used_at: float
     connection: Connection | None = None
@@ -52,6 +52,11 @@ class _Slot:
     backoff_s: float = 0.0
     retry_at: float = 0.0
     problem: str = ""
+
+    def is_draining(self, generation: tuple[Hashable, ...]) -> bool:
+        """Return whether the process was reloaded within its term, and still has calls to finish."""
+        is_reloaded = generation != self.generation and generation[0] == self.generation[0]
+        return is_reloaded and self.connection is not None and self.connection.calls > 0
 
     def end(self) -> None:
         if self.connection is not None:
@@ -109,6 +114,9 @@ class PluginHost:
         plugin, now = (kind, name, version), time.monotonic()
         generation = self._generation(mount_uuid, plugin)
         slot = self._slots.get((mount_uuid, key))
+        if slot is not None and slot.connection is not None and slot.is_draining(generation):
+            await slot.connection.finish_calls()
+            generation, slot = self._generation(mount_uuid, plugin), self._slots.get((mount_uuid, key))
         if slot is None or (slot.plugin, slot.generation) != (plugin, generation):
             self.release(mount_uuid, key)
             slot = self._slots[mount_uuid, key] = _Slot(plugin, generation, now)
@@ -132,7 +140,8 @@ class PluginHost:
         idle_since = time.monotonic() - IDLE_S
         for (mount_uuid, key), slot in list(self._slots.items()):
             try:
-                is_stale = slot.used_at < idle_since or slot.generation != self._generation(mount_uuid, slot.plugin)
+                current = self._generation(mount_uuid, slot.plugin)
+                is_stale = slot.used_at < idle_since or (slot.generation != current and not slot.is_draining(current))
             except HoldfastError:
                 is_stale = True
             if is_stale:
@@ -150,7 +159,7 @@ class PluginHost:
         if self._tasks:
             await asyncio.wait(self._tasks)
 
-    def _generation(self, mount_uuid: str, plugin: tuple[str, str, str]) -> Hashable:
+    def _generation(self, mount_uuid: str, plugin: tuple[str, str, str]) -> tuple[Hashable, ...]:
         if self._is_stopped:
             raise Unavailable("this node is stopping: retry the request")
         term = self._check()
