@@ -329,6 +329,8 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     acme_identifiers: tuple[tuple[str, str], ...] = ()
     used_undeclared: bool = False
     """The handler used its `OtherParameters`, so no warning calls them ignored."""
+    headers: tuple[tuple[str, str], ...] = ()
+    """The HTTP headers of a binary plugin's response, unless it is raw."""
     for_plugin: bool = False
     """The mount's binary plugin has yet to run the request (`pipeline/binary_requests.py`)."""
 

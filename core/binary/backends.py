@@ -21,7 +21,15 @@ from holdfast.core.binary.storage import PluginStorage
 from holdfast.core.binary.system_view import SystemView
 from holdfast.core.http_settings import SETTINGS_PATH, decode_settings
 from holdfast.core.imports.state import check_activated, is_activated
-from holdfast.core.mounts.table import MOUNTS_NAME, Kind, MountTable, SpecialPaths, check_table_size, mount_table
+from holdfast.core.mounts.table import (
+    MOUNTS_NAME,
+    BinaryPlugin,
+    Kind,
+    MountTable,
+    SpecialPaths,
+    check_table_size,
+    mount_table,
+)
 from holdfast.core.plugin import records
 from holdfast.core.plugin.binary.connection import Connection
 from holdfast.core.plugin.binary.host import PluginHost
@@ -62,6 +70,15 @@ class Backend:
     """The mount's passthrough headers that the gateways are known to collect."""
     is_used: bool = True
     """Whether the plugin was requested since the last search for unused ones."""
+
+    def describe(self, plugin: BinaryPlugin) -> BinaryPlugin:
+        """Return a mount's plugin with the special paths, the version and the checksum of this process."""
+        if self.is_secondary:  # during an upgrade, it would keep replacing the primary's version
+            return msgspec.structs.replace(plugin, paths=self.paths)
+        entry = self.connection.entry
+        return msgspec.structs.replace(
+            plugin, paths=self.paths, running_version=entry.version, running_sha256=entry.sha256
+        )
 
     async def call(self, method: str, argument: Any, reply: Any) -> Any:
         """Call the plugin once. Raises Overloaded before the call, and OutcomeUnknown if it does not respond."""
@@ -143,9 +160,10 @@ class Backends:
         set_up = partial(self._set_up, location)
         backend: Backend = await self.host.connect(mount.uuid, mount.kind.value, plugin.name, plugin.version, set_up)
         self._running[mount.uuid], backend.is_used = backend, True
-        if location.scope is not None and (
-            plugin.paths != backend.paths or mount.config.passthrough_request_headers != backend.headers
-        ):
+        is_published = (
+            plugin == backend.describe(plugin) and mount.config.passthrough_request_headers == backend.headers
+        )
+        if location.scope is not None and not is_published:
             await _publish(backend, location)
         return backend
 
@@ -217,13 +235,13 @@ async def _initialize(backend: Backend, broker_id: int) -> None:
 
 
 async def _publish(backend: Backend, location: Location) -> None:
-    """Store what every node needs to receive the mount's requests: its special paths and its passthrough headers."""
+    """Store what every node needs to receive the mount's requests: the running plugin and its passthrough headers."""
     assert location.scope is not None, "a disabled mount receives no requests"
     txn = await backend.storage.transaction()
     table, headers = await mount_table(txn, location.scope), location.mount.config.passthrough_request_headers
     for path, mount in table.mounts.items():
-        if mount.uuid == location.mount.uuid and mount.plugin is not None and mount.plugin.paths != backend.paths:
-            changed = msgspec.structs.replace(mount, plugin=msgspec.structs.replace(mount.plugin, paths=backend.paths))
+        if mount.uuid == location.mount.uuid and mount.plugin and mount.plugin != backend.describe(mount.plugin):
+            changed = msgspec.structs.replace(mount, plugin=backend.describe(mount.plugin))
             record = MountTable({**table.mounts, path: changed}, table.dropping).encode()
             check_table_size(record, "the mount table", "disable a mount, or use another namespace")
             txn.put(location.scope.shared(MOUNTS_NAME), record)

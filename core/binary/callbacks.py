@@ -46,6 +46,8 @@ class Callbacks:
                 pb.BackendNumber(number=_PERFORMANCE_SECONDARY if system.is_secondary else _REPLICATION_DISABLED)
             ),
             "/pb.SystemView/PluginEnv": _constant(pb.BackendEnvironment(version=pb.BackendText(text=VAULT_VERSION))),
+            # No job can have been registered. As in Vault, a plugin may still remove one whenever it is configured.
+            "/pb.SystemView/DeregisterRotationJob": _constant(pb.BackendEmpty()),
             # Notifications are discarded, because a plugin's request would otherwise fail after it took effect.
             "/pb.Events/SendEvent": _constant(pb.BackendEmpty()),
             "/pb.Observations/RecordObservation": _constant(pb.BackendEmpty()),

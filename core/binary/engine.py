@@ -17,7 +17,7 @@ from holdfast.core.mounts.table import BINARY_TYPE, BinaryPlugin, Kind, Mount, S
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.binary import catalog
 from holdfast.core.plugin.context import Compute, run_without_thread
-from holdfast.core.plugin.leasing import PRIVATE_BYTES_MAX, ImportedLease, LeaseContext, RenewalRejected
+from holdfast.core.plugin.leasing import BINARY_PRIVATE_BYTES_MAX, ImportedLease, LeaseContext, RenewalRejected
 from holdfast.core.request import Login, NewLease
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, OutcomeUnknown, Unavailable
@@ -39,9 +39,11 @@ class BinaryEngine:
     help = _HELP
     imported_lease_fields: Mapping[str, Field] = {
         "internal_json": Text(
-            "Internal data of the secret, as JSON.", required=True, secret=True, bytes_max=PRIVATE_BYTES_MAX
+            "Internal data of the secret, as JSON.", required=True, secret=True, bytes_max=BINARY_PRIVATE_BYTES_MAX
         ),
-        "data_json": Text("Response that contained the secret, as JSON.", secret=True, bytes_max=PRIVATE_BYTES_MAX),
+        "data_json": Text(
+            "Response that contained the secret, as JSON.", secret=True, bytes_max=BINARY_PRIVATE_BYTES_MAX
+        ),
     }
 
     def __init__(self, backends: Backends) -> None:

@@ -28,12 +28,32 @@ SECOND = 10**9
 PLUGIN_STATUS = "plugin_status"
 """The error detail that holds the HTTP status of a plugin's error."""
 
+PLUGIN_DATA = "plugin_data"
+"""The error detail that holds the data of a plugin's error response, as JSON."""
+
 PLUGIN_AUTH = "plugin_auth"
 """The key in a token's renewal data that holds its `_Renewal`, as JSON."""
 
 USER_ERROR, UNSUPPORTED_OPERATION, UNSUPPORTED_PATH = 1, 5, 6
-_CODED = 3
-_STATUS_OF_KIND = {4: 400, UNSUPPORTED_OPERATION: 405, UNSUPPORTED_PATH: 404, 7: 400, 8: 403}
+_CODED, _BAD_REQUEST = 3, 4
+_STATUS_OF_MESSAGE = {  # the errors that Vault's SDK defines; most have no kind on the wire
+    "invalid request": 400,
+    "invalid credentials": 400,
+    "permission denied": 403,
+    "unsupported path": 404,
+    "functionality on this path has been removed": 404,
+    "unsupported operation": 405,
+    "required index state not present": 412,
+    "rate limit quota exceeded": 429,
+    "lease count quota exceeded": 429,
+    "upstream rate limited": 502,
+}
+_ERROR_DATA_BYTES_MAX = 2048  # gRPC sends an error's details in a header
+_RAW_HEADERS = {
+    "http_raw_cache_control": "cache-control",
+    "http_raw_pragma": "pragma",
+    "http_www_authenticate": "www-authenticate",
+}
 _CLASSES: Mapping[int, type[HoldfastError]] = {403: PermissionDenied, 404: NotFound, 405: Unimplemented}
 _RESERVED_HEADERS = {"connection", "content-length", "content-type", "transfer-encoding"}
 _TOKEN_TYPES = {1: TokenType.SERVICE, 2: TokenType.BATCH}
@@ -50,27 +70,32 @@ class _Renewal(msgspec.Struct, frozen=True, kw_only=True):
     max_ttl: int = 0
 
 
-def plugin_error(message: str, status: int) -> HoldfastError:
+def plugin_error(message: str, status: int, data: object = None) -> HoldfastError:
     """Return a plugin's error. Its class is never one that makes a node or a client repeat the request."""
     status = status if 400 <= status <= 599 else 500
     kind = _CLASSES.get(status, InvalidArgument if status < 500 else FailedPrecondition)
-    return kind(message, details={PLUGIN_STATUS: str(status)})
+    details = {PLUGIN_STATUS: str(status)}
+    if data is not None and len(text := json.dumps(data)) <= _ERROR_DATA_BYTES_MAX:
+        details[PLUGIN_DATA] = text
+    return kind(message, details=details)
 
 
 def data_of(reply: pb.BackendReply, *, is_plain: bool = False) -> dict[str, Any] | None:
     """Return the data of a reply, or raise the error that it reports. is_plain: without Vault's list format."""
     data = json_object(reply.response.data_json)
-    is_error = data is not None and data.get("error") is not None and data.keys() <= {"error", "data"}
-    message = str(data["error"]) if data is not None and is_error else None
+    message = error_data = None
+    if data is not None and data.get("error") is not None and len(data) == 1 + (data.get("data") is not None):
+        message, error_data = str(data["error"]), data.get("data")
     if reply.HasField("error"):
         error = reply.error
-        status = _STATUS_OF_KIND.get(error.kind, 400 if reply.HasField("response") else 500)
+        status = 400 if reply.HasField("response") or error.kind == _BAD_REQUEST else 500
+        status = _STATUS_OF_MESSAGE.get(error.message, status)
         if message is None:
             message = error.message if is_plain else f"1 error occurred:\n\t* {error.message}\n\n"
             status = error.status if error.kind == _CODED else status
-        raise plugin_error(message, status)
+        raise plugin_error(message, status, error_data)
     if message is not None:
-        raise plugin_error(message, 400)
+        raise plugin_error(message, 400, error_data)
     return data
 
 
@@ -83,8 +108,8 @@ def response_of(reply: pb.BackendReply, mount: Mount, operation: Operation, *, i
         raise plugin_error("the plugin returned a lease from an auth method or an unauthenticated path", 500)
     if response.HasField("auth") and not (is_public and kind is Kind.AUTH):
         raise plugin_error("the plugin requested a token outside a login path of an auth method", 500)
-    if response.HasField("auth") and not response.auth.alias.name:
-        raise plugin_error("the plugin's login has no alias, which Holdfast requires", 500)
+    if response.auth.HasField("alias") and not response.auth.alias.name:
+        raise plugin_error("the plugin's login has an alias without a name", 500)
     if response.redirect:
         return Response(
             raw=RawBody(
@@ -100,10 +125,13 @@ def response_of(reply: pb.BackendReply, mount: Mount, operation: Operation, *, i
         if name.lower() in allowed
         for value in values.keys
     )
+    if headers and data is None and not (response.warnings or response.HasField("secret") or response.HasField("auth")):
+        return Response(headers=headers)
     raw = _raw_body(data, headers) if data is not None and "http_status_code" in data else None
     return Response(
         data=None if raw else data,
         raw=raw,
+        headers=() if raw else headers,
         warnings=tuple(response.warnings),
         lease=lease_of(response, plugin) if response.HasField("secret") else None,
         login=login_of(response.auth) if response.HasField("auth") else None,
@@ -177,7 +205,7 @@ def auth_of(entry: TokenEntry, increment_s: int) -> pb.BackendAuth:
         period=entry.period_s * SECOND,
         explicit_max_ttl=entry.explicit_max_ttl_s * SECOND,
         bound_cidrs=entry.bound_cidrs,
-        alias=pb.BackendAlias(name=renewal.alias, metadata=renewal.alias_metadata),
+        alias=pb.BackendAlias(name=renewal.alias, metadata=renewal.alias_metadata) if renewal.alias else None,
         group_aliases=[pb.BackendAlias(name=name) for name in renewal.groups],
     )
 
@@ -212,4 +240,5 @@ def _raw_body(data: Mapping[str, Any], headers: tuple[tuple[str, str], ...]) -> 
         body = base64.b64decode(text, validate=True)  # Go encodes bytes so, and strings as they are
     except ValueError:
         body = text.encode(errors="replace")
+    headers += tuple((name, _header(data[key])) for key, name in _RAW_HEADERS.items() if key in data)
     return RawBody(content_type=_header(data.get("http_content_type", "")), body=body, status=status, headers=headers)

@@ -273,7 +273,7 @@ def _apply_terms(entry: LeaseEntry, terms: NewLease) -> LeaseEntry:
         entry,
         max_ttl_s=min(terms.max_ttl_s or entry.max_ttl_s, entry.max_ttl_s),
         renewable=terms.renewable,
-        private=private_bytes(terms),
+        private=private_bytes(terms, entry.mount_type),
     )
 
 

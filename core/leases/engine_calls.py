@@ -12,10 +12,17 @@ from holdfast.common import json_codec
 from holdfast.core.background import deferred_writes
 from holdfast.core.imports.state import check_activated
 from holdfast.core.leases.entries import LeaseEntry
+from holdfast.core.mounts.table import BINARY_TYPE
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Engine, NewLease
 from holdfast.core.plugin.context import Compute, inline
-from holdfast.core.plugin.leasing import LEASE_CALL_S, PRIVATE_BYTES_MAX, LeaseContext, RenewalRejected
+from holdfast.core.plugin.leasing import (
+    BINARY_PRIVATE_BYTES_MAX,
+    LEASE_CALL_S,
+    PRIVATE_BYTES_MAX,
+    LeaseContext,
+    RenewalRejected,
+)
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import Fatal, HoldfastError, Sealed
@@ -146,6 +153,7 @@ def _to_failure(error: Exception) -> EngineFailed:
     return EngineFailed(error.reason if isinstance(error, HoldfastError) else type(error).__name__)
 
 
-def private_bytes(lease: NewLease) -> bytes:
+def private_bytes(lease: NewLease, mount_type: str) -> bytes:
     """Encode an engine's private lease data. Raises InvalidArgument if it is too large."""
-    return json_codec.encode(lease.private, field="lease", bytes_max=PRIVATE_BYTES_MAX, depth_max=json_codec.DEPTH_MAX)
+    bytes_max = BINARY_PRIVATE_BYTES_MAX if mount_type == BINARY_TYPE else PRIVATE_BYTES_MAX
+    return json_codec.encode(lease.private, field="lease", bytes_max=bytes_max, depth_max=json_codec.DEPTH_MAX)

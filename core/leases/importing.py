@@ -104,7 +104,7 @@ async def _build_entry(
         tokens=tokens_prefix(ctx.scope if owner is None else owner.scope),
         token="" if owner is None else owner.hash,
         renewable=lease["renewable"],
-        private=private_bytes(NewLease(private=dict(private))),
+        private=private_bytes(NewLease(private=dict(private)), mount.type),
         generation=await revocation_jobs.generation(txn.view(LEASES_PREFIX)),
     )
     if owner is None:  # a lease ends with its token

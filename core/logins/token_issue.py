@@ -12,7 +12,7 @@ from holdfast.core.mounts.table import AUTH_PREFIX, Mount
 from holdfast.core.plugin import Login, TokenType
 from holdfast.core.plugin.forms import contained
 from holdfast.core.policy.names import DEFAULT_POLICY
-from holdfast.core.policy.templates import EntityPolicies
+from holdfast.core.policy.templates import EntityPolicies, Subject
 from holdfast.core.tokens import store, tokens_prefix
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.creation import auth_of
@@ -47,6 +47,8 @@ async def resolve_entity(
             "a batch token cannot have a use limit or a period: remove token_num_uses and token_period, or"
             " set token_type to service"
         )
+    if not login.alias and at.mount.plugin is not None:  # as in Vault, the token has no entity
+        return "", EntityPolicies("", Subject("", ""), {})
     identity = txn.view(identity_prefix(at.scope))
     names, groups = (login.alias, *login.other_aliases), login.groups or ()
     if without_primary and await provisional.is_unknown(txn, at.scope, at.mount.accessor, names, groups):

@@ -617,7 +617,11 @@ def describe_mount(mount: Mount, *, vault_api: bool, vault_mode: bool = False) -
     options = vault_options(mount, vault_mode=vault_mode) or (None if vault_mode and mount.null_options else {})
     plugin = _PLUGIN_FIELDS
     if mount.plugin is not None:
-        plugin = dict.fromkeys(("plugin_version", "running_plugin_version"), mount.plugin.version)
+        plugin = {
+            "plugin_version": mount.plugin.version,
+            "running_plugin_version": mount.plugin.running_version,
+            "running_sha256": mount.plugin.running_sha256,
+        }
     return {**entry, **flags, **plugin, "options": options, "config": config}
 
 

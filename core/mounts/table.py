@@ -104,6 +104,9 @@ class BinaryPlugin(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     """What an imported mount's plugin was told in Vault instead of the mount's UUID. It may be in its storage keys."""
     paths: SpecialPaths | None = None
     """None until the plugin has run."""
+    running_version: str = ""
+    """The version that the primary started last. It differs from `version` if another one is pinned."""
+    running_sha256: str = ""
 
 
 class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

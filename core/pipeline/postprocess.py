@@ -94,7 +94,7 @@ async def register(
         token_expires_at=own_end,
         auth_mount=own_mount,
         renewable=lease.renewable,
-        private=private_bytes(lease),
+        private=private_bytes(lease, mount.type),
         unconfirmed_until=next_slot(ctx.now + timedelta(seconds=LATE_S)) if is_unconfirmed else None,
         generation=await revocation_jobs.generation(txn.view(LEASES_PREFIX)),
     )

@@ -32,6 +32,7 @@ class _EncodedResponse(Redacted, frozen=True, kw_only=True, forbid_unknown_field
     mount_type: str = ""
     refusal: str = ""
     granted: bytes = b""
+    headers: tuple[tuple[str, str], ...] = ()
 
 
 _COPIED_FIELDS = {*_EncodedResponse.__struct_fields__} - {"format", "data", "auth", "wrap_info", "raw", "raw_headers"}

@@ -173,7 +173,7 @@ class SideEffectRunner:
         if entry is not None:
             confirmed = msgspec.structs.replace(entry, ttl_s=entry.first_ttl_s, unconfirmed_until=None)
             if intent.side_effect.lease_private is not None:
-                private = private_bytes(NewLease(private=dict(intent.side_effect.lease_private())))
+                private = private_bytes(NewLease(private=dict(intent.side_effect.lease_private())), entry.mount_type)
                 confirmed = msgspec.structs.replace(confirmed, private=private)
             ended, expires_at = await Holders(txn, now).token_expiration(entry)
             if not ended:

@@ -23,6 +23,9 @@ from holdfast.proto.errors import FailedPrecondition, HoldfastError
 LEASE_CALL_S = 30.0
 """The timeout of a lease hook, in seconds."""
 
+BINARY_PRIVATE_BYTES_MAX = 128 * 1024
+"""The limit on the private data of a binary plugin's lease, which includes the whole response."""
+
 PRIVATE_BYTES_MAX = 16 * 1024
 """The maximum size of a lease's private data, in bytes of JSON."""
 

@@ -81,6 +81,8 @@ async def apply_auth_method_limits(
         tuned = await with_token_tuning(ctx, tree.view(scope.shared()))
         return msgspec.structs.replace(entry, max_ttl_s=tuned.longest_ttl_s)
     login, mount = current
+    if mount.plugin is not None:  # it may have replaced its internal data, such as a refresh token
+        entry = msgspec.structs.replace(entry, renewal_data=login.known)
     default = () if login.no_default_policy else (DEFAULT_POLICY,)
     changed = {*login.policies, *default}.symmetric_difference(entry.policies)
     if ctx.vault_mode:

@@ -4,11 +4,12 @@ match. Pure.
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from holdfast.core.binary.translation import PLUGIN_STATUS
+from holdfast.core.binary.translation import PLUGIN_DATA, PLUGIN_STATUS
 from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.pipeline.write_path import LOGIN_METHOD
 from holdfast.gateways.common.call import VAULT_MODE
@@ -139,7 +140,8 @@ _USERINFO = re.compile(r"(?:.+/)?identity/oidc/provider/[^/]+/userinfo")
 def error_response(error: HoldfastError, path: str = "", method: str = "GET") -> VaultResponse:
     """Return the response for an error."""
     if PLUGIN_STATUS in error.details:
-        return VaultResponse(int(error.details[PLUGIN_STATUS]), encoded({"errors": [error.message]}))
+        data = {"data": json.loads(error.details[PLUGIN_DATA])} if PLUGIN_DATA in error.details else {}
+        return VaultResponse(int(error.details[PLUGIN_STATUS]), encoded({"errors": [error.message], **data}))
     if isinstance(error, Unauthenticated) and _USERINFO.fullmatch(path):
         body = encoded({"error": "invalid_token", "error_description": error.message})
         return VaultResponse(401, body, ((b"www-authenticate", b'Bearer error="invalid_token"'),))

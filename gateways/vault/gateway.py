@@ -107,6 +107,8 @@ class VaultGateway:
         if reply.status == 204 and scope["method"] == "HEAD" and scope["raw_path"].endswith(b"/acme/new-nonce"):
             reply = reply._replace(status=200)  # RFC 8555, 7.2
         fields = [_NO_STORE, *reply.headers]
+        if reply.headers and _NO_STORE[0] in dict(reply.headers):  # a binary plugin's own choice
+            del fields[0]
         if reply.status != 204:
             fields += [(b"content-type", reply.content_type), (b"content-length", b"%d" % len(reply.body))]
         body = b"" if scope["method"] == "HEAD" else reply.body

@@ -38,8 +38,10 @@ def build_response(response: Response, operation: Operation, path: str, request_
     """Translate core's response to an HTTP response."""
     data = response.data
     if (raw := response.raw) is not None:
-        headers = tuple((name.lower().encode("latin-1"), value.encode("latin-1")) for name, value in raw.headers)
-        return VaultResponse(raw.status, raw.body, headers, raw.content_type.encode("latin-1"))
+        return VaultResponse(raw.status, raw.body, _encode_headers(raw.headers), raw.content_type.encode("latin-1"))
+    if response.headers:
+        plain = build_response(msgspec.structs.replace(response, headers=()), operation, path, request_id)
+        return plain._replace(headers=_encode_headers(response.headers))
     if (
         data is None
         and response.stored_data is None
@@ -68,6 +70,10 @@ def build_response(response: Response, operation: Operation, path: str, request_
         if VAULT_MODE.get():
             envelope = adapt_envelope(envelope, path)
     return VaultResponse(response.status or (404 if _is_deleted_version(data) else 200), encoded(envelope))
+
+
+def _encode_headers(headers: tuple[tuple[str, str], ...]) -> tuple[tuple[bytes, bytes], ...]:
+    return tuple((name.lower().encode("latin-1"), value.encode("latin-1")) for name, value in headers)
 
 
 def sort_keys(response: Response, request: VaultRequest) -> Response:

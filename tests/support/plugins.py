@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+import requests
 from support.prerequisites import require
 
 SECRETS, AUTH, DATABASE = "test-secrets", "test-auth", "test-database"
@@ -50,3 +51,28 @@ class FileDatabase:
             yield
         finally:
             file.unlink()
+
+
+class Api:
+    """Vault's HTTP API on one server."""
+
+    def __init__(self, url, token, verify=True):
+        self.url, self.token, self.verify = url, token, verify
+
+    def send(self, method, path, data=None, *, token=None, headers=None, params=None, body=None):
+        headers = {"X-Vault-Token": self.token if token is None else token, **(headers or {})}
+        content = {"json": data, "data": body, "params": params, "headers": headers}
+        url = f"{self.url}/v1/{path}"
+        return requests.request(method, url, **content, verify=self.verify, timeout=60, allow_redirects=False)
+
+    def __call__(self, method, path, data=None, **more):
+        response = self.send(method, path, data, **more)
+        assert response.ok, response.text
+        return response.json() if response.content else None
+
+
+def assert_same(of_holdfast, of_vault):
+    """Compare two lists of observations, and show every difference."""
+    pairs = zip(of_holdfast, of_vault, strict=True)
+    differences = "\n".join(f"Holdfast: {got}\nVault:    {wanted}" for got, wanted in pairs if got != wanted)
+    assert not differences, differences

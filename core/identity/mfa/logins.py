@@ -127,7 +127,7 @@ async def enforce_login_mfa(
     """
     settings = await EffectiveMfaSettings.of(txn, at.scope)
     groups, entity_ids = {group.id for group in identity.subject.groups}, {entity_id}
-    if any(item.entities for item in settings.enforcements()):
+    if entity_id and any(item.entities for item in settings.enforcements()):
         entity = await Directory(txn.view(identity_prefix(at.scope))).entity(entity_id)
         entity_ids |= set() if entity is None else set(entity.merged)
     view = txn.view(identity_prefix(at.scope))
@@ -144,6 +144,11 @@ async def enforce_login_mfa(
     if not applicable:
         _delete_pending(txn, at)
         return None
+    if not entity_id:
+        raise PermissionDenied(
+            "permission denied: this login requires MFA, but has no entity because its plugin returns no alias:"
+            " use another auth method, or exclude this one from the login enforcement"
+        )
     methods_by_enforcement: dict[str, Sequence[Method]] = {}
     for item, _ in applicable:
         # An enforcement in a child namespace may have the name of one above it, and both apply.
