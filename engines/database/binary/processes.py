@@ -19,6 +19,7 @@ import msgspec
 
 from holdfast.core.plugin.binary.connection import Connection
 from holdfast.core.plugin.binary.host import PluginHost
+from holdfast.core.plugin.binary.rpc import RpcError
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone
 from holdfast.engines.database.binary import details
 from holdfast.engines.database.records import Config
@@ -27,6 +28,7 @@ from holdfast.proto.v1 import plugin_database_pb2 as pb
 
 KIND = "database"
 
+_SERVICE = "/dbplugin.v5.Database/"
 _IDLE_S = 300.0
 """When an unused process ends. This also closes the database sessions of a disabled mount."""
 
@@ -105,6 +107,7 @@ class Processes:
                 reply = await _send(connection, "Initialize", setup, Deadline(SIDE_EFFECT_S), config)
             except FailedPrecondition as error:
                 raise InvalidArgument(f"error creating database object: {error.message}", field="data") from None
+            connection.shutdown_method = f"{_SERVICE}Close"
             return connection, pb.DatabaseSetup.FromString(reply)
 
         assert config.binary is not None
@@ -138,20 +141,12 @@ async def _send(
     connection: Connection, method: str, argument: Any, until: Deadline, config: Config, credential: str = ""
 ) -> bytes:
     """Make one call. A plugin that has not replied SIDE_EFFECT_S after the deadline is killed, to end its work."""
+    timeout_s = until.remaining_s() + SIDE_EFFECT_S
     try:
-        send: Any = connection.channel.unary_unary(f"/dbplugin.v5.Database/{method}")
-        timeout_s = until.remaining_s() + SIDE_EFFECT_S
-        reply: bytes = await send(argument.SerializeToString(), timeout=timeout_s, metadata=connection.metadata)
-    except grpc.aio.AioRpcError as error:
-        if error.code() in _REPORTED:
-            message = await asyncio.to_thread(details.redact_message, error.details() or "", config, credential)
+        return await connection.call(_SERVICE + method, argument.SerializeToString(), timeout_s)
+    except RpcError as error:
+        if error.code in _REPORTED:
+            message = await asyncio.to_thread(details.redact_message, error.message, config, credential)
             raise FailedPrecondition(f"the plug-in {config.plugin_name} reported: {message}") from None
-        connection.fail(f"a call ended with {error.code().name}")
-    except grpc.aio.UsageError:
-        pass
-    except asyncio.CancelledError:  # closing a channel also cancels its calls
-        if (task := asyncio.current_task()) is None or task.cancelling():
-            raise
-    else:
-        return reply
+        connection.fail(f"a call ended with {error.code.name}")
     raise Unavailable(f"the plug-in {config.plugin_name} did not respond: see plugin_failed in the leader's log")
