@@ -3,6 +3,20 @@
 This is pure logic, with one instance per leadership term. From the time and each member's progress, it computes the
 cluster's health, which learners to promote and which dead member to remove. Times are monotonic and count from the
 start of the term, so neither a clock jump nor a previous leader can cause a member to be considered dead.
+
+A member is healthy if it is connected, had contact within `last_contact_threshold`, is at most `max_trailing_logs`
+behind, and has lost no acknowledged entry. A learner is promoted once it has caught up and has been healthy for
+`server_stabilization_time`. With `cleanup_dead_servers`, a member without contact for
+`dead_server_last_contact_threshold` is removed.
+- The settings are part of the cluster configuration (`Configuration.autopilot`), so they are replicated and survive
+  restarts, snapshots and leader changes. They contain no secret name or key. A recovery from quorum loss retains them.
+- No member is removed while leaders change more often than the threshold.
+- Removal is an ordinary membership change: one at a time, after the term's no-op and the previous change are committed.
+  It is proposed only if the leader is a voter and had quorum contact within an election timeout, a majority of the
+  current voters is healthy without the member, and, for a voter, at least `min_quorum` voters remain.
+
+Not implemented: redundancy zones and automated upgrades (Vault Enterprise features), and demoting an unhealthy voter,
+which costs as much failure tolerance as it gains.
 """
 
 from __future__ import annotations

@@ -3,6 +3,10 @@
 pysyncobj holds a Raft node's state (role, term, vote, leader, log, commit index, members), performs the transitions,
 and connects transport, journal and tick. The subclass `Raft` overrides all decision logic by name: `SyncObj` looks its
 name-mangled private methods up on `self`. That works only for this exact source, so its digest is verified first.
+
+pysyncobj opens no thread (`autoTick=False`), no file (no journal or dump), no pipe (`appendEntriesUseBatch=True`
+prevents it; all other code that reads this setting is overridden) and no descriptor (its select poller is never
+polled). Its scan for replicated methods finds none. A test compares threads and descriptors.
 """
 
 from __future__ import annotations

@@ -3,6 +3,18 @@
 The log of a node that is joining, or that missed a membership change, does not list every member. A leader's probes and
 pre-vote rejections report members (*sent*). A candidate that the log does not list is dialled so that it can receive a
 response (*callers*). Both sets are dropped as soon as the log or a leader makes them unnecessary.
+
+- A joining node has an empty log and an empty configuration. Sessions are one-way, so the leader's probes carry the
+  members' addresses (`contacts`), which the node dials until its own log lists them. Until it has heard from a cluster,
+  `found_cluster` can instead make it the only voter of a new one.
+- A member that missed a change may not know the leader or any remaining member. A node without leader contact accepts
+  Append, PreVote and Vote from every node with a certificate from the cluster CA (thesis 4.1), and dials an unknown
+  candidate at the address in its request. It also discovers members actively: a pre-vote rejection lists them, and a
+  learner, which cannot campaign, sends a pre-vote with term 0. Reported addresses take precedence over those in the
+  local log until it has caught up.
+- A removed node cannot disrupt the cluster. A leader, or a node in contact with one, ignores every node that neither
+  its log nor its leader lists. While there is no leader, the removed node's pre-votes are evaluated normally. Its log
+  lacks the removal, which a majority has, so it loses the pre-vote and never raises the term.
 """
 
 from __future__ import annotations

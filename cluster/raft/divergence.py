@@ -7,6 +7,14 @@ index differs. A leader with a corrupt state finds no majority for it, so it can
 
 If digests differ and there is no majority (the third voter is unreachable), nothing is decided here. Both nodes
 immediately scrub their records (`scrub.py`), which shows whose disk or memory is at fault.
+
+Stopping both would let the faulty one stop the cluster. Both log `state_differs`. If the cause was an entry applied
+differently, scrubbing finds nothing. The difference then remains until a third voter returns, and an operator must
+decide which state is correct.
+
+Learners are compared, but do not count towards the majority. A member that lags by more than eight samples is compared
+once it has caught up. A restarted node knows only the digest at its own position, and is compared from the next sample
+on.
 """
 
 from __future__ import annotations

@@ -3,6 +3,24 @@
 A recovery from quorum loss (`recovery.py`) creates a new configuration from one survivor, outside the rules of Raft:
 the excluded nodes may be a majority of the old configuration. A lineage is the concatenation of the recovery ids. It is
 a field of the configuration, so it survives log compaction and is included in snapshots. This module does no I/O.
+
+A node checks the lineage of a peer that it dials before it sends a byte:
+- If the peer's lineage is equal to its own or a prefix of it, the node proceeds. A joining node is behind until it has
+  caught up.
+- If the peer's lineage extends its own, this node was excluded. It marks its data directory (`server/identity.py`),
+  stops with a Fatal, and never starts with this data again, whether or not a peer is reachable. Excluded nodes dial all
+  members of their own configuration, including the recovered one, as soon as they start and before they can elect a
+  leader. See the exceptions below.
+- If neither lineage is a prefix of the other, two survivors were recovered separately. The session is rejected, and the
+  node logs `cluster_recovered_apart`.
+
+In two cases, a node does not stop for a longer lineage:
+- A node whose log is not complete proceeds, because it is catching up and does not vote. It also sets founded, so that
+  emptied nodes do not bootstrap a second cluster next to the recovered one.
+- A node that has been leader since it started, or has heard from a leader other than this peer, keeps running, rejects
+  the session and logs `cluster_recovered_apart`. Its cluster is alive, so an operator must have recovered a survivor
+  behind a network partition. If the live majority stopped for that, one mistaken command on a minority could destroy a
+  working cluster.
 """
 
 from __future__ import annotations

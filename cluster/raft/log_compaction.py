@@ -2,6 +2,13 @@
 
 An entry is removed only if every member that keeps up has it and the local state machine has applied it durably. A tail
 of recent entries is retained for members that restart.
+
+The tail is `log_tail` entries or 64 MiB of payload, whichever is less. The index to compact to is recomputed after the
+state's sync, because a member may have been added meanwhile. A member keeps up if it had contact within `away_s` and is
+at most `log_lag` behind; a new member counts as having contact. A member that needs older entries is sent a snapshot.
+During the transfer, the log is retained from the snapshot's position, again within `log_lag`, because a starting node
+reads its whole log. An unreachable, slow or stuck member therefore blocks nothing, and a member can be added at any
+time.
 """
 
 from __future__ import annotations

@@ -1,4 +1,15 @@
-"""Membership changes on the leader: one change at a time, their waiters, and the promotion of learners."""
+"""Membership changes on the leader: one change at a time, their waiters, and the promotion of learners.
+
+A voter is not removed or demoted if the remaining voters would need, for a majority:
+- a voter that is out of contact, because nothing could then be committed, not even a change that reverts the removal;
+- or a voter that has no entry of the leader's term. If that were a new disk, which does not vote, and the leader failed
+  before reaching it, the old majority would be gone and the new one would never have existed.
+
+A voter that is in contact but unhealthy (see `autopilot.py`) suffices with `force`; writes then wait until it has
+caught up. A leader that removes itself does not count itself. It steps down once the change is committed and applied
+locally, so that the caller gets a response, and appends nothing more by then. A learner is promoted once it reaches,
+within an election timeout, the commit index at the start of a catch-up round (thesis 4.2.1).
+"""
 
 from __future__ import annotations
 

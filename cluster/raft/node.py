@@ -3,6 +3,28 @@
 Ticks are coalesced: one event loop iteration triggers at most one tick, and a timer triggers a tick at `Raft.due_s`.
 Syncs run sequentially in one worker thread. After the first Fatal, all waiters receive the error, the timer stops, and
 `on_fatal` is called once.
+
+An entry costs each node one message in, one message out, a sync in the worker thread and a tick, however many writes
+share it. Therefore:
+- Writes share entries. While an entry is being replicated, new proposals wait for the next one (`groups_in_flight`),
+  unless they fill an entry. A single writer never waits; concurrent writers wait at most for the sync that they would
+  have queued behind.
+- Ticks run only when there is work. A heartbeat, or an acknowledgement of a committed entry, triggers none.
+- Maintenance is deferred (`_maintain`) and runs at most every 10 ms: autopilot, compaction, state comparison, snapshots
+  and scrubbing. Infrequent events request it immediately (`_request_maintenance`). Once all members have all entries,
+  it runs on every second heartbeat.
+- Timers fire only when something is due (`due_s`): a leader's next heartbeat or a follower's election, and at least
+  every 0.25 s.
+- Timeouts share one timer (`cluster/alarms.py`). Every write and read barrier has one, and nearly all are cancelled.
+- Periodic tasks are aligned (`cluster/beat.py`) to two wakeups per second, because a wakeup costs an idle node more
+  than the task.
+- Frequent callers use cheap accessors (`leader_id`, `leads`, `leader_term`, `contact`). The full status costs 100 times
+  as much.
+
+A leader that is short of CPU stays leader. Once a timer is late (`overdue`), requests yield at their next step until
+the tick has run, so heartbeats do not queue behind them. That tick runs after the sockets have been read.
+
+`make bench-consensus` measures all of this.
 """
 
 from __future__ import annotations

@@ -1,6 +1,14 @@
 """Pending proposals: a bounded queue, group commit and the waiters.
 
 A proposal is *queued* (no effect yet), then *appended* (it may take effect), then *resolved* exactly once.
+
+Preconditions that a batch may omit. `Consensus.stable_position` guarantees to the leader's own node that certain
+records will be unchanged when a batch that is proposed immediately is applied. Once the term's no-op is applied, the
+leader's state holds everything that earlier leaders left, so only batches that this leader has queued or appended, and
+not yet applied, can precede the new batch. It is therefore enough that none of those writes the records. The log order
+is the same on every node, whichever leader commits it. A batch counts until it is applied, even if its proposer has
+received OutcomeUnknown. A restore replaces the state only after all appended entries, and batches that are still queued
+then are rejected.
 """
 
 from __future__ import annotations

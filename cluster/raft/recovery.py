@@ -4,6 +4,18 @@ Raft cannot proceed without a majority, so this is an operator action outside th
 survivors' reports and selects the most up-to-date survivor; `recover` runs on that survivor. DESIGN.md, "Recovery from
 quorum loss", explains what can be lost and why the old configuration cannot return unnoticed. The only I/O is the
 journal's.
+
+An unapplied restore. The best log may hold a RESTORE entry after its applied position. As the only member, the node
+could not fetch the snapshot file and would apply nothing from there on. Reports therefore list the files that a
+survivor's log needs and the verified files that it has. `plan` shows which files the best survivor lacks and who has
+them, and `apply` fails until they are present. The operator who ran the restore has the file, and so did a majority of
+the old voters. Nothing is truncated without an explicit request, because the entry may be committed.
+
+If the file no longer exists anywhere, even a majority cannot apply the entry. The operator may then abandon the restore
+(`given_up_from`): the log is truncated before it, in the same synced write that creates the new configuration. Later
+entries are removed too, because they were evaluated on the restored state, or on a state that the restore replaced, and
+would have a different meaning on the current one. The lineage and the cluster time continue from the old end of the
+log. This is rejected if a survivor has the file, or has applied the restore and is therefore more up to date.
 """
 
 from __future__ import annotations

@@ -3,6 +3,23 @@
 The entry identifies a snapshot file by its SHA-256. The file's content is staged in advance as a separate store; a node
 that reaches the entry without the content requests it and waits. The result depends only on the entry, the content and
 the previous state, so it is identical on every node.
+
+Before the entry, the leader ensures that a majority of the voters, including itself, holds a durable, verified copy of
+the file and has unpacked it into a separate store, `state.staged`. Nothing has changed at this point. A failure leaves
+only the file and its staged content, which are removed together once no log can need them. Staged content is valid only
+while its file exists, because a restart rebuilds it from the file.
+
+The entry is appended by a ready leader. Until it is applied, the leader appends no batch, because queued batches were
+evaluated on the old state. After applying it, the leader steps down, so queued batches fail with NotLeader (nothing was
+changed) and all state that components hold in memory while leading is rebuilt. Anything that another leader appends
+after the entry was evaluated after it, because a leader is ready only once its no-op is applied.
+
+Applying it runs on every node's event loop, while no job uses the stores. The staged store is opened; its content hash
+(`state_digest.py`) was computed while it was filled, so it is not read again. If the keys are retained, the records
+with plaintext names (the seal and the keyring) are copied into it from the current state, replacing the file's.
+Otherwise the entry's `overrides` replace some of the file's (`cluster/snapshot/DESIGN.md`). The configuration and the
+entry's position are written and synced. The store is then installed like a snapshot (rename, rename, sync). Everything
+written depends only on the entry, the file and the previous state (law 1).
 """
 
 from __future__ import annotations

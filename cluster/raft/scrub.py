@@ -4,6 +4,9 @@ This detects damage that would otherwise go unnoticed until a record is read: a 
 checksums), or an altered record with a valid checksum.
 
 A pass reads a point-in-time view while writes continue. Obsolete files cannot be deleted until the pass ends.
+
+A pass runs at startup, daily, and after replicas disagree; a mismatch is `Corruption`. It reads at 4 MiB/s, in steps of
+64 KiB on the event loop, since reading holds the GIL in any thread.
 """
 
 from __future__ import annotations

@@ -2,6 +2,17 @@
 
 State and log are separate stores, and `reconcile` recovers from a crash between any two steps. DESIGN.md, "Snapshots",
 explains why this is safe.
+
+It runs on the event loop, while no job uses the stores:
+1. The journal durably records its new start (`announce_restart`: position and configuration).
+2. `state` is renamed to `state.replaced`, `state.receiving` is renamed to `state`, and the directory is synced.
+3. The journal restarts at that position, in one synced write that also removes the record.
+
+A crash before step 2 leaves the old state; its position is not the announced one, so the record is discarded. A crash
+during step 2 leaves no `state`, so the replaced one is restored. A crash after step 2 leaves the new state at the
+announced position, and step 3 runs at startup. Any other directory next to the state is an orphan and is deleted at
+startup. Term and vote are never touched. After the installation, listeners are notified of all keys of class "c" in the
+old and the new state, so the seal reloads its records as after any other change.
 """
 
 from __future__ import annotations

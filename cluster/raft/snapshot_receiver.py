@@ -2,6 +2,14 @@
 
 A reception survives lost sessions: a repeated offer of the same snapshot resumes it, and another snapshot restarts it.
 This module does not change the state, the log or the commit index; `raft.py` and `snapshot_install.py` do.
+
+At the end, the receiver compares the digest, opens the store, checks its position and state digest against the offer,
+and reads every record. It reads in slices, so that the worker can sync the log in between and the node can still vote.
+Any damage discards the whole snapshot, and the next offer starts over. Every message is term-checked like
+AppendEntries. A chunk that fails its checksum closes the session.
+
+A disk that rejects an incoming snapshot does not stop the node: the reception is dropped, and the leader offers the
+snapshot again.
 """
 
 from __future__ import annotations

@@ -4,6 +4,19 @@ One member is served at a time, from a copy of the state. The worker thread crea
 so its position is known, and also reads it. Chunks are sent within an acknowledgement window and a rate limit. A
 stalled transfer is offered again, and the response says how much the member has, so nothing is resent after a lost
 session. Only new bytes count as progress, because a member with a hung disk still responds to every offer.
+
+Having the whole snapshot counts too, because it takes long to verify. Without progress, the copy is retained for
+`snapshot_keep_s`, also across a lost session. Members take turns, voters first. A member that receives less than one
+window in `snapshot_turn_s` yields to the next, and resumes on its next turn. Once the log after the snapshot exceeds
+half the lag limit, the rate limit is lifted; if the log still outruns the transfer, it restarts (`snapshot_outrun`).
+Only AppendEntries determines whether a member still needs the snapshot: probes continue, and the first one that matches
+ends the transfer.
+
+Each chunk of 256 KiB has a checksum. The last chunk carries the SHA-256 over all names, sizes and contents.
+
+A disk error while a snapshot is copied, read or discarded stops the sender (law 7), because a copy's files are hard
+links to the live state, which is then unreadable too. A member with a healthy disk becomes leader and takes over the
+transfer.
 """
 
 from __future__ import annotations

@@ -8,6 +8,9 @@ records.
 The *outcomes* hash is a rolling hash over the outcome of every batch: applied, conflicted or duplicate.
 
 Both detect accidents (disks, memory, bugs), not an attacker, who could write a matching digest.
+
+The digests of the last 4096 entries are retained. Each write costs two hashes and a read of the replaced record, which
+a precondition often reads anyway.
 """
 
 from __future__ import annotations

@@ -1,4 +1,17 @@
-"""Timeouts and limits of the consensus module. Every wait and every queue is bounded by one of them."""
+"""Timeouts and limits of the consensus module. Every wait and every queue is bounded by one of them.
+
+A slow leader and a dead one are equally silent, but the kernel closes the sessions of a dead process. So a follower
+campaigns after 0.3 to 0.6 s only if its session to the leader has closed, or the leader has sent a PreVote and
+therefore stepped down. Otherwise it waits `silence_tolerance_s` longer (`raft.election_timeout` minus 0.3 s) and
+rejects pre-votes meanwhile, so one follower with a broken session cannot depose a slow leader. A leader adds the same
+tolerance to `step_down_s` while its sessions to a quorum are open. Elections themselves, including the retry after a
+split vote, use the short timeout.
+
+The tolerance only delays elections. The promise behind the lease is 0.3 s on every node and in every version, so nodes
+may have different values, restart with another value, or misjudge a closed session without affecting safety. The
+simulator draws a value at every start of a node. A follower's own stall needs no special accounting: it reads its
+sockets before it checks the timer.
+"""
 
 from __future__ import annotations
 

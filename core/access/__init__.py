@@ -1,4 +1,4 @@
 """Access analysis: who can use a path, what a token could reach, and what a draft policy would change.
 
-See "Access analysis" in `core/DESIGN.md`.
+See `engine.py`.
 """

@@ -1,4 +1,10 @@
-"""Replays recent requests against the stored policies and against a draft, and reports the decisions that differ."""
+"""Replays recent requests against the stored policies and against a draft, and reports the decisions that differ.
+
+Nodes return distinct requests with counts, not entries. Each is evaluated with the stored policy and with the draft. A
+constraint on a hashed value is removed from the deciding rule and recorded as an assumption. A denial is then certain,
+equal assumptions mean no change, and any other assumption of the draft means "unknown". Addresses and times multiply
+the groups, so the log is searched again for them only if a deciding rule has such a condition.
+"""
 
 from __future__ import annotations
 

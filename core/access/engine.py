@@ -1,4 +1,11 @@
-"""`sys/access-analysis`: the API of access analysis, in every namespace."""
+"""`sys/access-analysis`: the API of access analysis, in every namespace.
+
+All analyses use the compiled policies and `policy/evaluation.py`, as `why-denied` does. They yield to the event loop,
+stop at a deadline and say what they skipped. Like a list, their reads are not validated.
+
+Policy names repeat across namespaces, so an entry records its token's namespace (`auth.token_namespace`). That part of
+a line is cached with the token.
+"""
 
 from __future__ import annotations
 

@@ -6,6 +6,12 @@ rejects entries, so requests fail instead of going unrecorded, unless another de
 
 Devices that node.yaml declares are not in the table. Each node adds its own, so that neither the API nor a restore can
 remove them, and they record the first request after an unseal.
+
+A new device is first tested on all nodes at once, which also detects a shared file; sealed and unresponsive nodes cause
+a warning. A node that later cannot open a device rejects requests, unless another device works, and retries every
+second. A leader whose devices have all failed transfers leadership, at most every 10 s, to a member whose devices
+accept a test entry. If there is none it stays, because each leader change discards the key shares submitted for a
+recovery.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 They are encoded once per token (`vault_caller`) and once per authorization decision (`VaultFields`), so that a cached
 request only joins bytes. An entry keeps Holdfast's own fields, and their order, on which audit search relies.
+
+The `Hasher` carries the mode, so everything that is cached by hasher is kept apart. Only integers whose names the path
+declares as numeric parameters are readable.
 """
 
 from __future__ import annotations

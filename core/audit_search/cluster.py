@@ -1,4 +1,9 @@
-"""Sends an audit search to every node, and merges the results. A node that cannot be searched becomes a gap."""
+"""Sends an audit search to every node, and merges the results. A node that cannot be searched becomes a gap.
+
+Pages are ordered by time and line ID, and a cursor is such a position, so nodes keep no state. If a node runs out of
+time, the page ends where that node stopped. Gaps come from failed peer calls, the device's creation time, and the
+chain's sequence numbers at the ends of each file. MACs are not verified; `holdfast audit verify` does that.
+"""
 
 from __future__ import annotations
 

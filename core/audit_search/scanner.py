@@ -2,6 +2,13 @@
 
 It reads a `ScanJob` from standard input and writes a `Result` to standard output. It has no keys. It imports only
 msgspec and this package, so that it starts quickly.
+
+The scan runs in a new process with a lower priority. A thread would compete with the event loop for the GIL for
+seconds, and could not be killed on a hung disk. The process finds the end of the period by binary search and reads
+backward, all writers' files in step, until the page is full or the period is covered. It parses only the lines that
+contain the rarest of the filter's byte strings. Clients control parts of a line, so only the parsed fields decide a
+match. Lines are in write order, not time order: positions are dated by responses and events, which are written
+promptly, and the scan starts 5 s after the period (100 s for request lines).
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """The leader's maintenance: garbage collection and the sweep of expired tokens.
 
 Each step is one bounded transaction, so the next leader can continue the work.
+
+The leader sweeps expired tokens hourly, on becoming leader, and after a disabled mount is deleted. It scans a page in
+one transaction and deletes in another, so that tokens in use cause no conflicts.
 """
 
 from __future__ import annotations

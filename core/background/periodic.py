@@ -3,6 +3,9 @@
 The mount table is a precondition, so nothing is committed for a disabled mount. A failure is logged with only the
 engine type and the error class, and is retried with exponential backoff. A mount whose `work_folders` are empty is not
 polled until something is written there.
+
+Run times are not stored: a new leader runs all tasks once. Rejected: storing the last run (a write per period and
+mount); an initialization hook (a mount creates what it needs on first use).
 """
 
 from __future__ import annotations

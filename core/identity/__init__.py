@@ -1,4 +1,4 @@
-"""The identity store: entities, aliases and groups, shared by all auth methods. See "Identity" in `core/DESIGN.md`."""
+"""The identity store: entities, aliases and groups, shared by all auth methods. See DESIGN.md."""
 
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.effective_identity import cached_policies_of, policies_of, with_identity

@@ -2,6 +2,8 @@
 
 The surviving entity receives the others' aliases, groups, policies and MFA secrets; their metadata is discarded. A
 token keeps its original entity ID, which immediately resolves to the survivor in one step, even after further merges.
+
+A merge finds MFA secrets by listing them, so it conflicts with a concurrent enrollment.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Leases: the lifetime, renewal and revocation of dynamic secrets. See "Leases" in `core/DESIGN.md`."""
+"""Leases: the lifetime, renewal and revocation of dynamic secrets. See DESIGN.md."""
 
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.store import LEASES_PREFIX

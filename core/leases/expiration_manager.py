@@ -1,6 +1,12 @@
 """The leader's lease loop: checks due leases, marks those of revoked tokens and prefix jobs, and revokes marked leases.
 
 All work is found through time-ordered indexes in storage, so a new leader loads nothing and simply continues.
+
+The queue is processed in expiration order, round-robin by mount. Requests have priority: marking never outpaces
+revocation, and the rate drops as event loop lag or write latency grows, since reads wait for both. The work sleeps for
+2 ms after every few leases (`background/throttle.py`). Scans skip RocksDB tombstones (10 ms after 10,000 revocations),
+so they fetch 1,000 due leases at a time and pending revocations once a second. A batch that takes over a second is
+halved. Metrics report the queue's length and age.
 """
 
 from __future__ import annotations

@@ -5,6 +5,17 @@ attempt. Reaching the threshold stores a lock, which all nodes and later leaders
 whether or not the user exists, so a lockout does not reveal which users exist.
 
 locks/<accessor>/<SHA-256 of the name>   a lock, per namespace
+
+By default (`LockoutConfig`), five consecutive failures lock a name on a mount for 15 minutes. A new leader starts from
+zero, which gives an attacker four more guesses. A failure counts however its request ends, or the client could evade it
+with a short deadline, and a retry with the same request id counts once.
+
+Rejected: stored counters (a write per guess); locking addresses (an office shares one; rate limits cover that).
+
+AppRole's lockout applies only to mounts with a `user_lockout_config`, which an import sets: a role ID is not secret, so
+anyone could lock machines out, and a generated secret ID cannot be guessed. These logins are not serialized
+(`OperationSpec.optional_lockout`), because a fleet shares one role ID, so guesses that are already in flight can exceed
+the threshold.
 """
 
 from __future__ import annotations

@@ -1,4 +1,12 @@
-"""`sys/diagnostics`: collects what the mounts of a namespace and its descendants report about their configuration."""
+"""`sys/diagnostics`: collects what the mounts of a namespace and its descendants report about their configuration.
+
+Validation runs on writes, never on loading, so that a stricter release still opens old data. `sys/diagnostics` runs
+each engine's `diagnose` hook to find such records. Like a list, its reads are not validated.
+
+A stored network rule or resource policy denial that names nothing is reported by `diagnose` and restricts nothing. Its
+intended object or principal is unknown, so failing closed would mean denying a whole mount or every principal at the
+moment of an upgrade.
+"""
 
 from __future__ import annotations
 

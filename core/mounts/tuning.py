@@ -2,6 +2,11 @@
 
 TTLs apply when leases and tokens are issued, the token type and user lockout at login, the audit keys in audit entries,
 and the listing visibility in `sys/internal/ui/mounts`.
+
+A mount's `max_lease_ttl` replaces the system's, whether longer or shorter, and also caps a token's period. A lease
+keeps the limits from when it was issued, and a token until it is renewed. `token_type` is for auth methods. Top-level
+fields in `audit_non_hmac_*_keys` are recorded in plaintext; a request rejected before routing is hashed completely.
+`listing_visibility=unauth` lists a mount for every token and, in Vault mode, also without a token.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ Every other parameter is `Rejected`. A parameter that an operation declares is i
 
 `tests/integration/test_vault_parameters.py` compares this table with the OpenAPI document of a real Vault, and
 `docs/reference/vault-parameters.md` is generated from it.
+
+gRPC rejects an undeclared parameter. Vault's API must ignore them, because its clients send parameters of other
+versions and editions.
 """
 
 from __future__ import annotations

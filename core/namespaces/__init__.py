@@ -1,4 +1,4 @@
-"""Namespaces: isolated tenants with their own mounts, policies and tokens. See `core/DESIGN.md`."""
+"""Namespaces: isolated tenants with their own mounts, policies and tokens. See DESIGN.md."""
 
 from holdfast.core.namespaces.table import NamespacePath, Namespaces, canonical
 

@@ -2,6 +2,23 @@
 
 A new rule therefore applies to every later request on every node, and the rules are preconditions of a write. During
 break-glass access, rules deny nothing and are reported like staged rules.
+
+Rules also cover token-authorized node operations, but not key share ceremonies or joining nodes, which have other
+credentials. The most specific rule of each namespace from the root down applies. An unknown address matches no list.
+
+A rule also applies to a request's effects, its subrequests and its objects: each capture of the path is checked as
+`<mount>/<capture>`, so `secret/app` covers `secret/data/app`, unless the capture begins like one of the mount's routes.
+Under `auth/` and on caseless paths, the lowercase rules must allow the lowercase path too. `matching.py` finds rules
+that match no request.
+
+Break-glass. If the rules lock out everyone, recovery must not depend on an address or on a single token. It requires a
+root token that share holders generated in the last 15 minutes (`generate-root`, which rules do not block), used at the
+one exempt path, `sys/network-rules/break-glass`. All rules are then reported as staged for up to 24 h. Each node audits
+`break_glass_open` and `break_glass_ended`. `holdfast network-rule list` and a gauge show the state; `holdfast status`
+does not, since it needs no token.
+
+Rejected: always allowing loopback (behind a local proxy, every client is loopback); an admin socket (root on one
+machine would replace a quorum of share holders); a stored cluster-wide report (a write per denied read).
 """
 
 from __future__ import annotations

@@ -1,4 +1,10 @@
-"""One node's counts of the requests that network rules denied or would deny, per rule and in bounded memory."""
+"""One node's counts of the requests that network rules denied or would deny, per rule and in bounded memory.
+
+A rule has an enforced and a `staged` list. Requests that would be denied if all staged lists were enforced are counted
+by each node (4,096 rules, 32 client networks each), marked in the audit entry (`network_rule`) and counted in metrics,
+so the report predicts the effect of promoting. A change that would lock its author's address out of the rules is
+rejected.
+"""
 
 from __future__ import annotations
 

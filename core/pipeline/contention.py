@@ -7,6 +7,9 @@ transaction preconditions provide the isolation.
 A write that has lost a conflict on a listing joins the queue of that folder. At its head, it *reserves* all that it
 listed: other writes below those folders wait until it has finished, and then continue together. They do not join the
 queue, which would serialize the writes to a busy folder for as long as they keep arriving.
+
+Reservations are in the leader's memory, and do not hold back background jobs. A primary's also hold back the batches of
+its performance secondaries, and a secondary's write gets one for up to two seconds after its second conflict.
 """
 
 from __future__ import annotations

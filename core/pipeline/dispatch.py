@@ -1,4 +1,22 @@
-"""Decides where a write runs, and retries it across a leader change for clients that do not retry safely."""
+"""Decides where a write runs, and retries it across a leader change for clients that do not retry safely.
+
+HTTP clients send no id, so the node that receives the request generates one at the moment the request turns out to
+write; plain reads pay nothing. After OutcomeUnknown, or as soon as another node leads while a forwarded write is
+pending, it waits for a read barrier and looks for the record in its own state. If there is one, it returns the response
+without authorizing the request again: the id is secret, the caller is still waiting for the first attempt, and that
+attempt may have used up the token. Otherwise it sends the write again. Leaders of 0.1.0 and 0.2.0 see an ordinary
+request id. Actions get no id, because their records do not survive a leader change. A response that would make its
+batch too large is replaced by a marker in the record; the retry then reports that the response was lost. A `renew-self`
+that consumes no token use or MFA code records nothing, which saves about a tenth of its cost: the retry renews again.
+
+A follower forwards a write that it does not evaluate once, with the remaining timeout. It retries with jittered backoff
+until the deadline, but only after NotLeader, NoLeader and Unavailable (these exact classes), when nothing was appended.
+Sealed from the leader is retried for 2 s (`hand_over_s`), because a sealed leader changes nothing and transfers
+leadership. So is Unavailable that the leader itself raised (`rejected_by`), so that the client of a fenced primary, or
+of a secondary without its primary, gets the reason instead of a timeout. Other errors, such as AuditFailed, go to the
+client. If no leader is known, the response is NoLeader immediately. A forwarded request that reaches a non-leader gets
+NotLeader with the leader's id and is never forwarded again.
+"""
 
 from __future__ import annotations
 

@@ -5,6 +5,9 @@ with the associated data "request:" + key and can therefore be decrypted only un
 
 Records are retained for 120 s of cluster time. A retry is accepted up to 60 s after the first attempt, and nothing is
 proposed later than 90 s after it, which leaves 30 s for clock drift.
+
+The key is a keyed hash of (client, sequence), and is checked before evaluation and again at apply. The fingerprint
+covers the operation, path, parameters (in any order) and token.
 """
 
 from __future__ import annotations

@@ -2,6 +2,15 @@
 
 An action runs once, on the appropriate node, after it is authorized and audited. Its outcome is audited before the
 response is sent.
+
+`Guard` selects the authorization: a token; only the key shares that the action verifies, which are never audited and
+are rate-limited; `RECOVERY`, which is the same for an operation token, except that a failure of all audit devices does
+not stop the action; or none, for what a sealed node must serve. An action marked `alone` is authorized from local
+state, so a node without a quorum can be sealed.
+
+A disaster recovery secondary serves no requests (`ClusterRole.check_serving`) but runs actions, because it must be
+operated, sealed and promoted. Token-authorized actions are unavailable during a full copy, when the token data may be
+incomplete.
 """
 
 from __future__ import annotations

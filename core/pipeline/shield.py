@@ -1,4 +1,10 @@
-"""Lets a write outlive its caller, so that a client cannot keep its outcome out of the audit log by disconnecting."""
+"""Lets a write outlive its caller, so that a client cannot keep its outcome out of the audit log by disconnecting.
+
+An audited write or action runs in its own task. Cancelling its caller cancels it only until its first proposal, so no
+gateway, peer or worker link can separate a commit from its response entry. A write that is cancelled earlier, or meets
+NotLeader, gets a response entry with that error. A crash or a cancelled read leaves only the first entry, which search
+reports with the outcome `unknown` (`audit_search/unanswered.py`).
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,15 @@
 """Runs a request's external side effect between two writes: its intent and its result (see `plugin/side_effects.py`).
 
 Any step may be interrupted. The intent's lease then expires, and its revocation undoes the side effect.
+
+A suspended leader may run a side effect late. It checks the deadline before each step, and the external system drops
+silent sessions, so nothing takes effect later than 60 s after the intent, including clock skew. An unconfirmed lease is
+revoked again then.
+
+Clients retry on another node after a second of silence, with the same request id. A side effect with an id therefore
+continues when its caller is cancelled, and the retry waits for its result. Without an id, it is left to its lease,
+unless the request is audited. Response wrapping happens in the confirming write, so that it covers the fields that the
+side effect adds.
 """
 
 from __future__ import annotations

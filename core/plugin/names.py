@@ -2,6 +2,11 @@
 
 Storage returns names in the order of their ciphertext, a page at a time. `scan` and `all_names` hide those pages, and
 `select_names` and `select_page` apply a request's `after` and `limit`. All of them yield to the event loop as they go.
+
+Vault's API gets alphabetical pages, so that any key of any list is a valid `after`; the other protocols get storage
+order. Both cost only what they return, because a node caches large folders in alphabetical order
+(`storage/folder_cache.py`). The router adds paging to handlers that declare none (`plugin/helpers/pagination.py`). What
+a LIST handler reads is not validated (`Transaction.unchecked`), or a long list would never finish on a busy cluster.
 """
 
 from __future__ import annotations

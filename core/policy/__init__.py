@@ -1,4 +1,4 @@
-"""ACL policies: parsing, storage and evaluation. See "Policy" in `core/DESIGN.md`."""
+"""ACL policies: parsing, storage and evaluation. See DESIGN.md."""
 
 from holdfast.core.policy.acl import Policy
 

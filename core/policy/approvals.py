@@ -1,6 +1,10 @@
 """Control groups: requests that wait for approval by other users, as in Vault Enterprise.
 
 The request is stored under a wrapping token. Unwrapping runs it, against the state and the policies at that time.
+
+It runs as the original requester, in the transaction that unwraps it. The audit log shows both requests under one id.
+Rejected: storing the response (a write would precede its approval, and a secret would be stale); showing approvers the
+data (it may be the secret).
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 Leaving out a rule that Holdfast cannot read would be unsafe, because the rule may deny access or shadow a broader rule.
 Such a rule becomes a deny rule on the same pattern, which has the same priority. If even its pattern is unknown, the
 whole policy becomes `BLOCKING_TEXT`.
+
+That text overrides a token's other policies. A plain `*` deny would lose to any more specific rule.
 """
 
 from __future__ import annotations

@@ -14,6 +14,10 @@ within one segment and cannot add a wildcard. Vault inserts unsafe values unchan
 nothing, but it still restricts (`UnsafePattern`), because ignoring the rule would let a broader rule grant more.
 
 In Vault mode a policy's value may also contain `/`, as long as the pattern gains no `+` segment.
+
+A template is rendered only for paths that it might match. With an unsafe value, a request must also pass the rules as
+Vault would render them (`Acl._ceiling`). Denying the rule's paths instead would remove access that both the rule and a
+broader one grant.
 """
 
 from __future__ import annotations

@@ -2,6 +2,15 @@
 
 The leader keeps a tally per quota (`lease_counts.py`) and counts the stored leases only when a tally reaches its
 maximum. Until then a lease costs nothing extra, and there is no stored counter on which all leases would conflict.
+
+A quota is never exceeded, regardless of concurrency and leader changes. A new leader counts at its first request.
+Counting runs in paced pages, once for all waiters, and at most once per second or per ten times the last count's
+duration. A rejection states that wait. A lease with an unknown outcome counts until a later write has been applied.
+
+A lease counts under the path in its ID, even if its mount moves, and until it is revoked, even if it is irrevocable.
+The quota is checked in the request's transaction after the engine returns a lease, so a rejected request has no effect.
+Unlike in Vault, tokens have no leases, so there are no lease quotas on auth methods or roles. A namespace's quotas
+cover its descendants. Rejected: decrementing the bound (every way for a lease to end would have to do so exactly once).
 """
 
 from __future__ import annotations

@@ -3,6 +3,16 @@
 Each node limits the requests that it receives from clients, using its local copy of the quotas; forwarded requests were
 counted by the first node. One quota applies per namespace, and those of ancestor namespaces apply too, so a tenant
 cannot raise its own limit. A request takes a token from all applicable buckets or from none.
+
+Limits count per address (`ip`; per /64 for IPv6) or in total (`none`), on the node that receives the request, with that
+node's applied quotas. As in Vault, each node counts separately: a limit of 100 lets three nodes serve 300. A
+cluster-wide count would need a write, or shares that are wrong under uneven load.
+
+The most specific limit in a namespace applies, even if it is higher than a broader one. `sys/quotas/` and break-glass
+are exempt, so that a limit can always be removed. A rejection states when the next token is available. The SDK waits
+that long plus jitter, or fails immediately if that exceeds its deadline.
+
+Rejected: grouping by entity (unknown before authentication); quotas that follow a moved mount.
 """
 
 from __future__ import annotations

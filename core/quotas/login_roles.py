@@ -1,4 +1,8 @@
-"""Finds the role of a login before it is served, for rate limits on one role."""
+"""Finds the role of a login before it is served, for rate limits on one role.
+
+A login's role is looked up only if the namespace has a quota with a role. An auth method whose logins need not name
+their role implements `login_role`; for the others, `role` and `login/<name>` are matched. Case is ignored.
+"""
 
 from __future__ import annotations
 

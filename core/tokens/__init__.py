@@ -1,4 +1,4 @@
-"""Tokens: storage, authentication and the `auth/token/` API. See "Tokens" in `core/DESIGN.md`."""
+"""Tokens: storage, authentication and the `auth/token/` API. See DESIGN.md."""
 
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry
 from holdfast.core.tokens.store import (

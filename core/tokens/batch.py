@@ -9,6 +9,9 @@ the root key invalidates all existing batch tokens.
 
 Every use checks that the parent token, if any, is valid and that the issuing auth method is still enabled. A batch
 token has no accessor, cannot be renewed or revoked, and cannot create tokens.
+
+It also has no use limit, period or cubbyhole. Its namespace is in the envelope's associated data. `operator
+rotate-config -keep-terms` keeps old terms, and so their tokens.
 """
 
 from __future__ import annotations

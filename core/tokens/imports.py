@@ -1,4 +1,10 @@
-"""`auth/token/import/`: stores the service tokens, wrapped responses and cubbyholes of a Vault snapshot."""
+"""`auth/token/import/`: stores the service tokens, wrapped responses and cubbyholes of a Vault snapshot.
+
+Tokens imported from Vault are ordinary entries under the hash of Vault's short ID. The long `hvs.` form that clients
+hold is verified with Vault's MAC key and reduced to that ID (`vault_tokens.py`); other tokens skip that step. A token
+whose parent is in another namespace is stored as an orphan, with an entry in the parent's `child/` index, so the
+cleanup after the parent revokes it.
+"""
 
 from __future__ import annotations
 

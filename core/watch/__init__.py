@@ -1,4 +1,4 @@
-"""Watches: streams that notify clients of changes to the secrets that they may read. See `core/DESIGN.md`."""
+"""Watches: streams that notify clients of changes to the secrets that they may read. See `watches.py`."""
 
 from holdfast.core.watch.messages import Changed, Established, Heartbeat, Message, Resynchronize
 from holdfast.core.watch.subject import Access, Subject, Visibility

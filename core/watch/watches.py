@@ -2,6 +2,23 @@
 
 There are three tasks. One reports changes in apply order. One re-authorizes a watch, pausing it meanwhile, when a
 record that its authorization depends on changes. One runs a shared read barrier for heartbeats.
+
+`Core.access` authorizes the watch like a read or a list, and the engine's `Subject` describes each change. An unwatched
+change costs one index lookup.
+
+- Authorization. The records that it read are indexed too. When one changes, the watch is paused until it is
+  re-authorized, so nothing is reported after a revocation. It is also re-authorized when the token expires, and every
+  minute. A denied watch ends with a read's error. A secret's resource policy is checked at each authorization, and a
+  change to a secret that has one triggers another.
+- Names. A change below a watched folder is checked at delivery, like a name in a recursive list. A hidden change is
+  dropped, or replaced by "resynchronize" if the client may have cached the secret: it may read it, or its authorization
+  has changed.
+- No silent loss. If over 1,024 messages wait for a slow client, they are replaced by "resynchronize", as after a
+  restore or a snapshot install. Changes applied together are reported once, with the final state.
+- Heartbeats follow a read barrier that all watches share, and state the time up to which all acknowledged writes were
+  reported. A node without a quorum sends none.
+- Resuming. Revisions are the same on all nodes, so any node that has applied everything since a client's last revision
+  reports what it missed. Deletions in a folder leave no trace, so folders get "resynchronize".
 """
 
 from __future__ import annotations

@@ -2,6 +2,13 @@
 
 A wrapping token is an ordinary token with one use, a fixed TTL, no parent, and a policy that allows only unwrapping.
 The response is deleted with the token.
+
+The response, the token and the request's writes commit together, so a wrapped request is a write. Unwrapping deletes
+the record and revokes the token in one transaction, so only one concurrent caller succeeds. Using a wrapping token for
+anything else consumes it. A token of a locked namespace cannot be unwrapped anywhere. The audit log shows `wrap_info`
+with the token and accessors hashed, and the response only when it is unwrapped. Empty responses and errors are not
+wrapped. Unlike in Vault, the response is not in the cubbyhole, where a wrapping token could read it without being
+consumed.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Multi-factor authentication (MFA) with TOTP, for logins and for policy rules. See `core/DESIGN.md`."""
+"""Multi-factor authentication (MFA) with TOTP, for logins and for policy rules. See `core/identity/DESIGN.md`."""
