@@ -7,6 +7,12 @@ The shares exist only in the generating node's memory until the response is sent
 dangerous case: it could leave a cluster whose shares no operator has. `commit` retries until the outcome is certain.
 The seal record contains random bytes of this attempt, so finding it proves success, and finding a different one proves
 that another initialization won.
+
+If an attempt that timed out or was cancelled did commit the keys, `status` reports that in `last_seal_reason` on the
+node that generated them (until it restarts), and so does the AlreadyInitialized error of the next attempt. The remedy
+is to empty the data directories. No data can have been stored, because the cluster was never unsealed.
+
+A response that is lost on the network after `initialize` returns cannot be distinguished from one that arrived.
 """
 
 from __future__ import annotations

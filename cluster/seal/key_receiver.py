@@ -4,6 +4,10 @@ With `on_quorum_return: peers`, or `auto` after the auto-unseal providers were t
 has not been unsealed since it started or sealed itself on quorum loss. A node that an operator sealed stays sealed. The
 node also accepts a key that a member offers on behalf of the share holders. In both cases it must have quorum contact,
 so that the quorum guard is armed from the start.
+
+Contact means a known leader, and is at most 1 s old. With `auto`, each round tries the providers in priority order, and
+then the members only if this node's `share_with_peers` is set. The leader is asked first. Rounds use exponential
+backoff from 0.25 s to 15 s.
 """
 
 from __future__ import annotations

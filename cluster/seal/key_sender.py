@@ -3,6 +3,10 @@
 There are two cases. A sealed member requests the key (`peers`), which this node's configuration must allow. Or a
 threshold of share holders has just unsealed this node and asked to unseal the whole cluster; their shares then
 authorize the handover.
+
+The sender decides after a read barrier, on the membership that a quorum has just confirmed. There is no await between
+its last check of its seal and quorum guard and the encryption. A node that is sealed, has no quorum or was removed
+sends nothing. Each request first counts against the sender's rate limit (10 per minute per member, 40 in total).
 """
 
 from __future__ import annotations

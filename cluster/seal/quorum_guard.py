@@ -2,6 +2,19 @@
 
 Quorum contact is checked by a timer and on every request. The timer alone is not enough: a process that resumes after a
 pause may serve a request before its timer fires. Requests therefore get the barrier from here, after the check.
+
+Only contact that was seen can be lost. A node that has had no quorum since it started, or that operators unsealed
+without one, is watched from its first contact on. Sealing it again immediately would only lead operators to disable the
+guard.
+
+A gap between observations that exceeds the grace period seals the node, whatever the reported contact age. A follower
+that resumes first reads the leader's old heartbeats from its sockets and may mistake them for contact, although it had
+none during the pause. A single voter is its own quorum and cannot lose it this way. For shorter pauses the error
+remains: contact may appear newer than it is by less than one grace period, so a follower that is paused repeatedly
+seals within twice the grace period.
+
+The guard and consensus use CLOCK_BOOTTIME where it exists. CLOCK_MONOTONIC stops while the machine is suspended, so old
+contact would look fresh afterwards. Wall clock steps are ignored, so a faulty time server cannot seal a cluster.
 """
 
 from __future__ import annotations

@@ -10,6 +10,10 @@ after all request records that existed at the start of the pass have expired.
 
 Engines are not involved, because the plaintext does not change. A record's revision does change, so a request that read
 the record earlier is evaluated again.
+
+A record that fills a whole batch is rewritten alone. One that fails authentication is fatal on this node, and the next
+leader continues with its own copy. If the keyring is full, a rotation waits until old terms are dropped; if
+re-encryption is disabled, the log says so.
 """
 
 from __future__ import annotations

@@ -9,6 +9,10 @@ shares no operator has. Without verification, the response with the new shares c
 
 The seal configuration is one record, so exactly one set of shares is valid at any time. The root key changes only on
 request (`root_rotation.py`), and then always with verification.
+
+New shares that may be valid are returned even if no audit device recorded the response. The request itself was audited,
+and withholding the shares would leave them with no holder. A node that is sealed stops waiting for the outcome of a
+rekey or root token generation, because the request holds keys and shares.
 """
 
 from __future__ import annotations

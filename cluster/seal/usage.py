@@ -4,6 +4,14 @@ The leader counts in memory, also what followers and workers report, and reserve
 total reserved under the term, and a leader reserves another block when half of its last block is used. Unused
 reservations are lost when a leader steps down or is sealed, so the count can be too high but never too low. Each
 leader's first reservation is larger by SLACK, to cover encryptions made before a first reservation was applied.
+
+A restore rolls the count back, so the leader rotates afterwards: if neither the keyring nor the count has been written
+since the restore, the key's usage is unknown (`usage.went_back`). The count cannot be derived from the log's length,
+because an entry holds many values and the log is compacted.
+
+A promoted cluster rotates immediately, because its former primary has its own count and may keep encrypting under the
+same key. A secondary neither counts nor rotates, since it uses its primary's keyring. It re-encrypts only its own
+records (`retirement.py`; see "Keys" in `replication/DESIGN.md`).
 """
 
 from __future__ import annotations

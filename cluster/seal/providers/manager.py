@@ -1,6 +1,9 @@
 """Auto-unseal: tries the providers while the node is sealed, and checks their health while it is unsealed.
 
 A check decrypts the stored wrap as unsealing would, because nothing less proves that the provider will work.
+
+A check runs every `provider_check_interval`, with 25% jitter. A sealed node's unseal attempts count as checks too. Only
+changes are logged.
 """
 
 from __future__ import annotations

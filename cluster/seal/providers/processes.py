@@ -6,6 +6,9 @@ event loop, and its buffers, which sealing cannot wipe, would hold the key to th
 
 A process is killed at the deadline, on sealing and on shutdown, and its memory is released with it. Each process starts
 fresh, so it finds an HSM that was reconnected. The cost is one process start per call, about once a minute.
+
+Each provider has one worker at a time, and two checks run concurrently. The response is read without the event loop's
+streams, whose buffer would survive sealing.
 """
 
 from __future__ import annotations

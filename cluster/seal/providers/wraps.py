@@ -2,6 +2,16 @@
 
 Stored records are changed on the leader. Providers are called with the local node's credentials. All methods are called
 from the event loop thread.
+
+Adding a provider runs on the leader. It validates the parameters, has the provider wrap and unwrap a key, compares the
+result, and verifies that the root key decrypts the keyring record at the revision that the batch then requires. A
+failure leaves nothing behind.
+
+A root key rotation must renew every wrap in the same batch. `ProviderWraps.renewed` returns the puts, and the
+precondition that the set of providers is unchanged, even if it is empty. Each wrap gets a new wrapping key from its
+provider, because a wrapping key stored under the old root key would reveal the new root key to anyone who knew the old
+one. An unavailable provider therefore blocks the rotation, and the error names it: remove it, or wait. A plain rekey
+and a keyring rotation change neither the root key nor the wraps.
 """
 
 from __future__ import annotations
