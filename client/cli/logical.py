@@ -14,6 +14,7 @@ from holdfast.client.cli.completion import completers
 from holdfast.client.cli.output import pairs, table
 from holdfast.client.cli.responses import envelope, lease_rows
 from holdfast.client.local_errors import LocalError
+from holdfast.common.kv_paths import KvPath
 from holdfast.proto.errors import HoldfastError, NotFound
 
 if TYPE_CHECKING:
@@ -137,30 +138,25 @@ def _kv_path_hint(app: App, client: Client, path: str, command: str) -> Iterator
     try:
         yield
     except NotFound:
-        resolved = path_of_api(app, client, path, listed=command == "list")
-        if resolved is None:
+        found = _find_kv_path(app, client, path)
+        if found is None or found.is_api_path:
             raise
-        mount, api_path = resolved
+        api_path = found.api_path(command).rstrip("/")
         raise NotFound(
-            f"{mount} is a KV version 2 mount. Use `holdfast kv {command} {path}` or the API path {api_path}."
+            f"{found.mount} is a KV version 2 mount. Use `holdfast kv {command} {path}` or the API path {api_path}."
         ) from None
 
 
-def path_of_api(app: App, client: Client, path: str, *, listed: bool = False) -> tuple[str, str] | None:
-    """Return the mount and the API path for a `holdfast kv` path on a KV version 2 mount, or else None."""
+def _find_kv_path(app: App, client: Client, path: str) -> KvPath | None:
+    """Split a path at its mount. Return None unless that is a KV version 2 mount."""
     try:
         with app.preparing(client) as reading:
             mount = reading.logical.read(f"sys/internal/ui/mounts/{path.strip('/')}").data or {}
     except HoldfastError:
         return None
-    mounted = str(mount.get("path", ""))
-    below = f"{path.strip('/')}/".removeprefix(mounted)
-    if mount.get("type") != "kv" or mount["options"].get("version") == "1" or below.startswith(_KV2_PREFIXES):
+    if mount.get("type") != "kv" or mount["options"].get("version") == "1":
         return None
-    return mounted, f"{mounted}{'metadata' if listed else 'data'}/{below}".rstrip("/")
-
-
-_KV2_PREFIXES = ("config/", "data/", "delete/", "destroy/", "metadata/", "subkeys/", "undelete/")
+    return KvPath(mount["path"], f"{path.strip('/')}/".removeprefix(mount["path"]))
 
 
 def show_response(app: App, response: LogicalResponse, field: str, *, done: str = "") -> None:

@@ -14,7 +14,6 @@ from holdfast.client.cli.audit_search import period_options, query_cluster, warn
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import FILE_BYTES_MAX, decode_text
 from holdfast.client.cli.errors import EXIT_REMOTE
-from holdfast.client.cli.logical import path_of_api
 from holdfast.client.cli.output import table
 from holdfast.client.cli.text import without_mark
 from holdfast.client.local_errors import LocalError
@@ -168,7 +167,7 @@ def why_denied(
             "specify the token with -accessor=ACCESSOR, or the policies with -policies=NAME,...", field="-accessor"
         )
     request: dict[str, Any] = {
-        "path": _policy_path(app, path, operation),
+        "path": path,
         "operation": operation,
         "accessor": accessor,
         "policies": ",".join(policies),
@@ -178,6 +177,8 @@ def why_denied(
     if wrap_ttl:
         request["wrap_ttl"] = wrap_ttl
     explanation = app.write("sys/why-denied", request)
+    for note in explanation.get("notes", ()):
+        app.caution(f"{note}.")
     app.show(explanation, lambda: _format_explanation(explanation))
 
 
@@ -249,19 +250,9 @@ def who_can(app: App, path: str, operation: str, limit: int | None) -> None:
     """
     from holdfast.client.cli.access_analysis import format_path_access
 
-    request = {"path": _policy_path(app, path, operation), "operation": operation, "limit": limit}
+    request = {"path": path, "operation": operation, "limit": limit}
     access = query_cluster(app, "sys/access-analysis/path", request)
     app.show(access, lambda: format_path_access(access))
-
-
-def _policy_path(app: App, path: str, operation: str) -> str:
-    """Return the API path that a policy must name, which differs from a `holdfast kv` path on KV version 2."""
-    with app.client() as client:
-        resolved = path_of_api(app, client, path, listed=operation == "list")
-    if resolved is None:
-        return path
-    app.caution(f"{resolved[0]} is a KV version 2 mount, so the API path that a policy must name is {resolved[1]}.")
-    return resolved[1]
 
 
 def _read(file: str) -> str:

@@ -20,6 +20,7 @@ from holdfast.core.audit_search.parameters import requested_timeout_s
 from holdfast.core.identity import cached_policies_of, identity_prefix, policies_of
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.membership import groups_of
+from holdfast.core.mounts.kv_paths import resolve_api_path
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
@@ -77,7 +78,9 @@ async def analyze_path(services: Services, ctx: HandlerContext, txn: Transaction
     routes = await Routes.load(services, txn, target.scope)
     found: dict[str, list[dict[str, Any]]] = {kind: [] for kind in KINDS}
     totals, problems = dict.fromkeys(KINDS, 0), list[str]()
-    access = AccessRequest(target.path, operation)
+    api_path, path_notes = resolve_api_path(routes.table, target.path, operation)
+    path = path.removesuffix(target.path) + api_path
+    access = AccessRequest(api_path, operation)
     restriction = await _find_restriction(services, ctx, txn, routes, access)
     for scope in filter(ctx.scope.contains, namespaces.from_root(target.scope)):
         holders = _Holders(services, ctx, txn, scope, routes, access, problems, restriction=restriction)
@@ -95,7 +98,7 @@ async def analyze_path(services: Services, ctx: HandlerContext, txn: Transaction
                 problems.append(f"not all {kind} of {scope.path or 'the root namespace'} were examined: time ran out")
     for items in found.values():
         items.sort(key=lambda item: (item["namespace"], item.get("name") or item.get("display_name") or ""))
-    notes = [*problems, *_general_notes(ctx.scope, routes, target.path, operation)]
+    notes = [*path_notes, *problems, *_general_notes(ctx.scope, routes, api_path, operation)]
     if restriction is not None:
         notes.append(f"{restriction.name} has denials for this operation, so those whom it denies are not listed")
     summary = {"path": path, "operation": operation.value, "totals": totals, "complete": not problems, "notes": notes}
@@ -132,7 +135,7 @@ def _general_notes(scope: Scope, routes: Routes, path: str, operation: Operation
         notes.append("tokens of parent namespaces can have access too: run the analysis in the root namespace")
     route = routes.match(path, operation)
     if route is None:
-        notes.append("no mount serves this path: for KV version 2, the path has the form MOUNT/data/NAME")
+        notes.append("no mount serves this path")
     elif route.spec.unauthenticated or route.spec.every_token:
         notes.append("policies do not apply to this path: it requires no token, or allows every token")
     elif (spec := operation_spec(route, operation)) is not None and spec.delegates:

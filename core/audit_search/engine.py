@@ -20,7 +20,7 @@ from holdfast.core.audit_search.parameters import (
     requested_period,
     requested_timeout_s,
 )
-from holdfast.core.mounts.kv_paths import api_paths
+from holdfast.core.mounts.kv_paths import audited_paths
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import mount_table
@@ -146,7 +146,7 @@ async def _requested_filter(txn: Transaction, scope: Scope, data: Mapping[str, A
         recursive=data["recursive"],
         type=data["type"] or "response",
         path=path,
-        other_paths=api_paths(await mount_table(txn, scope), path),
+        other_paths=audited_paths(await mount_table(txn, scope), path, recursive=data["recursive"]),
         accessor=await hash_credential(txn, data["accessor"]),
         token=await hash_credential(txn, data["token"]),
         network=network,

@@ -1,22 +1,60 @@
-"""Translates the path of a KV version 2 secret, as the CLI and the web UI show it, to its API paths."""
+"""Resolves a path that a user typed against a mount table. `common/kv_paths.py` defines KV's two spellings."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
+from holdfast.common.kv_paths import SECRET_ROUTES, VAULT_ROUTES, KvPath
 from holdfast.core.mounts.table import MountTable
+from holdfast.proto.errors import NotFound
 
-_ROUTES = ("data", "metadata", "detailed-metadata", "subkeys", "delete", "undelete", "destroy")
+_SYSTEM_PREFIXES = ("auth/", "cubbyhole/", "identity/", "sys/")
+
+_GUESSED_DEPTH_MAX = 4
+"""The maximum number of segments in the path of a mount that is not in the table."""
 
 
-def api_paths(table: MountTable, path: str) -> tuple[str, ...]:
-    """Return MOUNT/data/NAME, MOUNT/metadata/NAME and so on for MOUNT/NAME. NAME may be a pattern.
+def find_kv_path(table: MountTable, path: str) -> KvPath | None:
+    """Split a path at its mount. Return None unless that is a KV version 2 mount."""
+    try:
+        mount_path, mount, below = table.lookup(path.split("/"))
+    except NotFound:
+        return None
+    return KvPath(mount_path, "/".join(below)) if mount.type == "kv" and mount.options.get("version") != "1" else None
 
-    The result is empty if the path is not in a KV version 2 mount, or is already such an API path.
+
+def resolve_api_path(table: MountTable, path: str, operation: str) -> tuple[str, list[str]]:
+    """Return the API path that a typed path stands for, and notes that explain a translation or an ambiguity."""
+    found = find_kv_path(table, path)
+    if found is None or not (found.relative or operation == "list"):
+        return path, []
+    if not found.is_api_path:
+        api_path = found.api_path(operation)
+        reason = f"the mount {found.mount} is KV version 2"
+        return api_path, [f"{reason}, so the API path that a request and a policy must name is {api_path}"]
+    if found.relative.partition("/")[0] in VAULT_ROUTES:
+        return path, []
+    return path, [f"this is an API path of the KV engine: for a secret of that name, enter {found.with_route('data')}"]
+
+
+def audited_paths(table: MountTable, path: str, *, recursive: bool) -> tuple[str, ...]:
+    """Return the API paths of every secret whose short path may be this one. The path may end in "*".
+
+    The audit log also covers mounts that the table lacks: disabled ones and, with `recursive`, those of descendants.
     """
-    for mount_path, mount in table.mounts.items():
-        if mount.type == "kv" and mount.options.get("version") != "1" and path.startswith(mount_path):
-            name = path.removeprefix(mount_path)
-            route, separator, _ = name.partition("/")
-            if name in ("", "*") or (separator and route in _ROUTES):
-                return ()
-            return tuple(f"{mount_path}{route}/{name}" for route in _ROUTES)
-    return ()
+    if found := find_kv_path(table, path):
+        candidates = [found]
+    elif path.startswith(_SYSTEM_PREFIXES) or (not recursive and path.startswith(tuple(table.mounts))):
+        return ()
+    else:
+        candidates = list(_guess_mounts(path))
+    named = (candidate for candidate in candidates if candidate.relative not in ("", "*"))
+    return tuple(candidate.with_route(route) for candidate in named for route in SECRET_ROUTES)
+
+
+def _guess_mounts(path: str) -> Iterator[KvPath]:
+    segments = path.split("/")
+    for depth in range(1, min(len(segments), _GUESSED_DEPTH_MAX + 1)):
+        yield KvPath("/".join(segments[:depth]) + "/", "/".join(segments[depth:]))
+        if segments[depth] in VAULT_ROUTES:
+            return

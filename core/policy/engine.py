@@ -16,10 +16,11 @@ from holdfast.common.hcl import TEXT_BYTES_MAX, plain
 from holdfast.core import tokens
 from holdfast.core.identity import identity_prefix, policies_of
 from holdfast.core.identity.context import alias_mounts
+from holdfast.core.mounts.kv_paths import resolve_api_path
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.router import MatchedPath, Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import MountTable, mount_table
+from holdfast.core.mounts.table import MountTable, mount_table, mount_table_in
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -43,7 +44,7 @@ from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules
 from holdfast.core.policy.conditions import zone_of
 from holdfast.core.policy.evaluation import evaluate, void_capabilities
-from holdfast.core.policy.lint import unmatchable_rules, weak_restrictions
+from holdfast.core.policy.lint import short_kv_paths, unmatchable_rules, weak_restrictions
 from holdfast.core.policy.names import DEFAULT_POLICY, POLICY_FOLDER, WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.store import (
@@ -164,6 +165,8 @@ class _Policies:
         if not rules:
             return Response(warnings=("the policy has no rules, so it allows nothing",))
         unused = [f"{word} has no effect in Holdfast" for word in ignored if word != "comment"]
+        if not ctx.vault_api:  # Vault's clients expect 204, and a warning makes it 200
+            unused += islice(short_kv_paths(rules, await mount_table_in(view)), _PROBLEMS_MAX)
         return Response(warnings=(*unmatchable, *islice(weak_restrictions(rules), _PROBLEMS_MAX), *unused))
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:
@@ -335,9 +338,13 @@ class _CapabilityQueries:
         operation = Operation(ctx.data["operation"] or "read")
         path = ctx.data["path"].removeprefix("/")
         split(path, operation)
+        table = await mount_table(_tree(view), ctx.scope)
+        path, notes = resolve_api_path(table, path, operation)
         names = ctx.data["policies"]
         holder = None if names else await _holder_by_accessor(ctx, view)
         summary: dict[str, Any] = {"path": path, "operation": operation.value}
+        if notes:
+            summary["notes"] = notes
         summary["policies"] = list(holder.policies) if holder is not None else list(names)
         if holder is not None:
             summary["policy_sources"] = _sources(holder)
@@ -359,7 +366,7 @@ class _CapabilityQueries:
             acl = await self._policies.acl(_tree(view), ctx.scope, names)
         else:
             acl = await self._acl(view, holder)
-        match = partial(self._match, await mount_table(_tree(view), ctx.scope), ctx.scope)
+        match = partial(self._match, table, ctx.scope)
         outcome = await evaluate(partial(self._policies.ask, acl, acl.decide), match, access, vault_mode=acl.vault_mode)
         return Response(
             data=summary

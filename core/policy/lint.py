@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator, Sequence
 
+from holdfast.core.mounts.kv_paths import find_kv_path
+from holdfast.core.mounts.table import MountTable
 from holdfast.core.policy.rules import Capability, Rule
 from holdfast.core.policy.templates import UNKNOWN, Directive
 from holdfast.proto.errors import InvalidArgument
@@ -39,6 +41,18 @@ def unmatchable_rules(rules: Sequence[Rule], accessors: Container[str]) -> Itera
             yield (
                 f"line {rule.line}: the template can never match, because no auth method of this namespace has its"
                 " mount accessor: use an accessor from `holdfast auth list`"
+            )
+
+
+def short_kv_paths(rules: Sequence[Rule], table: MountTable) -> Iterator[str]:
+    """Yield a message for each rule that names KV version 2 secrets without a route such as `data/`."""
+    for rule in rules:
+        found = find_kv_path(table, rule.pattern)
+        if found is not None and found.relative and not found.is_api_pattern:
+            verb = "denies" if Capability.DENY in rule.capabilities else "matches"
+            yield (
+                f"line {rule.line}: the rule {verb} no secret, because {found.mount} is a KV version 2 mount: use"
+                f' "{found.with_route("data")}" for values, and "{found.with_route("metadata")}" for lists and history'
             )
 
 

@@ -11,10 +11,10 @@ from holdfast.common import insecure
 from holdfast.common.hcl import TEXT_BYTES_MAX, plain
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import mount_table_in
+from holdfast.core.mounts.table import MountTable, mount_table_in
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.policy.conditions import zone_of
-from holdfast.core.policy.lint import unmatchable_rules, weak_restrictions
+from holdfast.core.policy.lint import short_kv_paths, unmatchable_rules, weak_restrictions
 from holdfast.core.policy.rules import Rule
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.proto.errors import InvalidArgument
@@ -42,19 +42,19 @@ async def _validate(policies: StoredPolicies, ctx: HandlerContext, view: Storage
         line, column = (int(error.details.get(name, 0)) for name in ("line", "column"))
         problems = [_describe("error", line, error.message, column)]
     else:
-        accessors = {mount.accessor for mount in (await mount_table_in(view)).mounts.values()}
-        problems = await ctx.compute(partial(_check, text, rules, accessors))
+        problems = await ctx.compute(partial(_check, text, rules, await mount_table_in(view)))
     return Response(data={"valid": all(problem["severity"] != "error" for problem in problems), "problems": problems})
 
 
-def _check(text: str, rules: Sequence[Rule], accessors: Container[str]) -> list[dict[str, Any]]:
+def _check(text: str, rules: Sequence[Rule], table: MountTable) -> list[dict[str, Any]]:
     if not text.strip():
         return [_describe("error", 0, "the policy is empty")]
     if not rules:
         return [_describe("warning", 0, "the policy has no rules, so it allows nothing")]
+    accessors = {mount.accessor for mount in table.mounts.values()}
     errors = (_describe("error", rule.line, error) for rule in rules for error in _find_errors(rule, accessors))
     warnings = (
-        _describe("warning", rule.line, warning) for rule in rules for warning in _find_warnings(rule, accessors)
+        _describe("warning", rule.line, warning) for rule in rules for warning in _find_warnings(rule, accessors, table)
     )
     return sorted((*islice(errors, PROBLEMS_MAX), *islice(warnings, PROBLEMS_MAX)), key=lambda item: item["line"])
 
@@ -67,9 +67,10 @@ def _find_errors(rule: Rule, accessors: Container[str]) -> Iterator[str]:
         yield from unmatchable_rules((rule,), accessors)
 
 
-def _find_warnings(rule: Rule, accessors: Container[str]) -> Iterator[str]:
+def _find_warnings(rule: Rule, accessors: Container[str], table: MountTable) -> Iterator[str]:
     if not insecure.is_forbidden():
         yield from unmatchable_rules((rule,), accessors)
+    yield from short_kv_paths((rule,), table)
     yield from weak_restrictions((rule,))
     yield from (f"{word} has no effect in Holdfast" for word in sorted(rule.ignored) if word != "comment")
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from holdfast.common.kv_paths import NO_SECRET
 from holdfast.engines.kv.secret import Secret
 from holdfast.proto.errors import AlreadyExists, Conflict, InvalidArgument, NotFound
 
@@ -14,7 +15,7 @@ def check_exists(wanted: bool | None, secret: Secret | None) -> None:  # noqa: F
     if wanted is False and secret is not None:
         raise AlreadyExists("a secret already exists at this path: update it, or use another path")
     if wanted and secret is None:
-        raise NotFound("no secret is stored at this path")
+        raise NotFound(NO_SECRET)
 
 
 def check_options(data: Mapping[str, Any], secret: Secret | None, *, required: bool) -> None:

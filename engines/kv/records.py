@@ -21,6 +21,7 @@ from typing import Any
 import msgspec
 
 from holdfast.common import json_worker
+from holdfast.common.kv_paths import NO_SECRET
 from holdfast.core.plugin import HandlerContext, StorageView, StoredField, StoredJson
 from holdfast.engines.kv import last_access as accesses
 from holdfast.engines.kv.contents import Content, Form
@@ -234,4 +235,4 @@ def version_data_key(secret: Secret, number: int) -> str:
 
 def not_found() -> NotFound:
     """Return the error for a secret that does not exist."""
-    return NotFound("no secret is stored at this path")
+    return NotFound(NO_SECRET)

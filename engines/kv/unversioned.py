@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 
 from holdfast.common import json_codec, json_worker
+from holdfast.common.kv_paths import NO_SECRET
 from holdfast.core.plugin import Duration, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.effects import Effect, with_effects
 from holdfast.core.plugin.helpers.json_data import encode_data, respond_with
@@ -82,7 +83,7 @@ class UnversionedEngine:
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     record = await view.get(_path(ctx.fields))
     if record is None:
-        raise NotFound("no secret is stored at this path")
+        raise NotFound(NO_SECRET)
     if not is_unversioned(record):
         raise Corruption("an unversioned mount contains a versioned secret: restore this node from its peers")
     text = decode_unversioned(record).data

@@ -11,6 +11,7 @@ import msgspec
 
 from holdfast.common import json_worker
 from holdfast.common.json_codec import parse_object
+from holdfast.common.kv_paths import NO_SECRET
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.watch import Watches
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
@@ -51,9 +52,14 @@ class KvService:
         self._read_all = read_all
         self._watches = watches
 
-    async def _send(self, call: Call, operation: Operation, path: str, data: dict[str, Any] | None = None) -> Response:
+    async def _send(
+        self, call: Call, mount: str, operation: Operation, path: str, data: dict[str, Any] | None = None
+    ) -> Response:
         """Send a request that requires a KV version 2 mount, because the path means something else in other mounts."""
-        return await self._handle(request_of(call, operation, path, data, needs=VERSIONED_SECRETS))
+        try:
+            return await self._handle(request_of(call, operation, path, data, needs=VERSIONED_SECRETS))
+        except NotFound as error:
+            raise _with_mount(error, mount) from None
 
     @rpc
     async def Put(self, message: pb.PutRequest, call: Call) -> pb.PutResponse:
@@ -76,7 +82,7 @@ class KvService:
                 raise InvalidArgument("cas is not a valid version number", field="cas")
             data["options"] = {"cas": message.cas}
         try:
-            return _require_data(await self._send(call, operation, path, data))
+            return _require_data(await self._send(call, message.mount, operation, path, data))
         except InvalidArgument as error:
             if error.field == "options.cas":  # the message calls this field `cas`
                 error.field = "cas"
@@ -85,7 +91,10 @@ class KvService:
     @rpc
     async def Get(self, message: pb.GetRequest, call: Call) -> pb.GetResponse:
         template = request_of(call, Operation.READ, "", needs=VERSIONED_SECRETS, as_stored=True)
-        response = await self._handle(_read_of(message, template))
+        try:
+            response = await self._handle(_read_of(message, template))
+        except NotFound as error:
+            raise _with_mount(error, message.mount) from None
         if is_expensive(response):
             return await json_worker.run(kv_messages.secret, _require_data(response))
         return kv_messages.secret(_require_data(response), response.derived)
@@ -100,8 +109,10 @@ class KvService:
         reads = [_read_or_error(item, template) for item in message.requests]
         responses = iter(await self._read_all([read for read in reads if isinstance(read, Request)]))
         results: list[bytes] = []
-        for read in reads:
+        for item, read in zip(message.requests, reads, strict=True):
             response = next(responses) if isinstance(read, Request) else read
+            if isinstance(response, NotFound):
+                response = _with_mount(response, item.mount)
             if isinstance(response, Response) and is_expensive(response):
                 results += await json_worker.run(_result, response)
             else:
@@ -122,7 +133,7 @@ class KvService:
         after = decode_page_token(message.page_token)
         if after:
             data["after"] = after
-        response = _require_data(await self._send(call, Operation.LIST, path, data))
+        response = _require_data(await self._send(call, message.mount, Operation.LIST, path, data))
         keys: list[str] = response["keys"]
         return pb.ListResponse(keys=keys, next_page_token=encode_page_token(keys[-1]) if response.get("more") else "")
 
@@ -131,27 +142,27 @@ class KvService:
         versions = check_versions(message.versions, empty_ok=True)
         if versions:
             path = _path(message.mount, "delete", message.path)
-            await self._send(call, Operation.UPDATE, path, {"versions": versions})
+            await self._send(call, message.mount, Operation.UPDATE, path, {"versions": versions})
         else:
-            await self._send(call, Operation.DELETE, _path(message.mount, "data", message.path))
+            await self._send(call, message.mount, Operation.DELETE, _path(message.mount, "data", message.path))
         return pb.DeleteResponse()
 
     @rpc
     async def Undelete(self, message: pb.UndeleteRequest, call: Call) -> pb.UndeleteResponse:
         path = _path(message.mount, "undelete", message.path)
-        await self._send(call, Operation.UPDATE, path, {"versions": check_versions(message.versions)})
+        await self._send(call, message.mount, Operation.UPDATE, path, {"versions": check_versions(message.versions)})
         return pb.UndeleteResponse()
 
     @rpc
     async def Destroy(self, message: pb.DestroyRequest, call: Call) -> pb.DestroyResponse:
         path = _path(message.mount, "destroy", message.path)
-        await self._send(call, Operation.UPDATE, path, {"versions": check_versions(message.versions)})
+        await self._send(call, message.mount, Operation.UPDATE, path, {"versions": check_versions(message.versions)})
         return pb.DestroyResponse()
 
     @rpc
     async def ReadMetadata(self, message: pb.ReadMetadataRequest, call: Call) -> pb.ReadMetadataResponse:
         path = _path(message.mount, "metadata", message.path)
-        return kv_messages.metadata(_require_data(await self._send(call, Operation.READ, path)))
+        return kv_messages.metadata(_require_data(await self._send(call, message.mount, Operation.READ, path)))
 
     @rpc
     async def WriteMetadata(self, message: pb.WriteMetadataRequest, call: Call) -> pb.WriteMetadataResponse:
@@ -163,12 +174,12 @@ class KvService:
         if after.seconds < 0 or after.nanos:
             raise InvalidArgument("delete_version_after must be whole seconds, 0 or more", field="delete_version_after")
         path = _path(message.mount, "metadata", message.path)
-        await self._send(call, Operation.UPDATE, path, kv_messages.metadata_fields(message))
+        await self._send(call, message.mount, Operation.UPDATE, path, kv_messages.metadata_fields(message))
         return pb.WriteMetadataResponse()
 
     @rpc
     async def DeleteMetadata(self, message: pb.DeleteMetadataRequest, call: Call) -> pb.DeleteMetadataResponse:
-        await self._send(call, Operation.DELETE, _path(message.mount, "metadata", message.path))
+        await self._send(call, message.mount, Operation.DELETE, _path(message.mount, "metadata", message.path))
         return pb.DeleteMetadataResponse()
 
     @streaming_rpc(lasts_s=math.inf, counted=False)
@@ -183,6 +194,13 @@ class KvService:
 def _path(mount: str, kind: str, path: str) -> str:
     """Return the logical path of a secret. kind: the engine's prefix, such as "data"."""
     return f"{check_mount(mount)}/{kind}/{check_path(path)}"
+
+
+def _with_mount(error: NotFound, mount: str) -> NotFound:
+    """Name the mount in which a secret is missing, because a caller may have relied on the default."""
+    if error.message != NO_SECRET:
+        return error
+    return NotFound(f'{NO_SECRET} in the mount "{check_mount(mount)}"')
 
 
 def _require_data(response: Response) -> dict[str, Any]:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.shell_completion import CompletionItem
 
+from holdfast.common.kv_paths import SECRET_ROUTES
 from holdfast.proto.errors import HoldfastError
 
 if TYPE_CHECKING:
@@ -27,7 +28,6 @@ NAMES_MAX = 10_000
 
 _MOUNTS_PATH = "sys/internal/ui/mounts"
 _BUILTIN_PATHS = ("auth/", "cubbyhole/", "identity/", "sys/")
-_KV2_PREFIXES = ("data/", "delete/", "destroy/", "subkeys/", "undelete/")
 
 Items = list[CompletionItem[Any]]
 Completer = Callable[[click.Context, click.Parameter, str], Items]
@@ -150,7 +150,7 @@ def _any_path(client: Client, _context: click.Context, typed: str) -> Iterable[s
     below = within.removeprefix(base)
     response = client.logical.read(f"sys/internal/help/{base.strip('/')}").data or {}
     yield from (base + spec["pattern"].partition("{")[0] for spec in response["paths"])
-    kind = next((kind for kind in _KV2_PREFIXES if below.startswith(kind)), "")
+    kind = next((f"{route}/" for route in SECRET_ROUTES if below.startswith(f"{route}/")), "")
     if _versioned(mount) and kind:
         yield from (f"{base}{kind}{name}" for name in _secrets_below(client, base, below.removeprefix(kind)))
     else:

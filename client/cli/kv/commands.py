@@ -10,11 +10,12 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Group, field_option, mount_option, pass_app, yes_option
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.kv.metadata import metadata
-from holdfast.client.cli.kv.paths import SecretLocation, locate, locate_versioned, mount_and_path
+from holdfast.client.cli.kv.paths import SecretLocation, locate, locate_versioned, mount_and_path, short_path_hint
 from holdfast.client.cli.kv.writes import delete_plain, list_plain, patch_secret, put_plain, show_plain
 from holdfast.client.cli.output import pairs, section, table, timestamp
 from holdfast.client.cli.responses import envelope
 from holdfast.client.local_errors import LocalError
+from holdfast.common.kv_paths import NO_SECRET
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
 if TYPE_CHECKING:
@@ -178,9 +179,9 @@ def get(app: App, path: str, version: int, mount: str, field: str) -> None:
         try:
             secret = client.kv.get(location.name, version=version, mount=location.mount)
         except NotFound as missing:
-            if "no secret is stored" not in missing.message:  # a version, mount or namespace is missing
+            if NO_SECRET not in missing.message:  # a version, mount or namespace is missing
                 raise
-            raise NotFound(f"{missing.message}: {location.path}. {_not_found_hint(location, path)}") from None
+            raise NotFound(f"{NO_SECRET}: {location.path}. {_not_found_hint(location, path)}") from None
     if field:
         if secret.data is None:
             raise NotFound(_explain_missing_data(secret))
@@ -195,9 +196,8 @@ def get(app: App, path: str, version: int, mount: str, field: str) -> None:
 
 def _not_found_hint(location: SecretLocation, typed: str) -> str:
     """Return a hint for a path that has no secret."""
-    part, _, below = location.name.partition("/")
-    if part in ("data", "metadata") and below:
-        return f"Only API and policy paths include {part}/. Use `holdfast kv get {location.mount}/{below}`."
+    if hint := short_path_hint(location, "get"):
+        return hint
     folder = location.path if typed.endswith("/") else location.path.rpartition("/")[0]
     return f"List the existing secrets with `holdfast kv list {folder}/`."
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.client.cli.app import App
 from holdfast.client.local_errors import LocalError
+from holdfast.common.kv_paths import KvPath
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unimplemented
 
 if TYPE_CHECKING:
@@ -85,3 +86,12 @@ def locate_versioned(app: App, client: Client, mount: str, path: str) -> SecretL
             field="path",
         )
     return location
+
+
+def short_path_hint(location: SecretLocation, command: str) -> str:
+    """Return advice for a user who gave an API path to a `holdfast kv` command, or "" for any other path."""
+    typed = KvPath(f"{location.mount}/", location.name)
+    if not location.versioned or typed.short_path() == typed.mount + typed.relative:
+        return ""
+    route = location.name.partition("/")[0]
+    return f"Only API and policy paths include {route}/. Use `holdfast kv {command} {typed.short_path()}`."

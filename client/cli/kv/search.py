@@ -11,7 +11,7 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Command, mount_option, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.kv.pages import print_line
-from holdfast.client.cli.kv.paths import SecretLocation, locate
+from holdfast.client.cli.kv.paths import SecretLocation, locate, short_path_hint
 from holdfast.client.cli.output import Format
 from holdfast.proto.errors import NotFound
 
@@ -52,7 +52,7 @@ def search(app: App, path: str, words: tuple[str, ...], search_in: str, limit: i
             pairs = match["custom_metadata"].items() if match["matched"] == "metadata" else ()
             print_line(app, "    ".join([match["path"], *(f"{key}={value}" for key, value in pairs)]))
     if not matches:
-        raise NotFound(f"no secret below {location.path}/ matches.")
+        raise NotFound(f"no secret below {location.path}/ matches. {short_path_hint(location, 'search')}".rstrip())
     if app.format is not Format.TABLE:
         app.show(matches, str)
 

@@ -9,6 +9,7 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Command, mount_option, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.kv.pages import count_secrets, full_path, pages, preview_option, print_line
+from holdfast.common.kv_paths import NO_SECRET
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
 _source = click.argument("source", shell_complete=completers.kv_paths)
@@ -69,7 +70,7 @@ def _transfer(app: App, verb: str, source: str, destination: str, *, preview: bo
                 for result in page["results"]:
                     _print_result(app, result)
         except NotFound as missing:
-            if "no secret is stored" not in missing.message:
+            if NO_SECRET not in missing.message:
                 raise
             raise NotFound(f"{missing.message}: {source}. To {verb} a folder, end its path in /.") from None
     if not results:

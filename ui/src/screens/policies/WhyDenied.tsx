@@ -12,6 +12,7 @@ interface Explanation {
   allowed: boolean;
   reason: string;
   detail: string;
+  notes?: string[];
   policies: string[];
   missing_policies?: string[];
   missing_capability?: string | null;
@@ -103,6 +104,7 @@ function Decision({ explanation }: { explanation: Explanation }) {
       >
         {capitalize(explanation.detail)}
       </Alert>
+      {explanation.notes && <Alert tone="info">{explanation.notes.map(capitalize).join("\n")}</Alert>}
       <Card>
         <Details
           items={[
