@@ -10,6 +10,18 @@ from typing import Any
 
 
 @dataclass(frozen=True)
+class KvAuthor:
+    """Who changed a secret."""
+
+    actor: str
+    """The token's display name."""
+    operation: str
+    entity_id: str
+    """Empty for a token without an entity."""
+    client_id: str
+
+
+@dataclass(frozen=True)
 class KvVersion:
     """One version of a secret. Times are in UTC.
 
@@ -21,6 +33,9 @@ class KvVersion:
     created_time: datetime | None
     deletion_time: datetime | None = None
     destroyed: bool = False
+    created_by: KvAuthor | None = field(default=None, compare=False)
+    """Like `deleted_by`, it is set only by `get_metadata`, and only if it was recorded."""
+    deleted_by: KvAuthor | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True)
@@ -55,6 +70,7 @@ class KvMetadata:
     delete_version_after: timedelta
     custom_metadata: Mapping[str, str] = field(repr=False)
     versions: tuple[KvVersion, ...]
+    last_updated_by: KvAuthor | None = field(default=None, compare=False)
 
 
 class KvEventKind(enum.Enum):

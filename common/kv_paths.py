@@ -18,7 +18,7 @@ SECRET_ROUTES = (
 MOUNT_ROUTES = ("config", "import-snapshot", "random-password", "restore", "rotators", "validate-resource-policy")
 """The routes that concern the whole mount."""
 
-NO_SECRET = "no secret is stored at this path"
+NO_SECRET = "no secret is stored at this path"  # noqa: S105
 """The engine's error. It is audited and logged, so the caller's side adds the names."""
 
 

@@ -10,7 +10,7 @@ from google.protobuf.duration_pb2 import Duration
 
 from holdfast.client.calls.call import Call, check_unsigned, decode_object, encode_object, moment, text
 from holdfast.client.grpc_errors import LocalError
-from holdfast.client.results import KeyPage, KvEvent, KvEventKind, KvMetadata, KvSecret, KvVersion
+from holdfast.client.results import KeyPage, KvAuthor, KvEvent, KvEventKind, KvMetadata, KvSecret, KvVersion
 from holdfast.client.retry import Effect
 from holdfast.proto import errors
 from holdfast.proto.v1 import kv_pb2 as pb
@@ -210,8 +210,19 @@ def _required_versions(versions: Sequence[int]) -> list[int]:
 
 def _version(message: pb.VersionMetadata) -> KvVersion:
     return KvVersion(
-        message.version, moment(message, "created_time"), moment(message, "deletion_time"), message.destroyed
+        message.version,
+        moment(message, "created_time"),
+        moment(message, "deletion_time"),
+        message.destroyed,
+        _author(message.created_by),
+        _author(message.deleted_by),
     )
+
+
+def _author(message: pb.KvAuthor) -> KvAuthor | None:
+    if not message.ByteSize():
+        return None
+    return KvAuthor(message.actor, message.operation, message.entity_id, message.client_id)
 
 
 def _written(response: pb.PutResponse | pb.PatchResponse) -> KvVersion:
@@ -254,6 +265,7 @@ def _metadata(response: pb.ReadMetadataResponse) -> KvMetadata:
         delete_version_after=response.delete_version_after.ToTimedelta(),
         custom_metadata=dict(response.custom_metadata),
         versions=tuple(_version(version) for version in response.versions),
+        last_updated_by=_author(response.last_updated_by),
     )
 
 

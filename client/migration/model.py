@@ -32,6 +32,8 @@ class Version:
     """The source's ID of the version, which the target's AWS API serves too."""
     load_exact: Callable[[], Mapping[str, str] | None] | None = field(default=None, repr=False)
     """Reads the source's string as `text`, or its bytes in base64 as `binary`. Returns None if the data is gone."""
+    authors: Mapping[str, Any] = field(default_factory=dict)
+    """Vault's `created_by` and `deleted_by`, if the source recorded them."""
 
 
 @dataclass(frozen=True)
@@ -55,6 +57,7 @@ class Secret:
     """The version number of each staging label, for a source that has them."""
     changes: Sequence[str] = ()
     """What the source's clients will find changed in the target, such as the name."""
+    last_updated_by: Mapping[str, str] | None = None
 
 
 @dataclass(frozen=True)

@@ -166,7 +166,7 @@ class Target:
 
     @cached_property
     def _imports_exactly(self) -> bool:
-        """Whether the cluster's `import/` accepts version IDs, staging labels and strings."""
+        """Whether the cluster's `import/` accepts version IDs, staging labels, strings and authors."""
         return not self._client.sys.seal_status().version.startswith(("0.1.", "0.2.", "0.3."))
 
     def _compare_mount(self, document: Document, serving: str) -> tuple[Outcome, str]:
@@ -355,12 +355,16 @@ class Target:
             return ""
         if secret.created is not None:
             settings["created_time"] = secret.created.isoformat()
+        if secret.last_updated_by and self._imports_exactly:
+            settings["last_updated_by"] = secret.last_updated_by
         is_exact = bool(secret.stages) and self._imports_exactly
         unread = 0
         batch: list[dict[str, Any]] = []
         size = 0
         for version in versions:
             described = _to_import(version, is_exact=is_exact)
+            if version.authors and self._imports_exactly:
+                described |= version.authors
             length = len(json_codec.dumps(described).encode(errors="surrogatepass"))
             if batch and size + length > REQUEST_BYTES_MAX:
                 self._client.logical.write(f"{mount}/import/{path}", {"versions": batch, **settings})

@@ -114,6 +114,7 @@ class VaultSource:
             [_version(number, versions[number], self._api, data) for number in numbers],
             settings,
             parse_time(metadata.get("created_time")),
+            last_updated_by=_author(metadata.get("last_updated_by") or {}),
         )
 
     def _namespaces(self, within: str, contents: Inventory) -> Iterator[str]:
@@ -198,6 +199,11 @@ class VaultSource:
                     folders.append(f"{folder}{name}")
 
 
+def _author(fields: Mapping[str, str]) -> dict[str, str]:
+    """Return the fields of an author that an import accepts."""
+    return {name: fields[name] for name in ("actor", "operation", "entity_id", "client_id") if name in fields}
+
+
 def _version(number: int, facts: Mapping[str, Any], api: VaultStore, path: str) -> Version:
     gone = bool(facts.get("destroyed"))
     return Version(
@@ -206,4 +212,5 @@ def _version(number: int, facts: Mapping[str, Any], api: VaultStore, path: str) 
         parse_time(facts.get("created_time")),
         parse_time(facts.get("deletion_time")),
         destroyed=gone,
+        authors={name: _author(facts[name]) for name in ("created_by", "deleted_by") if facts.get(name)},
     )

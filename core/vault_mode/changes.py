@@ -207,11 +207,6 @@ CHANGES: Sequence[Change] = (
         "It has no such option.",
     ),
     Change(
-        "KV metadata",
-        "It does not name who changed a secret.",
-        "It has `last_updated_by`, `created_by` and `deleted_by`, with the caller's display name and entity.",
-    ),
-    Change(
         "KV settings",
         "A secret's own `max_versions` and `delete_version_after` override the mount's.",
         "The higher `max_versions` and the shorter `delete_version_after` apply.",

@@ -1,4 +1,4 @@
-"""Who wrote and deleted a secret's versions, as Vault's metadata reports it. Recorded only in Vault mode.
+"""Who wrote and deleted a secret's versions, as Vault's metadata reports it.
 
 `Secret.attribution` holds the encoded record, so that reading a secret's data does not parse it.
 """
@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import HandlerContext
+from holdfast.core.plugin import HandlerContext, Object, Text
 from holdfast.engines.kv.secret import Secret
 
 
@@ -24,6 +24,13 @@ class Actor(msgspec.Struct, frozen=True, array_like=True):
     operation: str
     entity_id: str
     client_id: str
+
+
+ACTOR = Object("Who made the change.", members={name: Text(f"Vault's {name}.") for name in Actor.__struct_fields__})
+"""The parameter through which an import supplies an actor."""
+
+ROTATION = Actor("holdfast", "rotate", "", "")
+"""The author of a version that a built-in rotator generated."""
 
 
 class _Record(msgspec.Struct, array_like=True):
@@ -49,12 +56,32 @@ def attributed(
     ctx: HandlerContext, secret: Secret, operation: str, *, created: int = 0, deleted: Iterable[int] = ()
 ) -> Secret:
     """Return a changed secret with the caller as its last author, and as that of the given versions."""
-    if not ctx.vault_mode:
-        return secret
+    actor = caller_as_actor(ctx, operation)
+    return with_actors(secret, actor, {created: actor} if created else {}, dict.fromkeys(deleted, actor))
+
+
+def caller_as_actor(ctx: HandlerContext, operation: str) -> Actor:
+    """Return the actor of a request."""
     caller = ctx.caller
     client_id = caller.entity_id or _client_id(caller.token_policies, caller.scope.id or "root")
-    actor = Actor(caller.display_name, operation, caller.entity_id, client_id)
-    return with_actors(secret, actor, {created: actor} if created else {}, dict.fromkeys(deleted, actor))
+    return Actor(caller.display_name, operation, caller.entity_id, client_id)
+
+
+def imported_actors(versions: Iterable[Mapping[str, Any]], name: str) -> dict[int, Actor]:
+    """Return the actors that an import's versions have in the parameter `name`, by version number."""
+    return {version["version"]: Actor(**version[name]) for version in versions if version[name]}
+
+
+def with_actors_from(secret: Secret, source: Secret, numbers: Mapping[int, int]) -> Secret:
+    """Return the secret with the authors of versions from another history. numbers: maps the source's to its own."""
+    if not numbers:
+        return secret
+    record = _decode(source)
+    created, deleted = (
+        {numbers[number]: record.actors[index] for number, index in stored.items() if number in numbers}
+        for stored in (record.created, record.deleted)
+    )
+    return with_actors(secret, None if record.last is None else record.actors[record.last], created, deleted)
 
 
 def with_actors(

@@ -15,6 +15,7 @@ from holdfast.common.json_codec import encode
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Integer, Object, Operation, Response, StorageView, Text
 from holdfast.core.plugin.forms import Objects
 from holdfast.engines.kv import effects
+from holdfast.engines.kv.attribution import ACTOR, Actor, caller_as_actor, imported_actors, with_actors
 from holdfast.engines.kv.contents import Content, Form, content_from_request
 from holdfast.engines.kv.data_writes import check_version_id
 from holdfast.engines.kv.fields import SETTINGS, WRITE, Timestamp, settings
@@ -47,6 +48,8 @@ VERSION_FIELDS: Mapping[str, Field] = {
     "deletion_time": Timestamp("When the version was or will be deleted."),
     "destroyed": Boolean("Whether the version's data was permanently destroyed.", default=False),
     "data": Object("The version's data. Omit it for a destroyed version.", secret=True),
+    "created_by": ACTOR,
+    "deleted_by": ACTOR,
 }
 IMPORT: Mapping[str, Field] = {
     "versions": Objects(
@@ -61,6 +64,7 @@ IMPORT: Mapping[str, Field] = {
         key_bytes_max=256,
     ),
     "created_time": Timestamp("When the secret was created. Used only if the secret does not exist yet."),
+    "last_updated_by": ACTOR,
     **SETTINGS,
 }
 
@@ -119,7 +123,7 @@ async def import_versions(ctx: HandlerContext, view: StorageView) -> Response:
         await prune(view, ctx.fields["path"], earlier, dropped, mount, ctx.now)
     if ctx.data["stages"] is not None:
         secret = _with_stages(secret, ctx.data["stages"])
-    store(ctx, view, before, secret)
+    store(ctx, view, before, _with_authors(ctx, secret))
     return Response(data=version_metadata(secret, secret.current))
 
 
@@ -130,6 +134,13 @@ async def _content_of(ctx: HandlerContext, entry: Mapping[str, Any]) -> Content 
     if entry["text"] is not None or entry["binary"] is not None:
         return await content_from_request(msgspec.structs.replace(ctx, data=entry))
     return None if entry["destroyed"] else Content(Form.OBJECT, encode(entry["data"], field="versions.data"))
+
+
+def _with_authors(ctx: HandlerContext, secret: Secret) -> Secret:
+    """Record the source's authors. The caller is the author of a version that has none."""
+    versions, last, importer = ctx.data["versions"], ctx.data["last_updated_by"], caller_as_actor(ctx, "import")
+    created = {version["version"]: importer for version in versions} | imported_actors(versions, "created_by")
+    return with_actors(secret, Actor(**last) if last else importer, created, imported_actors(versions, "deleted_by"))
 
 
 def _with_stages(secret: Secret, labels: Mapping[str, int]) -> Secret:

@@ -37,8 +37,7 @@ async def read_metadata(ctx: HandlerContext, view: StorageView) -> Response:
     if secret is None:
         raise not_found()
     if not ctx.data["details"]:
-        metadata = secret_metadata(secret)
-        return Response(data=add_to_metadata(metadata, secret) if ctx.like_vault else metadata)
+        return Response(data=add_to_metadata(secret_metadata(secret), secret))
     status = {"rotation": await rotation_status(ctx, view, secret), "accessed": await last_access_date(view, secret)}
     return Response(data={**all_details(secret), **status})
 

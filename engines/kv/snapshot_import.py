@@ -27,7 +27,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.helpers.json_data import encode_data
 from holdfast.core.request import PATH_BYTES_MAX
-from holdfast.engines.kv.attribution import Actor, with_actors
+from holdfast.engines.kv.attribution import ACTOR, Actor, imported_actors, with_actors
 from holdfast.engines.kv.digests import read_digests
 from holdfast.engines.kv.fields import SETTINGS, Timestamp, settings
 from holdfast.engines.kv.importing import SECRETS_MAX, VERSION_FIELDS, VERSION_NUMBER_MAX
@@ -45,17 +45,13 @@ _SETTINGS = {
 }
 _PATH = Text("The path of the secret, relative to the mount.", required=True, bytes_max=PATH_BYTES_MAX)
 
-_ACTOR = Object("Who made the change.", members={name: Text(f"Vault's {name}.") for name in Actor.__struct_fields__})
-
 _VERSIONED: Mapping[str, Field] = {
     "path": _PATH,
     "created_time": Timestamp("When the secret was created."),
     "updated_time": Timestamp("When the secret was last updated."),
     "oldest_version": Integer("The value of oldest_version in Vault.", default=0, maximum=VERSION_NUMBER_MAX),
-    "versions": Objects(
-        "The versions, oldest first.", members={**VERSION_FIELDS, "created_by": _ACTOR, "deleted_by": _ACTOR}
-    ),
-    "last_updated_by": _ACTOR,
+    "versions": Objects("The versions, oldest first.", members=VERSION_FIELDS),
+    "last_updated_by": ACTOR,
     **_SETTINGS,
 }
 _UNVERSIONED: Mapping[str, Field] = {"path": _PATH, "data": Object("The secret.", required=True, secret=True)}
@@ -89,10 +85,7 @@ async def _import_versioned(ctx: HandlerContext, view: StorageView) -> Response:
             **settings(entry, _SETTINGS),
         )
         if last := entry["last_updated_by"]:
-            created, deleted = (
-                {version["version"]: Actor(**version[name]) for version in entry["versions"] if version[name]}
-                for name in ("created_by", "deleted_by")
-            )
+            created, deleted = (imported_actors(entry["versions"], name) for name in ("created_by", "deleted_by"))
             secret = with_actors(secret, Actor(**last), created, deleted)
         view.put(key, secret.encode())
     return Response()

@@ -96,6 +96,8 @@ def version_metadata(fields: Mapping[str, Any]) -> pb.VersionMetadata:
         created_time=timestamp(fields["created_time"]),
         deletion_time=timestamp(fields.get("deletion_time", "")),
         destroyed=fields.get("destroyed", False),
+        created_by=fields.get("created_by"),
+        deleted_by=fields.get("deleted_by"),
     )
 
 
@@ -171,6 +173,7 @@ def metadata(fields: Mapping[str, Any]) -> pb.ReadMetadataResponse:
         delete_version_after=duration(fields["delete_version_after"]),
         custom_metadata=fields.get("custom_metadata") or {},
         versions=[version_metadata({**version, "version": number}) for number, version in numbered],
+        last_updated_by=fields.get("last_updated_by"),
     )
 
 

@@ -29,6 +29,8 @@ class VersionMetadata(_message.Message):
     CREATED_TIME_FIELD_NUMBER: _builtins.int
     DELETION_TIME_FIELD_NUMBER: _builtins.int
     DESTROYED_FIELD_NUMBER: _builtins.int
+    CREATED_BY_FIELD_NUMBER: _builtins.int
+    DELETED_BY_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """Version numbers start at 1."""
     destroyed: _builtins.bool
@@ -38,6 +40,12 @@ class VersionMetadata(_message.Message):
     def deletion_time(self) -> _timestamp_pb2.Timestamp:
         """Unset unless the version is deleted. In the future if `delete_version_after` applies."""
 
+    @_builtins.property
+    def created_by(self) -> Global___KvAuthor:
+        """The authors are set only by ReadMetadata, and only if they were recorded."""
+
+    @_builtins.property
+    def deleted_by(self) -> Global___KvAuthor: ...
     def __init__(
         self,
         *,
@@ -45,14 +53,48 @@ class VersionMetadata(_message.Message):
         created_time: _timestamp_pb2.Timestamp | None = ...,
         deletion_time: _timestamp_pb2.Timestamp | None = ...,
         destroyed: _builtins.bool = ...,
+        created_by: Global___KvAuthor | None = ...,
+        deleted_by: Global___KvAuthor | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["created_time", b"created_time", "deletion_time", b"deletion_time"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["created_by", b"created_by", "created_time", b"created_time", "deleted_by", b"deleted_by", "deletion_time", b"deletion_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_time", b"created_time", "deletion_time", b"deletion_time", "destroyed", b"destroyed", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_by", b"created_by", "created_time", b"created_time", "deleted_by", b"deleted_by", "deletion_time", b"deletion_time", "destroyed", b"destroyed", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___VersionMetadata: _TypeAlias = VersionMetadata  # noqa: Y015
+
+@_typing.final
+class KvAuthor(_message.Message):
+    """Who changed a secret."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ACTOR_FIELD_NUMBER: _builtins.int
+    OPERATION_FIELD_NUMBER: _builtins.int
+    ENTITY_ID_FIELD_NUMBER: _builtins.int
+    CLIENT_ID_FIELD_NUMBER: _builtins.int
+    actor: _builtins.str
+    """The token's display name."""
+    operation: _builtins.str
+    entity_id: _builtins.str
+    """Empty for a token without an entity."""
+    client_id: _builtins.str
+    def __init__(
+        self,
+        *,
+        actor: _builtins.str = ...,
+        operation: _builtins.str = ...,
+        entity_id: _builtins.str = ...,
+        client_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["actor", b"actor", "client_id", b"client_id", "entity_id", b"entity_id", "operation", b"operation"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KvAuthor: _TypeAlias = KvAuthor  # noqa: Y015
 
 @_typing.final
 class PutRequest(_message.Message):
@@ -559,6 +601,7 @@ class ReadMetadataResponse(_message.Message):
     DELETE_VERSION_AFTER_FIELD_NUMBER: _builtins.int
     CUSTOM_METADATA_FIELD_NUMBER: _builtins.int
     VERSIONS_FIELD_NUMBER: _builtins.int
+    LAST_UPDATED_BY_FIELD_NUMBER: _builtins.int
     current_version: _builtins.int
     oldest_version: _builtins.int
     max_versions: _builtins.int
@@ -576,6 +619,8 @@ class ReadMetadataResponse(_message.Message):
     def versions(self) -> _containers.RepeatedCompositeFieldContainer[Global___VersionMetadata]:
         """In ascending order."""
 
+    @_builtins.property
+    def last_updated_by(self) -> Global___KvAuthor: ...
     def __init__(
         self,
         *,
@@ -588,10 +633,11 @@ class ReadMetadataResponse(_message.Message):
         delete_version_after: _duration_pb2.Duration | None = ...,
         custom_metadata: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         versions: _abc.Iterable[Global___VersionMetadata] | None = ...,
+        last_updated_by: Global___KvAuthor | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["created_time", b"created_time", "delete_version_after", b"delete_version_after", "updated_time", b"updated_time"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["created_time", b"created_time", "delete_version_after", b"delete_version_after", "last_updated_by", b"last_updated_by", "updated_time", b"updated_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cas_required", b"cas_required", "created_time", b"created_time", "current_version", b"current_version", "custom_metadata", b"custom_metadata", "delete_version_after", b"delete_version_after", "max_versions", b"max_versions", "oldest_version", b"oldest_version", "updated_time", b"updated_time", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cas_required", b"cas_required", "created_time", b"created_time", "current_version", b"current_version", "custom_metadata", b"custom_metadata", "delete_version_after", b"delete_version_after", "last_updated_by", b"last_updated_by", "max_versions", b"max_versions", "oldest_version", b"oldest_version", "updated_time", b"updated_time", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -18,7 +18,7 @@ from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import PermissionDenied, Unimplemented
 
 if TYPE_CHECKING:
-    from holdfast.client.results import KvMetadata
+    from holdfast.client.results import KvAuthor, KvMetadata
     from holdfast.client.sync import Client
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -208,6 +208,7 @@ def _facts(stored: KvMetadata) -> dict[str, Any]:
         "current_version": stored.current_version,
         "custom_metadata": dict(stored.custom_metadata) or None,
         "delete_version_after": format_duration(stored.delete_version_after),
+        "last_updated_by": _author(stored.last_updated_by),
         "max_versions": stored.max_versions,
         "oldest_version": stored.oldest_version,
         "updated_time": timestamp(stored.updated_time),
@@ -216,17 +217,35 @@ def _facts(stored: KvMetadata) -> dict[str, Any]:
                 "created_time": timestamp(version.created_time),
                 "deletion_time": timestamp(version.deletion_time) or "",
                 "destroyed": version.destroyed,
+                "created_by": _author(version.created_by),
+                "deleted_by": _author(version.deleted_by),
             }
             for version in stored.versions
         },
     }
 
 
+def _author(author: KvAuthor | None) -> dict[str, str] | None:
+    return None if author is None else {name: value for name, value in vars(author).items() if value}
+
+
+def _actor(author: dict[str, str] | None) -> str | None:
+    return None if author is None else author.get("actor")
+
+
 def _text(facts: dict[str, Any]) -> str:
+    facts = facts | {"last_updated_by": _actor(facts["last_updated_by"])}
     general = pairs({key: value for key, value in facts.items() if key != "versions" and value is not None})
-    headings = ["Version", "Created", "Deleted", "Destroyed"]
+    headings = ["Version", "Created", "Deleted", "Destroyed", "Created By", "Deleted By"]
     rows = [
-        [number, facts_of["created_time"], facts_of["deletion_time"] or None, facts_of["destroyed"]]
+        [
+            number,
+            facts_of["created_time"],
+            facts_of["deletion_time"] or None,
+            facts_of["destroyed"],
+            _actor(facts_of["created_by"]),
+            _actor(facts_of["deleted_by"]),
+        ]
         for number, facts_of in facts["versions"].items()
     ]
     width = max(len(line) for line in general.splitlines())

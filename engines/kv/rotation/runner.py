@@ -21,6 +21,7 @@ from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone, Threads
 from holdfast.engines.kv import effects
+from holdfast.engines.kv.attribution import ROTATION, with_actors
 from holdfast.engines.kv.contents import VALUE, Content, Form
 from holdfast.engines.kv.records import decode_secret, prune, read_settings, version_data_key
 from holdfast.engines.kv.resource_policy import check_policy_for_everyone
@@ -166,7 +167,7 @@ class _RotationStep:
             value = encode(self._new_value(rotator, await self._value(secret, CURRENT)), field="data")
             now, mount = self._context.now, await read_settings(self._view)
             changed, dropped = secret.with_new_version(now, mount, labels=(PENDING,), name=self._rotation.version_id)
-            self._store(changed)
+            self._store(with_actors(changed, ROTATION, {changed.newest: ROTATION}, {}))
             self._view.put(version_data_key(secret, changed.newest), value)
             await prune(self._view, self._rotation.path, secret, dropped, mount, now)
             self._context.audit(effects.WRITE, {"path": self._rotation.path})

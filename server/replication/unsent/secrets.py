@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from holdfast.core.mounts.scope import RETAINED
 from holdfast.core.plugin import StorageView
 from holdfast.engines.kv import records
+from holdfast.engines.kv.attribution import with_actors_from
 from holdfast.engines.kv.contents import Content, Form
 from holdfast.engines.kv.restore.erasures import copy_erasure
 from holdfast.engines.kv.secret import MountSettings, Secret
@@ -167,7 +168,7 @@ class RetainedSecret:
         if record is not None and is_unversioned(record):
             before = replace(before, id=secret_id)
             planned.put(records.version_data_key(before, 1), decode_unversioned(record).data)
-        merged = before
+        merged, applied = before, dict[int, int]()
         numbers = {version.created: number for number, version in before.versions.items()}
         newest_common = max((n for n, version in ours.versions.items() if version.created in numbers), default=0)
         for number, version in sorted(ours.versions.items()):
@@ -175,14 +176,17 @@ class RetainedSecret:
                 if version.destroyed:
                     merged, destroyed = merged.with_destroyed([same])
                     records.drop(planned, merged, destroyed)
-                elif version.deleted(now):
+                elif version.deleted(now) and same in merged.versions and merged.versions[same].readable(now):
                     merged = merged.with_deleted([same], now)
+                    applied[number] = same
                 if version.attributes.disabled:
                     merged = merged.with_attributes(same, replace(merged.versions[same].attributes, disabled=True))
             elif number > newest_common and not version.destroyed and (body := self.body(ours, number)) is not None:
                 earlier, (merged, pruned) = merged, merged.with_version(merged.newest + 1, version, settings)
                 planned.put(records.version_data_key(merged, merged.newest), body)
+                applied[number] = merged.newest
                 await records.prune(planned, self.name, earlier, pruned, settings, now)
+        merged = with_actors_from(merged, ours, applied)
         if ours.id:
             merged = merged.with_deletion(ours.deleted, ours.purged).with_settings(
                 max_versions=ours.max_versions,

@@ -266,6 +266,7 @@ async def test_metadata_is_written_read_and_replaced() -> None:
         "current_version": 0,
         "custom_metadata": {"owner": "team-a"},
         "delete_version_after": "3h25m19s",
+        "last_updated_by": None,
         "max_versions": 3,
         "oldest_version": 0,
         "updated_time": "2027-01-15T08:00:00.000000000Z",

@@ -51,6 +51,7 @@ async def test_old_value_stays_current_until_rotation_finishes() -> None:
     new = await rig.value()
     assert new["username"] == "a"
     assert len(new["password"]) == 32
+    assert (await rig.ask("read", "metadata/app"))["versions"]["2"]["created_by"]["operation"] == "rotate"
     assert await rig.value(stage="AWSPREVIOUS") == {"username": "a", "password": "old"}
     shown = await rig.ask("read", "rotation/app")
     assert (shown["step"], shown["next_rotation"][:10]) == ("", "2027-02-14")

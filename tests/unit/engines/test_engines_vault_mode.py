@@ -111,7 +111,7 @@ async def test_kv_settings_and_authors(mode: bool) -> None:
         await api.node.ask("update", "m/data/a", {"data": {"key": number}}, token=token)
     versions = (await api.read("m/metadata/a"))["versions"]
     authors = [version.get("created_by", {}).get("actor") for version in versions.values()]
-    assert authors == (["token-n17", "token-n18", "token-n19"] if mode else [None])
+    assert authors == (["token-n17", "token-n18", "token-n19"] if mode else ["token-n19"])
     api.node.time += 7200
     assert ((await api.read("m/data/a"))["data"] is None) == mode
 

@@ -493,3 +493,19 @@ async def test_a_reapplied_token_does_not_survive_a_revocation_by_prefix_at_the_
     assert not await is_valid(paris, token)
     await sites.unsent.apply("auth/token")
     assert not await is_valid(paris, token)
+
+
+async def test_reapplied_changes_retain_their_authors() -> None:
+    sites = await Failover.start()
+    await put(sites.london, "secret/x", "1")
+    await sites.promote()
+    ann = await sites.london.token_by("auth/token/create", {"display_name": "ann"})
+    await sites.london.ask("delete", "secret/data/x", token=ann)
+    await sites.london.ask("update", "secret/data/x", {"data": {"key": "2"}}, token=ann)
+    await put(sites.paris, "secret/x", "newer")
+
+    await sites.unsent.apply(force=True)
+
+    versions = (await sites.paris.ask("read", "secret/metadata/x"))["versions"]
+    assert versions["1"]["deleted_by"]["actor"] == "token-ann"
+    assert [version["created_by"]["actor"] == "token-ann" for version in versions.values()] == [False, False, True]
