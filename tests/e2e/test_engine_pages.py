@@ -3,15 +3,14 @@
 import os
 import re
 import secrets
-import subprocess
 import sys
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 from cryptography import x509
 from support.dns_server import DnsServer
+from support.page_shell import PageShell
 from support.prerequisites import require
 from support.running import Running, running_cluster
 from support.vault_server import vault_command, vault_server
@@ -22,22 +21,7 @@ BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.DOTALL | re.MULTILINE)
 pytestmark = pytest.mark.slow
 
 
-@dataclass
-class Shell:
-    """Runs commands in a home directory, against the cluster at `url`."""
-
-    home: Path
-    url: str
-    environment: dict[str, str]
-
-    def run(self, code: str, language: str = "sh") -> str:
-        command = {"sh": ["bash", "-euo", "pipefail", "-c"], "python": [sys.executable, "-c"]}[language]
-        result = subprocess.run(
-            [*command, code], cwd=self.home, env=self.environment, capture_output=True, text=True, timeout=240
-        )
-        assert result.returncode == 0, f"{code}\n{result.stdout}\n{result.stderr}"
-        return result.stdout
-
+class Shell(PageShell):
     def run_page(self, name: str, prelude: str = "") -> str:
         """Run all code blocks of a page in order, and return their output. prelude: precedes each shell block."""
         text = (PAGES / f"{name}.md").read_text()

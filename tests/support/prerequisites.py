@@ -58,7 +58,8 @@ def _find(name: str) -> str | None:
     if name in _FILES:
         return next((str(path) for path in _FILES[name] if path.exists()), None)
     installed = [
-        _VENV / prefix / "bin" for prefix in ("vault", "helm", "kubernetes", "rabbitmq", "terraform", "newest-python")
+        _VENV / prefix / "bin"
+        for prefix in ("vault", "helm", "kubectl", "kubernetes", "rabbitmq", "terraform", "newest-python")
     ]
     postgres = sorted(Path("/usr/lib/postgresql").glob("*/bin"), key=lambda path: -float(path.parent.name))
     system = [os.environ.get("PATH", os.defpath), *postgres, "/usr/local/sbin", "/usr/sbin", "/sbin"]
