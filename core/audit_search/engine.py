@@ -23,7 +23,8 @@ from holdfast.core.audit_search.parameters import (
 from holdfast.core.mounts.kv_paths import audited_paths
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import mount_table
+from holdfast.core.mounts.table import find_mount_table
+from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import (
     Boolean,
     Field,
@@ -37,6 +38,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.names import paced
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction
@@ -146,12 +148,19 @@ async def _requested_filter(txn: Transaction, scope: Scope, data: Mapping[str, A
         recursive=data["recursive"],
         type=data["type"] or "response",
         path=path,
-        other_paths=audited_paths(await mount_table(txn, scope), path, recursive=data["recursive"]),
+        other_paths=await _other_spellings(txn, scope, path, recursive=data["recursive"]) if path else (),
         accessor=await hash_credential(txn, data["accessor"]),
         token=await hash_credential(txn, data["token"]),
         network=network,
         **{name: data[name] for name in ("operation", "outcome", "request_id", "entity_id", "display_name")},
     )
+
+
+async def _other_spellings(txn: Transaction, scope: Scope, path: str, *, recursive: bool) -> tuple[str, ...]:
+    """Return the API paths that a KV secret's short path has in the searched namespaces."""
+    scopes = filter(scope.contains, (await stored_namespaces(txn)).scopes()) if recursive else [scope]
+    tables = [await txn.unchecked(find_mount_table(txn, searched)) async for searched in paced(scopes)]
+    return audited_paths((table for table in tables if table is not None), path)
 
 
 def _parse_cursor(cursor: str) -> tuple[str, str] | None:

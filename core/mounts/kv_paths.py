@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from holdfast.common.kv_paths import SECRET_ROUTES, VAULT_ROUTES, KvPath
 from holdfast.core.mounts.table import MountTable
@@ -11,7 +11,7 @@ from holdfast.proto.errors import NotFound
 _SYSTEM_PREFIXES = ("auth/", "cubbyhole/", "identity/", "sys/")
 
 _GUESSED_DEPTH_MAX = 4
-"""The maximum number of segments in the path of a mount that is not in the table."""
+"""The maximum number of segments in the path of a disabled mount."""
 
 
 def find_kv_path(table: MountTable, path: str) -> KvPath | None:
@@ -37,17 +37,16 @@ def resolve_api_path(table: MountTable, path: str, operation: str) -> tuple[str,
     return path, [f"this is an API path of the KV engine: for a secret of that name, enter {found.with_route('data')}"]
 
 
-def audited_paths(table: MountTable, path: str, *, recursive: bool) -> tuple[str, ...]:
+def audited_paths(tables: Iterable[MountTable], path: str) -> tuple[str, ...]:
     """Return the API paths of every secret whose short path may be this one. The path may end in "*".
 
-    The audit log also covers mounts that the table lacks: disabled ones and, with `recursive`, those of descendants.
+    tables: those of the searched namespaces. If none serves the path, its mount may have been disabled since.
     """
-    if found := find_kv_path(table, path):
-        candidates = [found]
-    elif path.startswith(_SYSTEM_PREFIXES) or (not recursive and path.startswith(tuple(table.mounts))):
+    if path.startswith(_SYSTEM_PREFIXES):
         return ()
-    else:
-        candidates = list(_guess_mounts(path))
+    serving = [table for table in tables if path.startswith(tuple(table.mounts))]
+    found = {kv_path for table in serving if (kv_path := find_kv_path(table, path))}
+    candidates = sorted(found if serving else _guess_mounts(path))
     named = (candidate for candidate in candidates if candidate.relative not in ("", "*"))
     return tuple(candidate.with_route(route) for candidate in named for route in SECRET_ROUTES)
 

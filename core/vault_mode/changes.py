@@ -207,6 +207,11 @@ CHANGES: Sequence[Change] = (
         "It has no such option.",
     ),
     Change(
+        "KV metadata",
+        "A request to `delete/` or `undelete/` that changes no version stores nothing.",
+        "It sets `last_updated_by`.",
+    ),
+    Change(
         "KV settings",
         "A secret's own `max_versions` and `delete_version_after` override the mount's.",
         "The higher `max_versions` and the shorter `delete_version_after` apply.",

@@ -215,8 +215,8 @@ class _CachedSecret:
 async def delete_latest(ctx: HandlerContext, view: StorageView) -> Response:
     """Soft-delete the current version, if there is one."""
     secret = await load_for_update(ctx, view)
-    if secret is not None:
-        _delete(ctx, view, secret, [secret.current])
+    if secret is not None and (live := _live_versions(ctx, secret, [secret.current])):
+        store(ctx, view, secret, _with_deleted(ctx, secret, live))
     return _EMPTY_RESPONSE
 
 
@@ -224,14 +224,17 @@ async def delete_versions(ctx: HandlerContext, view: StorageView) -> Response:
     """Soft-delete versions."""
     numbers = ctx.data["versions"]
     secret = await load_for_update(ctx, view)
-    if secret is not None:
-        _delete(ctx, view, secret, numbers)
+    if secret is not None and ((live := _live_versions(ctx, secret, numbers)) or ctx.vault_mode):
+        store(ctx, view, secret, _with_deleted(ctx, secret, live))
     return _EMPTY_RESPONSE
 
 
-def _delete(ctx: HandlerContext, view: StorageView, secret: Secret, numbers: Sequence[int]) -> None:
-    if live := [number for number in numbers if (version := secret.versions.get(number)) and version.readable(ctx.now)]:
-        store(ctx, view, secret, attributed(ctx, secret.with_deleted(live, ctx.now), ctx.operation.value, deleted=live))
+def _with_deleted(ctx: HandlerContext, secret: Secret, numbers: Sequence[int]) -> Secret:
+    return attributed(ctx, secret.with_deleted(numbers, ctx.now), ctx.operation.value, deleted=numbers)
+
+
+def _live_versions(ctx: HandlerContext, secret: Secret, numbers: Sequence[int]) -> list[int]:
+    return [number for number in numbers if (version := secret.versions.get(number)) and version.readable(ctx.now)]
 
 
 async def undelete_versions(ctx: HandlerContext, view: StorageView) -> Response:
@@ -240,7 +243,7 @@ async def undelete_versions(ctx: HandlerContext, view: StorageView) -> Response:
     secret = await load_for_update(ctx, view)
     if secret is not None:
         changed = secret.with_undeleted(numbers, ctx.now, await read_settings(view, vault_mode=ctx.vault_mode))
-        if changed is not secret:
+        if changed is not secret or ctx.vault_mode:
             store(ctx, view, secret, attributed(ctx, without_deletions(changed, numbers), "undelete"))
     return _EMPTY_RESPONSE
 

@@ -13,10 +13,12 @@ from support.aws_clients import POLICY, AwsAccount
 from support.azure_clients import AzureClients
 from support.command import Holdfast
 from support.hvac_clients import hvac_client
-from support.running import Running
+from support.running import Running, own_cluster
 from support.vault_server import vault_server
 
 pytestmark = pytest.mark.slow
+
+running = own_cluster(1)  # a migration changes the whole cluster
 
 
 def authors(client: hvac.Client, name: str) -> dict[str, Any]:
@@ -62,12 +64,15 @@ def test_authors_equal_vaults_and_survive_migration(running: Running, holdfast: 
         hvac.Client(vault.address, token).write_data("secret/data/copied", data={"data": {"key": "value"}})
         holdfast("migrate vault", **vault.environment)
         assert authors(client, "copied") == authors(vault.client, "copied")
-        for ours, theirs in zip(generate_history(client, "a"), generate_history(vault.client, "a"), strict=True):
+        holdfast("write sys/config/vault-mode enabled=true")
+        history = generate_history(client, "a")
+        holdfast("write sys/config/vault-mode enabled=false")
+        for ours, theirs in zip(history, generate_history(vault.client, "a"), strict=True):
             assert ours == theirs
 
 
 def test_authors_through_each_protocol_and_after_restore_and_move(running: Running, holdfast: Holdfast) -> None:
-    ann, bob = (holdfast(f"token create -display-name={name} -field=token").out.strip() for name in ("ann", "bob"))
+    ann, bob = (holdfast(f"token create -display-name={name} -field=token") for name in ("ann", "bob"))
     holdfast("kv put secret/shared key=first", HOLDFAST_TOKEN=ann)
     first = datetime.now(UTC).isoformat()
     aws = AwsAccount(running)
@@ -88,4 +93,4 @@ def test_authors_through_each_protocol_and_after_restore_and_move(running: Runni
         ("token-bob", "import"),
     ]
     assert [(v.version, v.deleted_by.actor) for v in versions if v.deleted_by] == [(2, "token-ann")]
-    assert "token-bob" in holdfast("kv metadata get secret/moved").out
+    assert "token-bob" in holdfast("kv metadata get secret/moved")

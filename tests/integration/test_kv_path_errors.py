@@ -21,4 +21,4 @@ async def test_missing_secret_error_names_the_mount(running: Running) -> None:
 
 
 def test_search_below_api_path_names_the_short_path(holdfast: Holdfast) -> None:
-    assert "`holdfast kv search secret/shop`" in holdfast("kv search secret/data/shop db", code=2).err
+    assert "`holdfast kv search secret/shop`" in holdfast("kv search secret/data/shop db", code=2)

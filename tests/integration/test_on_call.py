@@ -32,7 +32,7 @@ def test_permission_error_leads_to_missing_rule(holdfast: Command) -> None:
     assert "read secret/data/billing/db: DENIED" in explained.out
     assert "a policy must name is secret/data/billing/db" in explained.err
     assert (
-        "list secret/metadata/billing: DENIED"
+        "list secret/metadata/billing/: DENIED"
         in holdfast("policy why-denied -policies=billing -operation=list secret/billing/").out
     )
     mistyped = holdfast("policy why-denied -policies=billign,default secret/billing/db").out
