@@ -65,7 +65,6 @@ class Tutorial:
     def check(self, code: str, expected: str) -> None:
         """Run a block. Its output must have the expected lines in order, with any width of columns."""
         output = self.shell.run(f". ./exports\n{code}\nexport -p > exports")
-        print(output)
         lines = (" ".join(line.split()) for line in output.splitlines())
         for wanted in expected.splitlines():
             pattern = ".*".join(map(re.escape, " ".join(wanted.split()).split("…")))
@@ -88,6 +87,7 @@ def test_first_application_tutorial(tutorial: Tutorial) -> None:
     tutorial.follow("first-application", {})
 
 
+@pytest.mark.exhaustive
 @pytest.mark.requires("jq")
 def test_production_cluster_tutorial(tutorial: Tutorial) -> None:
     home, addresses = tutorial.home, {n: f"10.0.0.{n}" for n in (1, 2, 3)}

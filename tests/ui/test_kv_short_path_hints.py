@@ -1,0 +1,11 @@
+"""The policy screens explain a KV secret's short path."""
+
+from playwright.sync_api import expect
+from support.browser import Ui
+
+
+def test_policy_editor_warns_of_short_path_while_typing(ui: Ui) -> None:
+    page = ui.open("/policies/new")
+    ui.fill("Policy", 'path "secret/team/*" { capabilities = ["read"] }')
+    expect(page.get_by_role("button", name="Warning on line 1")).to_contain_text('"secret/data/team/*"')
+    ui.check("policy-short-path", dark=True)
