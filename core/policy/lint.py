@@ -47,11 +47,11 @@ def unmatchable_rules(rules: Sequence[Rule], accessors: Container[str]) -> Itera
 def short_kv_paths(rules: Sequence[Rule], table: MountTable) -> Iterator[str]:
     """Yield a message for each rule that names KV version 2 secrets without a route such as `data/`."""
     for rule in rules:
-        shape = rule.pattern if rule.template is None else rule.template.shape
-        if "*" in shape[:-1] or not _is_possible_path(shape):
-            continue  # `unmatchable_rules` reports it
         found = find_kv_path(table, rule.pattern)
         if found is not None and found.relative and not found.is_api_pattern:
+            accessors = {mount.accessor for mount in table.mounts.values()} if rule.template else ()
+            if any(unmatchable_rules((rule,), accessors)):
+                continue  # a route would not make it match
             verb = "denies" if Capability.DENY in rule.capabilities else "matches"
             yield (
                 f"line {rule.line}: the rule {verb} no secret, because {found.mount} is a KV version 2 mount: use"
