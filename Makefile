@@ -109,10 +109,10 @@ mutants-replication: dev ## inject known replication faults, and check that the 
 	@$(SIMULATE_REPLICATION) --mutants
 
 leases: dev ## issue LEASES=1000 leases, kill nodes, check that no lease is lost or outlives its TTL, and report timings
-	@LEASES=$(LEASES) $(BIN)/pytest -q tests/integration/test_leases.py
+	@LEASES=$(LEASES) $(BIN)/pytest -q tests/integration/core/test_leases.py
 
 storm: dev ## expire LEASES=1000 database credentials within seconds, and measure reads before and during the expiry
-	@LEASES=$(LEASES) $(BIN)/pytest -q -n 0 -m slow tests/integration/test_lease_storm.py
+	@LEASES=$(LEASES) $(BIN)/pytest -q -n 0 -m slow tests/integration/core/test_lease_storm.py
 
 soak: dev ## load three nodes for MINUTES=60, and fail unless memory, descriptors, disk and record counts level off
 	@PYTHONPATH=tests $(BIN)/python -m soak.run --minutes $(MINUTES) --samples bench-reports/soak.jsonl

@@ -3,7 +3,7 @@
 A parameter is `Harmless` only if ignoring it can neither widen access nor change a result that a client relies on.
 Every other parameter is `Rejected`. A parameter that an operation declares is implemented and is not looked up here.
 
-`tests/integration/test_vault_parameters.py` compares this table with the OpenAPI document of a real Vault, and
+`tests/integration/core/test_vault_parameters.py` compares this table with the OpenAPI document of a real Vault, and
 `docs/reference/vault-parameters.md` is generated from it.
 
 gRPC rejects an undeclared parameter. Vault's API must ignore them, because its clients send parameters of other

@@ -1,6 +1,6 @@
 """The paths on which Vault 1.21 requires other capabilities than their `PathSpec` declares. Vault mode applies them.
 
-tests/integration/test_vault_rights.py compares the result with a real Vault, for every path that both serve.
+tests/integration/core/test_vault_rights.py compares the result with a real Vault, for every path that both serve.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ A wildcard in a policy that was written for Vault also matches these routes: `tr
 `transit/versions/orders`. Such a match must grant nothing extra. Unless the granting rule names the route, the
 policies must therefore also grant the canonical route of each effect (`plugin/effects.py`) and those in `requires`.
 
-tests/integration/test_extension_routes.py compares this table with the OpenAPI document of a real Vault.
+tests/integration/core/test_extension_routes.py compares this table with the OpenAPI document of a real Vault.
 """
 
 from __future__ import annotations

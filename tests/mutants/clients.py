@@ -126,7 +126,7 @@ MUTANTS = (
         "        if key in self.requests:\n            return self.records[key]",
         (
             safety("preconditions_see_earlier_batches_of_same_entry_and_chunk"),
-            "tests/property/raft/test_raft_properties.py::test_the_outcomes_do_not_depend_on_chunks_or_crashes",
+            "tests/property/cluster/raft/test_raft_properties.py::test_the_outcomes_do_not_depend_on_chunks_or_crashes",
         ),
     ),
     Mutant(

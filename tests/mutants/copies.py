@@ -5,32 +5,32 @@ from mutants.mutant import Mutant
 
 def clusters(name: str) -> str:
     """A scenario of two clusters."""
-    return f"tests/unit/replication/test_replication_clusters.py::test_{name}"
+    return f"tests/unit/cluster/replication/test_replication_clusters.py::test_{name}"
 
 
 def copies(name: str) -> str:
     """One in which a secondary is sent what differs."""
-    return f"tests/unit/replication/test_replication_copies.py::test_{name}"
+    return f"tests/unit/cluster/replication/test_replication_copies.py::test_{name}"
 
 
 def chains(name: str) -> str:
     """One with a secondary of a secondary."""
-    return f"tests/unit/replication/test_replication_chains.py::test_{name}"
+    return f"tests/unit/cluster/replication/test_replication_chains.py::test_{name}"
 
 
 def fencing(name: str) -> str:
     """A test of stop-writes-after."""
-    return f"tests/unit/replication/test_replication_fencing.py::test_{name}"
+    return f"tests/unit/cluster/replication/test_replication_fencing.py::test_{name}"
 
 
 def performance(name: str) -> str:
     """One with a secondary that serves."""
-    return f"tests/unit/replication/test_replication_performance.py::test_{name}"
+    return f"tests/unit/cluster/replication/test_replication_performance.py::test_{name}"
 
 
 def promotion(name: str) -> str:
     """A scenario in which a promotion could destroy data."""
-    return f"tests/unit/replication/test_replication_promotion.py::test_{name}"
+    return f"tests/unit/cluster/replication/test_replication_promotion.py::test_{name}"
 
 
 def source(file: str) -> str:
@@ -76,7 +76,7 @@ MUTANTS = (
         source("backlog"),
         "        return 0 < offset <= len(self._entries) and self._entries[offset - 1][0].digest == digest",
         "        return 0 < offset <= len(self._entries)",
-        ("tests/unit/replication/test_replication_backlog.py::test_backlog_position_needs_digest_and_index",),
+        ("tests/unit/cluster/replication/test_replication_backlog.py::test_backlog_position_needs_digest_and_index",),
     ),
     Mutant(
         "restored_secondary_trusts_its_bookmark",

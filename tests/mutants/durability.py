@@ -58,7 +58,7 @@ MUTANTS = (
         "        self.synced = min(self.synced, self.last_index)\n",
         "",
         (
-            "tests/property/raft/test_raft_properties.py::test_journal_matches_list_model_and_crash_keeps_synced_entries",
+            "tests/property/cluster/raft/test_raft_properties.py::test_journal_matches_list_model_and_crash_keeps_synced_entries",
         ),
     ),
     Mutant(

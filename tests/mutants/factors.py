@@ -4,15 +4,15 @@ from mutants.mutant import Mutant
 
 
 def _factor(name: str) -> tuple[str, ...]:
-    return (f"tests/unit/core/test_core_second_factor.py::test_{name}",)
+    return (f"tests/unit/core/identity/test_core_mfa.py::test_{name}",)
 
 
 def _condition(name: str) -> tuple[str, ...]:
-    return (f"tests/unit/core/test_core_conditions.py::test_{name}",)
+    return (f"tests/unit/core/policy/test_core_conditions.py::test_{name}",)
 
 
 def _provider(name: str) -> tuple[str, ...]:
-    return (f"tests/unit/core/test_core_oidc.py::test_{name}",)
+    return (f"tests/unit/core/identity/test_core_oidc.py::test_{name}",)
 
 
 MUTANTS = (

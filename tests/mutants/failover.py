@@ -11,7 +11,7 @@ MUTANTS = (
         "        if True:\n",
         (
             (
-                "tests/unit/replication/test_replication_promotion.py::"
+                "tests/unit/cluster/replication/test_replication_promotion.py::"
                 "test_a_dr_secondary_retains_filtered_data_even_if_it_could_copy_before_its_next_report"
             ),
         ),
@@ -24,7 +24,7 @@ MUTANTS = (
         "if actual is not mode:",
         (
             (
-                "tests/integration/test_promotion.py::"
+                "tests/integration/cluster/replication/test_promotion.py::"
                 "test_a_performance_secondary_whose_first_copy_cannot_end_is_operated_with_an_operation_token"
             ),
         ),
@@ -35,7 +35,9 @@ MUTANTS = (
         "core/background/periodic.py",
         "        self._check_side_effects()\n",
         "",
-        ("tests/unit/replication/test_replication_fencing.py::test_periodic_work_ends_before_a_promotion_does",),
+        (
+            "tests/unit/cluster/replication/test_replication_fencing.py::test_periodic_work_ends_before_a_promotion_does",
+        ),
     ),
     Mutant(
         "operation_token_is_not_verified",
@@ -45,7 +47,7 @@ MUTANTS = (
         "",
         (
             (
-                "tests/unit/replication/test_operation_token.py::"
+                "tests/unit/cluster/replication/test_operation_token.py::"
                 "test_a_token_authorizes_only_the_recovery_routes_and_reads_no_secret"
             ),
         ),
@@ -58,7 +60,7 @@ MUTANTS = (
         'return b"yes"',
         (
             (
-                "tests/integration/test_failover.py::"
+                "tests/integration/cluster/replication/test_failover.py::"
                 "test_failover_through_a_follower_with_workers_after_the_audit_receiver_was_lost"
             ),
         ),
@@ -71,7 +73,7 @@ MUTANTS = (
         "    async def _become_primary",
         (
             (
-                "tests/unit/replication/test_promotion_in_progress.py::"
+                "tests/unit/cluster/replication/test_promotion_in_progress.py::"
                 "test_a_report_that_is_stored_just_before_a_write_of_a_promotion_does_not_fail_it"
             ),
         ),

@@ -137,7 +137,7 @@ MUTANTS = (
         "            self._sum -= 0\n",
         (
             _DIVERGENCE + "without_agreeing_majority_only_provably_wrong_replica_stops",
-            "tests/property/raft/test_raft_state_digest_properties.py::test_incremental_digest_equals_recomputed",
+            "tests/property/cluster/raft/test_raft_state_digest_properties.py::test_incremental_digest_equals_recomputed",
         ),
     ),
 )

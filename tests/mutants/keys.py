@@ -5,12 +5,12 @@ from mutants.mutant import Mutant
 
 def keys(name: str) -> str:
     """A scenario of clusters with real keys."""
-    return f"tests/unit/replication/test_replication_keys.py::test_{name}"
+    return f"tests/unit/cluster/replication/test_replication_keys.py::test_{name}"
 
 
 def root_rotation(name: str) -> str:
     """A scenario with a root key rotation."""
-    return f"tests/unit/replication/test_replication_root_rotation.py::test_{name}"
+    return f"tests/unit/cluster/replication/test_replication_root_rotation.py::test_{name}"
 
 
 MUTANTS = (

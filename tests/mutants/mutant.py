@@ -36,12 +36,12 @@ def scene(name: str) -> str:
 
 def safety(name: str) -> str:
     """A directed test of one machine's safety."""
-    return f"tests/unit/raft/test_raft_safety.py::test_{name}"
+    return f"tests/unit/cluster/raft/test_raft_safety.py::test_{name}"
 
 
 def unit(file: str, name: str) -> str:
     """Another test of the consensus module."""
-    return f"tests/unit/raft/test_raft_{file}.py::test_{name}"
+    return f"tests/unit/cluster/raft/test_raft_{file}.py::test_{name}"
 
 
 def raft(file: str) -> str:

@@ -3,22 +3,22 @@
 from mutants.mutant import Mutant
 
 _SEALED_NODE = "test_seal_during_audit_withholds_response"
-_AUDITED_SEAL = (f"tests/unit/core/test_core_audit.py::{_SEALED_NODE}",)
-_UNRECORDED = "tests/unit/core/test_core_audit.py::test_no_proposal_or_rejection_precedes_request_audit"
+_AUDITED_SEAL = (f"tests/unit/core/audit/test_core_audit.py::{_SEALED_NODE}",)
+_UNRECORDED = "tests/unit/core/audit/test_core_audit.py::test_no_proposal_or_rejection_precedes_request_audit"
 
 _KEPT = ("tests/property/core/test_core_decision_cache.py::test_cached_decision_never_outlives_its_grant",)
 
 
 def _settled(name: str) -> tuple[str, ...]:
-    return (f"tests/unit/raft/test_raft_settled.py::{name}",)
+    return (f"tests/unit/cluster/raft/test_raft_settled.py::{name}",)
 
 
 def _life(name: str) -> tuple[str, ...]:
-    return (f"tests/unit/core/test_core_token_life.py::{name}",)
+    return (f"tests/unit/core/tokens/test_core_token_lifecycle.py::{name}",)
 
 
 def _fleet(name: str) -> tuple[str, ...]:
-    return (f"tests/unit/core/test_core_fleet.py::test_{name}",)
+    return (f"tests/unit/core/reads/test_core_fleet.py::test_{name}",)
 
 
 def _cache(name: str) -> tuple[str, ...]:
@@ -35,7 +35,7 @@ MUTANTS = (
         "core/policy/patterns.py",
         "        if folder in self._folders:\n            return False\n",
         "",
-        ("tests/property/core/test_core_equal_reads.py::test_cached_read_equals_uncached",),
+        ("tests/property/core/test_core_cached_reads.py::test_cached_read_equals_uncached",),
     ),
     Mutant(
         "permissions_deny_is_ignored",
@@ -140,7 +140,7 @@ MUTANTS = (
         "core/pipeline/admission.py",
         "await self._effective_operation(txn, route, context) is operation:\n",
         "True:\n",
-        (f"tests/unit/core/test_core_request_path.py::{_KINDS_OF_WRITE}",),
+        (f"tests/unit/core/pipeline/test_core_request_path.py::{_KINDS_OF_WRITE}",),
     ),
     Mutant(
         "permissions_a_write_does_not_wait_for_its_audit_entry",

@@ -4,7 +4,7 @@ from mutants.mutant import Mutant
 
 
 def _unit(name: str) -> tuple[str, ...]:
-    return (f"tests/unit/core/test_core_remote_writes.py::test_{name}",)
+    return (f"tests/unit/core/pipeline/test_core_remote_writes.py::test_{name}",)
 
 
 _REMOTE, _SUBMISSION, _COMMITTER = (f"core/pipeline/{name}.py" for name in ("remote", "submission", "committer"))

@@ -142,6 +142,6 @@ MUTANTS = (
         "cluster/peer/incoming.py",
         '            self._mute(older, "superseded")\n        self._sessions',
         "            pass\n        self._sessions",
-        ("tests/unit/peer/test_peer_links.py::test_the_newest_session_of_a_peer_mutes_and_closes_the_older",),
+        ("tests/unit/cluster/peer/test_peer_links.py::test_the_newest_session_of_a_peer_mutes_and_closes_the_older",),
     ),
 )

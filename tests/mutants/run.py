@@ -29,7 +29,7 @@ from mutants.mutant import Mutant
 ROOT = Path(__file__).resolve().parents[2]
 SCENES = ("tests/simulation/test_raft_scripts.py",)
 SIMULATION = ("tests/simulation/test_raft_simulation.py",)
-ALL = ("tests/unit/raft", "tests/property/raft", *SCENES, *SIMULATION)
+ALL = ("tests/unit/cluster/raft", "tests/property/cluster/raft", *SCENES, *SIMULATION)
 TIMEOUT_S = 300
 PASSED, FAILED = 0, 1
 """Pytest's exit codes. Another one is no verdict: the mutant does not even load."""

@@ -2,9 +2,9 @@
 
 from mutants.mutant import Mutant
 
-_PROPERTIES = "tests/property/seal/test_seal_quorum_watch_properties.py::test_"
-_GUARD = "tests/unit/seal/test_seal_quorum_guard.py::test_"
-_KEY_MANAGER = "tests/unit/seal/test_seal_key_manager.py::test_"
+_PROPERTIES = "tests/property/cluster/seal/test_seal_quorum_watch_properties.py::test_"
+_GUARD = "tests/unit/cluster/seal/test_seal_quorum_guard.py::test_"
+_KEY_MANAGER = "tests/unit/cluster/seal/test_seal_key_manager.py::test_"
 
 MUTANTS = (
     Mutant(

@@ -4,7 +4,7 @@ from mutants.mutant import Mutant
 
 
 def _test(file: str, name: str) -> str:
-    return f"tests/unit/replication/test_replication_{file}.py::test_{name}"
+    return f"tests/unit/cluster/replication/test_replication_{file}.py::test_{name}"
 
 
 MUTANTS = (

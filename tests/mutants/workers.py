@@ -4,11 +4,11 @@ from mutants.mutant import Mutant
 
 
 def _unit(name: str) -> tuple[str, ...]:
-    return (f"tests/unit/server/test_server_workers.py::test_{name}",)
+    return (f"tests/unit/server/workers/test_server_workers.py::test_{name}",)
 
 
 def _processes(name: str) -> tuple[str, ...]:
-    return (f"tests/integration/test_workers.py::test_{name}",)
+    return (f"tests/integration/server/test_workers.py::test_{name}",)
 
 
 _PROXIES, _SERVICE = "server/workers/proxies.py", "server/workers/service.py"

@@ -154,7 +154,7 @@ _WITH_THE_WHOLE_TREE = [
     *(f"{operation} oidc/provider/{{name}}/userinfo" for operation in ("read", "update")),
     "update oidc/provider/{name}/token",
 ]
-"""What the identity store does with more than its own view: `test_core_second_factor.py` and `test_core_oidc.py`."""
+"""What the identity store does with more than its own view: `test_core_mfa.py` and `test_core_oidc.py`."""
 
 IDENTITY = Conformance(
     IdentityEngine,

@@ -272,7 +272,7 @@ AWS = Conformance(  # test_aws_login.py asks moto's server
     ],
 )
 
-AZURE = Conformance(  # test_auth_clouds.py has keys to fetch
+AZURE = Conformance(  # test_auth_azure_gcp.py has keys to fetch
     AzureMethod,
     [
         Sample("update", "rotate-root", rejected=FailedPrecondition),

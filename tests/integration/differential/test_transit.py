@@ -1,4 +1,4 @@
-"""The transit and TOTP engines. tests/unit/engines/test_engines_transit_vault.py compares ciphertexts and RSA keys."""
+"""The transit and TOTP engines. `test_engines_transit_vault.py` compares ciphertexts and RSA keys."""
 
 import base64
 

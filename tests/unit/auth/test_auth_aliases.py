@@ -1,6 +1,6 @@
 """One person is one entity in every auth method, and renewal checks the account and the role.
 
-LDAP is covered by integration/test_ldap_identity.py.
+LDAP is covered by integration/auth/test_ldap_identity.py.
 """
 
 from collections.abc import Awaitable, Callable
@@ -60,7 +60,7 @@ def login_with(node: CoreNode, parameters: Callable[[Any], dict[str, Any]]) -> A
 
 
 def jwt_login(node: CoreNode, patch: pytest.MonkeyPatch, **common: Any) -> Any:
-    """Return a login function that takes claims. Signatures are tested in test_auth_clouds.py."""
+    """Return a login function that takes claims. Signatures are tested in test_auth_azure_gcp.py."""
 
     async def verified_claims(_ctx: Any, _view: Any, _config: Any, token: str, **_: Any) -> Any:
         return jwt.decode(token, options={"verify_signature": False})

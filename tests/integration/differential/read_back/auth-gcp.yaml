@@ -7,7 +7,7 @@ objects:
       gce_alias: instance_id
       iam_metadata: [role, project_id]
       gce_metadata: [zone]
-    skip: {"rotation_[psw]*": Enterprise only, identity_token_audience: Enterprise only, credentials: it needs a private key; see test_auth_clouds.py}
+    skip: {"rotation_[psw]*": Enterprise only, identity_token_audience: Enterprise only, credentials: it needs a private key; see test_auth_azure_gcp.py}
   role/sample:
     base: {type: gce}
     values: {bound_labels: ["b:One", "a:two"], max_jwt_exp: 600}

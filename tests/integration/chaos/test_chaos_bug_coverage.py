@@ -1,0 +1,57 @@
+"""Every planted bug has a test of its effect, so that CI notices a patch that still applies but does nothing."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from mutants.catalogue import MUTANTS
+
+from holdfast.chaos import patched_source
+from holdfast.chaos.bugs import BUGS
+
+ROOT = Path(__file__).resolve().parents[3]
+
+_WORKER_SIMULATION = (
+    "tests/simulation/test_follower_writes_simulation.py::test_killed_paused_and_partitioned_workers_are_safe[0]"
+)
+
+FAILING_TESTS = {
+    "outlive-lease": "tests/unit/core/leases/test_core_leases.py::test_credential_is_revoked_at_lease_expiry",
+    "forget-unsent": next(mutant for mutant in MUTANTS if mutant.name == "unsent_is_thrown_away").tests[0],
+    "decrypt-with-wrong-name": "tests/unit/cluster/replication/test_replication_readiness.py"
+    "::test_the_check_reads_every_record_once_and_yields_between_pages",
+    "worker-skips-barrier": _WORKER_SIMULATION,
+    "worker-drops-backlog": _WORKER_SIMULATION,
+}
+"""Bugs whose effect would take real nodes long to show, each with an in-process test that it must break."""
+
+
+def test_every_bug_has_a_test_of_its_effect() -> None:
+    tests = re.findall(r"^def test_(\w+)", Path(__file__).with_name("test_chaos_bugs.py").read_text(), re.MULTILINE)
+    untested = {bug for bug in BUGS if not any(test.startswith(bug.replace("-", "_")) for test in tests)}
+    assert untested == FAILING_TESTS.keys()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "bug",
+    [
+        pytest.param(bug, marks=[pytest.mark.exhaustive] if test == _WORKER_SIMULATION else [])
+        for bug, test in FAILING_TESTS.items()
+    ],
+)
+def test_bug_breaks_the_behavior_that_it_names(bug: str, tmp_path: Path) -> None:
+    source = patched_source.copy(tmp_path, BUGS[bug].patches, f"bug.{bug}")
+    run = subprocess.run(
+        [sys.executable, "-m", "pytest", "-q", "--tb=line", "-p", "no:cacheprovider", FAILING_TESTS[bug]],
+        env={**os.environ, "PYTHONPATH": str(source)},
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert run.returncode == pytest.ExitCode.TESTS_FAILED, run.stdout + run.stderr
+    assert re.search(r"\.py:\d+: (AssertionError|assert )", run.stdout), run.stdout  # not a crash in the patch

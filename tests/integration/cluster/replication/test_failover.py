@@ -1,0 +1,164 @@
+"""The runbooks of docs/operations/failover.md and operation-token.md as an operator types them, on real nodes."""
+
+import contextlib
+import json
+import os
+import re
+import socket
+import subprocess
+import sys
+import textwrap
+import threading
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support.fork_server import patient
+from support.running import Running, configure, eventually, running_cluster
+
+from holdfast.client import errors
+from holdfast.client.local import LocalCluster
+from holdfast.client.local_node import LocalNode
+from holdfast.client.replication import DR, change, operation_token
+
+pytestmark = pytest.mark.slow
+
+PAGES = Path(__file__).resolve().parents[4] / "docs/operations"
+
+
+def block(name: str, page: str = "failover") -> str:
+    text = (PAGES / f"{page}.md").read_text()
+    return textwrap.dedent(re.findall(rf"<!-- try: {name} -->\n *```sh\n(.*?) *```", text, re.DOTALL)[0])
+
+
+class Terminal:
+    """A directory with the files that the pages assume."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+
+    def add(self, name: str, running: Running, node: LocalNode, token: str) -> None:
+        settings = {"ADDR": node.api_address, "CACERT": running.cluster.ca_file, "TOKEN": token}
+        (self.folder / f"{name}.env").write_text("".join(f"export HOLDFAST_{k}={v}\n" for k, v in settings.items()))
+        (self.folder / f"{name}-keys.txt").write_text("\n".join(running.shares) + "\n")
+
+    def run(self, lines: str, *, code: int = 0) -> str:
+        functions = block("replication", "replication") + block("setup", "operation-token")
+        path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+        done = subprocess.run(
+            ["bash", "-e", "-o", "pipefail", "-c", functions + lines],
+            cwd=self.folder,
+            env=os.environ | {"PATH": path, "HOME": str(self.folder), "AUDIT_DIR": str(self.folder)},
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=300,
+            check=False,
+        )
+        assert done.returncode == code, done.stdout
+        return done.stdout
+
+
+class AuditReceiver:
+    """Accepts and discards audit entries on a loopback port, until it is closed."""
+
+    def __init__(self) -> None:
+        self._sockets = [socket.create_server(("127.0.0.1", 0))]
+        self.address = f"127.0.0.1:{self._sockets[0].getsockname()[1]}"
+        threading.Thread(target=self._accept, args=self._sockets[:1], daemon=True).start()
+
+    def _accept(self, server: socket.socket) -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                connection = server.accept()[0]
+                self._sockets.append(connection)
+                threading.Thread(target=self._drain, args=[connection], daemon=True).start()
+
+    def _drain(self, connection: socket.socket) -> None:
+        with contextlib.suppress(OSError):
+            while connection.recv(65536):
+                pass
+
+    def close(self) -> None:
+        for one in self._sockets:
+            with contextlib.suppress(OSError), one:
+                one.shutdown(socket.SHUT_RDWR)
+
+
+def write(running: Running, path: str, /, **data: object) -> Any:
+    with running.client() as client:
+        return client.logical.write(path, data).data
+
+
+def status(running: Running) -> dict[str, Any]:
+    with running.cluster.client() as client:
+        return client.logical.read(f"{DR}/status").data
+
+
+def follow(secondary: Running, primary: Running) -> None:
+    write(primary, f"{DR}/primary/enable")
+    token = write(primary, f"{DR}/primary/secondary-token", id="paris")["token"]
+    with secondary.client() as client:
+        change(client, "secondary/enable", {"token": token})
+    eventually(lambda: status(secondary)["whole"], "the secondary can be promoted")
+
+
+def with_a_worker(cluster: LocalCluster) -> None:
+    patient(cluster.nodes)
+    for node in cluster.nodes:
+        configure(node, workers=1)
+
+
+def test_failover_through_a_follower_with_workers_after_the_audit_receiver_was_lost(tmp_path: Path) -> None:
+    with (
+        contextlib.closing(AuditReceiver()) as receiver,
+        running_cluster(1) as london,
+        running_cluster(3, with_a_worker) as paris,
+    ):
+        write(london, "sys/audit/socket", type="socket", options={"address": receiver.address, "socket_type": "tcp"})
+        write(london, "secret/data/myapp/db", data={"password": "the-only-copy"})
+        follow(paris, london)
+        leader, terminal = eventually(paris.cluster.leader, "paris has a leader"), Terminal(tmp_path)
+        terminal.add("paris", paris, next(node for node in paris.cluster.nodes if node is not leader), london.token)
+        london.cluster.nodes[0].kill()
+        receiver.close()
+
+        assert "no audit device works" in terminal.run(block("check"), code=2)
+        eventually(lambda: "leader_cannot_audit" in leader.log_file.read_text(), "the leader considers stepping down")
+        assert "handed_leadership_to" not in leader.log_file.read_text(), "that discards the submitted key shares"
+        assert "no audit device works" in terminal.run(block("promote"))
+        terminal.run(block("replace-audit", "operation-token"))
+        assert "the-only-copy" in terminal.run(block("verify"))
+        terminal.run(block("revoke", "operation-token"))
+
+        lines = (leader.data_dir / "recovery.log").read_text().splitlines()
+        outcomes = [(entry["path"], entry["outcome"]) for entry in map(json.loads, lines) if "outcome" in entry]
+        paths = [f"{DR}/secondary/promote-dry-run", f"{DR}/secondary/promote", "sys/recovery/audit/socket"]
+        assert outcomes == [(path, "OK") for path in (*paths, "sys/recovery/revoke-token")]
+        assert any("secret/data/myapp/db" in file.read_text() for file in tmp_path.glob("*.log"))
+
+
+def test_a_mistaken_promotion_is_cancelled_and_a_fence_is_lifted_without_a_token(tmp_path: Path) -> None:
+    with running_cluster(1) as london, running_cluster(1) as paris:
+        terminal = Terminal(tmp_path)
+        for name, running in (("london", london), ("paris", paris)):
+            terminal.add(name, running, running.cluster.nodes[0], token="")
+        follow(paris, london)
+        write(london, f"{DR}/primary/config", stop_writes_after="1h")
+        eventually(lambda: status(paris)["stop_writes_after_seconds"], "paris knows the setting")
+        with paris.cluster.client() as client:
+            (tmp_path / "operation-token.txt").write_text(operation_token(client, paris.shares))
+        shown = terminal.run(block("promote").replace("promote", "promote -no-wait"))
+        assert "fencing the primary for another" in shown
+        assert "Promotion" not in terminal.run(block("cancel"))
+
+        paris.cluster.nodes[0].kill()
+        for lift in ("fenced-off", "fenced-revoke"):
+            write(london, f"{DR}/primary/config", stop_writes_after="10s")
+            eventually(lambda: status(london)["fenced"], "london is fenced")
+            with london.client(max_retries=0) as client, pytest.raises(errors.Unavailable, match="unseal keys"):
+                client.kv.put("x", {"a": "1"})
+            assert "Fenced" in terminal.run(block("fenced-status"))
+            terminal.run(block(lift))
+            write(london, "secret/data/x", data={"a": "1"})

@@ -1,0 +1,56 @@
+"""Clients of Vault in other languages, unmodified, against three real nodes over TLS: from making the keys to sealing,
+and on while the node that leads is killed. hvac is in test_vault_hvac.py.
+
+A story is a program in tests/clients. It prints "kill <address>", goes on when it is answered, and ends with "done".
+"""
+
+import os
+import subprocess
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+from support.fork_server import patient
+from support.prerequisites import require
+from support.running import started_cluster, with_leases
+
+from holdfast.client.local import LocalCluster
+
+ROOT = Path(__file__).parents[4]
+
+
+def command_of(client: str) -> list[str]:
+    if client == "go":
+        return [require("vault-client-go")]
+    require("node-modules")
+    return [require("node"), str(ROOT / "tests/clients/node/story.js")]
+
+
+@pytest.mark.parametrize("client", ["node-vault", "go"])
+def test_third_party_client_works_unchanged(client: str) -> None:
+    command = command_of(client)
+
+    def prepare(cluster: LocalCluster) -> None:
+        with_leases(cluster)
+        patient(cluster.nodes)  # these clients may repeat a write after an election, or give up
+
+    with started_cluster(prepare=prepare) as cluster:
+        addresses = " ".join(f"https://{node.api_address}" for node in cluster.nodes)
+        environment = {**os.environ, "VAULT_ADDRS": addresses, "VAULT_CACERT": str(cluster.ca_file.resolve())}
+        with subprocess.Popen(
+            command,
+            env=environment,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+        ) as story:
+            assert story.stdin is not None
+            assert story.stdout is not None
+            assert story.stderr is not None
+            said = story.stdout.readline().split()
+            if said[:1] == ["kill"]:
+                [leader] = [node for node in cluster.nodes if node.api_address == urlsplit(said[1]).netloc]
+                leader.kill()
+                print("killed", file=story.stdin, flush=True)
+            assert story.stdout.read() == "done\n", story.stderr.read()

@@ -1,0 +1,256 @@
+"""What was written against a released version, and what it stored, works with today's build (`tests/released`)."""
+
+import json
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support import api_surface, released_level_2, released_state
+from support.command import carry_out
+from support.http_node import Node
+from support.released import RELEASED, RELEASES, extract, source_path
+from support.running import Running, eventually
+from support.surface import surface
+
+from holdfast.client.local import LocalCluster
+from holdfast.storage.feature_level import NEWEST_LEVEL
+
+ROOT = Path(__file__).parents[3]
+COMMITS = list(RELEASES.values())
+BIN = Path(sys.executable).parent
+
+ROLE_ID, SECRET_ID = "820a7a0c-9957-4dec-94c8-35b37f880034", "5f73f826-13c4-4923-a16e-8f277706db57"
+PERIODIC_TOKEN = "hfs.S5dYWyIBQjPGSOHhWeCc4pmvc6cGDZakFNmKZdnj_-8"
+PERIODIC_TOKEN_EXPIRES_S = 1829146507  # 2027-12-18T16:15:07Z
+STORED_JSON = {"text": "line1\nline2", "nested": {"list": [1, 2.5, True, None, "x"]}, "big": 12345678901234567890}
+
+
+@pytest.mark.parametrize("commit", COMMITS)
+def test_released_names_arguments_commands_and_flags_remain(commit: str) -> None:
+    released = set((RELEASED / f"surface-{commit}.txt").read_text().splitlines())
+    assert sorted(released - surface()) == []
+
+
+@pytest.mark.parametrize("commit", COMMITS)
+def test_the_grpc_services_of_a_release_are_not_broken(commit: str) -> None:
+    against = RELEASED / f"protocol-{commit}.binpb"
+    done = subprocess.run([BIN / "buf", "breaking", "--against", against], cwd=ROOT, capture_output=True, text=True)
+    assert (done.returncode, done.stdout + done.stderr) == (0, "")
+
+
+class Command:
+    """The `holdfast` command as a script runs it: a release's (with `pythonpath`) as a process, today's in process."""
+
+    def __init__(self, environment: Mapping[str, str], pythonpath: Path | None = None) -> None:
+        clean = {k: v for k, v in os.environ.items() if not k.startswith(("HOLDFAST_", "VAULT_", "BAO_", "PYTHONPATH"))}
+        self._environment = clean | environment | ({"PYTHONPATH": str(pythonpath)} if pythonpath else {})
+
+    def run(self, *arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
+        if "PYTHONPATH" not in self._environment:
+            ended = carry_out(self._environment | environment, Path(self._environment["HOME"]), "", *arguments)
+            return subprocess.CompletedProcess(arguments, ended.code, ended.out, ended.err)
+        command = [sys.executable, "-P", "-m", "holdfast.client.cli.main", *arguments]
+        return subprocess.run(command, capture_output=True, text=True, env=self._environment | environment, timeout=60)
+
+    def data(self, *arguments: str, **environment: str) -> Any:
+        done = self.run(*arguments, "-format=json", **environment)
+        assert done.returncode == 0, f"holdfast {' '.join(arguments)}: {done.stderr or done.stdout}"
+        answer = json.loads(done.stdout)
+        return answer["data"] if isinstance(answer, dict) and "data" in answer else answer
+
+    def secret(self, *arguments: str, **environment: str) -> Any:
+        return self.data("kv", "get", *arguments, **environment)["data"]
+
+    def program(self, text: str) -> None:
+        done = subprocess.run([sys.executable, "-c", text], capture_output=True, text=True, env=self._environment)
+        assert done.returncode == 0, done.stderr
+
+
+@pytest.fixture
+def stored(tmp_path: Path) -> Iterator[Command]:
+    """Today's node on the data folder of 0.1.0, with new certificates, unsealed with the shares of its time."""
+    folder = extract("data-4d218e3.tar.gz", tmp_path / "released")
+    cluster = LocalCluster.create(tmp_path / "cluster", 1)
+    node, token = cluster.nodes[0], (folder / "root-token.txt").read_text().strip()
+    (folder / "data").rename(node.data_dir)
+    with cluster:
+        cluster.start()
+        cluster.wait_listening()
+        with cluster.client(token=token) as client:
+            for share in (folder / "shares.txt").read_text().split()[:3]:
+                eventually(lambda share=share: client.sys.unseal(share), "a share is taken")
+            eventually(lambda: client.kv.list(""), "the node serves")
+        environment = {"ADDR": node.api_bind, "CACERT": str(cluster.ca_file), "TOKEN": token}
+        yield Command({f"HOLDFAST_{name}": value for name, value in environment.items()} | {"HOME": str(tmp_path)})
+
+
+def test_data_from_0_1_0_is_readable(stored: Command) -> None:
+    for version in (1, 2, 3):
+        found = stored.secret(f"-version={version}", "secret/app/db")
+        assert found == {"username": "admin", "password": f"pw-{version}"}
+    assert stored.secret("secret/app/json") == STORED_JSON
+    assert stored.secret("secret/ünï cödé/näme") == {"clé": "välue €"}
+    assert stored.secret("secret/app/destroyed") == {"a": "2"}
+    assert stored.secret("secret/app/after-rotation") == {"new": "key"}
+    assert stored.secret("-mount=team/two", "s") == {"y": "2"}
+    assert stored.secret("-namespace=tenant", "secret/t") == {"z": "3"}
+    assert stored.data("read", "plain/one") == {"x": "1"}
+    assert stored.secret("secret/app/deleted") is None
+    assert stored.run("kv", "undelete", "-versions=2", "secret/app/deleted").returncode == 0
+    assert stored.secret("secret/app/deleted") == {"a": "2"}
+    metadata = stored.data("kv", "metadata", "get", "secret/app/db")
+    assert (metadata["custom_metadata"], metadata["max_versions"]) == ({"owner": "team-a"}, 5)
+    assert {"app", "default", "root"} <= set(stored.data("policy", "list"))
+    read = stored.run("kv", "get", "secret/app/db", HOLDFAST_TOKEN=PERIODIC_TOKEN)
+    assert read.returncode == (0 if time.time() < PERIODIC_TOKEN_EXPIRES_S else 2), read.stderr
+    assert stored.run("kv", "put", "secret/app/db", "a=b", HOLDFAST_TOKEN=PERIODIC_TOKEN).returncode == 2
+    for login in (
+        ("-method=userpass", "username=amy", "password=pw-amy"),
+        ("-method=approle", f"role_id={ROLE_ID}", f"secret_id={SECRET_ID}"),
+    ):
+        token = stored.run("login", "-no-store", "-field=token", *login)
+        assert token.returncode == 0, token.stderr
+        assert stored.secret("secret/app/db", HOLDFAST_TOKEN=token.stdout.strip())
+
+
+@pytest.mark.slow
+def test_data_from_0_2_0_works_from_directory_and_snapshot(tmp_path: Path) -> None:
+    folder = extract("data-facea219.tar.gz", tmp_path / "released")
+    facts = json.loads((folder / "facts.json").read_text())
+    with Node(tmp_path / "upgraded", folder / "data") as node:
+        released_state.check(node, facts)
+        assert node.http("POST", "/v1/sys/feature-level", {"levle": 1})[0] == 400
+        assert node.read("sys/feature-level")["level"] == 1
+        assert node.write("sys/feature-level")["level"] == NEWEST_LEVEL
+        released_state.check_transit_decrypts(node, facts)
+    with Node(tmp_path / "restored") as node:
+        node.run("operator", "raft", "snapshot", "restore", "-yes", "-force", str(folder / "state.hfsnap"))
+        eventually(lambda: node.read("sys/seal-status")["sealed"], "the restore seals the node")
+        node.unseal(folder / "keys.json")
+        released_state.check(node, facts)
+
+
+@pytest.fixture
+def level_2(tmp_path: Path) -> tuple[Path, dict[str, Any]]:
+    """The extracted archive of 0.3.0, and what the release returned when it wrote the archive."""
+    folder = extract("data-f4381824.tar.gz", tmp_path / "released")
+    return folder, json.loads((folder / "facts.json").read_text())
+
+
+@pytest.mark.slow
+def test_primary_data_of_0_3_0_works(level_2, tmp_path: Path) -> None:
+    folder, facts = level_2
+    with Node(tmp_path / "upgraded", folder / "data") as node:
+        assert node.read("sys/feature-level")["level"] == 2
+        released_level_2.check(node, facts)
+        released_level_2.check_primary(node)
+        released_level_2.check_erasure_log(node, facts, folder / "earlier.hfsnap")
+
+
+@pytest.mark.slow
+def test_dr_secondary_of_0_3_0_works_after_promotion_at_the_newest_level(level_2, tmp_path: Path) -> None:
+    folder, facts = level_2
+    with Node(tmp_path / "promoted", folder / "secondary/data") as node:
+        released_level_2.promote(node, folder / "secondary/keys.json")
+        node.token = json.loads((folder / "keys.json").read_text())["root_token"]
+        assert node.write("sys/feature-level")["level"] == NEWEST_LEVEL
+        released_level_2.check(node, facts)
+
+
+@pytest.mark.slow
+def test_snapshot_of_0_3_0_works_in_a_new_cluster(level_2, tmp_path: Path) -> None:
+    folder, facts = level_2
+    with Node(tmp_path / "restored") as node:
+        node.run("operator", "raft", "snapshot", "restore", "-yes", "-force", str(folder / "state.hfsnap"))
+        eventually(lambda: node.read("sys/seal-status")["sealed"], "the restore seals the node")
+        node.unseal(folder / "keys.json")
+        released_level_2.check(node, facts)
+
+
+@pytest.mark.slow
+def test_released_routes_parameters_and_metrics_remain() -> None:
+    current = api_surface.surface()
+    released = [line for commit in COMMITS[1:] for line in (RELEASED / f"api-{commit}.txt").read_text().splitlines()]
+    gone = []
+    for name, _, items in (line.partition(":") for line in released):
+        gone += (
+            [f"{name}: {item}" for item in items.split() if item not in current[name]] if name in current else [name]
+        )
+    assert gone == []
+
+
+PROGRAM = """
+import asyncio
+from holdfast.client import AsyncClient, Client, errors
+
+with Client() as client:
+    assert client.kv.put("old/db", {"username": "admin", "password": "pw-1"}).version == 1
+    assert client.kv.put("old/db", {"username": "admin", "password": "pw-2"}, cas=1).version == 2
+    assert client.kv.get("old/db").data["password"] == "pw-2"
+    assert client.kv.get("old/db", version=1).data["password"] == "pw-1"
+    try:
+        client.kv.put("old/db", {}, cas=1)
+    except errors.Conflict:
+        pass
+    else:
+        raise AssertionError("check-and-set was not checked")
+    try:
+        client.kv.get("old/none")
+    except errors.NotFound:
+        pass
+    else:
+        raise AssertionError("there is no such secret")
+    assert client.sys.seal_status().sealed is False
+    assert sorted(peer.node_id for peer in client.raft.list_peers().peers) == ["node-1", "node-2", "node-3"]
+    client.kv.put("old/large", {"text": "x" * 900_000})
+    assert len(client.kv.get("old/large").data["text"]) == 900_000
+
+async def main():
+    async with AsyncClient() as client:
+        await asyncio.gather(*(client.kv.put(f"old/many/{n}", {"n": n}) for n in range(20)))
+        found = await asyncio.gather(*(client.kv.get(f"old/many/{n}") for n in range(20)))
+        assert [secret.data["n"] for secret in found] == list(range(20))
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASES)
+def test_the_client_and_the_command_of_a_release_work_with_todays_nodes(
+    running: Running, release: str, tmp_path: Path
+) -> None:
+    source = source_path(release)
+    addresses = ",".join(node.api_address for node in running.cluster.nodes)
+    old = Command(
+        {
+            "HOLDFAST_ADDR": addresses,
+            "HOLDFAST_CACERT": str(running.cluster.ca_file.resolve()),
+            "HOLDFAST_TOKEN": running.token,
+            "HOME": str(tmp_path),
+        },
+        pythonpath=source,
+    )
+    old.program(f"import holdfast; assert holdfast.__file__.startswith({str(source)!r}), holdfast.__file__")
+    with running.client() as client:
+        client.logical.delete("secret/metadata/old/db")  # which the test of another release has written
+    old.program(PROGRAM)
+    assert old.secret("secret/old/db") == {"username": "admin", "password": "pw-2"}
+    assert old.run("kv", "metadata", "put", "-max-versions=3", "secret/old/db").returncode == 0
+    assert old.data("kv", "metadata", "get", "secret/old/db")["max_versions"] == 3
+    policy = tmp_path / "app.hcl"
+    policy.write_text('path "secret/data/old/*" { capabilities = ["read"] }\n')
+    assert old.run("policy", "write", "app", str(policy)).returncode == 0
+    made = old.run("token", "create", "-policy=app", "-ttl=5m", "-field=token")
+    assert old.secret("secret/old/db", HOLDFAST_TOKEN=made.stdout.strip())["password"] == "pw-2"
+    assert old.run("kv", "put", "secret/old/db", "a=b", HOLDFAST_TOKEN=made.stdout.strip()).returncode == 2
+    assert old.run("status").returncode == 0
+    snapshot = tmp_path / "state.snap"
+    saved = old.run("operator", "raft", "snapshot", "save", str(snapshot))
+    assert (saved.returncode, snapshot.stat().st_size > 0) == (0, True), saved.stderr
+    assert old.run("operator", "raft", "autopilot", "state").returncode == 0

@@ -1,0 +1,78 @@
+"""A checkout, where the package `holdfast` is links to the folders at the top: debuggers mean the same files as Python,
+and a checkout without links says what it lacks."""
+
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[3]
+
+
+def test_a_breakpoint_that_an_editor_sets_is_hit(tmp_path: Path) -> None:
+    file = ROOT / "proto" / "errors.py"
+    line = 1 + file.read_text().splitlines().index("        self.message = message")
+    program = tmp_path / "program.py"
+    program.write_text("from holdfast.proto.errors import NotFound\n\nNotFound('nothing there')\n")
+    typed = ["-c", f"break {file}:{line}", "-c", "continue", "-c", "p 'message is ' + message"]
+    ran = subprocess.run(
+        [sys.executable, "-m", "pdb", *typed, program],
+        input="quit\n",
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
+    assert f"> {file}(" in ran.stdout, ran.stdout + ran.stderr
+    assert "message is nothing there" in ran.stdout
+
+
+@pytest.fixture
+def without_links(tmp_path: Path) -> Path:
+    """What `git -c core.symlinks=false clone` makes: files in the place of links."""
+    folder = tmp_path / "src" / "holdfast"
+    folder.mkdir(parents=True)
+    for entry in (ROOT / "src" / "holdfast").iterdir():
+        if entry.is_symlink():
+            (folder / entry.name).write_text(str(entry.readlink()))
+        elif entry.is_file():
+            (folder / entry.name).write_bytes(entry.read_bytes())
+    (tmp_path / "setup.py").write_bytes((ROOT / "setup.py").read_bytes())
+    return tmp_path
+
+
+def test_checkout_without_symlinks_is_reported(without_links: Path) -> None:
+    program = "import sys; sys.path.insert(0, 'src'); import holdfast.cluster"
+    ran = subprocess.run(
+        [sys.executable, "-c", program], cwd=without_links, capture_output=True, text=True, timeout=60, check=False
+    )
+    last = ran.stderr.splitlines()[-1]
+    assert last.startswith("ImportError: ")
+    assert "this checkout lacks its symbolic links" in last
+    assert "git config core.symlinks true && git checkout -- src" in last
+
+
+def test_no_package_is_built_from_a_checkout_without_links(without_links: Path) -> None:
+    ran = subprocess.run(
+        [sys.executable, "setup.py", "--version"],
+        cwd=without_links,
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
+    assert ran.returncode == 1
+    assert ran.stderr.count("\n") == 1
+    assert "lacks its symbolic links" in ran.stderr
+
+
+def test_both_distributions_need_the_same_of_the_client() -> None:
+    whole, client = (
+        tomllib.loads((ROOT / folder / "pyproject.toml").read_text())["project"] for folder in ("", "packaging/client")
+    )
+    assert client["dependencies"] == whole["dependencies"]
+    assert client["scripts"]["holdfast"] == whole["scripts"]["holdfast"]
+    for extra, needed in client["optional-dependencies"].items():
+        assert set(needed) <= set(whole["optional-dependencies"][extra])

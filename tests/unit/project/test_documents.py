@@ -1,0 +1,129 @@
+"""Every page and section that a text, an error or a log line points to exists, and so does every command there."""
+
+import re
+import shlex
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+
+import click
+import pytest
+from support.checkout import tracked
+
+from holdfast.client.cli.argv import Vocabulary, normalize
+from holdfast.client.cli.main import cli as holdfast
+from holdfast.server.main import cli as holdfastd
+
+ROOT = Path(__file__).resolve().parents[3]
+LINK = re.compile(r"\]\((?!https?:|mailto:)([^)#\s]*)(#[^)\s]*)?\)")
+NAMED = re.compile(r"\b(docs/[\w/-]+\.md)(#[\w-]+)?")
+
+
+@cache
+def anchors(page: Path) -> set[str]:
+    """The sections of a page, as GitHub links to them."""
+    text = re.sub(r"^\s*```.*?^\s*```", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
+    headings = re.findall(r"^#+ (.*)$", text, re.MULTILINE)
+    return {"#" + re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def missing(page: Path, section: str) -> bool:
+    return not page.exists() or bool(section and section not in anchors(page))
+
+
+def test_links_between_pages_resolve() -> None:
+    dead = [
+        f"{page.relative_to(ROOT)}: {target}{section}"
+        for page in tracked("*.md")
+        for target, section in LINK.findall(page.read_text())
+        if missing((page.parent / target).resolve() if target else page, section)
+    ]
+    assert not dead
+
+
+def test_pages_that_the_product_names_exist() -> None:
+    dead = [
+        f"{path.relative_to(ROOT)}: {target}{section}"
+        for path in tracked("*.py", "*.yaml", "Makefile", "*.md")
+        for target, section in NAMED.findall(path.read_text())
+        if missing(ROOT / target, section)
+    ]
+    assert not dead
+
+
+def test_source_files_that_design_pages_name_exist() -> None:
+    sources = [f"/{path.relative_to(ROOT)}" for path in tracked("*.py")]
+    dead = [
+        f"{page.relative_to(ROOT)}: {name}"
+        for page in tracked("*DESIGN.md")
+        for name in re.findall(r"`([\w/]+\.py)`", page.read_text())
+        if name != "syncobj.py" and not any(source.endswith(f"/{name}") for source in sources)  # pysyncobj's own
+    ]
+    assert not dead
+
+
+@pytest.mark.parametrize("page", tracked("*DESIGN.md"), ids=lambda page: str(page.relative_to(ROOT)))
+def test_design_page_opens_with_purpose_diagram_and_invariants(page: Path) -> None:
+    opening, _, sections = page.read_text().partition("\n## ")
+    assert re.match(r"# .+\n[\w`]", opening), "state the purpose directly below the title"
+    assert len(re.findall(r"\n\n {4}", opening)) == 1, "put one indented diagram before the first section"
+    assert len(opening.splitlines()) <= 20, "move details below the invariants"
+    assert sections.startswith("Invariants\n"), "the first section must be Invariants"
+
+
+@pytest.mark.parametrize("term", ["RPO", "RTO", "split-brain", "rolling upgrade", "high availability", "fencing"])
+def test_operations_manual_has_a_heading_for_standard_term(term: str) -> None:
+    heading = re.compile(rf"^#+ .*\b{term}\b", re.MULTILINE | re.IGNORECASE)
+    assert any(heading.search(page.read_text()) for page in tracked("docs/operations/*.md"))
+
+
+def command_lines(page: Path) -> Iterator[tuple[list[str], bool]]:
+    """What a page has `holdfast` or `holdfastd` do, without what belongs to the shell; and whether it is in a block, to
+    be copied: elsewhere a command may be named without its arguments."""
+    text = page.read_text()
+    blocks = re.findall(r"^\s*```sh\n(.*?)^\s*```", text, re.MULTILINE | re.DOTALL)
+    prose = re.sub(r"^\s*```.*?^\s*```", "", text, flags=re.MULTILINE | re.DOTALL)
+    lines = [(line, True) for block in blocks for line in block.replace("\\\n", " ").splitlines()]
+    lines += [(" ".join(code.split()), False) for code in re.findall(r"`([^`]+)`", prose)]
+    for line, whole in lines:
+        found = re.search(r"(?:^|(?<!-u)[\s/(])(holdfastd?) (.*)", line)
+        if found and not re.match(r"\s*(#|podman|useradd|systemctl|install|pip)", line):
+            words = re.sub(r"\$\([^)]*\)", "x", found[2])
+            words = re.sub(
+                r"""'[^']*'|"(?:\\.|[^"\\])*\"""", lambda quoted: re.sub(r"[#|;)<>&]", "x", quoted[0]), words
+            )
+            words = re.sub(r"\s#.*|[|;)<>].*|\s&&.*", "", words)
+            yield [found[1], *shlex.split(words.replace("…", "x"))], whole
+
+
+def parse(words: list[str]) -> None:
+    """Have the command read its arguments without doing anything."""
+    program, *arguments = words
+    command: click.Command = holdfast if program == "holdfast" else holdfastd
+    if program == "holdfast":
+        arguments = normalize(arguments, Vocabulary.of_line(command, arguments))
+    context = command.make_context(program, arguments, obj=None)
+    while isinstance(command, click.Group) and (rest := [*context._protected_args, *context.args]):
+        name, below, arguments = command.resolve_command(context, rest)
+        assert below is not None
+        command, context = below, below.make_context(name, arguments, parent=context)
+
+
+def test_every_command_in_the_documents_can_be_typed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for variable in ("HOME", "XDG_CONFIG_HOME", "ZDOTDIR"):  # parsing -autocomplete-install writes to these
+        monkeypatch.setenv(variable, str(tmp_path))
+    (tmp_path / ".bashrc").touch()
+    wrong, tried = [], 0
+    for page in [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]:
+        for words, whole in command_lines(page):
+            tried += 1
+            try:
+                parse(words)
+            except (click.exceptions.Exit, click.exceptions.NoArgsIsHelpError):
+                pass  # help was asked for, or a group is named as a whole
+            except click.ClickException as problem:
+                named = isinstance(problem, click.MissingParameter) and not whole
+                if not named and "does not exist" not in problem.format_message():  # a file of the reader's
+                    wrong.append(f"{page.name}: {shlex.join(words)}: {problem.format_message()}")
+    assert not wrong, "\n".join(wrong)
+    assert tried > 150
