@@ -138,7 +138,7 @@ bench-stalls: dev ## measure how long the most expensive requests block the even
 $(VENV)/bench-plugin: $(wildcard tests/plugins/*) | dev
 	@PATH="$(abspath $(VENV))/go/bin:$$PATH" CGO_ENABLED=0 go build -C tests/plugins -buildvcs=false -o "$(abspath $@)" .
 
-bench-fleet: dev $(VENV)/bench-plugin ## compare a fleet with Vault, and write benchmarks/RESULTS.md: about 20 minutes (FLEET=more options)
+bench-fleet: dev $(VENV)/bench-plugin ## compare a fleet with Vault, and write benchmarks/RESULTS.md: about 30 minutes (FLEET=more options)
 	@PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks fleet --workers 2 --plugin $(VENV)/bench-plugin $(FLEET) --write benchmarks/RESULTS.md
 
 bench-results: bench-fleet ## the same as bench-fleet
