@@ -21,7 +21,7 @@ from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import FILE_BYTES_MAX, ParsedData, decode_text, parse_data
 from holdfast.client.cli.errors import Declined, ReplacementOutput
 from holdfast.client.cli.output import Format, raw, to_json, to_yaml
-from holdfast.client.cli.text import input_line
+from holdfast.client.cli.text import decode_document, decoded, input_line
 from holdfast.client.config import TOKEN_FILE_NAME, ClientConfig, lookup
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
@@ -168,7 +168,7 @@ class App:
         if name not in fields:
             raise NotFound(f"the response has no field {name!r}.")
         if self.format is Format.TABLE:
-            click.echo(raw(fields[name]), nl=sys.stdout.isatty())
+            click.echo(raw(fields[name]), nl=sys.stdout.isatty(), color=True)  # or click strips escape sequences
         else:
             self.show(fields[name], str)
 
@@ -208,9 +208,9 @@ class App:
         """Whether the user can be prompted."""
         return _can_prompt()
 
-    def data(self, arguments: tuple[str, ...]) -> ParsedData:
+    def data(self, arguments: tuple[str, ...], file_format: str | None = None) -> ParsedData:
         """Parse data arguments, and warn about secrets that are visible on the command line."""
-        parsed = parse_data(arguments, read_input=InputReader().read)
+        parsed = parse_data(arguments, read_input=InputReader().read, file_format=file_format)
         if parsed.marked:
             self.caution(
                 f"the value of {', '.join(parsed.marked)} begins with a byte-order mark, which Notepad and"
@@ -252,7 +252,8 @@ class InputReader:
         if self._used:
             raise LocalError("standard input can be used for one value only.", field="data")
         self._used = True
-        return decode_text(sys.stdin.buffer.read(FILE_BYTES_MAX + 1), "standard input")
+        content = sys.stdin.buffer.read(FILE_BYTES_MAX + 1)
+        return decode_text(content, "standard input", decoded if key else decode_document)
 
 
 def _can_prompt() -> bool:

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from holdfast.client.cli.text import MARK, decoded, without_mark
+from holdfast.client.cli.data_files import format_of, parse_file
+from holdfast.client.cli.text import MARK, decode_document, decoded
 from holdfast.client.local_errors import LocalError
-from holdfast.common import json_codec
 
 FILE_BYTES_MAX = 1024 * 1024
 """The maximum size of a file or of standard input, in bytes. Equal to the maximum size of a secret."""
@@ -35,12 +34,14 @@ class ParsedData:
     marked: tuple[str, ...] = ()
 
 
-def parse_data(arguments: Sequence[str], *, read_input: Callable[[str], str]) -> ParsedData:
+def parse_data(
+    arguments: Sequence[str], *, read_input: Callable[[str], str], file_format: str | None = None
+) -> ParsedData:
     """Parse data arguments into an object.
 
     Values are literal, except that `@name` reads a file, `-` calls `read_input(key)`, and a leading backslash escapes
     `@` or `-`. A repeated key yields a list. `@name` or `-` without a key is a whole JSON object, or a dotenv or
-    YAML file. Raises LocalError, whose message never contains a value.
+    YAML file if its name or `file_format` says so. Raises LocalError, whose message never contains a value.
     """
     fields: dict[str, Any] = {}
     exposed: list[str] = []
@@ -48,9 +49,10 @@ def parse_data(arguments: Sequence[str], *, read_input: Callable[[str], str]) ->
     repeated: dict[str, list[str]] = {}
     for argument in arguments:
         if argument == "-":
-            _merge(fields, _parse_object(read_input(""), "standard input"))
+            _merge(fields, parse_file(read_input(""), file_format or "json", "standard input"))
         elif argument.startswith("@"):
-            _merge(fields, _parse_file(_read_file(argument[1:]), argument[1:]))
+            name = argument[1:]
+            _merge(fields, parse_file(_read_file(name, decode_document), file_format or format_of(name), name))
         else:
             key, equals, value = argument.partition("=")
             if not equals or not key:
@@ -85,7 +87,7 @@ def _value(key: str, value: str, read_input: Callable[[str], str]) -> tuple[bool
     if value == "-":
         return False, read_input(key)
     if value.startswith("@"):
-        return False, _read_file(value[1:])
+        return False, _read_file(value[1:], decoded)
     if value.startswith(("\\@", "\\-")):
         value = value[1:]
     return True, value
@@ -98,48 +100,16 @@ def _merge(fields: dict[str, Any], more: dict[str, Any]) -> None:
         fields[key] = value
 
 
-def _read_file(name: str) -> str:
+def _read_file(name: str, decode: Callable[[bytes, str], str]) -> str:
     try:
         with Path(name).expanduser().open("rb") as file:
-            return decode_text(file.read(FILE_BYTES_MAX + 1), name)
+            return decode_text(file.read(FILE_BYTES_MAX + 1), name, decode)
     except OSError as problem:
         raise LocalError(f"cannot read {name}: {problem.strerror}.", field="data") from None
 
 
-def decode_text(content: bytes, source: str) -> str:
-    """Decode `content` as UTF-8. Raises LocalError if it is too large or invalid."""
+def decode_text(content: bytes, source: str, decode: Callable[[bytes, str], str] = decoded) -> str:
+    """Decode `content`, by default as UTF-8. Raises LocalError if it is too large or invalid."""
     if len(content) > FILE_BYTES_MAX:
         raise LocalError(f"{source} is larger than 1 MiB, the maximum size of a secret.", field="data")
-    return decoded(content, source)
-
-
-def _parse_file(text: str, name: str) -> dict[str, Any]:
-    """Parse a whole file. JSON is accepted under any name; otherwise the name selects the format."""
-    base = Path(name).name.lower()
-    is_yaml = base.endswith((".yaml", ".yml"))
-    is_dotenv = base.endswith(".env") or base.startswith(".env.")
-    if without_mark(text).lstrip().startswith("{") or not (is_yaml or is_dotenv):
-        return _parse_object(text, name)
-    from holdfast.client.cli import data_files
-
-    return (data_files.parse_yaml if is_yaml else data_files.parse_dotenv)(without_mark(text), name)
-
-
-def _parse_object(text: str, source: str) -> dict[str, Any]:
-    try:
-        value = json_codec.loads(without_mark(text), object_pairs_hook=_reject_duplicates)
-    except LocalError:
-        raise
-    except (ValueError, RecursionError) as problem:
-        where = f" (line {problem.lineno}, column {problem.colno})" if isinstance(problem, json.JSONDecodeError) else ""
-        raise LocalError(f"{source} is not valid JSON{where}.", field="data") from None
-    if not isinstance(value, dict):
-        raise LocalError(f"{source} must contain a JSON object.", field="data")
-    return value
-
-
-def _reject_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    fields = dict(pairs)
-    if len(fields) != len(pairs):
-        raise LocalError("the JSON contains an object with a duplicate key.", field="data")
-    return fields
+    return decode(content, source)

@@ -33,6 +33,20 @@ def decoded(content: bytes, source: str, *, field: str = "data") -> str:
         ) from None
 
 
+def decode_document(content: bytes, source: str) -> str:
+    """Decode a file that is parsed and not stored, and so may also be UTF-16, as PowerShell writes. Raises LocalError.
+
+    Without a byte-order mark, the zero byte of the first ASCII character shows UTF-16.
+    """
+    little_endian = content.startswith(codecs.BOM_UTF16_LE) or content[1:2] == b"\0"
+    if _wide(content) == "UTF-32" or not (little_endian or content.startswith((codecs.BOM_UTF16_BE, b"\0"))):
+        return decoded(content, source)
+    try:
+        return content.decode("utf-16-le" if little_endian else "utf-16-be")
+    except UnicodeDecodeError:
+        raise LocalError(f"{source} is not valid UTF-16 text. Save it as UTF-8 and retry.", field="data") from None
+
+
 def without_mark(text: str) -> str:
     """Strip a leading byte-order mark."""
     return text.removeprefix(MARK)

@@ -73,21 +73,28 @@ def _in_context(setting: Setting, last: dict[tuple[int, str], Setting]) -> Setti
 
 _EXPANSION = 'some programs expand the "$" in it as a variable'
 _COMMENT = "some programs read a part of it as a comment"
+_QUOTES = "programs differ in how they read its quotes"
 _BACKSLASH = "programs differ in how they read its backslash"
 
 _DOTENV = re.compile(
     r"^[ \t]*+(?:export[ \t]++)?(?P<name>[\w.-]++)[ \t]*+(?:=|:[ \t])[ \t]*+"
-    r"(?:(?P<quote>[\"'`])(?P<quoted>(?:\\[\s\S]|(?!(?P=quote))[^\\])*)(?P=quote))?(?P<rest>[^\r\n]*)",
+    r"(?:'(?P<joined>[^']*+(?<!\\)(?:'(?:\\['\\]|\"'\")'[^']*+)+)'"  # as only a shell writes it: 'it'\''s'
+    r"|(?P<quote>[\"'`])(?P<quoted>(?:\\[\s\S]|(?!(?P=quote))[^\\])*)(?P=quote))?(?P<rest>[^\r\n]*)",
     re.MULTILINE,
 )
 _DOTENV_ESCAPES = {"n": "\n", '"': '"', "\\": "\\"}
 
 
-def _parse_dotenv(text: str) -> Iterator[Setting]:
+def read_dotenv(text: str) -> Iterator[Setting]:
+    """Yield the assignments of a dotenv file, and skip its other lines."""
     for match in _DOTENV.finditer(text):
         rest = re.split(r"(?<=[ \t])#", text[match.start("rest") - 1 : match.end()], maxsplit=1)[0][1:].rstrip()
         quote, ambiguity = match["quote"], ""
-        if not quote:
+        if match["joined"]:
+            quote, ambiguity, (start, end) = "'", _QUOTES if rest else "", match.span("joined")
+            joined = match["joined"].replace("\r\n", "\n")
+            value = re.sub(r"'(?:\\(['\\])|\"'\")'", lambda joint: joint[1] or "'", joined)
+        elif not quote:
             value, start, end = rest, match.start("rest"), match.start("rest") + len(rest)
             if value.startswith(("'", '"')):
                 ambiguity = "its quote is not closed"
@@ -97,7 +104,7 @@ def _parse_dotenv(text: str) -> Iterator[Setting]:
             value, (start, end) = match["quoted"].replace("\r\n", "\n"), match.span("quoted")
             escapes = set(re.findall(r"\\([\s\S])", value))
             if rest or quote == "`":
-                ambiguity = "programs differ in how they read its quotes"
+                ambiguity = _QUOTES
             elif escapes - _DOTENV_ESCAPES.keys() if quote == '"' else escapes & {"\\", "'"}:
                 ambiguity = _BACKSLASH
             elif quote == '"':
@@ -304,7 +311,7 @@ def _parse_xml(text: str) -> Iterator[Setting]:
 
 
 _PARSERS: dict[str, tuple[str, Callable[[str], Iterator[Setting]]]] = {
-    ".env": ("dotenv", _parse_dotenv),
+    ".env": ("dotenv", read_dotenv),
     ".properties": ("Java properties", _parse_properties),
     **dict.fromkeys((".csv", ".tsv"), ("CSV", _parse_csv)),
     ".toml": ("TOML", _parse_toml),

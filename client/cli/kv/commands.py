@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, field_option, mount_option, pass_app, yes_option
 from holdfast.client.cli.completion import completers
+from holdfast.client.cli.data_files import FORMATS, format_file
 from holdfast.client.cli.kv.metadata import metadata
 from holdfast.client.cli.kv.paths import SecretLocation, locate, locate_versioned, mount_and_path, short_path_hint
 from holdfast.client.cli.kv.writes import delete_plain, list_plain, patch_secret, put_plain, show_plain
@@ -71,33 +73,42 @@ _versions = click.option(
     metavar="N,N",
     help="Comma-separated version numbers. Can be repeated.",
 )
+_input_format = click.option(
+    "--input-format",
+    type=click.Choice(FORMATS),
+    help="Format of the data in @file or -.  [default: by the file's name, otherwise json]",
+)
 _path = click.argument("path", shell_complete=completers.kv_paths)
 
 
 @kv.command(context_settings=SETTINGS)
 @_path
 @click.argument("data", nargs=-1, shell_complete=completers.data)
+@_input_format
 @_cas
 @mount_option
 @field_option
 @pass_app
-def put(app: App, path: str, data: tuple[str, ...], cas: int | None, mount: str, field: str) -> None:
+def put(
+    app: App, path: str, data: tuple[str, ...], input_format: str | None, cas: int | None, mount: str, field: str
+) -> None:
     """Write a new version of a secret.
 
     A value is literal, read from a file (key=@file), or read from standard input (key=-, which prompts without echo on
-    a terminal). @file.json or - alone supplies the whole secret as a JSON object. Use \\@ and \\- to start a literal
-    value with @ or -.
+    a terminal). @file or - alone supplies the whole secret as JSON, dotenv or YAML. Use \\@ and \\- to start a
+    literal value with @ or -.
 
     \b
     Examples:
       holdfast kv put secret/myapp/db username=admin password=-
       holdfast kv put secret/myapp/tls key=@server.key cert=@server.crt
       holdfast kv put -cas=0 secret/myapp/db @db.json
+      holdfast kv put secret/myapp/env @.env
     """
     mount_and_path(mount, path)
     if not data:
         raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
-    fields = app.data(data).fields
+    fields = app.data(data, input_format).fields
     with app.client() as client:
         location = locate(app, client, mount, path) if cas is None else locate_versioned(app, client, mount, path)
         if not location.versioned:
@@ -116,6 +127,7 @@ def put(app: App, path: str, data: tuple[str, ...], cas: int | None, mount: str,
     type=click.Choice(["patch", "rw"]),
     help='"patch" needs the patch capability; "rw" reads and then writes.  [default: patch, or rw if patch is denied]',
 )
+@_input_format
 @_cas
 @mount_option
 @field_option
@@ -126,6 +138,7 @@ def patch(
     data: tuple[str, ...],
     remove_data: tuple[str, ...],
     method: str | None,
+    input_format: str | None,
     cas: int | None,
     mount: str,
     field: str,
@@ -138,7 +151,7 @@ def patch(
       holdfast kv patch -remove-data=old_password secret/myapp/db
     """
     mount_and_path(mount, path)
-    fields = app.data(data).fields
+    fields = app.data(data, input_format).fields
     if both := sorted(set(fields) & set(remove_data)):
         raise LocalError(f"the key {both[0]!r} is both set and removed.", field="data")
     fields.update(dict.fromkeys(remove_data))
@@ -159,10 +172,11 @@ def patch(
     metavar="N",
     help="Version to read.  [default: 0, the current version]",
 )
+@click.option("--export", type=click.Choice(FORMATS), help="Print only the data, as a file that `kv put` reads.")
 @mount_option
 @field_option
 @pass_app
-def get(app: App, path: str, version: int, mount: str, field: str) -> None:
+def get(app: App, path: str, version: int, export: str | None, mount: str, field: str) -> None:
     """Read a secret.
 
     \b
@@ -170,11 +184,17 @@ def get(app: App, path: str, version: int, mount: str, field: str) -> None:
       holdfast kv get secret/myapp/db
       holdfast kv get -version=2 -format=json secret/myapp/db
       PGPASSWORD=$(holdfast kv get -field=password secret/myapp/db) psql
+      holdfast kv get -export=env secret/myapp/env > .env
     """
+    if export and field:
+        raise LocalError("-export prints the whole secret. Omit either -export or -field.", field="export")
     with app.client() as client:
         location = locate_versioned(app, client, mount, path) if version else locate(app, client, mount, path)
         if not location.versioned:
-            show_plain(app, client, location, field)
+            if export:
+                _export(app, client.logical.read(location.path).data or {}, export)
+            else:
+                show_plain(app, client, location, field)
             return
         try:
             secret = client.kv.get(location.name, version=version, mount=location.mount)
@@ -182,9 +202,12 @@ def get(app: App, path: str, version: int, mount: str, field: str) -> None:
             if NO_SECRET not in missing.message:  # a version, mount or namespace is missing
                 raise
             raise NotFound(f"{NO_SECRET}: {location.path}. {_not_found_hint(location, path)}") from None
-    if field:
+    if field or export:
         if secret.data is None:
             raise NotFound(_explain_missing_data(secret))
+        if export:
+            _export(app, secret.data, export)
+            return
         # As in Vault, "data" selects the whole secret unless the secret has a key with that name.
         app.show_field({"data": secret.data} | secret.data, field)
         return
@@ -200,6 +223,14 @@ def _not_found_hint(location: SecretLocation, typed: str) -> str:
         return hint
     folder = location.path if typed.endswith("/") else location.path.rpartition("/")[0]
     return f"List the existing secrets with `holdfast kv list {folder}/`."
+
+
+def _export(app: App, data: Mapping[str, Any], file_format: str) -> None:
+    """Print a secret as a file, in UTF-8 whatever the locale."""
+    text = format_file(data, file_format)
+    if file_format == "env" and (typed := [key for key, value in data.items() if not isinstance(value, str)]):
+        app.caution(f"a .env file holds only text, so these values lose their type: {', '.join(typed)}.")
+    click.echo(text.encode(), nl=False)
 
 
 @kv.command("list", context_settings=SETTINGS)
