@@ -11,7 +11,7 @@ import { Login } from "../screens/entry/Login";
 import { Unseal } from "../screens/entry/Unseal";
 import { AccountButton } from "./Account";
 import { ChallengeDialog } from "./ChallengeDialog";
-import { idleWarning } from "./lifecycle";
+import { expiryWarning, idleWarning } from "./lifecycle";
 import { NamespaceButton } from "./Namespaces";
 import { PaletteButton } from "./Palette";
 import { currentNamespace, hasUnsavedChanges, href, matchRoute, navigate, useLocation } from "./router";
@@ -116,6 +116,7 @@ function Workspace() {
 function Banners() {
   const { status, error } = useStore(seal);
   const idle = useStore(idleWarning);
+  const expiring = useStore(expiryWarning);
   return (
     <div class="banners stack">
       {status?.drill && (
@@ -123,6 +124,7 @@ function Banners() {
           It is a copy of production and changes no external system. What you write here does not reach production.
         </Alert>
       )}
+      {expiring && <Alert tone="warning">Your token expires in less than a minute. Save your changes now.</Alert>}
       {idle && (
         <Alert tone="warning">You will be logged out in a minute. Press a key or click to stay logged in.</Alert>
       )}

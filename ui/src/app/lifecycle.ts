@@ -2,18 +2,22 @@
 import { ApiError, api, isDenied, lastFailure, request } from "../api/client";
 import { clearToasts } from "../components";
 import { Store } from "../lib/store";
+import { discardDraft, keepDraft, keptDraft, resumeDraft } from "./keptDraft";
 import { currentNamespace } from "./router";
 import { type Session, session } from "./session";
 
 export const IDLE_MINUTES = 15;
 const IDLE_MS = IDLE_MINUTES * 60_000;
 const IDLE_WARNING_MS = 60_000;
+const EXPIRY_WARNING_MS = 60_000;
 const RENEW_RETRY_MS = 30_000;
 const ACTIVITY_KEY = "holdfast.activity";
 
 /** The `auth` of a login or renewal response. */
 export interface Auth {
   client_token: string;
+  accessor?: string;
+  entity_id?: string;
   lease_duration: number;
   renewable: boolean;
   num_uses?: number;
@@ -22,6 +26,7 @@ export interface Auth {
 
 export interface TokenInfo {
   accessor: string;
+  entity_id?: string;
   display_name: string;
   policies: string[];
   identity_policies?: string[] | null;
@@ -38,6 +43,7 @@ type TabMessage =
 /** Why the last session ended, for the login screen. */
 export const logoutReason = new Store("");
 export const idleWarning = new Store(false);
+export const expiryWarning = new Store(false);
 
 const tabs = new BroadcastChannel("holdfast.session");
 const tell = (message: TabMessage) => tabs.postMessage(message);
@@ -56,7 +62,9 @@ function offerSession(): void {
 function start(started: Session): void {
   setActiveAt(Date.now());
   logoutReason.set("");
+  resumeDraft(started.user);
   session.set(started);
+  offerSession();
 }
 
 function lifetimeOf(ttlSeconds: number, renewable: boolean): Pick<Session, "expiresAt" | "renewAt"> {
@@ -78,6 +86,7 @@ export async function logInWithToken(token: string): Promise<void> {
   start({
     token,
     displayName: info?.display_name || "token",
+    user: info?.entity_id || info?.accessor,
     namespace: currentNamespace(),
     issued: false,
     limitedUses: Boolean(info?.num_uses),
@@ -90,6 +99,7 @@ export function logInWithAuth(auth: Auth): void {
   start({
     token: auth.client_token,
     displayName: auth.metadata?.username ?? auth.metadata?.email ?? auth.metadata?.role ?? "Account",
+    user: auth.entity_id || auth.accessor,
     namespace: currentNamespace(),
     issued: true,
     limitedUses: Boolean(auth.num_uses),
@@ -100,6 +110,8 @@ export function logInWithAuth(auth: Auth): void {
 function forget(reason: string): void {
   logoutReason.set(reason);
   idleWarning.set(false);
+  expiryWarning.set(false);
+  keepDraft(session.value?.user);
   clearToasts();
   session.set(null);
 }
@@ -109,6 +121,7 @@ export async function logOut(reason = "", { revoke = false } = {}): Promise<void
   if (!session.value) return;
   const { token, namespace } = session.value;
   forget(reason);
+  if (!reason) discardDraft(); // the user asked to log out, and confirmed that
   tell({ kind: "end", token, reason });
   if (!revoke) return;
   try {
@@ -147,6 +160,7 @@ function checkDeadlines(): void {
     void logOut("Your token has expired.");
   } else {
     if (now - activeAt >= IDLE_MS - IDLE_WARNING_MS && !idleWarning.value) idleWarning.set(true);
+    expiryWarning.set(now >= (current.expiresAt ?? Infinity) - EXPIRY_WARNING_MS);
     if (current.renewAt && now >= current.renewAt) void renew(current);
   }
 }
@@ -178,6 +192,8 @@ export function watchSession(): void {
   lastFailure.subscribe(checkToken);
 
   let asking = !session.value;
+  // A tab that holds a draft accepts its user's login from another tab, because an OIDC login leaves the page.
+  const awaits = (offered: Session) => (keptDraft.value ? offered.user === keptDraft.value.user : asking);
   tabs.onmessage = ({ data: message }: MessageEvent<TabMessage>) => {
     const token = session.value?.token;
     if (message.kind === "ask") {
@@ -185,8 +201,9 @@ export function watchSession(): void {
       offerSession();
     } else if (message.kind === "end") {
       if (message.token === token) forget(message.reason);
-    } else if (token ? message.session.token === token : asking) {
+    } else if (token ? message.session.token === token : awaits(message.session)) {
       asking = false;
+      if (!token) resumeDraft(message.session.user);
       setActiveAt(token ? Math.max(activeAt, message.activeAt) : message.activeAt);
       session.set(message.session);
     }

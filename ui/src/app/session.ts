@@ -6,6 +6,8 @@ const KEY = "holdfast.session";
 export interface Session {
   token: string;
   displayName: string;
+  /** Identifies the user across logins: the entity ID or, without an entity, the token's accessor. */
+  user?: string;
   /** The namespace of the login. */
   namespace: string;
   /** Whether the UI obtained the token by logging in. A token that the user pasted is never renewed or revoked. */

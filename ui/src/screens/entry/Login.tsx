@@ -1,8 +1,9 @@
 import { useLayoutEffect, useState } from "preact/hooks";
 import { messageOf, request } from "../../api/client";
+import { discardDraft, keptDraft } from "../../app/keptDraft";
 import { logInWithAuth, logInWithToken, logoutReason } from "../../app/lifecycle";
-import { currentLocation, currentNamespace, setQuery } from "../../app/router";
-import { Alert, Form, Loading, Segmented, TextField } from "../../components";
+import { currentLocation, currentNamespace, href, setQuery } from "../../app/router";
+import { Alert, Button, Form, Loading, Segmented, TextField } from "../../components";
 import { useStore } from "../../lib/store";
 import { EntryPage } from "./EntryPage";
 import { type LoginResponse, Mfa, type MfaRequirement } from "./Mfa";
@@ -37,11 +38,22 @@ export function Login() {
       .finally(() => setReturning(false));
   }, []);
   const reason = useStore(logoutReason);
+  const hasDraft = Boolean(useStore(keptDraft));
 
   if (requirement) return <Mfa requirement={requirement} onCancel={() => setRequirement(undefined)} />;
   return (
     <EntryPage title="Log in">
       {reason && <Alert>{reason}</Alert>}
+      {hasDraft && (
+        <Alert tone="warning" title="This tab holds an unsaved draft">
+          Log in as the same user to continue editing. A new token without an entity counts as another user. An OIDC login opens another tab; return here afterwards.
+          <div class="row">
+            <Button small onClick={discardDraft}>
+              Discard the draft
+            </Button>
+          </div>
+        </Alert>
+      )}
       {oidcError && <Alert tone="danger">{oidcError}</Alert>}
       {returning ? <Loading label="Logging in" /> : <LoginForm onResponse={accept} />}
     </EntryPage>
@@ -51,7 +63,7 @@ export function Login() {
 function LoginForm({ onResponse }: { onResponse: (response: LoginResponse) => void }) {
   const [[method, customMount], setMethod] = useState(initialMethod);
   const [namespace, setNamespace] = useState(currentNamespace);
-  const [name, setName] = useState("");
+  const [name, setName] = useState((method === "OIDC" && currentLocation.value.query.get("role")) || "");
   const [secret, setSecret] = useState("");
   const [optionsOpen] = useState(Boolean(namespace || customMount));
   const mount = customMount.trim().replace(/^\/+|\/+$/g, "") || DEFAULT_MOUNTS[method];
@@ -60,6 +72,9 @@ function LoginForm({ onResponse }: { onResponse: (response: LoginResponse) => vo
     setQuery({ namespace: namespace.trim(), with: undefined });
     localStorage.setItem(LAST_METHOD_KEY, `${DEFAULT_MOUNTS[method]}:${customMount.trim()}`);
     if (method === "Token") return logInWithToken(secret.trim());
+    if (method === "OIDC" && keptDraft.value) {
+      return void window.open(href("/", { with: `oidc:${mount}`, role: name.trim() }), "_blank", "noopener");
+    }
     if (method === "OIDC") return beginOidcLogin(mount, name.trim());
     const path = `auth/${mount}/login/${name.trim()}`;
     onResponse(await request<LoginResponse>("POST", path, { body: { password: secret }, token: "" }));

@@ -3,6 +3,7 @@ import { ApiError } from "../../api/client";
 import { useQuery } from "../../api/query";
 import { type Params, useLocation } from "../../app/router";
 import { Async, Card, Page } from "../../components";
+import { ComparePage } from "./Compare";
 import { CreateSecret, EditSecret } from "./Editor";
 import { FolderPage } from "./Folder";
 import { findMount, type Item, isFolder, type Mount, storesSecrets } from "./kv";
@@ -46,6 +47,7 @@ export function Browser({ params: { path = "" } }: { params: Params }) {
 function ItemPage({ item }: { item: Item }) {
   const view = useLocation().query.get("view");
   if (!isFolder(item.path)) return view === "edit" ? <EditSecret secret={item} /> : <SecretPage secret={item} />;
+  if (view === "compare") return <ComparePage folder={item} />;
   if (view === "create") return <CreateSecret folder={item} />;
   return view === "settings" && item.mount.versioned ? (
     <MountSettings mount={item.mount} />

@@ -1,6 +1,7 @@
 import { Badge, Empty, MaskedValue, Table } from "../../components";
 import { displayJson, type Json, stringifyJson } from "../../lib/json";
 import type { Difference } from "./draft";
+import { describeInvisible, lineEndingsOf } from "./text";
 
 const TONES = { added: "success", changed: "warning", removed: "danger" } as const;
 
@@ -12,7 +13,21 @@ export function ChangeBadge({ kind, name }: { kind: Difference["kind"]; name?: s
 export function Side({ value, other, label }: { value: Json | undefined; other: Json | undefined; label: string }) {
   if (value === undefined) return <span class="muted">No such key</span>;
   const quoted = typeof value === "string" && other !== undefined && typeof other !== "string";
-  return <MaskedValue label={label} value={quoted ? stringifyJson(value) : displayJson(value)} />;
+  const text = quoted ? stringifyJson(value) : displayJson(value);
+  const note = describe(value);
+  return (
+    <div>
+      <MaskedValue key={text} label={label} value={text} />
+      {note && <p class="field-hint">{note}</p>}
+    </div>
+  );
+}
+
+/** Return what even the revealed value would not show clearly. */
+function describe(value: Json): string {
+  if (typeof value !== "string") return "JSON, not text";
+  const endings = value.includes("\r") && `${lineEndingsOf(value)} line endings`;
+  return value ? [describeInvisible(value), endings].filter(Boolean).join("; ") : "empty";
 }
 
 export function Diff({ differences, older, newer }: { differences: Difference[]; older: string; newer: string }) {
@@ -22,7 +37,7 @@ export function Diff({ differences, older, newer }: { differences: Difference[];
         label="Differences"
         rows={differences}
         rowKey={({ key }) => key}
-        empty={<Empty title="The versions have the same data" />}
+        empty={<Empty title="No differences" />}
         columns={[
           {
             header: "Key",

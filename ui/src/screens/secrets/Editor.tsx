@@ -1,96 +1,51 @@
 import { FileUp } from "lucide";
 import { useState } from "preact/hooks";
-import { isDenied, needsChallenge } from "../../api/client";
-import { useQuery } from "../../api/query";
+import { useCapabilities, useQuery } from "../../api/query";
+import { useDraftBackup, useRestoredDraft } from "../../app/keptDraft";
 import { confirmLeaving, href, navigate, useUnsavedWarning } from "../../app/router";
-import {
-  Alert,
-  Async,
-  Button,
-  Card,
-  ConfirmDialog,
-  Form,
-  Page,
-  Segmented,
-  TextArea,
-  TextField,
-  toast,
-} from "../../components";
+import { Alert, Async, Button, Card, Form, Page, Segmented, TextArea, TextField, toast } from "../../components";
 import { type JsonObject, stringifyJson } from "../../lib/json";
 import { ConflictDialog } from "./Conflict";
 import { crumbsOf, titleOf } from "./crumbs";
-import { ChangeBadge } from "./Diff";
-import { compare, dataOf, isEqual, parseDotenv, parseObject, type Row, rowsOf } from "./draft";
-import {
-  announceChange,
-  type Contents,
-  fullPath,
-  type Item,
-  isCasConflict,
-  isFolder,
-  readLatest,
-  readMetadata,
-  urlOf,
-  writeContents,
-} from "./kv";
+import { ChangeBadge, Diff } from "./Diff";
+import { compare, dataOf, type Row, rowsOf } from "./draft";
+import { FORMATS } from "./files";
+import { parseObject } from "./files/json";
+import { ImportDialog, type ImportSource } from "./Import";
+import { announceChange, apiPath, type Contents, fullPath, type Item, isFolder, urlOf } from "./kv";
 import { Rows } from "./Rows";
-
-/** What an edit started from. `blind` means that the token cannot read the data, and perhaps not the version. */
-interface Base {
-  data: JsonObject;
-  version: number | undefined;
-  blind?: boolean;
-}
+import { type Base, type Method, readBase, writeUnlessChanged } from "./save";
 
 const EMPTY: Base = { data: {}, version: 0 };
 
-async function readBase(secret: Item): Promise<Base> {
-  try {
-    return await readLatest(secret);
-  } catch (error) {
-    if (!isDenied(error) || needsChallenge(error)) throw error;
-    const metadata = secret.mount.versioned ? await readMetadata(secret).catch(() => undefined) : undefined;
-    return { data: {}, version: metadata?.current_version, blind: true };
-  }
-}
-
-/** Write `data` unless the secret differs from `base`. Return the newer contents in that case. */
-async function writeUnlessChanged(secret: Item, base: Base, data: JsonObject): Promise<Base | undefined> {
-  let latest: Base;
-  if (secret.mount.versioned) {
-    try {
-      await writeContents(secret, data, base.version);
-      return undefined;
-    } catch (error) {
-      if (!isCasConflict(error)) throw error;
-      latest = await readBase(secret);
-    }
-  } else {
-    // Without check-and-set, comparing first catches every change except one between these two requests.
-    latest = base.blind ? base : await readBase(secret);
-    if (latest.blind ? base.blind : isEqual(latest.data, base.data)) {
-      await writeContents(secret, data, undefined);
-      return undefined;
-    }
-  }
-  // Equal data means that an earlier attempt succeeded, although its response was lost.
-  const alreadySaved = Object.keys(data).length > 0 && isEqual(latest.data, data);
-  return alreadySaved ? undefined : latest;
+/** What survives a new login. */
+interface Backup {
+  name: string;
+  base: Base;
+  draft: Row[] | string;
+  source: ImportSource;
 }
 
 export function CreateSecret({ folder }: { folder: Item }) {
   return (
     <Page title="New secret" crumbs={crumbsOf(folder, true)}>
-      <Editor item={folder} initial={EMPTY} />
+      <Editor item={folder} initial={EMPTY} method="replace" />
     </Page>
   );
 }
 
 export function EditSecret({ secret }: { secret: Item }) {
   const query = useQuery(() => readBase(secret), []);
+  const path = apiPath(secret, "data");
+  const can = useCapabilities([path]);
+  const patchOnly = secret.mount.versioned && can(path, "patch") && !can(path, "update");
   return (
     <Page title={`Edit ${titleOf(secret)}`} crumbs={crumbsOf(secret, true)}>
-      <Async query={query}>{(base) => <Editor item={secret} initial={base} />}</Async>
+      <Async query={query}>
+        {(base) => (
+          <Editor item={secret} initial={base} method={patchOnly && base.version !== 0 ? "patch" : "replace"} />
+        )}
+      </Async>
     </Page>
   );
 }
@@ -104,24 +59,32 @@ function attempt<T>(action: () => T): T | undefined {
 }
 
 /** Edits a secret or, if `item` is a folder, creates a secret in the folder. */
-function Editor({ item, initial }: { item: Item; initial: Base }) {
+function Editor({ item, initial, method }: { item: Item; initial: Base; method: Method }) {
   const creating = isFolder(item.path);
-  const [name, setName] = useState("");
-  const [base, setBase] = useState(initial);
+  const restored = useRestoredDraft<Backup>(fullPath(item));
+  const [name, setName] = useState(restored?.name ?? "");
+  const [base, setBase] = useState(restored?.base ?? initial);
   /** Rows in the key-value editor, or text in the JSON editor. */
-  const [draft, setDraft] = useState<Row[] | string>(() => rowsOf(initial.data));
+  const [draft, setDraft] = useState<Row[] | string>(() => restored?.draft ?? rowsOf(initial.data));
   const [conflict, setConflict] = useState<{ mine: JsonObject; theirs: Contents }>();
-  const [importing, setImporting] = useState(false);
+  const [source, setSource] = useState<ImportSource>(restored?.source ?? { text: "", format: "env" });
+  /** The draft's data while the import dialog is open. */
+  const [importTarget, setImportTarget] = useState<JsonObject>();
+  const [reviewing, setReviewing] = useState(false);
+  const [saving, setSaving] = useState(false);
 
   const readDraft = () => (typeof draft === "string" ? parseObject(draft) : dataOf(draft));
   const differences = attempt(() => compare(base.data, readDraft()));
-  useUnsavedWarning(differences?.length !== 0);
+  const unsaved = differences?.length !== 0 || Boolean(name || source.text);
+  useUnsavedWarning(unsaved);
+  useDraftBackup(fullPath(item), unsaved ? ({ name, base, draft, source } satisfies Backup) : undefined);
+  const secret = creating ? { ...item, path: item.path + name.trim().replace(/^\/+/, "") } : item;
 
   const save = async () => {
-    const secret = creating ? { ...item, path: item.path + name.trim().replace(/^\/+/, "") } : item;
     if (isFolder(secret.path)) throw new Error("The name of a secret cannot be empty or end with a slash.");
     const mine = readDraft();
-    const theirs = await writeUnlessChanged(secret, base, mine);
+    setSaving(true); // input during the request would be lost when the editor closes
+    const theirs = await writeUnlessChanged(secret, base, mine, method).finally(() => setSaving(false));
     if (!theirs) {
       toast(`Saved ${fullPath(secret)}`);
       navigate(href(urlOf(secret)), { replace: true });
@@ -142,21 +105,25 @@ function Editor({ item, initial }: { item: Item; initial: Base }) {
     <Card
       title={base.version ? `Based on version ${base.version}` : "Values"}
       actions={
-        <>
-          <Button small icon={FileUp} onClick={() => setImporting(true)}>
-            Import .env
-          </Button>
-          <Segmented
-            label="Editor"
-            value={typeof draft === "string" ? "JSON" : "Keys"}
-            options={["Keys", "JSON"]}
-            onChange={(mode) => show(readDraft(), mode === "JSON")}
-          />
-        </>
+        <Segmented
+          label="Editor"
+          value={typeof draft === "string" ? "JSON" : "Keys"}
+          options={["Keys", "JSON"]}
+          onChange={(mode) => show(readDraft(), mode === "JSON")}
+        />
       }
     >
+      {restored && <Alert>Your draft from before the login was restored. It is not saved yet.</Alert>}
       {base.blind && (
-        <Alert tone="warning">The current values could not be read. Saving replaces all keys of the secret.</Alert>
+        <Alert tone="warning">
+          The current values could not be read.{" "}
+          {method === "patch" ? "Saving merges these keys into the secret." : "Saving replaces all keys of the secret."}
+        </Alert>
+      )}
+      {source.text && !importTarget && (
+        <Alert tone="warning">
+          The import dialog has text that you have not added to the draft. It will not be saved.
+        </Alert>
       )}
       <Form
         onSubmit={save}
@@ -164,37 +131,69 @@ function Editor({ item, initial }: { item: Item; initial: Base }) {
         disabled={!creating && differences?.length === 0}
         onCancel={() => confirmLeaving() && navigate(href(urlOf(item)))}
       >
-        {creating && (
-          <TextField
-            label="Name"
-            value={name}
-            onChange={setName}
-            hint={`Stored in ${fullPath(item)}. A slash creates a folder.`}
-            mono
-            required
-            autoFocus
-          />
-        )}
-        {typeof draft === "string" ? (
-          <TextArea label="Secret as JSON" hideLabel mono rows={16} value={draft} onChange={setDraft} />
-        ) : (
-          <Rows rows={draft} onChange={setDraft} />
-        )}
-        {!creating && (
-          <div class="row tags change-summary">
-            <span class="muted">
-              {differences ? (differences.length ? "Changes:" : "No changes yet.") : "The draft is incomplete."}
-            </span>
-            {differences?.map(({ key, kind }) => (
-              <ChangeBadge key={key} kind={kind} name={key} />
+        <div class="stack" inert={saving}>
+          {creating && (
+            <TextField
+              label="Name"
+              value={name}
+              onChange={setName}
+              hint={`Stored ${name ? "as" : "in"} ${fullPath(secret)}. A slash creates a folder.`}
+              mono
+              required
+              autoFocus
+            />
+          )}
+          {typeof draft === "string" ? (
+            <TextArea label="Secret as JSON" hideLabel mono rows={16} value={draft} onChange={setDraft} />
+          ) : (
+            <Rows rows={draft} onChange={setDraft} />
+          )}
+          <div class="row">
+            {FORMATS.map(({ value: format, label }) => (
+              <Button
+                key={format}
+                small
+                icon={FileUp}
+                onClick={() => {
+                  setImportTarget(readDraft());
+                  setSource({ ...source, format });
+                }}
+              >
+                Import {label}
+              </Button>
             ))}
           </div>
+        </div>
+        <div class="row tags change-summary">
+          <span class="muted">
+            {differences ? (differences.length ? "Changes:" : "No changes yet.") : "The draft is incomplete."}
+          </span>
+          {differences?.map(({ key, kind }) => (
+            <ChangeBadge key={key} kind={kind} name={key} />
+          ))}
+          {Boolean(differences?.length) && (
+            <Button small onClick={() => setReviewing(!reviewing)}>
+              {reviewing ? "Hide changes" : "Review changes"}
+            </Button>
+          )}
+        </div>
+        {reviewing && differences?.[0] && (
+          <Card flush>
+            <Diff differences={differences} older={base.blind ? "Known" : "Stored"} newer="After saving" />
+          </Card>
         )}
       </Form>
-      {importing && (
+      {importTarget && (
         <ImportDialog
-          onClose={() => setImporting(false)}
-          onImport={(entries) => show(Object.fromEntries([...Object.entries(readDraft()), ...entries]))}
+          current={importTarget}
+          source={source}
+          onSource={setSource}
+          onClose={() => setImportTarget(undefined)}
+          onImport={(result) => {
+            show(result);
+            setSource({ ...source, text: "" });
+            setImportTarget(undefined);
+          }}
         />
       )}
       {conflict && (
@@ -209,28 +208,5 @@ function Editor({ item, initial }: { item: Item; initial: Base }) {
         />
       )}
     </Card>
-  );
-}
-
-function ImportDialog({ onImport, onClose }: { onImport: (entries: [string, string][]) => void; onClose: () => void }) {
-  const [text, setText] = useState("");
-  return (
-    <ConfirmDialog
-      title="Import a .env file"
-      confirmLabel="Add to the draft"
-      onConfirm={() => onImport(parseDotenv(text))}
-      onClose={onClose}
-    >
-      <TextArea
-        label="KEY=VALUE lines"
-        hint="A key that the draft already has is replaced."
-        mono
-        rows={10}
-        value={text}
-        onChange={setText}
-        required
-        autoFocus
-      />
-    </ConfirmDialog>
   );
 }

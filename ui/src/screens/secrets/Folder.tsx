@@ -1,4 +1,4 @@
-import { Folder, FolderInput, FolderOpen, History, KeyRound, Plus, SearchX, Settings } from "lucide";
+import { Folder, FolderInput, FolderOpen, GitCompareArrows, History, KeyRound, Plus, SearchX, Settings } from "lucide";
 import { useState } from "preact/hooks";
 import { isDenied } from "../../api/client";
 import { type QueryState, useQuery } from "../../api/query";
@@ -67,6 +67,12 @@ export function FolderPage({ folder }: { folder: Item }) {
                 query={{ path: fullPath(folder) }}
                 icon={History}
                 label="Restore to a point in time"
+              />
+              <LinkButton
+                to={urlOf(folder)}
+                query={{ view: "compare" }}
+                icon={GitCompareArrows}
+                label="Compare with another folder"
               />
               <Button icon={FolderInput} label="Move or copy" onClick={() => setMoving(true)} />
             </>
@@ -191,7 +197,7 @@ function NameTable({ folder, first }: { folder: Item; first: Listing }) {
 
 function SearchResults({ folder, text }: { folder: Item; text: string }) {
   const [limit, setLimit] = useState(SEARCH_STEP);
-  const { matches, failures, running, more } = useSearch([folder], text, limit);
+  const { matches, failures, running, more } = useSearch([folder], text, limit, "folder");
   if (failures[0]) return <ErrorState error={failures[0].error} />;
   if (!matches.length) {
     return running ? (

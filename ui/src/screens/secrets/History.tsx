@@ -2,6 +2,7 @@ import { Flame, GitCompareArrows, History as HistoryIcon, Trash2, Undo2 } from "
 import { useState } from "preact/hooks";
 import { useQuery } from "../../api/query";
 import { Link } from "../../app/router";
+import { useSession } from "../../app/session";
 import {
   Async,
   Badge,
@@ -19,11 +20,13 @@ import {
 import { Diff } from "./Diff";
 import { compare } from "./draft";
 import {
+  type Author,
   announceChange,
   changeVersions,
   fullPath,
   type Item,
   type Metadata,
+  readAuthors,
   readContents,
   stateOf,
   urlOf,
@@ -38,7 +41,23 @@ export function History({ secret, metadata, can }: { secret: Item; metadata: Met
   const current = metadata.current_version;
   const versions = metadata.versions.toReversed();
   const readable = versions.filter((entry) => stateOf(entry) === "active").map((entry) => entry.version);
+  const limitedUses = useSession()?.limitedUses;
+  const authors = useQuery(async (signal) => (limitedUses ? undefined : readAuthors(secret, signal)), [metadata]).data;
 
+  const authorsOf = ({ version }: Version) => {
+    if (!authors) return null;
+    const { created_by, deleted_by } = authors[version] ?? {};
+    return (
+      <>
+        <AuthorName author={created_by} />
+        {deleted_by && (
+          <div class="muted">
+            Deleted by <AuthorName author={deleted_by} />
+          </div>
+        )}
+      </>
+    );
+  };
   const actionsOf = (entry: Version) => {
     const { version } = entry;
     const state = stateOf(entry);
@@ -121,6 +140,7 @@ export function History({ secret, metadata, can }: { secret: Item; metadata: Met
             ),
           },
           { header: "Saved", secondary: true, cell: (entry) => <Time value={entry.created_time} absolute /> },
+          { header: "Author", cell: authorsOf },
           { header: "Actions", actions: true, cell: actionsOf },
         ]}
       />
@@ -162,6 +182,12 @@ export function History({ secret, metadata, can }: { secret: Item; metadata: Met
       )}
     </Card>
   );
+}
+
+function AuthorName({ author }: { author: Author | null | undefined }) {
+  const name = author?.actor || author?.entity_id;
+  if (!name) return <span class="muted">Not recorded</span>;
+  return <span title={author.entity_id && `Entity ${author.entity_id}`}>{name}</span>;
 }
 
 /** Compares two readable versions: at first, `version` and the one before it. `readable` is newest first. */

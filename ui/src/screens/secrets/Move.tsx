@@ -1,10 +1,11 @@
 import { useEffect, useRef, useState } from "preact/hooks";
-import { api } from "../../api/client";
+import { api, messageOf } from "../../api/client";
+import { useCapabilities } from "../../api/query";
 import { href, navigate } from "../../app/router";
 import { Alert, Badge, Button, Card, Dialog, Empty, Form, Segmented, Table, TextField, toast } from "../../components";
 import { formatCount } from "../../lib/format";
 import { titleOf } from "./crumbs";
-import { announceChange, fullPath, type Item, isFolder } from "./kv";
+import { announceChange, apiPath, fullPath, type Item, isFolder } from "./kv";
 
 interface Result {
   source: string;
@@ -14,11 +15,24 @@ interface Result {
   notes?: string[];
 }
 
+/** The API's messages never contain a secret's name. Replace their placeholder, as in "metadata/<path>". */
+function withPaths(message: string, { source, destination }: Pick<Result, "source" | "destination">): string {
+  return message.replace(/(\w+) ([\w-]+\/)?<path>/g, (_, verb: string, route = "") => {
+    const atDestination = verb === "write" && !["purge/", "undelete/", "attributes/"].includes(route);
+    return `${verb} ${route && `the ${route} path of `}${atDestination ? destination : source}`;
+  });
+}
+
 /** Moves or copies a secret, or a folder after a preview. Closing the dialog stops a folder between two pages. */
 export function MoveDialog({ item, onClose }: { item: Item; onClose: () => void }) {
   const source = fullPath(item);
   const folder = isFolder(item.path);
-  const [action, setAction] = useState<"Move" | "Copy">("Move");
+  const [chosen, setAction] = useState<"Move" | "Copy">("Move");
+  const deletePath = apiPath(item, "metadata") + (folder ? "*" : "");
+  const canDelete = useCapabilities([deletePath])(deletePath, "delete");
+  // Rules for single secrets may still allow moving a folder. Its preview shows that.
+  const copyOnly = !canDelete && !folder;
+  const action = copyOnly ? "Copy" : chosen;
   const [text, setText] = useState(source);
   const [run, setRun] = useState<{ request: string; preview: boolean; done: boolean; results: Result[] }>();
   const closed = useRef(false);
@@ -51,6 +65,8 @@ export function MoveDialog({ item, onClose }: { item: Item; onClose: () => void 
         after = page.next;
         setRun({ request, preview, results, done: !after });
       } while (after && !closed.current);
+    } catch (error) {
+      throw new Error(withPaths(messageOf(error), { source, destination }));
     } finally {
       if (!preview) announceChange();
     }
@@ -64,16 +80,23 @@ export function MoveDialog({ item, onClose }: { item: Item; onClose: () => void 
   const failed = shown?.results.filter((result) => result.status === "failed") ?? [];
   const succeeded = (shown?.results.length ?? 0) - failed.length;
   return (
-    <Dialog title={`Move or copy ${titleOf(item)}`} wide={folder} onClose={onClose}>
+    <Dialog title={`${copyOnly ? "Copy" : "Move or copy"} ${titleOf(item)}`} wide={folder} onClose={onClose}>
       <Form
         onSubmit={submit}
         submitLabel={preview ? "Preview" : shown && !shown.preview ? "Resume" : action}
         disabled={destination === source || (shown?.preview && shown.done && !succeeded)}
         actions={<Button onClick={onClose}>{shown && !shown.preview ? "Done" : "Cancel"}</Button>}
       >
-        <div>
-          <Segmented label="Action" value={action} options={["Move", "Copy"]} onChange={setAction} />
-        </div>
+        {!copyOnly && (
+          <div>
+            <Segmented label="Action" value={action} options={["Move", "Copy"]} onChange={setAction} />
+          </div>
+        )}
+        {!canDelete && chosen === "Move" && (
+          <Alert>
+            Moving needs delete on <code>{deletePath}</code>, which your policies do not grant.
+          </Alert>
+        )}
         <TextField
           label="Destination"
           hint="Include the mount. The history is kept, and an existing secret is never overwritten."
@@ -110,8 +133,8 @@ export function MoveDialog({ item, onClose }: { item: Item; onClose: () => void 
                   },
                   {
                     header: "Notes",
-                    cell: ({ error, notes = [] }) => (
-                      <span class="muted">{[error, ...notes].filter(Boolean).join(" ")}</span>
+                    cell: ({ error = "", notes = [], ...paths }) => (
+                      <span class="muted">{[withPaths(error, paths), ...notes].filter(Boolean).join(" ")}</span>
                     ),
                   },
                 ]}

@@ -2,6 +2,7 @@ import { Dices, Eye, EyeOff, Plus, X } from "lucide";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Button, PRIVATE_INPUT, Select, TextField } from "../../components";
 import { newRow, type Row } from "./draft";
+import { applyEdit, describeInvisible, lineEndingsOf, withLf } from "./text";
 
 /** Return 32 characters with 192 bits of entropy. */
 function generateValue(): string {
@@ -51,6 +52,30 @@ export function Rows({ rows, onChange, plain }: RowsProps) {
   );
 }
 
+/** Shows what the text area cannot: invisible characters, and the line endings that will be stored. */
+function ValueNotes({ name, text, onChange }: { name: string; text: string; onChange: (text: string) => void }) {
+  const [invisible, endings] = [describeInvisible(text), lineEndingsOf(text)];
+  if (!invisible && !endings) return null;
+  const [other, separator] = endings === "LF" ? ["CRLF", "\r\n"] : ["LF", "\n"];
+  return (
+    <div class="row">
+      <span class="field-hint">
+        {invisible && `The value ${invisible}. `}
+        {endings && `Line endings: ${endings}.`}
+      </span>
+      {endings && (
+        <Button
+          small
+          label={`Use ${other} in ${name}`}
+          onClick={() => onChange(withLf(text).replaceAll("\n", separator))}
+        >
+          Use {other}
+        </Button>
+      )}
+    </div>
+  );
+}
+
 interface RowProps {
   row: Row;
   position: number;
@@ -62,6 +87,10 @@ interface RowProps {
 function RowEditor({ row, position, plain, onChange, onRemove }: RowProps) {
   const [shown, setShown] = useState(plain);
   const name = row.key || `key ${position}`;
+  const text = withLf(row.text);
+  const keyNote = /[\r\n]/.test(row.key)
+    ? "has a line break, which editing it here removes"
+    : describeInvisible(row.key);
   return (
     <div class="edit-row">
       <TextField
@@ -69,18 +98,24 @@ function RowEditor({ row, position, plain, onChange, onRemove }: RowProps) {
         hideLabel
         mono
         placeholder="Key"
+        hint={keyNote && `The key ${keyNote}.`}
         value={row.key}
         onChange={(key) => onChange({ key })}
       />
-      <textarea
-        {...PRIVATE_INPUT}
-        class={shown || !row.text ? "mono" : "mono concealed"}
-        aria-label={`Value of ${name}`}
-        placeholder="Value"
-        rows={Math.min(row.text.split("\n").length, shown ? 12 : 3)}
-        value={row.text}
-        onInput={(event) => onChange({ text: event.currentTarget.value })}
-      />
+      <div class="edit-value">
+        <textarea
+          {...PRIVATE_INPUT}
+          class={shown || !row.text ? "mono" : "mono concealed"}
+          aria-label={`Value of ${name}`}
+          placeholder="Value"
+          rows={Math.min(text.split("\n").length, shown ? 12 : 3)}
+          value={text}
+          onInput={(event) => onChange({ text: applyEdit(row.text, event.currentTarget.value) })}
+        />
+        {row.type === "Text" && (
+          <ValueNotes name={name} text={row.text} onChange={(converted) => onChange({ text: converted })} />
+        )}
+      </div>
       <div class="edit-row-actions">
         {!plain && (
           <>

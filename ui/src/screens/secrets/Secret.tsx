@@ -1,4 +1,4 @@
-import { FolderInput, Pencil, Plus, SearchX, Send, Trash2 } from "lucide";
+import { Download, FolderInput, Pencil, Plus, SearchX, Send, Trash2 } from "lucide";
 import { useLayoutEffect, useState } from "preact/hooks";
 import { api, isDenied, isNotFound } from "../../api/client";
 import { type Capability, type QueryState, useCapabilities, useQuery } from "../../api/query";
@@ -24,6 +24,7 @@ import {
 } from "../../components";
 import { useStore } from "../../lib/store";
 import { crumbsOf, titleOf } from "./crumbs";
+import { ExportDialog } from "./Export";
 import { Tags } from "./Folder";
 import { History } from "./History";
 import {
@@ -58,7 +59,7 @@ const VIEWS = { Values: undefined, History: "history", Settings: "settings", Rot
 export function SecretPage({ secret }: { secret: Item }) {
   const { query } = useLocation();
   const { versioned, type } = secret.mount;
-  const [dialog, setDialog] = useState<"share" | "move" | "delete">();
+  const [dialog, setDialog] = useState<"share" | "export" | "move" | "delete">();
   const close = () => setDialog(undefined);
   const canOnPath = useCapabilities([...new Set(OPERATIONS.map((operation) => apiPath(secret, operation)))]);
   const can: Can = (operation, ...anyOf) => canOnPath(apiPath(secret, operation), ...anyOf);
@@ -93,12 +94,15 @@ export function SecretPage({ secret }: { secret: Item }) {
           {can("data", "read") && type === "kv" && (
             <Button icon={FolderInput} label="Move or copy" onClick={() => setDialog("move")} />
           )}
+          {can("data", "read") && (!deleted || version) && (
+            <Button icon={Download} label="Export" onClick={() => setDialog("export")} />
+          )}
           {can("data", "read") && !deleted && (
             <Button icon={Send} onClick={() => setDialog("share")}>
               Share
             </Button>
           )}
-          {can("data", "create", "update") && (
+          {(can("data", "create", "update") || (versioned && !deleted && can("data", "patch"))) && (
             <LinkButton to={url} query={{ view: "edit" }} variant="primary" icon={Pencil}>
               Edit
             </LinkButton>
@@ -126,6 +130,7 @@ export function SecretPage({ secret }: { secret: Item }) {
       )}
       {current === "Rotation" && <Rotation secret={secret} can={can} />}
       {dialog === "share" && <ShareDialog secret={secret} version={version} onClose={close} />}
+      {dialog === "export" && <ExportDialog secret={secret} version={version} onClose={close} />}
       {dialog === "move" && <MoveDialog item={secret} onClose={close} />}
       {dialog === "delete" && <DeleteDialog secret={secret} onClose={close} />}
     </Page>

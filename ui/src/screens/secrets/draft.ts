@@ -42,41 +42,6 @@ export function dataOf(rows: Row[]): JsonObject {
   return Object.fromEntries(entries);
 }
 
-export function parseObject(text: string): JsonObject {
-  let value: Json;
-  try {
-    value = parseJson(text);
-  } catch (error) {
-    const position = Number(/at position (\d+)/.exec(String(error))?.[1] ?? 0);
-    const problem = (error as Error).message.replace(/ at position \d+/, "");
-    throw new Error(`Line ${text.slice(0, position).split("\n").length} is not valid JSON: ${problem}.`);
-  }
-  if (!isJsonObject(value)) throw new Error('A secret must be a JSON object, such as {"key": "value"}.');
-  return value;
-}
-
-/** Parse the KEY=VALUE lines of a .env file. Variables are not expanded. */
-export function parseDotenv(text: string): [key: string, value: string][] {
-  const entry =
-    /(?:export[ \t]+)?([\w.-]+)[ \t]*=[ \t]*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|(?!["'])([^\n]*?))(?:[ \t]*(?<=[ \t])#[^\n]*|[ \t]*)(?:\n|$)/sy;
-  const ignored = /(?:\s|#[^\n]*)*/y;
-  const escapes: Record<string, string> = { n: "\n", r: "\r", '"': '"', "\\": "\\" };
-  const entries: [string, string][] = [];
-  for (;;) {
-    ignored.exec(text);
-    if (ignored.lastIndex === text.length) return entries;
-    entry.lastIndex = ignored.lastIndex;
-    const match = entry.exec(text);
-    if (!match) throw new Error(`Line ${text.slice(0, ignored.lastIndex).split("\n").length} is not KEY=VALUE.`);
-    const [, key = "", doubleQuoted, singleQuoted, plain = ""] = match;
-    entries.push([
-      key,
-      doubleQuoted?.replace(/\\(.)/g, (whole, letter) => escapes[letter] ?? whole) ?? singleQuoted ?? plain,
-    ]);
-    ignored.lastIndex = entry.lastIndex;
-  }
-}
-
 /** Return a key's value without consulting the prototype, which has keys such as `constructor`. */
 export const valueAt = (data: JsonObject, key: string): Json | undefined =>
   Object.hasOwn(data, key) ? data[key] : undefined;
@@ -104,6 +69,15 @@ export function compare(older: JsonObject, newer: JsonObject): Difference[] {
     if (isEqual(before, after)) return [];
     return [{ key, before, after, kind: before === undefined ? "added" : after === undefined ? "removed" : "changed" }];
   });
+}
+
+/** Return the JSON merge patch (RFC 7396) from `older` to `newer`. Throws for a new null, which would remove its key. */
+export function mergePatchOf(older: JsonObject, newer: JsonObject): JsonObject {
+  const entries = compare(older, newer).map(({ key, before, after }): [string, Json] => {
+    if (after === null) throw new Error(`A patch cannot set "${key}" to null. That needs the update capability.`);
+    return [key, isJsonObject(after) ? mergePatchOf(isJsonObject(before) ? before : {}, after) : (after ?? null)];
+  });
+  return Object.fromEntries(entries);
 }
 
 /** Return the keys that both sides changed, to different values. */

@@ -1,4 +1,5 @@
 import "./secrets.css";
+import "./editor.css";
 import { FolderKey, History, Send } from "lucide";
 import type { Section } from "../../app/section";
 import { Browser } from "./Browser";

@@ -147,6 +147,19 @@ export function readMetadata(secret: Item, signal?: AbortSignal): Promise<Metada
   return api.read<Metadata>(apiPath(secret, "metadata"), { query: { details: true }, signal });
 }
 
+export interface Author {
+  /** The token's display name. */
+  actor?: string;
+  entity_id?: string;
+}
+
+type Authors = Record<number, { created_by?: Author | null; deleted_by?: Author | null }>;
+
+/** Read who wrote and deleted each version, where that was recorded. */
+export async function readAuthors(secret: Item, signal: AbortSignal): Promise<Authors> {
+  return (await api.read<{ versions: Authors }>(apiPath(secret, "metadata"), { signal })).versions;
+}
+
 /** Read a version's key names without its values. A deleted version has no names. */
 export async function readKeys(secret: Item, version: number | undefined, signal: AbortSignal) {
   const { subkeys, metadata } = await api.read<{ subkeys: JsonObject | null; metadata: Version }>(
@@ -160,10 +173,13 @@ export async function readKeys(secret: Item, version: number | undefined, signal
 }
 
 /** Read a version's values. Call this only when the user asks for them: the audit log records it as their read. */
-export async function readContents(secret: Item, version?: number): Promise<Contents> {
+export async function readContents(secret: Item, version?: number, signal?: AbortSignal): Promise<Contents> {
   const path = apiPath(secret, "data");
-  if (!secret.mount.versioned) return { data: await api.read(path), version: 0 };
-  const { data, metadata } = await api.read<{ data: JsonObject; metadata: Version }>(path, { query: { version } });
+  if (!secret.mount.versioned) return { data: await api.read(path, { signal }), version: 0 };
+  const { data, metadata } = await api.read<{ data: JsonObject; metadata: Version }>(path, {
+    query: { version },
+    signal,
+  });
   return { data, version: metadata.version };
 }
 
@@ -183,12 +199,17 @@ const CLIENT_ID = [...crypto.getRandomValues(new Uint8Array(16))]
   .join("");
 let writeCount = 0;
 
-/** Write a secret if its current version is `cas`. The request ID lets the node retry across a leader change. */
+/** The request ID lets the node retry a write across a leader change. */
+const withRequestId = () => ({ headers: { "X-Holdfast-Request-Id": `${CLIENT_ID}-${++writeCount}` } });
+
+/** Write a secret if its current version is `cas`. */
 export async function writeContents(secret: Item, data: JsonObject, cas: number | undefined): Promise<void> {
   const body = secret.mount.versioned ? { data, options: { cas } } : data;
-  await api.write(apiPath(secret, "data"), body, {
-    headers: { "X-Holdfast-Request-Id": `${CLIENT_ID}-${++writeCount}` },
-  });
+  await api.write(apiPath(secret, "data"), body, withRequestId());
+}
+
+export async function patchContents(secret: Item, patch: JsonObject, cas: number | undefined): Promise<void> {
+  await api.patch(apiPath(secret, "data"), { data: patch, options: { cas } }, withRequestId());
 }
 
 export const isCasConflict = (error: unknown): boolean =>

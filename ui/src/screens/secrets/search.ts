@@ -1,6 +1,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { api } from "../../api/client";
 import { useStore } from "../../lib/store";
+import { matchesFilter } from "../../lib/text";
 import { apiPath, changes, fullPath, type Item } from "./kv";
 
 const DEBOUNCE_MS = 200;
@@ -8,7 +9,6 @@ const DEBOUNCE_MS = 200;
 export interface Match {
   /** Includes the mount. */
   path: string;
-  matched: "name" | "metadata";
   custom_metadata: Record<string, string> | null;
 }
 
@@ -20,8 +20,38 @@ interface Search {
   more: boolean;
 }
 
-/** Search folders by name and custom metadata as the user types. Results appear page by page, up to `limit`. */
-export function useSearch(roots: Item[], text: string, limit: number): Search {
+/** Return the part of a word that a name below `root` must contain if the secret's path contains the word. */
+function partBelow(root: Item, word: string): string {
+  const above = (word.includes("/") ? fullPath(root) : root.path).toLowerCase();
+  if (above.includes(word)) return "";
+  let overlap = word.length;
+  while (!above.endsWith(word.slice(0, overlap))) overlap--;
+  return word.slice(overlap);
+}
+
+/** Read one page of matches, with paths relative to `root`. Without `search`, every secret matches. */
+async function readPage(
+  root: Item,
+  search: string,
+  query: { limit: number; after: string },
+  signal: AbortSignal,
+): Promise<{ matches: Match[]; next: string }> {
+  const path = apiPath(root, "metadata");
+  if (search) return api.read(path, { query: { ...query, list: true, search }, signal });
+  const { keys } = await api.list(path, { query: { ...query, recursive: true }, signal });
+  return { matches: keys.map((key) => ({ path: key, custom_metadata: null })), next: keys[query.limit - 1] ?? "" };
+}
+
+function containsAll({ path, custom_metadata }: Match, words: string[]): boolean {
+  const texts = [path, ...Object.entries(custom_metadata ?? {}).map((entry) => entry.join("="))];
+  return words.every((word) => matchesFilter(word, ...texts));
+}
+
+/**
+ * Search folders by name and custom metadata as the user types. Results appear page by page, up to `limit`.
+ * With the scope "mount", a root's own path counts too, so a match does not depend on where the token may list.
+ */
+export function useSearch(roots: Item[], text: string, limit: number, scope: "mount" | "folder" = "mount"): Search {
   const key = JSON.stringify([roots.map(fullPath), text, useStore(changes)]);
   const [state, setState] = useState<Search & { key: string }>();
 
@@ -33,13 +63,17 @@ export function useSearch(roots: Item[], text: string, limit: number): Search {
     const publish = () => signal.aborted || setState({ ...search, matches: [...search.matches], key });
 
     const searchRoot = async (root: Item) => {
+      const words = text.toLowerCase().split(/\s+/);
+      const parts = scope === "mount" ? words.map((word) => partBelow(root, word)) : words;
+      const shortened = words.filter((word, index) => word !== parts[index]);
       let after = "";
       do {
         search.more = search.matches.length >= limit;
         if (search.more) return;
-        const query = { list: true, search: text, limit: Math.min(limit, 200), after };
-        const page = await api.read<{ matches: Match[]; next: string }>(apiPath(root, "metadata"), { query, signal });
-        const matches = page.matches.map((match) => ({ ...match, path: fullPath(root) + match.path }));
+        const page = await readPage(root, parts.join(" ").trim(), { limit: Math.min(limit, 200), after }, signal);
+        const matches = page.matches
+          .map((match) => ({ ...match, path: fullPath(root) + match.path }))
+          .filter((match) => containsAll(match, shortened));
         search.matches.push(...matches.sort((a, b) => (a.path < b.path ? -1 : 1)));
         publish();
         after = page.next;

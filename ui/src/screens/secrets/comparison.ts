@@ -1,0 +1,98 @@
+/** Compares the secrets below two folders by key. The result holds no values. */
+import { isDenied, isNotFound } from "../../api/client";
+import type { JsonObject } from "../../lib/json";
+import { compare } from "./draft";
+import { fullPath, type Item, isFolder, listFolder, readContents, readKeys } from "./kv";
+
+const PARALLEL_SECRETS = 3;
+
+export interface Mismatch {
+  /** Relative to both folders. */
+  name: string;
+  /** Undefined if one folder lacks the whole secret. */
+  key?: string;
+  /** "added" is only in the second folder, and "removed" only in the first. */
+  kind: "added" | "changed" | "removed";
+}
+
+export interface Comparison {
+  mismatches: Mismatch[];
+  /** The number of secrets without a mismatch. */
+  matching: number;
+  /** The secrets and subfolders that could not be compared. */
+  denied: string[];
+}
+
+const below = (folder: Item, name: string): Item => ({ ...folder, path: folder.path + name });
+
+async function listAll(folder: Item, signal: AbortSignal): Promise<Set<string>> {
+  let names: string[] = [];
+  for (;;) {
+    signal.throwIfAborted();
+    const { keys, more } = await listFolder(folder, names.at(-1));
+    names = names.concat(keys);
+    if (!more) return new Set(names);
+  }
+}
+
+/** Return a secret's data, with null for each value unless `values` is set. Undefined means deleted. */
+async function readSecret(secret: Item, values: boolean, signal: AbortSignal): Promise<JsonObject | undefined> {
+  try {
+    if (values) return (await readContents(secret, undefined, signal)).data ?? undefined;
+    const { keys } = await readKeys(secret, undefined, signal);
+    return keys && Object.fromEntries(keys.map((key) => [key, null]));
+  } catch (error) {
+    if (isNotFound(error)) return undefined;
+    throw error;
+  }
+}
+
+/** Walks folder by folder, because a recursive list would omit a denied subfolder, which would then look missing. */
+export async function compareFolders(folders: [Item, Item], values: boolean, signal: AbortSignal): Promise<Comparison> {
+  if (!values && folders.some(({ mount }) => !mount.versioned)) {
+    throw new Error('Only KV version 2 can list keys without reading values. Select "Compare values too".');
+  }
+  const result: Comparison = { mismatches: [], matching: 0, denied: [] };
+
+  /** Load `name` on each side that lists it. Return undefined if a side is denied. */
+  const loadBoth = async <T>(name: string, listed: boolean[], load: (item: Item) => Promise<T>) => {
+    const denied: string[] = [];
+    const loading = folders.map(async (folder, side) => {
+      try {
+        return listed[side] ? await load(below(folder, name)) : undefined;
+      } catch (error) {
+        if (!isDenied(error) || !name) throw error;
+        denied.push(fullPath(folder) + name);
+        return undefined;
+      }
+    });
+    const sides = await Promise.all(loading);
+    result.denied.push(...denied);
+    return denied.length ? undefined : sides;
+  };
+  const compareSecret = async (name: string, listed: boolean[]) => {
+    const [first, second] = (await loadBoth(name, listed, (item) => readSecret(item, values, signal))) ?? [];
+    if (first && second) {
+      const differences = compare(first, second);
+      for (const { key, kind } of differences) result.mismatches.push({ name, key, kind });
+      if (!differences.length) result.matching++;
+    } else if (first || second) {
+      result.mismatches.push({ name, kind: first ? "removed" : "added" });
+    }
+  };
+  const walk = async (prefix: string, listed: boolean[]) => {
+    const sides = (await loadBoth(prefix, listed, (item) => listAll(item, signal))) ?? [];
+    const names = [...new Set(sides.flatMap((side) => [...(side ?? [])]))];
+    const sidesWith = (name: string) => sides.map((side) => Boolean(side?.has(name)));
+    const queue = names.filter((name) => !isFolder(name)).values();
+    const work = async () => {
+      for (const name of queue) await compareSecret(prefix + name, sidesWith(name));
+    };
+    await Promise.all(Array.from({ length: PARALLEL_SECRETS }, work));
+    for (const name of names.filter(isFolder)) await walk(prefix + name, sidesWith(name));
+  };
+  await walk("", [true, true]);
+  result.mismatches.sort((a, b) => a.name.localeCompare(b.name) || (a.key ?? "").localeCompare(b.key ?? ""));
+  result.denied.sort();
+  return result;
+}

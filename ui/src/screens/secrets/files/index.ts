@@ -1,0 +1,51 @@
+/**
+ * Reads and writes a secret as a dotenv, JSON or YAML file. Errors never quote a value. No I/O.
+ * The CLI has the same rules in client/cli/data_files/, and a test compares the two on generated files.
+ */
+import { type JsonObject, stringifyJson } from "../../../lib/json";
+import { formatDotenv, parseDotenv } from "./dotenv";
+import { parseObject } from "./json";
+import { formatYaml, parseYaml } from "./yaml";
+
+export type Format = "env" | "json" | "yaml";
+
+export const FORMATS: { value: Format; label: string }[] = [
+  { value: "env", label: ".env" },
+  { value: "json", label: "JSON" },
+  { value: "yaml", label: "YAML" },
+];
+
+export function formatOfName(name: string): Format | undefined {
+  if (/\.ya?ml$/i.test(name)) return "yaml";
+  if (/\.json$/i.test(name)) return "json";
+  return /\.env(\.|$)/i.test(name) ? "env" : undefined;
+}
+
+/** Decode UTF-8 or UTF-16. Without a byte-order mark, the zero byte of the first ASCII character shows UTF-16. */
+export function decodeFile(bytes: Uint8Array): string {
+  const start = bytes.slice(0, 4).join();
+  if (start === "255,254,0,0" || start === "0,0,254,255") throw new Error("The file is UTF-32 text. Save it as UTF-8.");
+  const encoding = /^(255,254|\d+,0)\b/.test(start) ? "utf-16le" : /^(254,255|0)\b/.test(start) ? "utf-16be" : "utf-8";
+  try {
+    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
+  } catch {
+    throw new Error("The file is not UTF-8 or UTF-16 text. Convert other encodings, such as Windows-1252, to UTF-8.");
+  }
+}
+
+/** Return the data in a file. A JSON object is accepted as any format. */
+export function parseFile(content: string, format: Format): JsonObject {
+  const text = content.replace(/^\ufeff/, "").replaceAll(content.includes("\n") ? "\r\n" : "\r", "\n");
+  if (format !== "yaml") return format === "json" || /^\s*\{/.test(text) ? parseObject(text) : parseDotenv(text);
+  try {
+    return parseObject(text);
+  } catch {
+    return parseYaml(text);
+  }
+}
+
+/** Return the text of a file that holds `data`. Throws if the format cannot hold it. */
+export function formatFile(data: JsonObject, format: Format): string {
+  if (format === "json") return `${stringifyJson(data, true)}\n`;
+  return format === "yaml" ? formatYaml(data) : formatDotenv(data);
+}
