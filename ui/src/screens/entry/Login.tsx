@@ -46,7 +46,8 @@ export function Login() {
       {reason && <Alert>{reason}</Alert>}
       {hasDraft && (
         <Alert tone="warning" title="This tab holds an unsaved draft">
-          Log in as the same user to continue editing. A new token without an entity counts as another user. An OIDC login opens another tab; return here afterwards.
+          Log in as the same user to continue editing. A new token without an entity counts as another user. An OIDC
+          login opens another tab; return here afterwards.
           <div class="row">
             <Button small onClick={discardDraft}>
               Discard the draft
