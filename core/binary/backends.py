@@ -164,7 +164,11 @@ class Backends:
             plugin == backend.describe(plugin) and mount.config.passthrough_request_headers == backend.headers
         )
         if location.scope is not None and not is_published:
-            await _publish(backend, location)
+            try:
+                await backend.storage.update(partial(_publish, backend, location))
+            except OutcomeUnknown:
+                raise Unavailable("the plugin's paths could not be stored: retry the request") from None
+            backend.headers = mount.config.passthrough_request_headers
         return backend
 
     async def stop_unused(self) -> None:
@@ -234,10 +238,9 @@ async def _initialize(backend: Backend, broker_id: int) -> None:
         await backend.storage.store_description(description if len(description) <= _DESCRIPTION_BYTES_MAX else b"{}")
 
 
-async def _publish(backend: Backend, location: Location) -> None:
+async def _publish(backend: Backend, location: Location, txn: Transaction) -> None:
     """Store what every node needs to receive the mount's requests: the running plugin and its passthrough headers."""
     assert location.scope is not None, "a disabled mount receives no requests"
-    txn = await backend.storage.transaction()
     table, headers = await mount_table(txn, location.scope), location.mount.config.passthrough_request_headers
     for path, mount in table.mounts.items():
         if mount.uuid == location.mount.uuid and mount.plugin and mount.plugin != backend.describe(mount.plugin):
@@ -253,8 +256,3 @@ async def _publish(backend: Backend, location: Location) -> None:
                 f"plugins can receive {HEADERS_MAX} header names: change passthrough_request_headers"
             )
         records.save(txn, SETTINGS_PATH, msgspec.structs.replace(settings, plugin_headers=names))
-    try:
-        if not txn.writes or await backend.storage.commit(txn):
-            backend.headers = headers
-    except OutcomeUnknown:
-        raise Unavailable("the plugin's paths could not be stored: retry the request") from None

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 from urllib.parse import unquote
 
 from holdfast.cluster.raft.consensus import Applied, Consensus
@@ -18,6 +19,8 @@ _WRITE_S = 10.0
 _ATTEMPTS_MAX = 8
 _ESCAPED = re.compile(r"[%\x00-\x1f\x7f-\x9f]|^\.(?=\.?\Z)")
 _REPLACED = "this plugin process no longer serves its mount: retry the request"
+
+T = TypeVar("T")
 
 
 def record_path(key: str) -> str:
@@ -53,12 +56,11 @@ class PluginStorage:
 
     async def claim(self) -> None:
         """Become the mount's owner. Every write has the owner as a precondition, so older processes cannot write."""
-        for _ in range(_ATTEMPTS_MAX):  # it conflicts with a key rotation, such as that of a promotion
-            txn = self._begin()
+
+        async def change(txn: Transaction) -> None:
             txn.put(self._owner_path, self._owner)
-            if await self.commit(txn):
-                return
-        raise Unavailable("the plugin could not take over its mount's storage: retry the request")
+
+        await self._commit(change, self._begin)
 
     async def is_owner(self) -> bool:
         """Return whether the process may still use the storage."""
@@ -84,41 +86,59 @@ class PluginStorage:
 
     async def write(self, key: str, value: bytes | None) -> None:
         """Store a value, or delete the key if it is None. Return once that is durable on a quorum."""
-        for _ in range(_ATTEMPTS_MAX):
-            txn, paths = await self.transaction(), self._paths(key)
+        paths = self._paths(key)
+
+        async def change(txn: Transaction) -> None:
             for path in paths:
                 txn.delete(path)
             if value is not None:
                 txn.put(paths[0], value)
-            if await self.commit(txn):
-                return
-        raise Conflict("the storage write kept conflicting: retry the request")
+
+        await self.update(change)
 
     async def store_description(self, record: bytes) -> None:
         """Store the plugin's help and OpenAPI document, which every node serves."""
-        txn, path = await self.transaction(), f"{self._prefix}/{DESCRIPTION_NAME}"
-        if await txn.get(path) != record:
-            txn.put(path, record)
-            await self.commit(txn)
+        path = f"{self._prefix}/{DESCRIPTION_NAME}"
+
+        async def change(txn: Transaction) -> None:
+            if await txn.get(path) != record:
+                txn.put(path, record)
+
+        await self.update(change)
 
     def _paths(self, key: str) -> tuple[str, ...]:
         """Return where a key is written, and then where it may have been written before it was declared local."""
         path = f"{self._prefix}/{record_path(key)}"
         return (local_path(path), path) if key.startswith(self.local_prefixes) else (path,)
 
-    def _begin(self) -> Transaction:
+    def _check_process(self) -> None:
         if not self._term or self._consensus.leader_term() != self._term or self._has_ended():
             raise Unavailable(_REPLACED)
+
+    async def _begin(self) -> Transaction:
+        self._check_process()
         return Transaction(self._consensus, self._barrier())
 
     async def transaction(self) -> Transaction:
         """Begin a transaction that commits only while the process owns the mount. Raises Unavailable."""
-        txn = self._begin()
+        txn = await self._begin()
         if await txn.get(self._owner_path) != self._owner:
             raise Unavailable(_REPLACED)
         return txn
 
-    async def commit(self, txn: Transaction) -> bool:
-        """Propose a transaction, and return whether it was applied."""
-        self._begin()  # leadership may have changed during a read
-        return isinstance(await self._consensus.propose(txn.batch(), timeout_s=_WRITE_S), Applied)
+    async def update(self, change: Callable[[Transaction], Awaitable[T]]) -> T:
+        """Commit a change while the process owns the mount, and return its result. Raises Unavailable or Conflict."""
+        return await self._commit(change, self.transaction)
+
+    async def _commit(
+        self, change: Callable[[Transaction], Awaitable[T]], begin: Callable[[], Awaitable[Transaction]]
+    ) -> T:
+        """Evaluate a change until it is applied. Any write conflicts with a key rotation, as after a promotion."""
+        for _ in range(_ATTEMPTS_MAX):
+            txn = await begin()
+            result = await change(txn)
+            self._check_process()  # leadership may have changed during a read
+            if not txn.writes or isinstance(await self._consensus.propose(txn.batch(), timeout_s=_WRITE_S), Applied):
+                return result
+            await self._barrier().refresh()
+        raise Conflict("the storage write kept conflicting: retry the request")

@@ -17,7 +17,7 @@ from holdfast.core.mounts.table import MountConfig, mount_table
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.request import Response
 from holdfast.core.wrapping import wrap
-from holdfast.proto.errors import Conflict, FailedPrecondition, InvalidArgument, Unimplemented
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unimplemented
 from holdfast.proto.v1 import plugin_backend_pb2 as pb
 
 _WRAP_PATH = "sys/wrapping/wrap"
@@ -97,18 +97,18 @@ class SystemView:
             raise Unimplemented("Holdfast does not support wrapping tokens in the JWT format")
         if not (ttl_s := seconds(request.ttl)):
             raise InvalidArgument("the wrap TTL must be positive", field="wrap_ttl")
-        txn, now, data = await self.storage.transaction(), self.runtime.now(), json_object(request.data_json)
-        wrapped = await wrap(
-            txn,
-            Response(data=data),
-            scope=self._scope,
-            path=_WRAP_PATH,
-            ttl_s=ttl_s,
-            now=now,
-            random_bytes=self.runtime.random_bytes,
+        now, data = self.runtime.now(), json_object(request.data_json)
+        wrapped = await self.storage.update(
+            lambda txn: wrap(
+                txn,
+                Response(data=data),
+                scope=self._scope,
+                path=_WRAP_PATH,
+                ttl_s=ttl_s,
+                now=now,
+                random_bytes=self.runtime.random_bytes,
+            )
         )
-        if not await self.storage.commit(txn):
-            raise Conflict("the wrapping token could not be stored: retry the request")
         info = wrapped.wrap_info or {}
         token = pb.BackendWrapped.Token(
             ttl=ttl_s * SECOND, token=info["token"], accessor=info["accessor"], creation_path=_WRAP_PATH

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 import msgspec
 import structlog
 
-from holdfast.cluster.raft.consensus import Applied
+from holdfast.cluster.raft.consensus import Applied, Duplicate
 from holdfast.core.binary import translation
 from holdfast.core.binary.backends import Backend, Backends
 from holdfast.core.binary.location import Location
@@ -20,7 +20,7 @@ from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.idempotency import CLIENT_BYTES, Recorder, fingerprint
 from holdfast.core.pipeline.postprocess import Postprocessor
 from holdfast.core.request import Response
-from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, OutcomeUnknown, Unavailable
+from holdfast.proto.errors import Conflict, FailedPrecondition, Fatal, HoldfastError, OutcomeUnknown, Unavailable
 from holdfast.proto.v1 import plugin_backend_pb2 as pb
 from holdfast.storage.transaction import Transaction
 
@@ -66,10 +66,16 @@ class BinaryRequests:
             return  # a node does not retry its own request once it has reached a plugin
         client = hashlib.sha256(b"plugin" + request_id.client).digest()[:CLIENT_BYTES]
         claim_id = msgspec.structs.replace(request_id, client=client)
-        record = await Recorder(self.committer.gate(), claim_id, fingerprint(call.request)).record(Response())
-        proposal = Proposal(self.committer.transaction().batch(record))
-        if not isinstance(await self.committer.order(proposal, call.deadline.remaining_s()), Applied):
-            raise OutcomeUnknown(_REPEATED)
+        for attempt in range(self.committer.limits.attempts_max):
+            record = await Recorder(self.committer.gate(), claim_id, fingerprint(call.request)).record(Response())
+            proposal = Proposal(self.committer.transaction().batch(record))
+            outcome = await self.committer.order(proposal, call.deadline.remaining_s())
+            if isinstance(outcome, Applied):
+                return
+            if isinstance(outcome, Duplicate):
+                raise OutcomeUnknown(_REPEATED)
+            await self.committer.pause(call, attempt)
+        raise Conflict("the request kept conflicting with key rotations: retry the request")
 
     async def _run(self, call: Call, admitted: Admitted, backend: Backend, location: Location) -> Response:
         request = location.client_request(

@@ -15,13 +15,16 @@ from support.local_consensus import Fault, LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime
+from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.core.audit import AuditBroker
 from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.binary import backends
 from holdfast.core.binary.backends import Backends
 from holdfast.core.binary.engine import ROLLBACK_S, BinaryEngine
+from holdfast.core.http_settings import SETTINGS_PATH
 from holdfast.core.imports.state import STATE_PATH
 from holdfast.core.leases.expiration_manager import ExpirationManager
+from holdfast.core.mounts.plugin_help import DESCRIPTION_NAME
 from holdfast.core.plugin.binary import catalog, connection
 from holdfast.core.plugin.binary.host import PluginHost, Settings
 from holdfast.proto.errors import (
@@ -33,6 +36,7 @@ from holdfast.proto.errors import (
     Unauthenticated,
     Unavailable,
 )
+from holdfast.storage.batch import Batch, Precondition, Put
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
@@ -144,6 +148,36 @@ async def test_conflict_does_not_repeat_a_renewal(rig):
     rig.before_proposal(2, lambda: rig.ask("update", "sys/mounts/other", {"type": "kv"}))
     await rig.ask("update", "sys/leases/renew", {"lease_id": secret.lease_id})
     assert (await rig.ask("read", f"s/issued/{secret.data['id']}"))["renewals"] == 1
+
+
+PROPOSALS = ("owner", "description", "headers", "request", "wrapping token", "response")
+
+
+@pytest.mark.parametrize("proposal", PROPOSALS)
+@started
+async def test_first_request_succeeds_during_a_key_rotation(rig, proposal):
+    """A promoted cluster rotates its key while its plugins start."""
+    consensus, barrier, rotations = rig.node.consensus, rig.barrier(), []
+
+    async def rotate():
+        rotations.append(await consensus.propose(Batch(puts=(Put(KEYRING_KEY, b"rotated"),)), timeout_s=1))
+        barrier.adopt(barrier.keyring.rotated(os.urandom, now_ms=0), Precondition(KEYRING_KEY, rotations[-1].revision))
+
+    await rotate()
+    await rig.ask("update", "sys/mounts/s/tune", {"passthrough_request_headers": ["x-own"]})
+    old, txn = await rig.backend(), rig.backends.transaction()
+    published = f"{old.location.prefix}/{DESCRIPTION_NAME}", SETTINGS_PATH
+    for path in published:
+        txn.delete(path)
+    await consensus.propose(txn.batch(), timeout_s=1)
+    rig.host.end_all()
+
+    rig.before_proposal(PROPOSALS.index(proposal) + 1, rotate)
+    data = await rig.ask("update", "s/system", {"wrap": True}, request_id=request_id(1))
+    assert len(rotations) == 2
+    assert await rig.ask("update", "sys/wrapping/unwrap", token=data["wrapped"]["token"]) == {"wrapped": "value"}
+    for path in published:
+        assert await rig.backends.transaction().get(path)
 
 
 @started
