@@ -131,6 +131,8 @@ class Endpoint(asyncio.Protocol, ABC):
             self._input = self._parse(self._input + data)
         except (ProtocolError, hpack.HPACKError, struct.error):
             self.close()
+        else:
+            self._send_bodies()  # not for each window update, because it visits every waiting stream
 
     def _parse(self, data: bytes) -> bytes:
         """Process frames, and return the remaining bytes."""
@@ -210,14 +212,12 @@ class Endpoint(asyncio.Protocol, ABC):
                 self._send_window += int.from_bytes(payload[:4])
             elif stream is not None:
                 stream.credit += int.from_bytes(payload[:4])
-            self._send_bodies()
         elif kind == _PING and not flags & _ACK:
             self._write(_PING, _ACK, 0, payload)
         elif kind == _SETTINGS and not flags & _ACK:
             settings = dict(_SETTING.iter_unpack(payload))
             self._initial_send_window = settings.get(_INITIAL_WINDOW, self._initial_send_window)
             self._write(_SETTINGS, _ACK, 0, b"")
-            self._send_bodies()
         elif kind == _RST_STREAM and stream is not None:
             self._discard(stream)
             if self._is_client:

@@ -138,3 +138,18 @@ async def test_corrupted_frames_raise_nothing():
             await server.stop()
     await asyncio.sleep(0)
     assert not server.sockets
+
+
+async def test_window_updates_of_one_read_are_applied_together():
+    loop, (ours, theirs) = asyncio.get_running_loop(), socket.socketpair()
+    _, client = await loop.create_unix_connection(lambda: rpc.Client(()), sock=ours)
+    reader, writer = await asyncio.open_unix_connection(sock=theirs)
+    with contextlib.closing(writer):
+        client.data_received(frame.SettingsFrame(0, {frame.SettingsFrame.INITIAL_WINDOW_SIZE: 0}).serialize())
+        call = asyncio.create_task(client.call("/test/Echo", b"one frame"))
+        await reader.readuntil(b"/test/Echo")
+        client.data_received(frame.WindowUpdateFrame(1, 1).serialize() * 100)
+        await asyncio.sleep(0)
+        client.close()
+        assert b"one frame" in await reader.read()
+    await asyncio.gather(call, return_exceptions=True)
