@@ -26,7 +26,10 @@ _FRAGMENT_CHARS = 6
 _MASK = "*****"
 
 _URL_PASSWORDS = (
-    re.compile(r"""(?is)((?:pass|pwd|secret|token|key)\w{0,16}\s*=\s*)(\{\{password}}|['"{].*|[^&;]+)"""),
+    re.compile(  # the separator depends on the dialect, so a value ends only before another option
+        r"(?is)((?:pass|pwd|secret|token|key)\w{0,16}\s*=\s*)"
+        r"""(\{\{password}}|['"{].*|(?:[^&;]|[&;](?![\w .+%-]+=|$))+)"""
+    ),
     re.compile(r"(?s)^((?:[\w+:-]+://)?+[^:/;=]*[:/])(.*)(?=@)"),  # user:password@host, and Oracle's user/password@host
 )
 

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 import grpc
 import msgspec
+from google.protobuf.message import DecodeError
 
 from holdfast.core.plugin.binary.connection import Connection
 from holdfast.core.plugin.binary.host import PluginHost
@@ -32,6 +33,7 @@ _SERVICE = "/dbplugin.v5.Database/"
 _IDLE_S = 300.0
 """When an unused process ends. This also closes the database sessions of a disabled mount."""
 
+_REPLY_BYTES_MAX = 1024 * 1024
 _REPORTED = (grpc.StatusCode.INTERNAL, grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.UNKNOWN)
 
 
@@ -143,10 +145,28 @@ async def _send(
     """Make one call. A plugin that has not replied SIDE_EFFECT_S after the deadline is killed, to end its work."""
     timeout_s = until.remaining_s() + SIDE_EFFECT_S
     try:
-        return await connection.call(_SERVICE + method, argument.SerializeToString(), timeout_s)
+        reply = await connection.call(_SERVICE + method, argument.SerializeToString(), timeout_s)
     except RpcError as error:
         if error.code in _REPORTED:
             message = await asyncio.to_thread(details.redact_message, error.message, config, credential)
             raise FailedPrecondition(f"the plug-in {config.plugin_name} reported: {message}") from None
         connection.fail(f"a call ended with {error.code.name}")
+    else:
+        if _is_valid_reply(method, reply):
+            return reply
+        connection.fail(f"its reply to {method} is malformed or too large")
     raise Unavailable(f"the plug-in {config.plugin_name} did not respond: see plugin_failed in the leader's log")
+
+
+def _is_valid_reply(method: str, reply: bytes) -> bool:
+    """Return whether a reply can be decoded, and whether its details can be stored and sent to the next process."""
+    if len(reply) > _REPLY_BYTES_MAX:
+        return False
+    try:
+        if method == "Initialize":
+            details.to_struct(details.from_struct(pb.DatabaseSetup.FromString(reply).details))
+        elif method == "NewUser":
+            pb.DatabaseUser.FromString(reply)
+    except (DecodeError, ValueError, InvalidArgument):
+        return False
+    return True

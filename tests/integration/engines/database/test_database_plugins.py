@@ -206,3 +206,15 @@ def test_connection_works_after_a_root_rotation_with_unknown_outcome(api, tmp_pa
     with database.failing(failure):
         assert not api.request("POST", f"{failure}/rotate-root/c").ok
     assert api.read(f"{failure}/creds/r")["username"] in database.users
+
+
+@pytest.mark.parametrize("removed", ["{}/sys/mounts/db", "sys/namespaces/{}"])
+def test_removing_a_mount_or_its_namespace_deletes_its_users(api, tmp_path, removed):
+    database, namespace = FileDatabase(tmp_path / "users"), tmp_path.name
+    api.write(f"sys/namespaces/{namespace}")
+    api.write(f"{namespace}/sys/mounts/db", type="database")
+    api.write(f"{namespace}/db/config/c", plugin_name=DATABASE, allowed_roles="*", **database.details)
+    api.write(f"{namespace}/db/roles/r", db_name="c")
+    assert {api.read(f"{namespace}/db/creds/r")["username"]} == database.dynamic_users
+    api.call("DELETE", removed.format(namespace))
+    eventually(lambda: not database.dynamic_users, "the user is deleted")

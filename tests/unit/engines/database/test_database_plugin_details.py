@@ -2,13 +2,16 @@
 
 import base64
 import json
+from types import SimpleNamespace
 from urllib.parse import quote, quote_plus
 
 import pytest
 
-from holdfast.engines.database.binary import details
+from holdfast.core.plugin.side_effects import Deadline
+from holdfast.engines.database.binary import details, processes
 from holdfast.engines.database.records import Config
-from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.proto.v1 import plugin_database_pb2 as pb
 
 SECRET = 'Zq7/xW"9<kLm+42pVb'
 
@@ -23,8 +26,9 @@ SECRET = 'Zq7/xW"9<kLm+42pVb'
         "me@example.com:SECRET@account/database",
     ],
 )
-def test_url_hides_a_password_and_keeps_a_placeholder(url):
-    assert details.redact_url(url.replace("SECRET", SECRET)) == url.replace("SECRET", "*****")
+@pytest.mark.parametrize("secret", [SECRET, "Zq7&xW9", "&Zq7;xW9"])
+def test_url_hides_a_password_and_keeps_a_placeholder(url, secret):
+    assert details.redact_url(url.replace("SECRET", secret)) == url.replace("SECRET", "*****")
     template = url.replace("SECRET", "{{password}}")
     assert details.redact_url(template) == template
 
@@ -50,3 +54,25 @@ def test_error_hides_secrets_in_any_common_encoding(where, encode):
 def test_details_that_cannot_be_sent_are_rejected(value):
     with pytest.raises(InvalidArgument):
         details.to_struct({"a": value})
+
+
+INVALID_REPLIES = {
+    "undecodable user": ("NewUser", b"\xff"),
+    "long username": ("NewUser", pb.DatabaseUser(name="x" * 2**21).SerializeToString()),
+    "undecodable details": ("Initialize", b"\xff"),
+    "infinite detail": ("Initialize", pb.DatabaseSetup(details={"a": float("inf")}).SerializeToString()),
+    "long detail": ("Initialize", pb.DatabaseSetup(details={"a": "x" * 600_000}).SerializeToString()),
+}
+
+
+@pytest.mark.parametrize("case", INVALID_REPLIES)
+async def test_invalid_reply_fails_the_plugin(case):
+    (method, reply), failures = INVALID_REPLIES[case], []
+
+    async def call(*_):
+        return reply
+
+    connection = SimpleNamespace(call=call, fail=failures.append)
+    with pytest.raises(Unavailable):
+        await processes._send(connection, method, pb.DatabaseUser(), Deadline(60), Config(plugin_name="p"))
+    assert failures
