@@ -14,7 +14,8 @@ from typing import Any, NamedTuple
 from urllib.parse import unquote, unquote_plus
 
 import pymongo
-from pymongo.errors import ConfigurationError, OperationFailure, PyMongoError
+from pymongo.errors import ConfigurationError, ConnectionFailure, OperationFailure, PyMongoError
+from pymongo.synchronous.pool import Pool
 from pymongo.uri_parser import parse_uri
 
 from holdfast.common.memory_file import memory_file
@@ -85,6 +86,15 @@ class Connection(NamedTuple):
     """The URL's database, which holds the users of static roles."""
     auth_database: str
     """The database that holds the connection's own user."""
+
+
+class _TcpPool(Pool):
+    """Never connects to a Unix socket of the node, which a server could advertise as a member of its replica set."""
+
+    def connect(self, *args: Any, **kwargs: Any) -> Any:
+        if self.address[0].endswith(".sock"):
+            raise ConnectionFailure("the member's address is a Unix socket")
+        return super().connect(*args, **kwargs)
 
 
 def parse_url(target: Target) -> Url:
@@ -162,7 +172,9 @@ def _log_in(url: Url, target: Target, until: Deadline, stack: contextlib.ExitSta
             options[name] = stack.enter_context(memory_file(pem.encode()))
     for password in _passwords(url, target):
         login: dict[str, Any] = {"username": url.user or None, "password": password or None}
-        client = stack.enter_context(Client(hosts, connect=False, serverMonitoringMode="poll", **login, **options))
+        client = stack.enter_context(
+            Client(hosts, connect=False, _pool_class=_TcpPool, serverMonitoringMode="poll", **login, **options)
+        )
         # PyMongo takes no TLS context. Without these flags, tls_ca could not be an intermediate CA.
         context: Any = client.options.pool_options._ssl_context  # noqa: SLF001
         if isinstance(context, ssl.SSLContext):

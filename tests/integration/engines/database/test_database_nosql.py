@@ -1,8 +1,13 @@
 """The database engine with real MongoDB and Valkey servers."""
 
+import asyncio
+import contextlib
+import struct
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
+import bson
 import dns.resolver
 import dns.rrset
 import pytest
@@ -244,3 +249,23 @@ async def test_mongodb_srv_url(mongodb: Mongodb, monkeypatch: pytest.MonkeyPatch
 def test_mongodb_url_cannot_use_node_files_or_identity(address: str) -> None:
     with pytest.raises(InvalidArgument):
         parse_url(Target(f"mongodb://{{{{username}}}}:{{{{password}}}}@{address}", ADMIN, (PASSWORD,)))
+
+
+async def test_mongodb_member_cannot_be_a_unix_socket(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    hello = {"ok": 1, "ismaster": True, "setName": "test", "hosts": ["member.sock"], "maxWireVersion": 21}
+    reply, contacted = bytes(5) + bson.encode(hello), set()
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        contacted.add(writer.get_extra_info("socket").family.name)
+        with contextlib.closing(writer):
+            size, request_id = struct.unpack("<ii", await reader.readexactly(8))
+            await reader.readexactly(size - 8)
+            writer.write(struct.pack("<4i", 16 + len(reply), 0, request_id, 2013) + reply)  # OP_MSG
+
+    seed, member = await asyncio.start_server(serve, "127.0.0.1"), await asyncio.start_unix_server(serve, "member.sock")
+    async with seed, member:
+        url = f"mongodb://127.0.0.1:{seed.sockets[0].getsockname()[1]}/"
+        with pytest.raises(NothingDone):
+            await Connections().verify(Config(plugin_name="mongodb-database-plugin", connection_url=url), Deadline(3))
+    assert contacted == {"AF_INET"}
