@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import signal
 import subprocess
 import tempfile
 import time
@@ -68,5 +69,17 @@ def vault_server(plugin_directory: Path | None = None) -> Iterator[VaultServer]:
                 time.sleep(0.1)
             yield VaultServer(f"http://{address}", client)
         finally:
-            process.kill()
-            process.wait()
+            kill_with_plugins(process)
+
+
+def kill_with_plugins(process: subprocess.Popen[bytes]) -> None:
+    """Kill Vault and its child processes, which would outlive it."""
+    if process.poll() is None:
+        # Once stopped, it can neither restart a plugin nor release a child's process ID.
+        os.kill(process.pid, signal.SIGSTOP)
+        os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        for thread in Path(f"/proc/{process.pid}/task").glob("*/children"):
+            for child in thread.read_text().split():
+                os.kill(int(child), signal.SIGKILL)
+    process.kill()
+    process.wait()

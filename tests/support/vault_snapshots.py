@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import signal
 import subprocess
 import tempfile
 from collections.abc import Iterator, Mapping
@@ -11,7 +10,7 @@ from typing import Any
 
 import requests
 from support.running import Running, eventually
-from support.vault_server import vault_command
+from support.vault_server import kill_with_plugins, vault_command
 
 from holdfast.client.local_node import LOOPBACK, free_ports
 
@@ -126,13 +125,7 @@ class RaftVault(Api):
 
     def stop(self) -> None:
         if self._process is not None:
-            # Vault's plugins would outlive it.
-            threads = Path(f"/proc/{self._process.pid}/task").glob("*/children") if self._process.poll() is None else ()
-            with contextlib.suppress(OSError):
-                for child in [pid for file in threads for pid in file.read_text().split()]:
-                    os.kill(int(child), signal.SIGKILL)
-            self._process.kill()
-            self._process.wait()
+            kill_with_plugins(self._process)
 
     def save_snapshot(self, file: Path) -> Path:
         response = self.request("GET", "sys/storage/raft/snapshot")
