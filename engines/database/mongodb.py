@@ -46,8 +46,8 @@ class MongodbDriver:
         self._threads = Threads("mongodb")
 
     def check(self, config: Config) -> None:
-        parse_url(config.target)
         _write_concern(config)
+        parse_url(config.target)
 
     def check_root_rotation(self, config: Config) -> None:
         url = parse_url(config.target)

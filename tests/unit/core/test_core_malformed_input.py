@@ -14,6 +14,7 @@ from support.declared import NAME, SECRET, Declared, Recorder, declared, fitting
 from holdfast.core.plugin.conformance.memory import MemoryView
 from holdfast.core.plugin.conformance.shown import loggable_text
 from holdfast.core.plugin.records import save
+from holdfast.engines.database.driver_parameters import MONGODB, DriverParameter
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument
 
 PATHS = (
@@ -104,8 +105,11 @@ async def _members(trial: Trial, one: Declared) -> None:
     if not one.spec.free_form:
         await trial.refused(one, {**needed, NAME: SECRET}, "data", what="an unknown member")
     for name, field in fields.items():
+        driver = {}
+        if isinstance(field, DriverParameter):  # its type depends on the plugin
+            driver["plugin_name"] = f"{'mongodb' if name in MONGODB else 'redis'}-database-plugin"
         for value in one.share(malformed(field)):
-            await trial.refused(one, {**needed, name: value}, name, what=f"{name}={shown(value)}")
+            await trial.refused(one, {**needed, **driver, name: value}, name, what=f"{name}={shown(value)}")
         if field.required:
             for nothing in ({}, {name: None}, {name: ""}):
                 rest = {other: value for other, value in needed.items() if other != name}
