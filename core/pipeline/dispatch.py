@@ -205,7 +205,11 @@ class Dispatcher:
                 continue
             except OutcomeUnknown:
                 unknown_outcomes += 1
-            except (Fatal, *CONCLUSIVE):
+            except Fatal:
+                raise
+            except CONCLUSIVE:
+                if first.request.path.endswith("token/renew-self"):
+                    break  # an earlier attempt may have been applied without a record
                 raise
             except HoldfastError:
                 break  # this error says nothing about the earlier attempt

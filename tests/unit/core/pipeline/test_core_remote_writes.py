@@ -15,10 +15,11 @@ from support.virtual_time import virtual
 from holdfast.cluster.raft.consensus import Applied, Role
 from holdfast.core.audit import AuditBroker
 from holdfast.core.pipeline.call import Limits
+from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.pipeline.submission import REJECTED, Submission, sign
 from holdfast.engines.ssh import SshEngine
-from holdfast.proto.errors import NoSpace, PermissionDenied, Sealed, Unauthenticated, Unavailable
+from holdfast.proto.errors import NoSpace, OutcomeUnknown, PermissionDenied, Sealed, Unauthenticated, Unavailable
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Batch, Put
 from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel
@@ -283,6 +284,25 @@ async def test_retried_renewal_is_recorded_only_if_repeating_it_would_show(
     assert (pair.leader.consensus.proposed[0].request is not None) == bool(uses or wrap_ttl_s)
     renewed = await pair.leader.ask("update", "auth/token/lookup", {"token": token})
     assert (renewed["ttl"], renewed["num_uses"]) == (600, max(uses - 1, 0))
+
+
+@pytest.mark.parametrize("node", ["leader", "follower"])
+async def test_applied_renewal_is_not_reported_as_rejected(node: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    pair, role = await Pair().start(), "auth/token/roles/app"
+    await pair.leader.ask("update", role, {"orphan": True})
+    token = await pair.leader.token_by("auth/token/create/app", {"policies": ["default"], "ttl": 60})
+
+    async def delete_role_before_retry(*_: object) -> None:
+        monkeypatch.undo()
+        await pair.leader.ask("delete", role)
+
+    monkeypatch.setattr(Committer, "pause", delete_role_before_retry)
+    pair.leader.consensus.fail_next(Fault.LOST_REPLY)
+    with pytest.raises(OutcomeUnknown):
+        await getattr(pair, node).ask(
+            "update", "auth/token/renew-self", {"increment": 600}, token=token, node_retries=True
+        )
+    assert (await pair.leader.ask("update", "auth/token/lookup", {"token": token}))["ttl"] == 600
 
 
 async def test_a_follower_stores_nothing_when_the_disk_is_full() -> None:
