@@ -33,6 +33,7 @@ from holdfast.proto.errors import Unauthenticated
 __all__ = [
     "Action",
     "ActionContext",
+    "AskElsewhere",
     "Caller",
     "Compute",
     "Engine",
@@ -52,6 +53,7 @@ __all__ = [
     "Subrequest",
     "TakesCertificates",
     "TakesOptions",
+    "act",
     "inline",
     "no_password",
     "nobody",
@@ -268,3 +270,8 @@ def node_operation(run: Run, help: str, fields: Mapping[str, Field] | None = Non
 
 async def _in_a_transaction(ctx: HandlerContext, view: StorageView) -> NoReturn:  # noqa: ARG001
     raise AssertionError("a node operation was run as a handler, but it must run outside a transaction")
+
+
+# The names in release 0.3.0.
+act = node_operation
+AskElsewhere = Subrequest

@@ -138,3 +138,7 @@ def record_fields(record: Any) -> dict[str, Any]:
     fields = msgspec.structs.asdict(record)
     del fields["format"]
     return {key: list(value) if isinstance(value, tuple) else value for key, value in fields.items()}
+
+
+members = record_fields
+"""The name in release 0.3.0."""

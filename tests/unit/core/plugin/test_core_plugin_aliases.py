@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from holdfast.core.plugin import OperationSpec
+from holdfast.core.plugin import OperationSpec, contract, folder
 from holdfast.core.plugin.conformance import Sample
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.side_effects import SideEffectContext
@@ -27,3 +27,9 @@ def test_alias_sets_and_reads_its_field(create: partial, alias: str, name: str) 
     assert getattr(expected, alias) is value
     assert create(**{alias: value}) == expected
     assert dataclasses.replace(create(), **{alias: value}) == expected
+
+
+def test_renamed_functions_and_types_keep_their_released_names() -> None:
+    assert folder.members is folder.record_fields
+    assert contract.act is contract.node_operation
+    assert contract.AskElsewhere is contract.Subrequest
