@@ -1,14 +1,13 @@
 """Mistakes in a failover: data that a promotion destroys, a cluster that cannot be promoted, two active primaries."""
 
+from mutants.edit import Edit
 from mutants.mutant import Mutant
 
 MUTANTS = (
     Mutant(
         "promotion_ignores_the_filter",
         "promoting a filtered secondary deletes the filtered data from every cluster",
-        "cluster/replication/transitions.py",
-        "        if not self.may_have_gaps(mode):\n",
-        "        if True:\n",
+        Edit("cluster/replication/transitions.py", "Transitions._gaps", "not self.may_have_gaps(mode)", "True"),
         (
             (
                 "tests/unit/cluster/replication/test_replication_promotion.py::"
@@ -19,9 +18,12 @@ MUTANTS = (
     Mutant(
         "no_operation_token_during_a_copy",
         "a performance secondary that loses its primary during a copy accepts no recovery command",
-        "server/sys/replication.py",
-        "if actual is not mode and (mode is not Mode.DR or state_tracker.whole):",
-        "if actual is not mode:",
+        Edit(
+            "server/sys/replication.py",
+            "ReplicationPaths._check_operation",
+            "actual is not mode and (mode is not Mode.DR or state_tracker.whole)",
+            "actual is not mode",
+        ),
         (
             (
                 "tests/integration/cluster/replication/test_promotion.py::"
@@ -32,9 +34,12 @@ MUTANTS = (
     Mutant(
         "periodic_work_is_not_fenced",
         "a fenced primary sets a database password after another cluster was promoted",
-        "core/background/periodic.py",
-        "        self._check_side_effects()\n",
-        "",
+        Edit(
+            "core/background/periodic.py",
+            "PeriodicWork.step",
+            "if due is None: ...\nself._check_side_effects()",
+            "if due is None: ...",
+        ),
         (
             "tests/unit/cluster/replication/test_replication_fencing.py::test_periodic_work_ends_before_a_promotion_does",
         ),
@@ -42,9 +47,7 @@ MUTANTS = (
     Mutant(
         "operation_token_is_not_verified",
         "anyone can lift a fence or promote a secondary",
-        "server/replication/operation_token.py",
-        "        await self._check(token)\n",
-        "",
+        Edit("server/replication/operation_token.py", "OperationTokens._run_recorded", "await self._check(token)", ""),
         (
             (
                 "tests/unit/cluster/replication/test_operation_token.py::"
@@ -55,9 +58,7 @@ MUTANTS = (
     Mutant(
         "leadership_moves_to_a_node_that_cannot_audit",
         "the leader changes faster than the key holders can generate an operation token",
-        "server/audit.py",
-        'return b"yes" if await self.can_audit() else b""',
-        'return b"yes"',
+        Edit("server/audit.py", "Auditing._serve_can_audit", "b'yes' if await self.can_audit() else b''", "b'yes'"),
         (
             (
                 "tests/integration/cluster/replication/test_failover.py::"
@@ -68,9 +69,12 @@ MUTANTS = (
     Mutant(
         "last_step_of_a_promotion_is_not_reevaluated",
         "a promotion fails because the leader stores a report at the same time",
-        "cluster/replication/transitions.py",
-        "    @reevaluated\n    async def _become_primary",
-        "    async def _become_primary",
+        Edit(
+            "cluster/replication/transitions.py",
+            "Transitions",
+            "@reevaluated\nasync def _become_primary(self, synced_ms: int | None=None) -> ReplicationState: ...",
+            "async def _become_primary(self, synced_ms: int | None=None) -> ReplicationState: ...",
+        ),
         (
             (
                 "tests/unit/cluster/replication/test_promotion_in_progress.py::"

@@ -1,38 +1,36 @@
 """Mistakes in the leader lease: a deposed leader answers from an old state."""
 
+from mutants.edit import Edit
 from mutants.mutant import Mutant, raft, scene, unit
 
 MUTANTS = (
     Mutant(
         "lease_outlives_its_time",
         "where one clock is slow and another fast, a new leader is elected while the old one still answers reads",
-        raft("lease"),
-        "return votes_held_s * (1.0 - CLOCK_ERROR) / (1.0 + CLOCK_ERROR)",
-        "return votes_held_s",
+        Edit(raft("lease"), "lease_s", "votes_held_s * (1.0 - CLOCK_ERROR) / (1.0 + CLOCK_ERROR)", "votes_held_s"),
         (unit("lease", "lease_expires_before_any_vote_within_clock_drift_bound"),),
     ),
     Mutant(
         "vote_given_too_early",
         "a voter forgets what its leader counts on as soon as it hears of a later term",
-        raft("raft"),
-        "return self.role is Role.LEADER or now_s < self._votes_held_until_s",
-        "return self._leader_is_alive(now_s)",
+        Edit(
+            raft("raft"),
+            "Raft._holds_votes",
+            "self.role is Role.LEADER or now_s < self._votes_held_until_s",
+            "self._leader_is_alive(now_s)",
+        ),
         (unit("lease", "a_voter_gives_no_vote_of_any_term_while_its_leader_may_have_a_lease"),),
     ),
     Mutant(
         "restarted_voter_votes_at_once",
         "a voter that heard a leader just before it ended elects another while the first still answers reads",
-        raft("raft"),
-        "        self._votes_held_until_s = clock() + timing.election_min_s",
-        "        self._votes_held_until_s = clock()",
+        Edit(raft("raft"), "Raft.__init__", "clock() + timing.election_min_s", "clock()"),
         (unit("lease", "a_voter_gives_no_vote_right_after_its_restart"),),
     ),
     Mutant(
         "lease_in_the_term_of_a_transfer",
         "the old leader answers reads after its successor was elected, for which voters did not wait",
-        raft("leader"),
-        "            self.end_lease()\n            if self._send(",
-        "            if self._send(",
+        Edit(raft("leader"), "Leadership.drive_transfer", "self.end_lease()", ""),
         (
             unit("lease", "no_lease_for_rest_of_term_after_leadership_transfer"),
             scene("thesis_6_4_1_no_lease_after_transfer"),
@@ -41,25 +39,29 @@ MUTANTS = (
     Mutant(
         "commit_index_not_awaited",
         "a read at the leader misses what a follower has shown already",
-        raft("raft"),
-        "            and self.applied >= leadership.commit >= leadership.noop_index\n",
-        "            and self.applied >= leadership.noop_index\n",
+        Edit(
+            raft("raft"),
+            "Raft.current",
+            "self.applied >= leadership.commit >= leadership.noop_index",
+            "self.applied >= leadership.noop_index",
+        ),
         (unit("lease", "lease_read_waits_for_commit_index_to_be_applied"),),
     ),
     Mutant(
         "lease_from_voters_that_did_not_promise",
         "in a cluster that is being upgraded, a voter of the old version votes at once after its restart",
-        raft("leader"),
-        "lease_s(reply.votes_held_ms / 1000)",
-        "lease_s(self._timing.election_min_s)",
+        Edit(raft("leader"), "Leadership.replied", "reply.votes_held_ms / 1000", "self._timing.election_min_s"),
         (unit("lease", "a_voter_of_a_version_that_votes_right_after_a_restart_gives_no_lease"),),
     ),
     Mutant(
         "lease_of_a_leader_that_does_not_vote",
         "the only voter left elects itself at its start, while the leader that removed itself still answers reads",
-        raft("leader"),
-        "if not self._may_lease or self._self_id not in voters:",
-        "if not self._may_lease:",
+        Edit(
+            raft("leader"),
+            "Leadership.holds_lease",
+            "not self._may_lease or self._self_id not in voters",
+            "not self._may_lease",
+        ),
         (unit("lease", "a_leader_that_does_not_vote_has_no_lease"),),
     ),
 )

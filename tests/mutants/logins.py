@@ -1,5 +1,6 @@
 """Mistakes in logins of machines."""
 
+from mutants.edit import Edit
 from mutants.mutant import Mutant
 
 
@@ -11,25 +12,24 @@ MUTANTS = (
     Mutant(
         "logins_secret_id_outlives_its_last_use",
         "a secret id for one login lets in whoever finds it later",
-        "auth/approle/engine.py",
-        "        await remove(view, role, hashed, secret)\n",
-        "        pass\n",
+        Edit("auth/approle/engine.py", "_use", "await remove(view, role, hashed, secret)", "pass"),
         _approle("concurrent_logins_respect_secret_id_num_uses"),
     ),
     Mutant(
         "logins_uses_are_not_counted",
         "a secret id for three logins never ends",
-        "auth/approle/engine.py",
-        "uses_left=secret.uses_left - 1",
-        "uses_left=secret.uses_left",
+        Edit("auth/approle/engine.py", "_use", "secret.uses_left - 1", "secret.uses_left"),
         _approle("concurrent_logins_respect_secret_id_num_uses"),
     ),
     Mutant(
         "logins_one_decision_does_for_all_networks",
         "machines log in from where a network rule refuses them, once another one has logged in",
-        "core/reads/decision_cache.py",
-        "if target.is_guarded or admitted.token",
-        "if admitted.token",
+        Edit(
+            "core/reads/decision_cache.py",
+            "DecisionCache.put",
+            "target.is_guarded or admitted.token.entry.num_uses",
+            "admitted.token.entry.num_uses",
+        ),
         _approle("network_rules_apply_to_each_login"),
     ),
 )

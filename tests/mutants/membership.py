@@ -1,5 +1,6 @@
 """Mistakes in membership: majorities that do not overlap."""
 
+from mutants.edit import Edit
 from mutants.mutant import Mutant, raft, safety, scene, unit
 
 _MAJORITY = (
@@ -11,25 +12,34 @@ MUTANTS = (
     Mutant(
         "removal_that_leaves_the_unreached",
         "the voters left cannot elect a leader: one of them has a new disk, which gives no vote",
-        raft("progress"),
-        " and self.match >= index",
-        "",
+        Edit(
+            raft("progress"),
+            "Progress.is_present",
+            "self.connected and self.contact_s >= heard_s and (self.match >= index) and self.has_acknowledged_entries",
+            "self.connected and self.contact_s >= heard_s and self.has_acknowledged_entries",
+        ),
         (safety("voter_removal_is_rejected_if_quorum_needs_unreached_voter"),),
     ),
     Mutant(
         "removal_that_leaves_the_dead",
         "one of three nodes is dead, a healthy one is removed, and nothing can be committed any more",
-        raft("progress"),
-        "return self.connected and self.contact_s >= heard_s and ",
-        "return ",
+        Edit(
+            raft("progress"),
+            "Progress.is_present",
+            "self.connected and self.contact_s >= heard_s and (self.match >= index) and self.has_acknowledged_entries",
+            "self.match >= index and self.has_acknowledged_entries",
+        ),
         (safety("healthy_voter_removal_is_rejected_if_quorum_needs_down_voter"),),
     ),
     Mutant(
         "two_changes_at_once",
         "two changes that are not committed make majorities that do not overlap",
-        raft("membership_changes"),
-        "        return leadership.read_ready and self._journal.configurations.index <= leadership.commit",
-        "        return leadership.read_ready",
+        Edit(
+            raft("membership_changes"),
+            "MemberChanges._may_append_change",
+            "leadership.read_ready and self._journal.configurations.index <= leadership.commit",
+            "leadership.read_ready",
+        ),
         (
             scene("fault_b6_concurrent_changes"),
             safety("no_membership_change_before_the_terms_no_op_and_only_one_at_a_time"),
@@ -38,9 +48,12 @@ MUTANTS = (
     Mutant(
         "change_before_the_no_op",
         "a new leader's change and one of an earlier term that is not committed are in force at once",
-        raft("membership_changes"),
-        "        return leadership.read_ready and self._journal.configurations.index <= leadership.commit",
-        "        return self._journal.configurations.index <= leadership.commit",
+        Edit(
+            raft("membership_changes"),
+            "MemberChanges._may_append_change",
+            "leadership.read_ready and self._journal.configurations.index <= leadership.commit",
+            "self._journal.configurations.index <= leadership.commit",
+        ),
         (
             scene("paper_6_one_change_at_a_time"),
             safety("the_terms_no_op_guards_membership_even_when_the_change_before_is_committed"),
@@ -49,33 +62,41 @@ MUTANTS = (
     Mutant(
         "learner_counts",
         "an entry is committed on the word of a member that does not vote",
-        raft("leader"),
-        _MAJORITY + "voters",
-        _MAJORITY + "peers",
+        Edit(
+            raft("leader"),
+            "Leadership._majority",
+            "[own if node_id == self._self_id else of(self.progress[node_id]) for node_id in "
+            "self._journal.configurations.voters]",
+            "[own if node_id == self._self_id else of(self.progress[node_id]) for node_id in "
+            "self._journal.configurations.peers]",
+        ),
         (scene("paper_6_learner_does_not_count"), scene("paper_6_add_a_server")),
     ),
     Mutant(
         "change_in_effect_only_when_committed",
         "a change is committed by the majority before it, and two leaders see different ones",
-        raft("leader"),
-        _MAJORITY + "voters",
-        _MAJORITY + "at(self.commit).configuration.voters",
+        Edit(
+            raft("leader"),
+            "Leadership._majority",
+            "[own if node_id == self._self_id else of(self.progress[node_id]) for node_id in "
+            "self._journal.configurations.voters]",
+            "[own if node_id == self._self_id else of(self.progress[node_id]) for node_id in "
+            "self._journal.configurations.at(self.commit).configuration.voters]",
+        ),
         (scene("paper_6_leader_removes_itself"),),
     ),
     Mutant(
         "removed_leader_counts_itself",
         "a leader that removes itself commits its removal without a majority of those who stay",
-        raft("leader"),
-        "        return reached_by_majority(values)",
-        "        return reached_by_majority([*values, own])",
+        Edit(
+            raft("leader"), "Leadership._majority", "reached_by_majority(values)", "reached_by_majority([*values, own])"
+        ),
         (scene("paper_6_leader_removes_itself"),),
     ),
     Mutant(
         "truncated_change_stays",
         "a change that was never committed stays in force at one node",
-        raft("journal"),
-        "        self.configurations.truncate(from_index)\n",
-        "",
+        Edit(raft("journal"), "Journal.truncate", "self.configurations.truncate(from_index)", ""),
         (
             scene("paper_6_one_change_at_a_time"),
             safety("a_membership_change_that_is_truncated_goes_out_of_effect"),
@@ -84,9 +105,12 @@ MUTANTS = (
     Mutant(
         "change_forgotten_over_a_restart",
         "a node that restarts counts by a configuration that its log has left behind",
-        raft("journal"),
-        "        self._hold(entry)\n        self._note_configuration(entry)\n\n    def _reload",
-        "        self._hold(entry)\n\n    def _reload",
+        Edit(
+            raft("journal"),
+            "Journal._load_entry",
+            "self._hold(entry)\nself._note_configuration(entry)",
+            "self._hold(entry)",
+        ),
         (
             scene("paper_6_change_survives_restart"),
             safety("members_of_the_log_not_of_the_configuration_count_after_a_restart"),
@@ -95,17 +119,18 @@ MUTANTS = (
     Mutant(
         "promotion_during_another_change",
         "a promotion and a change that is not committed make majorities that do not overlap",
-        raft("membership_changes"),
-        "        if not current.promoting or not self._may_append_change(leadership):",
-        "        if not current.promoting:",
+        Edit(
+            raft("membership_changes"),
+            "MemberChanges.promote_learners",
+            "not current.promoting or not self._may_append_change(leadership)",
+            "not current.promoting",
+        ),
         (safety("no_learner_is_promoted_while_another_change_is_not_committed"),),
     ),
     Mutant(
         "learner_promoted_before_it_caught_up",
         "a voter that lacks the log makes the cluster wait, or fail, for it",
-        raft("progress"),
-        "        if self.match < self.round_end:\n            return False\n",
-        "",
+        Edit(raft("progress"), "Progress.finished_round_in_time", "if self.match < self.round_end: ...", ""),
         (unit("liveness", "a_learner_whose_rounds_take_long_is_not_promoted_until_one_does_not"),),
     ),
 )

@@ -3,30 +3,19 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from pathlib import Path
 
-from holdfast.chaos.patched_source import Patch
+from mutants.edit import Edit
 
 
 @dataclass(frozen=True)
 class Mutant:
-    """A deliberate mistake. file: from the root of the tree. old: text that stands in it exactly once. tests: pytest's
-    ids of those that must notice it, the likeliest first."""
+    """A deliberate safety bug."""
 
     name: str
     harm: str
-    file: str
-    old: str
-    new: str
+    edit: Edit
     tests: tuple[str, ...]
-
-    def applied(self, text: str) -> str:
-        """The file's text with the mistake in it. Raises DoesNotApply."""
-        return Patch(self.file, self.old, self.new).applied(text)
-
-    def source(self, root: Path) -> Path:
-        """Its file in a tree."""
-        return root / self.file
+    """The pytest IDs of the tests that must detect it, the likeliest first."""
 
 
 def scene(name: str) -> str:

@@ -1,14 +1,18 @@
 """Mistakes in replication: acknowledged entries lost, others committed, histories that differ unnoticed."""
 
+from mutants.edit import Edit
 from mutants.mutant import Mutant, raft, safety, scene, unit
 
 MUTANTS = (
     Mutant(
         "figure_8",
         "an entry of an earlier term is committed by counting, and overwritten by the next leader",
-        raft("leader"),
-        "if index > self.commit and self._journal.entry(index).term == self._term:",
-        "if index > self.commit:",
+        Edit(
+            raft("leader"),
+            "Leadership.committable",
+            "index > self.commit and self._journal.entry(index).term == self._term",
+            "index > self.commit",
+        ),
         (
             scene("paper_5_4_2_figure_8"),
             safety("a_leader_commits_by_counting_only_entries_of_its_own_term"),
@@ -17,17 +21,18 @@ MUTANTS = (
     Mutant(
         "stale_terms_acknowledgements",
         "an acknowledgement of an earlier leadership counts for entries that were overwritten since",
-        raft("raft"),
-        "        elif self.leadership is not None and message.term == self.term:\n            self.leadership.replied",
-        "        elif self.leadership is not None:\n            self.leadership.replied",
+        Edit(
+            raft("raft"),
+            "Raft._on_append_reply",
+            "self.leadership is not None and message.term == self.term",
+            "self.leadership is not None",
+        ),
         (scene("fault_b4_stale_acknowledgements"), safety("a_stale_terms_acknowledgement_does_not_count")),
     ),
     Mutant(
         "matching_entries_truncated",
         "an older AppendEntries removes entries that were acknowledged since",
-        raft("append_entries"),
-        "    new = message.entries[fresh:]",
-        "    new = message.entries",
+        Edit(raft("append_entries"), "accept", "message.entries[fresh:]", "message.entries"),
         (
             scene("fault_b1_matching_entries_stay"),
             safety("entries_that_match_are_never_truncated_by_an_older_append"),
@@ -36,18 +41,18 @@ MUTANTS = (
     Mutant(
         "committed_entries_truncated",
         "a conflict with what is committed is settled by deleting it",
-        raft("append_entries"),
-        "            if entry.index <= commit:\n                raise _diverged(entry.index)\n"
-        "            return offset",
-        "            return offset",
+        Edit(raft("append_entries"), "_count_existing", "if entry.index <= commit: ...", ""),
         (safety("a_conflict_with_a_committed_entry_stops_the_node"),),
     ),
     Mutant(
         "commit_beyond_what_was_compared",
         "a follower applies entries of its own that its leader does not have",
-        raft("raft"),
-        "self.commit = max(self.commit, min(message.commit, verdict.index))",
-        "self.commit = max(self.commit, min(message.commit, self.log.last_index))",
+        Edit(
+            raft("raft"),
+            "Raft._on_append",
+            "min(message.commit, verdict.index)",
+            "min(message.commit, self.log.last_index)",
+        ),
         (
             safety("commit_never_passes_the_last_index_that_was_compared"),
             scene("paper_5_3_consistency_check"),
@@ -56,65 +61,66 @@ MUTANTS = (
     Mutant(
         "commit_message_without_its_term",
         "a follower commits another entry than the leader did, at the same index",
-        raft("raft"),
-        "        if entry is not None and entry.term == message.index_term:",
-        "        if entry is not None:",
+        Edit(
+            raft("raft"),
+            "Raft._on_commit",
+            "entry is not None and entry.term == message.index_term",
+            "entry is not None",
+        ),
         (safety("a_commit_message_counts_only_for_an_entry_of_that_term_from_the_leader"),),
     ),
     Mutant(
         "commit_falls",
         "a node that was told of a commit forgets it and may truncate what it applied",
-        raft("raft"),
-        "self.commit = max(self.commit, min(message.commit, verdict.index))",
-        "self.commit = min(message.commit, verdict.index)",
+        Edit(
+            raft("raft"),
+            "Raft._on_append",
+            "max(self.commit, min(message.commit, verdict.index))",
+            "min(message.commit, verdict.index)",
+        ),
         (scene("fault_b1_matching_entries_stay"),),
     ),
     Mutant(
         "commit_message_takes_commit_back",
         "a Commit that comes late makes a node forget what is committed",
-        raft("raft"),
-        "            self.commit = max(self.commit, message.index)",
-        "            self.commit = message.index",
+        Edit(raft("raft"), "Raft._on_commit", "max(self.commit, message.index)", "message.index"),
         (scene("fault_b1_matching_entries_stay"),),
     ),
     Mutant(
         "match_falls",
         "a late acknowledgement takes back what is known to be replicated",
-        raft("progress"),
-        "        self.match = max(self.match, index)",
-        "        self.match = index",
+        Edit(raft("progress"), "Progress.acknowledged", "max(self.match, index)", "index"),
         (scene("fault_b1_matching_entries_stay"), scene("paper_5_3_pipeline")),
     ),
     Mutant(
         "next_falls_below_match",
         "a late rejection makes the leader send again what is acknowledged",
-        raft("progress"),
-        "        self.next = max(self.match + 1, min(hint, index))",
-        "        self.next = min(hint, index)",
+        Edit(raft("progress"), "Progress.rejected", "max(self.match + 1, min(hint, index))", "min(hint, index)"),
         (safety("next_index_stays_above_match_index"),),
     ),
     Mutant(
         "entry_before_is_not_compared",
         "entries are taken where the log before them is another one",
-        raft("append_entries"),
-        "    if previous is not None and previous.term != message.prev_term:",
-        "    if False:",
+        Edit(raft("append_entries"), "accept", "previous is not None and previous.term != message.prev_term", "False"),
         (scene("paper_5_3_consistency_check"), safety("a_conflict_skips_the_whole_term_but_nothing_committed")),
     ),
     Mutant(
         "append_below_the_base_refused",
         "a member that has trimmed further than its leader knows is taken for one that lost entries",
-        raft("append_entries"),
-        "    if previous is None and message.prev_index > journal.last_index:",
-        "    if previous is None:",
+        Edit(
+            raft("append_entries"),
+            "accept",
+            "previous is None and message.prev_index > journal.last_index",
+            "previous is None",
+        ),
         (safety("append_below_log_base_counts_as_committed"),),
     ),
     Mutant(
         "digest_before_is_not_compared",
         "two histories that differ go on side by side unnoticed",
-        raft("append_entries"),
-        "    if previous is not None and previous.digest != message.prev_digest:",
-        "    if False:",
+        Edit(
+            raft("append_entries"), "accept", "previous is not None and previous.digest != message.prev_digest", "False"
+        ),
         (
             scene("own_histories_that_differ"),
             safety("a_different_digest_at_the_same_index_and_term_is_divergence"),
@@ -123,25 +129,19 @@ MUTANTS = (
     Mutant(
         "digest_chain_is_not_checked",
         "a leader with damaged memory spreads what it holds",
-        raft("append_entries"),
-        "        _check_chain(journal, new)\n",
-        "",
+        Edit(raft("append_entries"), "accept", "_check_chain(journal, new)", ""),
         (safety("entries_that_break_the_digest_chain_are_rejected_before_anything_changes"),),
     ),
     Mutant(
         "applied_answer_to_the_wrong_client",
         "a client is told that its write was applied when another leader's entry took its place",
-        raft("proposals"),
-        "        if appended_term != term:",
-        "        if appended_term < 0:",
+        Edit(raft("proposals"), "Proposals.applied", "appended_term != term", "appended_term < 0"),
         (unit("parts", "an_entry_of_another_term_at_the_index_is_not_ours"),),
     ),
     Mutant(
         "older_session_is_still_heard",
         "what was sent over an older session arrives after what was sent over the newer one",
-        "cluster/peer/incoming.py",
-        '            self._mute(older, "superseded")\n        self._sessions',
-        "            pass\n        self._sessions",
+        Edit("cluster/peer/incoming.py", "Incoming.session_made", "self._mute(older, 'superseded')", "pass"),
         ("tests/unit/cluster/peer/test_peer_links.py::test_the_newest_session_of_a_peer_mutes_and_closes_the_older",),
     ),
 )

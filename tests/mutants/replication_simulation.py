@@ -40,9 +40,9 @@ EXPECTED_VIOLATIONS = {
 def mutate(name: str) -> dict[Path, str]:
     """Return the mutated text of each file that a mutant changes. Raises DoesNotApply."""
     texts: dict[Path, str] = {}
-    for patch in REVERTED_FIXES.get(name) or [next(mutant for mutant in MUTANTS if mutant.name == name)]:
-        source = ROOT / patch.file
-        texts[source] = patch.applied(texts.get(source) or source.read_text())
+    for edit in REVERTED_FIXES.get(name) or [next(mutant.edit for mutant in MUTANTS if mutant.name == name)]:
+        source = ROOT / edit.file
+        texts[source] = edit.applied(texts.get(source) or source.read_text())
     return texts
 
 

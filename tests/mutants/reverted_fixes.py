@@ -1,43 +1,67 @@
-"""Reverted fixes that the simulation of a mistaken operator must find. Reverting one may take several patches."""
+"""Reverted fixes that the simulation of a mistaken operator must find. Reverting one may take several edits."""
 
-from holdfast.chaos.patched_source import Patch
+from mutants.edit import Edit
 
 _TRANSITIONS = "cluster/replication/transitions.py"
 
-REVERTED_FIXES: dict[str, tuple[Patch, ...]] = {
+REVERTED_FIXES: dict[str, tuple[Edit, ...]] = {
     # A fenced primary accepts no login, so nobody without a token can lift the fence.
     "fence_needs_a_token": (
-        Patch(
+        Edit(
             "server/sys/replication.py",
-            "recovery(\n                        self._configure,",
-            "change(\n                        self._configure,",
+            "ReplicationPaths.mounts",
+            "recovery(self._configure, 'Configure how long a primary accepts writes without contact with its "
+            "secondaries.', _CONFIG | _CONFIRM)",
+            "change(self._configure, 'Configure how long a primary accepts writes without contact with its "
+            "secondaries.', _CONFIG | _CONFIRM)",
         ),
-        Patch(
+        Edit(
             "server/sys/replication.py",
-            "if fences and ctx.data[OPERATION_TOKEN]",
-            "if fences and ctx.data.get(OPERATION_TOKEN)",
+            "ReplicationPaths._check_confirmed",
+            "ctx.data[OPERATION_TOKEN]",
+            "ctx.data.get(OPERATION_TOKEN)",
         ),
     ),
     # A primary that is rebuilt from a snapshot overwrites its secondary.
     "rebuilt_primary_is_followed": (
-        Patch("cluster/replication/receiver.py", "forks.check_feed(bookmark, pulled)", "pass"),
-        Patch("cluster/replication/copying.py", "forks.check_copy(", "(lambda *_: None)("),
+        Edit("cluster/replication/receiver.py", "Receiver._follow", "forks.check_feed(bookmark, pulled)", "pass"),
+        Edit("cluster/replication/copying.py", "FullCopy.run", "forks.check_copy", "lambda *_: None"),
     ),
     # `update-primary` replaces the data with an unrelated primary's, without asking.
     "unrelated_primary_needs_no_confirmation": (
-        Patch(
-            "server/replication/following.py", "self._check_no_secrets if usable and not confirmed else None", "None"
+        Edit(
+            "server/replication/following.py",
+            "Follower._follow",
+            "self._check_no_secrets if usable and (not confirmed) else None",
+            "None",
         ),
     ),
     # A cluster that restores its former primary's snapshot becomes a second cluster with that ID.
     "snapshot_replaces_the_identity": (
-        Patch("cluster/snapshot/restore.py", "await self._plan_for_replication_set(head, force=force)", "None"),
+        Edit(
+            "cluster/snapshot/restore.py",
+            "Restorer._plan",
+            "await self._plan_for_replication_set(head, force=force)",
+            "None",
+        ),
     ),
     # After a demotion and a second promotion, the former primary is never told.
     "demotion_forgets_the_former_primary": (
-        Patch(_TRANSITIONS, "role=Role.SECONDARY, mode=mode)", "role=Role.SECONDARY, mode=mode, announce_to=())"),
-        Patch("cluster/replication/replication.py", "if entry.id == former_primary_id(entry.site)", "if False"),
+        Edit(
+            _TRANSITIONS,
+            "Transitions._demote",
+            "replace(self._primary(mode), role=Role.SECONDARY, mode=mode)",
+            "replace(self._primary(mode), role=Role.SECONDARY, mode=mode, announce_to=())",
+        ),
+        Edit(
+            "cluster/replication/replication.py",
+            "Replication._remind",
+            "entry.id == former_primary_id(entry.site)",
+            "False",
+        ),
     ),
     # A restore destroys the last copy of a write.
-    "no_safety_copy": (Patch("cluster/snapshot/safety_copies.py", "await self._save() if", "None if"),),
+    "no_safety_copy": (
+        Edit("cluster/snapshot/safety_copies.py", "SafetyCopies.protect", "await self._save()", "None"),
+    ),
 }

@@ -98,9 +98,9 @@ class Copy:
 
     def judge(self, mutant: Mutant, *, each: bool) -> Verdict:
         """Put a mutant in, run the tests, take it out."""
-        source = mutant.source(self.root)
+        source = self.root / mutant.edit.file
         text = source.read_text()
-        source.write_text(mutant.applied(text))
+        source.write_text(mutant.edit.applied(text))
         began_s = time.monotonic()
         try:
             caught_by = self.first_failure(mutant.tests)
@@ -156,7 +156,7 @@ def show(verdict: Verdict) -> None:
     test = verdict.caught_by.rpartition("/")[2] or "-"
     print(f"{verdict.mutant.name:44} {result:8} {verdict.seconds:6.1f} s {also} {test}", flush=True)
     if not verdict.good:
-        print(f"    {verdict.mutant.file}: {verdict.mutant.harm}", flush=True)
+        print(f"    {verdict.mutant.edit.file}: {verdict.mutant.harm}", flush=True)
 
 
 def main() -> int:

@@ -1,5 +1,6 @@
 """Mistakes on performance secondaries: writes that mean less than at the primary, and watches that miss changes."""
 
+from mutants.edit import Edit
 from mutants.mutant import Mutant
 
 
@@ -11,73 +12,87 @@ MUTANTS = (
     Mutant(
         "watch_position_of_own_log",
         "a watch that resumes on a secondary misses a change, and a cache serves the old secret indefinitely",
-        "cluster/replication/watch_positions.py",
-        "*history) | bookmark.revision",
-        "*history) | revision",
+        Edit(
+            "cluster/replication/watch_positions.py",
+            "WatchPositions.at",
+            "_tag(current.epoch.id, following.secondary_id, *history) | bookmark.revision",
+            "_tag(current.epoch.id, following.secondary_id, *history) | revision",
+        ),
         (_test("watches", "a_secondary_with_more_writes_than_its_primary_reports_a_missed_change"),),
     ),
     Mutant(
         "unconfirmed_empty_write",
         "a secondary acknowledges the deletion of a secret that it has not received, and the secret stays",
-        "core/pipeline/write_path.py",
-        "await secondary.confirm_result(write, txn, effective, result)",
-        "pass",
+        Edit(
+            "core/pipeline/write_path.py",
+            "WritePath._evaluate",
+            "await secondary.confirm_result(write, txn, effective, result)",
+            "pass",
+        ),
         (_test("secondary_writes", "delete_of_unreplicated_record_is_rejected_or_applied"),),
     ),
     Mutant(
         "use_counted_after_the_primary",
         "a single-use token makes several writes through a secondary",
-        "core/pipeline/write_path.py",
-        "await secondary.claim_use(write, txn, admitted.token)",
-        "pass",
+        Edit(
+            "core/pipeline/write_path.py",
+            "WritePath._evaluate",
+            "await secondary.claim_use(write, txn, admitted.token)",
+            "pass",
+        ),
         (_test("secondary_writes", "a_write_with_an_unknown_outcome_spends_a_use"),),
     ),
     Mutant(
         "local_part_skipped_on_retry",
         "a retried login on a secondary returns a token that was never stored",
-        "cluster/replication/shared_writes.py",
-        "        await self._commit_local_part(batch)\n",
-        "",
+        Edit(
+            "cluster/replication/shared_writes.py", "SharedWrites._resume", "await self._commit_local_part(batch)", ""
+        ),
         (_test("secondary_writes", "a_retried_login_returns_a_token_that_works"),),
     ),
     Mutant(
         "unconfirmed_missing_mount",
         "a secondary rejects a write to a mount that the primary has",
-        "core/pipeline/write_path.py",
-        "await self._stages.secondary.confirm_missing_route(write, error)",
-        "pass",
+        Edit(
+            "core/pipeline/write_path.py",
+            "WritePath._first_admission",
+            "await self._stages.secondary.confirm_missing_route(write, error)",
+            "pass",
+        ),
         (_test("secondary_writes", "a_write_reaches_a_mount_that_the_copy_lacks"),),
     ),
     Mutant(
         "forced_restore_reinstates_secondaries",
         "a revoked secondary receives data again after a forced restore",
-        "cluster/snapshot/restore.py",
-        "encode(without_revoked(earlier, current))",
-        "encode(earlier)",
+        Edit(
+            "cluster/snapshot/restore.py",
+            "Restorer._surviving_revocations",
+            "replication_records.encode(without_revoked(earlier, current))",
+            "replication_records.encode(earlier)",
+        ),
         (_test("restore", "a_forced_restore_undoes_no_revocation_and_no_filter"),),
     ),
     Mutant(
         "own_revisions_follow_the_primary",
         "the tokens of a restored secondary get revision 0, which preconditions take for absent",
-        "cluster/replication/own_revisions.py",
-        "if batch.puts:",
-        "if False:",
+        Edit("cluster/replication/own_revisions.py", "rewriting_batches", "batch.puts", "False"),
         (_test("restore", "the_own_records_of_a_restored_secondary_keep_a_revision"),),
     ),
     Mutant(
         "level_lowered_during_a_copy",
         "a rolled-back copy leaves level-2 data that an older release would open",
-        "cluster/replication/receiver.py",
-        "if bookmark.copying and not bookmark.usable:",
-        "if bookmark.copying:",
+        Edit(
+            "cluster/replication/receiver.py",
+            "Receiver._may_lower_level",
+            "bookmark.copying and (not bookmark.usable)",
+            "bookmark.copying",
+        ),
         (_test("restore", "the_level_falls_only_when_a_copy_can_no_longer_be_rolled_back"),),
     ),
     Mutant(
         "level_lowered_below_the_link",
         "an older release opens a cluster whose keyring it cannot read",
-        "cluster/replication/receiver.py",
-        "if link_header(link) is not None:",
-        "if False:",
+        Edit("cluster/replication/receiver.py", "Receiver._may_lower_level", "link_header(link) is not None", "False"),
         (_test("restore", "the_level_does_not_fall_while_the_keyring_link_needs_it"),),
     ),
 )

@@ -13,7 +13,10 @@ ROOT = Path(__file__).resolve().parents[3]
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
 def test_a_mutant_fits_the_source_exactly_once_and_leaves_it_readable(mutant: Mutant) -> None:
-    ast.parse(mutant.applied(mutant.source(ROOT).read_text()))
+    text = (ROOT / mutant.edit.file).read_text()
+    mutated = mutant.edit.applied(text)
+    compile(mutated, mutant.edit.file, "exec")
+    assert mutated != ast.unparse(ast.parse(text))
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)

@@ -1,0 +1,63 @@
+"""A change to a named function, located by its structure. README.md has the rules."""
+
+from __future__ import annotations
+
+import ast
+import builtins
+from dataclasses import dataclass
+from typing import Any
+
+from mutants.patterns import find, identifiers, rename, variables
+
+DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
+
+
+class DoesNotApply(Exception):
+    """An edit no longer matches the source."""
+
+
+@dataclass(frozen=True)
+class Edit:
+    """Replaces the one occurrence of a pattern in a function."""
+
+    file: str
+    function: str
+    """A qualified name, such as `Journal.truncate`. Empty for code outside any definition."""
+    pattern: str
+    replacement: str
+
+    def applied(self, text: str) -> str:
+        """Return the edited source, without its comments. Raises DoesNotApply."""
+        module = ast.parse(text)
+        self.apply(module)
+        return ast.unparse(module)
+
+    def apply(self, module: ast.Module) -> None:
+        """Edit a module in place. Raises DoesNotApply."""
+        pattern, replacement = ast.parse(self.pattern), ast.parse(self.replacement)
+        old: list[Any] = pattern.body
+        new: list[Any] = replacement.body
+        if all(len(body) == 1 and isinstance(body[0], ast.Expr) for body in (old, new)):
+            old, new = [old[0].value], [new[0].value]
+        names = identifiers(pattern)
+        matches = [match for scope in self._scopes(module) for match in find(old, scope, names & identifiers(scope))]
+        matches = [match for match in matches if not match.names] or matches
+        if len(matches) != 1:
+            raise self._error(f"`{self.pattern}` matches {len(matches)} times instead of once")
+        # A NameError would fail the tests, and so pass for a detected mutant.
+        unbound = variables(replacement) - identifiers(pattern) - vars(builtins).keys()
+        if unbound and (undefined := unbound - identifiers(module)):
+            raise self._error(f"the replacement uses {sorted(undefined)}, which the file no longer has")
+        rename(replacement, matches[0].names)
+        matches[0].replace(new)
+
+    def _scopes(self, module: ast.Module) -> list[ast.AST]:
+        """Return the definitions that fit the qualified name, ignoring any part of it that was renamed."""
+        scopes: list[ast.AST] = [module]
+        for name in self.function.split("."):
+            nodes = (node for scope in scopes for node in ast.walk(scope))
+            scopes = [node for node in nodes if isinstance(node, DEFINITIONS) and node.name == name] or scopes
+        return scopes
+
+    def _error(self, cause: str) -> DoesNotApply:
+        return DoesNotApply(f"{self.file}, {self.function or 'top level'}: {cause}. Update the mutant.")
