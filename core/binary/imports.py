@@ -57,7 +57,7 @@ async def start_plugins(engine: Any, _commit: object) -> Sequence[str]:
         except HoldfastError as error:
             return f"the plug-in of {path} is not running: {error.message}"
         except TimeoutError:
-            return f"the plug-in of {path} is still starting"
+            return f"the plug-in of {path} is still starting: repeat the command to wait for it"
         return ""
 
     locations = await engine.backends.locations()

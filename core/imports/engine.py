@@ -132,8 +132,9 @@ class ImportEngine:
                 "the import is incomplete: run `holdfast migrate vault-snapshot` again with the same file"
             )
         if state.phase is Phase.ACTIVE:
-            return _to_response(state)
-        response = _store(txn, msgspec.structs.replace(state, phase=Phase.ACTIVE, activated=rfc3339(ctx.now)))
+            response = _to_response(state)
+        else:
+            response = _store(txn, msgspec.structs.replace(state, phase=Phase.ACTIVE, activated=rfc3339(ctx.now)))
         return msgspec.structs.replace(response, follow_up=self._plugins and partial(start_plugins, self._plugins))
 
     async def _deactivate(self, ctx: HandlerContext, view: StorageView) -> Response:

@@ -99,7 +99,12 @@ def test_plugins_work_after_import_leader_failure_and_promotion(source):
         source.vault.stop()
         with follower(primary, primary.token) as api:
             assert "not activated" in api.request("POST", "auth/a/login", LOGIN, token="").text
-            holdfast("migrate activate -yes")
+            for _ in range(10):
+                activated = holdfast.run("migrate activate -yes")
+                if "is still starting" not in activated.err:
+                    break
+            assert activated.code == 0, activated.err
+            assert "plug-in" not in activated.err
             api.read("s/public/echo", token="")
             use_everything(api, source, 1)
 
