@@ -42,6 +42,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.kubernetes_pod import read_pod_credentials
 from holdfast.core.plugin.helpers.label_selectors import Selector, matches_selector
+from holdfast.core.plugin.presentation import LOGIN_ROLE, Format
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 _REJECTED = "the service account token is invalid or expired, or the role does not accept it"
@@ -68,7 +69,7 @@ _ANNOTATION = "vault.hashicorp.com/alias-metadata-"
 """The prefix of the service account annotations that become alias metadata."""
 
 _LOGIN: Mapping[str, Field] = {
-    "role": Text("Name of the role to log in with.", required=True),
+    "role": Text("Name of the role to log in with.", required=True, refers_to=LOGIN_ROLE),
     "jwt": Text("Service account token (JWT).", bytes_max=_TOKEN_BYTES_MAX, required=True, secret=True),
 }
 
@@ -81,7 +82,12 @@ class Config(Redacted, frozen=True, kw_only=True):
         str, Text("URL of the Kubernetes API server, such as https://10.0.0.1:6443.", required=True)
     ]
     kubernetes_ca_cert: Annotated[
-        str, Text("PEM-encoded CA certificates that verify the Kubernetes API server.", bytes_max=_TOKEN_BYTES_MAX)
+        str,
+        Text(
+            "PEM-encoded CA certificates that verify the Kubernetes API server.",
+            bytes_max=_TOKEN_BYTES_MAX,
+            value_format=Format.MULTILINE,
+        ),
     ] = ""
     token_reviewer_jwt: Annotated[
         str,
@@ -99,7 +105,10 @@ class Config(Redacted, frozen=True, kw_only=True):
     issuer: Annotated[str, Text("Required iss claim, if disable_iss_validation is false.")] = ""
     pem_keys: Annotated[
         tuple[str, ...],
-        Texts("PEM-encoded public keys or certificates. If set, one of them must have signed the token."),
+        Texts(
+            "PEM-encoded public keys or certificates. If set, one of them must have signed the token.",
+            value_format=Format.MULTILINE,
+        ),
         Stored(level=FeatureLevel.V0_3),
     ] = ()
     use_annotations_as_alias_metadata: Annotated[

@@ -57,6 +57,7 @@ from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, DisableRotation
 from holdfast.core.plugin.helpers.ldap import VAULT_DEFAULTS
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.presentation import PASSWORD_POLICY
 from holdfast.core.plugin.records import save
 from holdfast.core.plugin.side_effects import SideEffectContext, Threads
 from holdfast.proto.errors import FailedPrecondition
@@ -80,7 +81,9 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     format: int = 1
     directory: Directory
     params: TokenParams = TokenParams()
-    password_policy: Annotated[str, Text("Password policy for the password that config/rotate-root generates.")] = ""
+    password_policy: Annotated[
+        str, Text("Password policy for the password that config/rotate-root generates.", refers_to=PASSWORD_POLICY)
+    ] = ""
     rotation_url: Annotated[str, Text("LDAP server URL for config/rotate-root, if it differs from url.")] = ""
     disable_automated_rotation: DisableRotation = False
 

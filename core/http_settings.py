@@ -16,6 +16,7 @@ from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, records
 from holdfast.core.plugin.fields import Boolean, Texts
+from holdfast.core.plugin.presentation import Format
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.feature_level import FeatureLevel
 
@@ -224,14 +225,16 @@ _UI_HEADER = PathSpec(
         Operation.READ: OperationSpec(
             _read_ui_header,
             "Read a custom header.",
-            {"multivalue": Boolean("Return all values instead of the first.", default=False)},
+            {"multivalue": Boolean("Return all values instead of the first.", default=False, label="Multiple values")},
         ),
         Operation.UPDATE: OperationSpec(
             _set_ui_header,
             "Set a custom header.",
             {
-                "values": _HeaderValues("Values of the header.", count_max=16, distinct=False),
-                "multivalue": Boolean("Applies only to reads."),
+                "values": _HeaderValues(
+                    "Values of the header.", count_max=16, distinct=False, value_format=Format.LINES
+                ),
+                "multivalue": Boolean("Applies only to reads.", label="Multiple values"),
             },
         ),
         Operation.DELETE: OperationSpec(_remove_ui_header, "Remove a custom header."),

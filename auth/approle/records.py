@@ -28,6 +28,7 @@ from holdfast.core.plugin.forms import Networks
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash, hmac_sha256
 from holdfast.core.plugin.helpers.token_params import TokenParams
 from holdfast.core.plugin.local_storage import local_storage
+from holdfast.core.plugin.presentation import LOGIN_ROLE, Capture
 from holdfast.core.plugin.records import decoded, find
 from holdfast.proto.errors import Corruption, NotFound
 
@@ -129,7 +130,7 @@ async def hashes(view: StorageView, random_bytes: Callable[[int], bytes] | None 
     return await view.parsed("salt", Hashes)
 
 
-ROLE_NAME = {"role_name": "Name of the role (case-insensitive)."}
+ROLE_NAME = {"role_name": Capture("Name of the role (case-insensitive).", LOGIN_ROLE)}
 """The path parameter of role paths."""
 
 

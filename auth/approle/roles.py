@@ -26,6 +26,7 @@ from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec
 from holdfast.core.plugin.declared import defaults, parameters, response, unwritten, updated, with_nulls
 from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.presentation import PRIMARY
 from holdfast.proto.errors import AlreadyExists, InvalidArgument, Unimplemented
 
 DELETED_WITH_ROLE_MAX = 100
@@ -55,7 +56,7 @@ def role_paths() -> Sequence[PathSpec]:
         PathSpec(
             "role/{role_name}/role-id",
             {
-                Operation.READ: OperationSpec(_read_id, "Read the role ID."),
+                Operation.READ: OperationSpec(_read_id, "Read the role ID.", presentation=PRIMARY),
                 Operation.UPDATE: OperationSpec(_write_id, "Set the role ID.", {"role_id": _required(_ID)}),
             },
             "Manage a role's role ID.",

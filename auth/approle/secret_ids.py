@@ -32,6 +32,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.forms import Metadata, Networks, inside
 from holdfast.core.plugin.names import scan
+from holdfast.core.plugin.presentation import PRIMARY
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
@@ -80,7 +81,10 @@ def secret_id_paths() -> Sequence[PathSpec]:
     paths = (
         PathSpec(
             f"{base}/secret-id",
-            {Operation.LIST: listing, Operation.UPDATE: OperationSpec(_generate, "Generate a secret ID.", _NEW)},
+            {
+                Operation.LIST: listing,
+                Operation.UPDATE: OperationSpec(_generate, "Generate a secret ID.", _NEW, presentation=PRIMARY),
+            },
             "Generate or list a role's secret IDs.",
             captures=ROLE_NAME,
             caseless=True,

@@ -46,6 +46,7 @@ from holdfast.core.plugin.helpers.credentials.root_settings import (
     FederatedIdentity,
     IdentityTokenTtl,
 )
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.proto.errors import InvalidArgument
 
@@ -330,7 +331,10 @@ _CERTIFICATES = _Certificates(
     "certificates",
     {
         "aws_public_cert": Text(
-            "AWS public certificate, in PEM or base64-encoded PEM.", required=True, bytes_max=16 * 1024
+            "AWS public certificate, in PEM or base64-encoded PEM.",
+            required=True,
+            bytes_max=16 * 1024,
+            value_format=Format.MULTILINE,
         ),
         "type": Text(
             "Type of signature that the certificate verifies. Defaults to pkcs7.", choices=("pkcs7", "identity")

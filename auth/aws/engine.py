@@ -47,6 +47,7 @@ from holdfast.core.plugin.diagnostics import Finding, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.presentation import LOGIN_ROLE
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
 _REJECTED = "the AWS identity could not be verified, or the role does not accept it"
@@ -55,7 +56,10 @@ _SWEEP_PERIOD_S = 3600
 
 
 _LOGIN: Mapping[str, Field] = {
-    "role": Text("Name of the role to log in with. Defaults to the principal's name (iam) or the AMI ID (ec2)."),
+    "role": Text(
+        "Name of the role to log in with. Defaults to the principal's name (iam) or the AMI ID (ec2).",
+        refers_to=LOGIN_ROLE,
+    ),
     "iam_http_request_method": Text("HTTP method of the signed sts:GetCallerIdentity request. Must be POST."),
     "iam_request_url": Text("Base64-encoded URL of the signed request.", bytes_max=4096),
     "iam_request_body": Text("Base64-encoded body of the signed request.", bytes_max=4096),

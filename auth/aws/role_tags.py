@@ -34,6 +34,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.names import scan
+from holdfast.core.plugin.presentation import CREATES_ONLY
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -172,7 +173,9 @@ def paths(roles: Roles[Role]) -> Sequence[PathSpec]:
             "roletag-denylist/{role_tag...}",
             {
                 Operation.READ: OperationSpec(_read, "Read when the role tag was denied."),
-                Operation.UPDATE: OperationSpec(partial(_deny, roles), "Add the role tag to the deny list."),
+                Operation.UPDATE: OperationSpec(
+                    partial(_deny, roles), "Add the role tag to the deny list.", presentation=CREATES_ONLY
+                ),
                 Operation.DELETE: OperationSpec(_allow, "Remove the role tag from the deny list."),
             },
             "Manage an entry of the role tag deny list.",

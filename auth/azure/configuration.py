@@ -26,6 +26,7 @@ from holdfast.core.plugin.helpers.credentials.root_settings import (
     IdentityTokenTtl,
 )
 from holdfast.core.plugin.helpers.http_json import JsonResponse, Server
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
@@ -73,7 +74,10 @@ class Config(Redacted, frozen=True, kw_only=True):
         str, Text("The cloud: AzurePublicCloud (the default), AzureUSGovernmentCloud or AzureChinaCloud.")
     ] = ""
     jwks_url: Annotated[str, Text("JWKS URL of the tenant, instead of the cloud's.")] = ""
-    jwks_ca_pem: Annotated[str, Text("PEM-encoded CA certificates that verify jwks_url.", bytes_max=64 * 1024)] = ""
+    jwks_ca_pem: Annotated[
+        str,
+        Text("PEM-encoded CA certificates that verify jwks_url.", bytes_max=64 * 1024, value_format=Format.MULTILINE),
+    ] = ""
     client_id: Annotated[
         str, Text("Client ID of an application that can read virtual machines. Needed for bound_locations.")
     ] = ""

@@ -36,6 +36,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.presentation import LOGIN_ROLE
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _REJECTED = "the Azure token is invalid or expired, or the role does not accept its identity"
@@ -49,7 +50,7 @@ _RESOURCE = re.compile(
 )
 
 _LOGIN: Mapping[str, Field] = {
-    "role": Text("Name of the role to log in with.", required=True),
+    "role": Text("Name of the role to log in with.", required=True, refers_to=LOGIN_ROLE),
     "jwt": Text("Access token (JWT) of the managed identity.", bytes_max=_PEM_BYTES_MAX, required=True, secret=True),
     **{
         name: Text("Accepted for compatibility with Vault and ignored: the value is taken from the token.")

@@ -22,6 +22,7 @@ from holdfast.common.insecure import Risk
 from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Integer, Text, Texts
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, no_effect
 from holdfast.core.plugin.forms import matches
+from holdfast.core.plugin.presentation import Format
 from holdfast.proto.errors import InvalidArgument
 
 NAME_BYTES_MAX = 512
@@ -61,7 +62,12 @@ class Role(AnyRole, frozen=True, kw_only=True):
     """A role of the `cert` auth method: a trusted certificate and constraints on clients."""
 
     certificate: Annotated[
-        str, Text("PEM-encoded CA certificate to trust, or a single client certificate.", bytes_max=_PEM_BYTES_MAX)
+        str,
+        Text(
+            "PEM-encoded CA certificate to trust, or a single client certificate.",
+            bytes_max=_PEM_BYTES_MAX,
+            value_format=Format.MULTILINE,
+        ),
     ] = ""
     allowed_names: Annotated[tuple[str, ...], _names("common names, DNS SANs or email SANs"), NULL_UNTIL_WRITTEN] = ()
     allowed_common_names: Annotated[tuple[str, ...], _names("common names"), NULL_UNTIL_WRITTEN] = ()
@@ -74,7 +80,8 @@ class Role(AnyRole, frozen=True, kw_only=True):
         tuple[str, ...],
         Constraints(
             "Extensions that the certificate must have, as OID:VALUE or hex:OID:DER; * in a value matches any"
-            " characters."
+            " characters.",
+            value_format=Format.LINES,
         ),
         NULL_UNTIL_WRITTEN,
     ] = ()
@@ -99,6 +106,7 @@ class Role(AnyRole, frozen=True, kw_only=True):
         Text(
             "PEM-encoded certificates that may sign OCSP responses, in addition to the issuing CA.",
             bytes_max=_PEM_BYTES_MAX,
+            value_format=Format.MULTILINE,
         ),
     ] = ""
     ocsp_fail_open: Annotated[bool, Boolean("Allow the login if the OCSP servers give no valid response.")] = False

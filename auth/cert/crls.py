@@ -38,6 +38,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.records import decoded
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
@@ -49,7 +50,9 @@ FETCH_S = 3600
 """The refresh interval of a CRL, in seconds. An expired CRL is refreshed sooner."""
 
 _LIST: Mapping[str, Field] = {
-    "crl": Text("CRL in PEM or base64-encoded DER. Set either crl or url.", bytes_max=BYTES_MAX),
+    "crl": Text(
+        "CRL in PEM or base64-encoded DER. Set either crl or url.", bytes_max=BYTES_MAX, value_format=Format.MULTILINE
+    ),
     "url": Text("URL from which the CRL is fetched every hour. Set either crl or url."),
     "fail_open": Boolean("Allow logins while the CRL is past its next update time.", default=True),
 }

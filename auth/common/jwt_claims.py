@@ -15,6 +15,7 @@ from holdfast.common import insecure
 from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Object, Text, Texts
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, no_effect
 from holdfast.core.plugin.forms import matches
+from holdfast.core.plugin.presentation import Format
 
 ALGORITHMS = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA")
 """The supported JWT signature algorithms, all of which are asymmetric."""
@@ -64,7 +65,9 @@ class Role(AnyRole, frozen=True, kw_only=True):
         ),
     ] = "client"
     allowed_redirect_uris: Annotated[
-        tuple[str, ...], Texts("Allowed values of redirect_uri in OIDC logins.", distinct=False), NULL_UNTIL_WRITTEN
+        tuple[str, ...],
+        Texts("Allowed values of redirect_uri in OIDC logins.", distinct=False, value_format=Format.LINES),
+        NULL_UNTIL_WRITTEN,
     ] = ()
     oidc_scopes: Annotated[
         tuple[str, ...], Texts("OIDC scopes to request in addition to openid.", distinct=False), NULL_UNTIL_WRITTEN

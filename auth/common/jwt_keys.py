@@ -26,6 +26,7 @@ from holdfast.common.insecure import url_risks
 from holdfast.core.plugin import Boolean, HandlerContext, Redacted, StorageView, Text, Texts
 from holdfast.core.plugin.declared import Stored, no_effect
 from holdfast.core.plugin.forms import JsonText
+from holdfast.core.plugin.presentation import LOGIN_ROLE
 from holdfast.core.plugin.records import find
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
@@ -66,7 +67,7 @@ class Config(Redacted, frozen=True, kw_only=True):
         Texts("Allowed signing algorithms.", choices=claims.ALGORITHMS),
         Stored(parameter="jwt_supported_algs"),
     ] = ()
-    default_role: Annotated[str, Text("Role to use if a login names none.")] = ""
+    default_role: Annotated[str, Text("Role to use if a login names none.", refers_to=LOGIN_ROLE)] = ""
     client_id: Annotated[str, Text("OAuth client ID for OIDC logins."), Stored(parameter="oidc_client_id")] = ""
     client_secret: Annotated[
         str, Text("OAuth client secret for OIDC logins.", secret=True), Stored(parameter="oidc_client_secret")

@@ -51,22 +51,40 @@ class Directory(LdapEndpoint, frozen=True, kw_only=True):
     """The LDAP configuration. next_bindpass: the password of an unfinished rotation, which may be in effect."""
 
     binddn: Annotated[
-        str, Text("DN of the account that searches for users and groups. If empty, searches for users are anonymous.")
+        str,
+        Text(
+            "DN of the account that searches for users and groups. If empty, searches for users are anonymous.",
+            label="Bind DN",
+        ),
     ] = ""
-    bindpass: Annotated[str, Text("Password of the binddn account.", secret=True)] = ""
+    bindpass: Annotated[str, Text("Password of the binddn account.", secret=True, label="Bind password")] = ""
     next_bindpass: str = ""
-    userdn: Annotated[str, Text("Base DN under which to search for users.")] = ""
+    userdn: Annotated[str, Text("Base DN under which to search for users.", label="User DN")] = ""
     userattr: Annotated[
         str, _attribute("Attribute that holds the username and becomes the entity alias. Its values must be unique.")
     ] = "cn"
     userfilter: Annotated[
-        str, Text("Go template of the user search filter. It can use {{.UserAttr}} and {{.Username}}.", bytes_max=4096)
+        str,
+        Text(
+            "Go template of the user search filter. It can use {{.UserAttr}} and {{.Username}}.",
+            bytes_max=4096,
+            label="User filter",
+        ),
     ] = ""
-    discoverdn: Annotated[bool, Boolean("Find the user's DN with an anonymous search if binddn is not set.")] = False
-    upndomain: Annotated[str, Text("Active Directory UPN domain. Users bind as NAME@DOMAIN.")] = ""
-    groupdn: Annotated[str, Text("Base DN under which to search for groups. If empty, users have no LDAP groups.")] = ""
+    discoverdn: Annotated[
+        bool, Boolean("Find the user's DN with an anonymous search if binddn is not set.", label="Discover the bind DN")
+    ] = False
+    upndomain: Annotated[str, Text("Active Directory UPN domain. Users bind as NAME@DOMAIN.", label="UPN domain")] = ""
+    groupdn: Annotated[
+        str, Text("Base DN under which to search for groups. If empty, users have no LDAP groups.", label="Group DN")
+    ] = ""
     groupfilter: Annotated[
-        str, Text("Go template of the group search filter. It can use {{.UserDN}} and {{.Username}}.", bytes_max=4096)
+        str,
+        Text(
+            "Go template of the group search filter. It can use {{.UserDN}} and {{.Username}}.",
+            bytes_max=4096,
+            label="Group filter",
+        ),
     ] = ""
     groupattr: Annotated[
         str, _attribute("Attribute that holds a group's name, or its DN as memberOf does. A DN's first CN is the name.")
@@ -81,10 +99,15 @@ class Directory(LdapEndpoint, frozen=True, kw_only=True):
     ] = False
     anonymous_group_search: Annotated[bool, Boolean("Bind anonymously to search for groups.")] = False
     use_pre111_group_cn_behavior: Annotated[
-        bool, Boolean("Name a group by the CN of its DN only if the DN spells the attribute CN in upper case.")
+        bool,
+        Boolean(
+            "Name a group by the CN of its DN only if the DN spells the attribute CN in upper case.",
+            label="Group CN behavior before Vault 1.1.1",
+        ),
     ] = False
     enable_samaccountname_login: Annotated[
-        bool, Boolean("With upndomain and binddn, also find users by sAMAccountName.")
+        bool,
+        Boolean("With upndomain and binddn, also find users by sAMAccountName.", label="Enable sAMAccountName login"),
     ] = False
     username_as_alias: Annotated[bool, Boolean("Use the username as the entity alias.")] = False
     case_sensitive_names: Annotated[

@@ -13,7 +13,9 @@ from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec
 from holdfast.core.plugin.declared import require_levels, with_nulls
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.helpers.token_params import token_risks
+from holdfast.core.plugin.labels import label_of
 from holdfast.core.plugin.names import PAGING, all_names, names_in
+from holdfast.core.plugin.presentation import Capture, Reference
 from holdfast.core.plugin.records import find
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
@@ -56,10 +58,9 @@ class Records(ABC, Generic[T]):
         self.kind = kind
         self.folder = folder
         self.fields = fields
-        self.captures = {
-            capture: f"Name of the {singular}." if exact else f"Name of the {singular} (case-insensitive)."
-        }
         self._path, self._lists = path, lists or (path,)
+        name = f"Name of the {singular}." if exact else f"Name of the {singular} (case-insensitive)."
+        self.captures = {capture: Capture(name, Reference(singular, self._lists[0], caseless=not exact))}
         self._singular, self._plural, self._about = singular, plural, about or f"Manage one of the {plural}."
         self._capture, self._exact, self._creates = capture, exact, creates
         self._count_max, self._calls_external = count_max, calls_external
@@ -97,7 +98,7 @@ class Records(ABC, Generic[T]):
         }
         lists = {Operation.LIST: listing, Operation.READ: listing}
         return (
-            *(PathSpec(path, lists, f"List all {self._plural}.") for path in self._lists),
+            *(PathSpec(path, lists, f"List all {self._plural}.", label=label_of(self._plural)) for path in self._lists),
             PathSpec(
                 f"{self._path}/{{{self._capture}}}",
                 operations,

@@ -50,6 +50,7 @@ from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.presentation import LOGIN_ROLE
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 _REJECTED = "the JWT is invalid or expired, or the role does not accept its service account or instance"
@@ -70,7 +71,7 @@ _OLDER_NAMES = {
 """Vault's deprecated role parameters and their replacements."""
 
 _LOGIN: Mapping[str, Field] = {
-    "role": Text("Name of the role to log in with.", required=True),
+    "role": Text("Name of the role to log in with.", required=True, refers_to=LOGIN_ROLE),
     "jwt": Text("JWT signed by Google or by the service account.", bytes_max=64 * 1024, required=True, secret=True),
 }
 

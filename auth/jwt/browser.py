@@ -22,6 +22,7 @@ from holdfast.auth.common.jwt_claims import Role
 from holdfast.auth.common.jwt_keys import Config
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.plugin import MALFORMED, Field, HandlerContext, Redacted, StorageView, Text
+from holdfast.core.plugin.presentation import LOGIN_ROLE
 from holdfast.proto.errors import InvalidArgument
 
 VALID_S = 300
@@ -31,7 +32,7 @@ COMMAND_URI = "http://localhost:8250/oidc/callback"
 """The callback URL of the command-line client, as in Vault."""
 
 BEGIN: Mapping[str, Field] = {
-    "role": Text("Name of the role to log in with. Defaults to default_role."),
+    "role": Text("Name of the role to log in with. Defaults to default_role.", refers_to=LOGIN_ROLE),
     "redirect_uri": Text(
         "URL to which the provider redirects the browser. It must be in the role's allowed_redirect_uris.",
         bytes_max=2048,

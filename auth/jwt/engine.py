@@ -47,6 +47,7 @@ from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.forms import Objects
+from holdfast.core.plugin.presentation import LOGIN_ROLE, Format
 from holdfast.core.plugin.records import save
 from holdfast.proto.errors import InvalidArgument
 
@@ -64,6 +65,7 @@ _CASE_INSENSITIVE_CLAIMS = ("email", "mail", "preferred_username", "unique_name"
 _CA = Text(
     "PEM-encoded CA certificates that verify the issuer's HTTPS server. Defaults to the system's CAs.",
     bytes_max=PEM_BYTES_MAX,
+    value_format=Format.MULTILINE,
 )
 CONFIG: Mapping[str, Field] = {
     **parameters(Config, replaces=True),
@@ -83,7 +85,7 @@ _EXPLAIN: Mapping[str, Field] = {
         "Access token with which the azure provider fetches the groups.", bytes_max=PEM_BYTES_MAX, secret=True
     ),
 }
-_LOGIN = {"role": Text("Name of the role to log in with. Defaults to default_role."), **_EXPLAIN}
+_LOGIN = {"role": Text("Name of the role to log in with. Defaults to default_role.", refers_to=LOGIN_ROLE), **_EXPLAIN}
 
 
 class JwtMethod:

@@ -31,6 +31,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX
 from holdfast.proto.errors import Overloaded
 from holdfast.storage.transaction import Transaction
@@ -58,7 +59,11 @@ _TOKEN: Mapping[str, Field] = {
 
 _POLICY: Mapping[str, Field] = {
     "name": Text("Name of the policy that the draft would replace.", required=True),
-    "policy": Text("Draft policy document. If empty, the policy's deletion is checked.", bytes_max=2 * TEXT_BYTES_MAX),
+    "policy": Text(
+        "Draft policy document. If empty, the policy's deletion is checked.",
+        bytes_max=2 * TEXT_BYTES_MAX,
+        value_format=Format.MULTILINE,
+    ),
     "limit": _LIMIT,
     **period_fields(draft_policy.DEFAULT_HOURS),
 }

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any
 from uuid import UUID
 
@@ -14,8 +15,8 @@ from holdfast.core.audit.hashing import AUDIT_PREFIX, SALT_BYTES_MAX, Hasher, sp
 from holdfast.core.audit.table import Device
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
-from holdfast.core.plugin.audit_device import chain_mac
-from holdfast.core.plugin.fields import Boolean, Field, Text
+from holdfast.core.plugin.audit_device import AuditDeviceType, chain_mac
+from holdfast.core.plugin.fields import Boolean, Field, Text, schema_of
 from holdfast.core.plugin.forms import Objects, Options
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound
@@ -35,6 +36,23 @@ _ENABLE_FIELDS = {
     **DEVICE_FIELDS,
     "local": Boolean("Has no effect, because each cluster has its own audit devices. Vault mode returns it."),
 }
+
+
+_LINE_OPTIONS: Mapping[str, Field] = {
+    "hmac_accessor": Boolean("Record token accessors as HMACs.", default=True, label="Hash accessors"),
+    "elide_list_responses": Boolean("Record only the number of keys in the response to a list.", default=False),
+}
+
+
+@dataclass(frozen=True, kw_only=True)
+class _DeviceOptions(Options):
+    """The options of a device. The schema describes those of each device type."""
+
+    types: Mapping[str, AuditDeviceType]
+
+    def schema(self) -> dict[str, Any]:
+        by_type = {name: schema_of({**kind.options, **_LINE_OPTIONS}) for name, kind in self.types.items()}
+        return super().schema() | {"x-holdfast-schema-by-type": by_type}
 
 
 def audit_mounts(devices: AuditDevices) -> Sequence[SystemMount]:
@@ -68,6 +86,7 @@ class AuditEngine:
         self._devices = devices
 
     def paths(self) -> Sequence[PathSpec]:
+        fields = {**_ENABLE_FIELDS, "options": _DeviceOptions(DEVICE_FIELDS["options"].help, types=self._devices.types)}
         return (
             PathSpec(
                 "",
@@ -79,7 +98,7 @@ class AuditEngine:
                 "{device}",
                 {
                     Operation.UPDATE: OperationSpec(
-                        self._enable, "Enable an audit device.", _ENABLE_FIELDS, calls_external=True
+                        self._enable, "Enable an audit device.", fields, calls_external=True
                     ),
                     Operation.DELETE: OperationSpec(self._disable, "Disable an audit device."),
                 },

@@ -39,6 +39,7 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.presentation import ENTITY_ID
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction
@@ -61,7 +62,7 @@ _FIELDS: Mapping[str, Field] = {
     "path": Text('Path of the request or of one of its effects, in its namespace. A trailing "*" matches any suffix.'),
     "operation": Text("Operation of the request, such as read or update, or the name of an event."),
     "outcome": Text("Outcome of the request. It is unknown if the log has no response.", choices=OUTCOMES),
-    "entity_id": Text("ID of the caller's entity."),
+    "entity_id": Text("ID of the caller's entity.", refers_to=ENTITY_ID),
     "display_name": Text("Display name of the caller's token."),
     "accessor": Text("Accessor of the caller's token, or its hash from an audit entry.", secret=True),
     "token": Text("The caller's token, or its hash from an audit entry.", bytes_max=BATCH_CHARS_MAX, secret=True),

@@ -10,6 +10,7 @@ import msgspec
 
 from holdfast.core.audit_search.messages import HASH_PREFIX
 from holdfast.core.plugin import Boolean, Duration, Field, Object, Operation, Text, Texts
+from holdfast.core.plugin.presentation import ENTITY_ID, POLICY
 
 UNKNOWN = HASH_PREFIX
 """Stands for a string that is not known, because an audit log has only its hash."""
@@ -29,9 +30,12 @@ QUESTION: Mapping[str, Field] = {
         "Policies of a hypothetical token, which is used if the accessor names no valid token.",
         default=None,
         count_max=_POLICIES_MAX,
+        refers_to=POLICY,
     ),
-    "entity_id": Text("Entity of the hypothetical token."),
-    "identity_policies": Texts("Policies that replace those of that entity.", default=None, count_max=_POLICIES_MAX),
+    "entity_id": Text("Entity of the hypothetical token.", refers_to=ENTITY_ID),
+    "identity_policies": Texts(
+        "Policies that replace those of that entity.", default=None, count_max=_POLICIES_MAX, refers_to=POLICY
+    ),
     "token_namespace": Text(
         "Namespace of the token. The default is the request's or any ancestor.", default=None, bytes_max=_TEXT_BYTES_MAX
     ),

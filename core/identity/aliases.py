@@ -14,13 +14,16 @@ from holdfast.core.identity.entities import persona_update
 from holdfast.core.identity.records import ALIASES_MAX, Alias, Entity
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.fields import NullMap
+from holdfast.core.plugin.presentation import AUTH_ACCESSOR, EDITS_ONLY, ENTITY_ID
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
 _FIELDS: Mapping[str, Field] = {
     "name": fields.ALIAS_NAME,
-    "mount_accessor": Text("Accessor of the auth method's mount, as listed by sys/auth."),
-    "canonical_id": Text("ID of the entity that owns the alias. If omitted, a new entity is created."),
-    "entity_id": Text("Deprecated name for canonical_id.", deprecated="canonical_id"),
+    "mount_accessor": Text("Accessor of the auth method's mount, as listed by sys/auth.", refers_to=AUTH_ACCESSOR),
+    "canonical_id": Text(
+        "ID of the entity that owns the alias. If omitted, a new entity is created.", refers_to=ENTITY_ID
+    ),
+    "entity_id": Text("Deprecated name for canonical_id.", deprecated="canonical_id", refers_to=ENTITY_ID),
     "custom_metadata": fields.IdentityMetadata("Custom metadata of the alias, as string key-value pairs."),
 }
 
@@ -28,7 +31,7 @@ _FIELDS: Mapping[str, Field] = {
 def alias_paths() -> Sequence[PathSpec]:
     """Return the paths below `identity/entity-alias`, and below its deprecated names `alias` and `persona`."""
     create = OperationSpec(_write, "Create or update an entity alias.", {**_FIELDS, "id": Text("ID of the alias.")})
-    update = OperationSpec(_write, "Update an entity alias.", _FIELDS)
+    update = OperationSpec(_write, "Update an entity alias.", _FIELDS, presentation=EDITS_ONLY)
     return (
         PathSpec("entity-alias", {Operation.UPDATE: create}, "Entity aliases.", null_clears=True),
         *_id_paths("entity-alias", update),

@@ -17,6 +17,7 @@ from holdfast.core.identity.oidc.tokens import token_paths
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import with_effects
+from holdfast.core.plugin.presentation import AUTH_ACCESSOR
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.proto.errors import InvalidArgument
 
@@ -27,7 +28,7 @@ _LOOKUP = {
     "name": fields.Name("Name of the entity or group.", slashes=True),
     "alias_id": Text("ID of an alias."),
     "alias_name": Text("Name of an alias. Requires alias_mount_accessor."),
-    "alias_mount_accessor": Text("Accessor of the alias's mount."),
+    "alias_mount_accessor": Text("Accessor of the alias's mount.", refers_to=AUTH_ACCESSOR),
 }
 
 

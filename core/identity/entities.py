@@ -25,6 +25,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.presentation import ENTITY_ID, STORES_NOTHING
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import InvalidArgument, NotFound
 
@@ -44,10 +45,14 @@ _PERSONA: Mapping[str, Field] = {
     "metadata": _FIELDS["metadata"],
     **dict.fromkeys(("entity_id", "mount_accessor"), Text("Has no effect: use entity-alias to create an alias.")),
 }
-_DELETE: Mapping[str, Field] = {"entity_ids": fields.Ids("IDs of the entities to delete.", count_max=BATCH_MAX)}
+_DELETE: Mapping[str, Field] = {
+    "entity_ids": fields.Ids("IDs of the entities to delete.", count_max=BATCH_MAX, refers_to=ENTITY_ID)
+}
 _MERGE: Mapping[str, Field] = {
-    "from_entity_ids": fields.Ids("IDs of the entities to merge and remove.", count_max=MERGED_MAX),
-    "to_entity_id": Text("ID of the entity to merge into."),
+    "from_entity_ids": fields.Ids(
+        "IDs of the entities to merge and remove.", count_max=MERGED_MAX, refers_to=ENTITY_ID
+    ),
+    "to_entity_id": Text("ID of the entity to merge into.", refers_to=ENTITY_ID),
     "force": Boolean(
         "Where aliases of the same mount conflict, keep the alias of the entity merged into.", default=False
     ),
@@ -91,7 +96,9 @@ def entity_paths() -> Sequence[PathSpec]:
 
 def persona_update() -> OperationSpec:
     """Return the write of `persona/id/ID`, which in Vault addresses an entity although its read addresses an alias."""
-    return OperationSpec(_write, "Deprecated. Update the entity with this ID, as Vault does.", _PERSONA)
+    return OperationSpec(
+        _write, "Deprecated. Update the entity with this ID, as Vault does.", _PERSONA, presentation=STORES_NOTHING
+    )
 
 
 def _update_path(

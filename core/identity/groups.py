@@ -15,6 +15,7 @@ from holdfast.core.identity.records import MEMBER_GROUPS_MAX, MEMBERS_MAX, Alias
 from holdfast.core.mounts.table import MountTable
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.presentation import AUTH_ACCESSOR, EDITS_ONLY, ENTITY_ID, GROUP_ID
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound
 
@@ -22,16 +23,22 @@ _FIELDS: Mapping[str, Field] = {
     "type": Text('"internal", or "external" for a group whose membership comes from logins.', choices=tuple(GroupType)),
     "metadata": fields.IdentityMetadata("String key-value pairs, which policy templates can use."),
     "policies": fields.IdentityPolicies("Policies that apply to all members of the group.", default=None),
-    "member_entity_ids": fields.Ids("IDs of the member entities.", default=None, count_max=MEMBERS_MAX),
-    "member_group_ids": fields.Ids("IDs of the member groups.", default=None, count_max=MEMBER_GROUPS_MAX),
+    "member_entity_ids": fields.Ids(
+        "IDs of the member entities.", default=None, count_max=MEMBERS_MAX, refers_to=ENTITY_ID
+    ),
+    "member_group_ids": fields.Ids(
+        "IDs of the member groups.", default=None, count_max=MEMBER_GROUPS_MAX, refers_to=GROUP_ID
+    ),
 }
 _NAME: Mapping[str, Field] = {"name": fields.Name("Name of the group. Generated if omitted.", slashes=True)}
 _ID: Mapping[str, Field] = {"id": Text("ID of the group or group alias.")}
 _SAME_ID: Mapping[str, Field] = {"id": Text("ID that the group with this name must have.")}
 _ALIAS: Mapping[str, Field] = {
     "name": fields.ALIAS_NAME,
-    "mount_accessor": Text("Accessor of the auth method's mount, as listed by sys/auth."),
-    "canonical_id": Text("ID of the external group that owns the alias. If omitted, a new group is created."),
+    "mount_accessor": Text("Accessor of the auth method's mount, as listed by sys/auth.", refers_to=AUTH_ACCESSOR),
+    "canonical_id": Text(
+        "ID of the external group that owns the alias. If omitted, a new group is created.", refers_to=GROUP_ID
+    ),
 }
 
 
@@ -71,7 +78,7 @@ def group_paths() -> Sequence[PathSpec]:
             "group-alias/id/{id}",
             {
                 Operation.READ: OperationSpec(_read_alias, "Read a group alias."),
-                Operation.UPDATE: OperationSpec(_write_alias, "Update a group alias.", _ALIAS),
+                Operation.UPDATE: OperationSpec(_write_alias, "Update a group alias.", _ALIAS, presentation=EDITS_ONLY),
                 Operation.DELETE: OperationSpec(
                     _delete_alias, "Delete a group alias. Logins no longer add members to its group."
                 ),

@@ -22,13 +22,18 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.helpers.imported import UnixTime
 from holdfast.core.plugin.names import scan
+from holdfast.core.plugin.presentation import AUTH_ACCESSOR
 
 _IMPORT = {
     "users": Objects(
         "Users to lock out.",
         members={
             "mount_accessor": Text(
-                "Accessor of the auth method.", required=True, pattern=r"[\w.-]+", rule="an accessor"
+                "Accessor of the auth method.",
+                required=True,
+                pattern=r"[\w.-]+",
+                rule="an accessor",
+                refers_to=AUTH_ACCESSOR,
             ),
             "name": Text("Name under which the auth method counts failures.", required=True),
             "locked": UnixTime("When the lockout began.", required=True),
@@ -51,7 +56,11 @@ class LockedUsersEngine:
     sole_routes = ("", "{mount_accessor}/unlock/{alias_identifier...}")
 
     def paths(self) -> Sequence[PathSpec]:
-        of_mount = {"mount_accessor": Text("List only the users of the auth method with this mount accessor.")}
+        of_mount = {
+            "mount_accessor": Text(
+                "List only the users of the auth method with this mount accessor.", refers_to=AUTH_ACCESSOR
+            )
+        }
         return (
             PathSpec(
                 "", {Operation.READ: OperationSpec(_list, "List the locked users.", of_mount)}, "The locked users."

@@ -28,6 +28,7 @@ from holdfast.core.plugin.binary.catalog import Entry
 from holdfast.core.plugin.binary.process import Settings, find_problem
 from holdfast.core.plugin.catalog import Plugin
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.presentation import Format
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 _KIND = {"kind": "Plug-in type: secret, auth, database or audit."}
@@ -37,8 +38,15 @@ _REGISTER = {
     "command": Text("Name of the file in the plugin directory."),
     "sha256": Text("SHA-256 of the file, in hexadecimal."),
     "sha_256": Text("Another name for sha256."),
-    "args": Texts("Arguments of the command. Requires plugin_allow_args in the node's configuration.", distinct=False),
-    "env": Texts("Variables as NAME=VALUE. Each name must be in plugin_allowed_env in the node's configuration."),
+    "args": Texts(
+        "Arguments of the command. Requires plugin_allow_args in the node's configuration.",
+        distinct=False,
+        value_format=Format.LINES,
+    ),
+    "env": Texts(
+        "Variables as NAME=VALUE. Each name must be in plugin_allowed_env in the node's configuration.",
+        value_format=Format.LINES,
+    ),
     "oci_image": Text("Must be empty, because plug-ins do not run in containers."),
     "runtime": Text("Must be empty, because plug-ins do not run in containers."),
     "download": Boolean("Must be false, because nodes do not download plug-ins."),

@@ -62,7 +62,9 @@ class Introspection:
 
     def paths(self) -> Sequence[PathSpec]:
         """Return the paths. They receive the whole storage tree, because they read policies and the mount table."""
-        mount_filter = {"mount": Text("Describe only the mount at this path.")}
+        mount_filter = {
+            "mount": Text("Describe only the mount at this path, or a part of `sys`, such as `sys/quotas`.")
+        }
         openapi = OperationSpec(self._openapi, "Read the OpenAPI document.", mount_filter)
         path = {"path": "A request path or a mount path."}
         return (
@@ -142,7 +144,7 @@ class Introspection:
         seen = await self._visible_mounts(ctx, view)
         mount_path = ctx.data["mount"].strip("/")
         if mount_path:
-            seen = [mount for mount in seen if mount.path == f"{mount_path}/"]
+            seen = [mount for mount in seen if _is_selected(mount.path, f"{mount_path}/")]
             if not seen:
                 raise NotFound("no such mount, or it is not visible to the token")
         enabled = [mount.path for mount in seen if not mount.path.startswith("sys/")]
@@ -159,6 +161,9 @@ class Introspection:
         for mount in seen:
             if mount.engine.type == BINARY_TYPE and mount.path not in omitted:
                 plugin_help.add_paths(described, mount.path, await plugin_help.load(view, mount.view_prefix))
+        if mount_path.startswith("sys/"):
+            paths = described["paths"]
+            described["paths"] = {path: paths[path] for path in paths if f"{path}/".startswith(f"/{mount_path}/")}
         return Response(data=described, warnings=warnings)
 
     async def _list_mounts(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -241,6 +246,13 @@ class Introspection:
         if caller.entity_id:
             subject = (await policies_of(view.view(identity_prefix(caller.scope)), caller.entity_id)).subject
         return await self._policies.acl(view, caller.scope, caller.policies, subject)
+
+
+def _is_selected(mount_path: str, selected: str) -> bool:
+    """Return whether a mount may have paths of the selected one. Many nested mounts serve `sys/`."""
+    if selected.startswith("sys/"):
+        return mount_path.startswith(selected) or selected.startswith(mount_path)
+    return mount_path == selected
 
 
 def _resolve(seen: Sequence[MountedEngine], path: str) -> tuple[MountedEngine, str]:

@@ -13,12 +13,15 @@ from typing import Any
 
 from holdfast.core.mounts.path_help import capabilities
 from holdfast.core.plugin.contract import Guard, OperationSpec, PathSpec
-from holdfast.core.plugin.fields import Field, schema_of
+from holdfast.core.plugin.fields import Field, Text, form_schema, schema_of
+from holdfast.core.plugin.labels import path_label
+from holdfast.core.plugin.presentation import Capture
 from holdfast.core.request import Operation
 
 VERSION = "3.1.0"
 
 _CAPTURE = re.compile(r"\{([a-z_]+)(\.\.\.)?\}")
+_END_OF_CLAUSE = re.compile(r"[.,:](?: |$)")
 
 _VERBS = {
     Operation.READ: "get",
@@ -104,16 +107,42 @@ def _path(mount: Mounted, spec: PathSpec) -> dict[str, Any]:
                 "in": "path",
                 "required": True,
                 "description": spec.captures.get(name, "") + (" May contain slashes." if rest else ""),
-                "schema": {"type": "string"},
+                "schema": _capture_schema(name, spec.captures.get(name, ""), allows_slashes=bool(rest)),
             }
             for name, rest in captures
         ]
+    else:
+        own_name = spec.pattern or mount.path.split("/")[-2]
+        result["x-holdfast-label"] = spec.label or path_label(own_name, is_list=Operation.LIST in spec.operations)
     for operation, declared in spec.operations.items():
         verb = _VERBS[operation]
         if verb in result and operation is not Operation.LIST and not _is_list(result[verb]):
             continue  # create and update are both POST
         result[verb] = _operation(mount, spec, operation, declared, result.get(verb))
     return result
+
+
+def _capture_schema(name: str, text: str, *, allows_slashes: bool) -> dict[str, Any]:
+    capture = text if isinstance(text, Capture) else Capture(text)
+    schema = form_schema(name, Text(text, required=True, choices=capture.choices, refers_to=capture.refers_to))
+    return schema | ({"x-holdfast-allows-slashes": True} if allows_slashes else {})
+
+
+def _presentation(spec: PathSpec, operation: Operation, declared: OperationSpec) -> dict[str, Any]:
+    """Return the extensions that tell a client how to offer an operation. Those that are false or empty are omitted."""
+    shown = declared.presentation
+    read = spec.operations.get(Operation.READ)
+    is_object = read is not None and not read.writes and read.handler != declared.handler
+    stores = _VERBS[operation] == "post" and (is_object or bool(shown.id_field))
+    extensions = {
+        "x-holdfast-label": _END_OF_CLAUSE.split(declared.help)[0],
+        "x-holdfast-creates": stores and shown.creates,
+        "x-holdfast-edits": stores and shown.edits,
+        "x-holdfast-id-field": shown.id_field,
+        "x-holdfast-primary": shown.primary,
+        "x-holdfast-response-formats": {name: kind.value for name, kind in shown.response_formats.items()},
+    }
+    return {name: value for name, value in extensions.items() if value}
 
 
 def _operation(
@@ -130,6 +159,7 @@ def _operation(
             {*capabilities(spec, operation), *(other or {}).get("x-holdfast-capabilities", ())}
         ),
         "x-holdfast-writes": operation.writes or declared.writes or bool((other or {}).get("x-holdfast-writes")),
+        **_presentation(spec, operation, declared),
     }
     unguarded = declared.action is not None and declared.action.guard is not Guard.TOKEN
     if unguarded or getattr(spec, "unauthenticated", False):
@@ -181,7 +211,7 @@ def _query(name: str, field: Field, *, required: bool) -> dict[str, Any]:
         "required": field.required and required,
         "description": field.help,
         "deprecated": bool(field.deprecated),
-        "schema": field.schema(),
+        "schema": form_schema(name, field),
     }
 
 

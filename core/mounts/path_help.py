@@ -23,7 +23,7 @@ def describe_path(spec: PathSpec) -> dict[str, Any]:
     return {
         "pattern": spec.pattern,
         "help": spec.help,
-        "captures": dict(spec.captures),
+        "captures": {name: str(text) for name, text in spec.captures.items()},
         "operations": {
             operation.value: {
                 "help": declared.help,

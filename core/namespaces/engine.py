@@ -33,6 +33,7 @@ from holdfast.core.namespaces.table import (
 from holdfast.core.plugin import FeatureLevel, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Boolean, Field, Json, Object, Text
 from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.presentation import CREATES_ONLY
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, Unimplemented
 from holdfast.storage.transaction import Transaction
@@ -133,7 +134,7 @@ class NamespacesEngine:
                 "{path...}",
                 {
                     Operation.READ: OperationSpec(_read, "Read a namespace."),
-                    Operation.UPDATE: OperationSpec(_create, "Create a namespace.", _CREATE),
+                    Operation.UPDATE: OperationSpec(_create, "Create a namespace.", _CREATE, presentation=CREATES_ONLY),
                     Operation.PATCH: OperationSpec(
                         _patch, "Patch a namespace's custom metadata. A null value removes the key.", _METADATA
                     ),

@@ -27,6 +27,7 @@ from holdfast.core.plugin.context import (
 from holdfast.core.plugin.effects import RouteEffect
 from holdfast.core.plugin.fields import Field
 from holdfast.core.plugin.node_actions import Action, ActionContext, Guard, Run
+from holdfast.core.plugin.presentation import Presentation
 from holdfast.core.request import Login, Operation
 from holdfast.proto.errors import Unauthenticated
 
@@ -118,6 +119,7 @@ class OperationSpec:
     optional_lockout: Callable[[HandlerContext], str] | None = None
     vault_fields: Mapping[str, Field] | None = None
     """Replaces `fields` on Vault's API in Vault mode, where Vault validates the same parameters differently."""
+    presentation: Presentation = field(default_factory=Presentation)
 
 
 @dataclass(frozen=True)
@@ -128,7 +130,7 @@ class PathSpec:
         captures the rest, and only literals may follow it. At the end it may be empty, but only for LIST. The router
         rejects paths with an empty segment, ".", ".." or a control character.
     operations: if only one of CREATE and UPDATE is declared, it serves both.
-    captures: the help for each capture.
+    captures: the help for each capture. A `presentation.Capture` also declares its values.
     sudo: the path also requires the "sudo" capability.
     caseless: captures are case-insensitive. The policies must also allow the lowercase path, so that another spelling
         cannot bypass a rule.
@@ -159,6 +161,8 @@ class PathSpec:
     """In Vault mode, a request without a token is served as on an `unauthenticated` path. Only with `every_token`."""
     null_clears: bool = False
     """In Vault mode, null in a write clears a parameter (`Field.null_value`). Set it on the path of a stored object."""
+    label: str = ""
+    """The title of a list or a setting, if the one that `labels.path_label` derives from the pattern is not clear."""
 
 
 class Engine(Protocol):

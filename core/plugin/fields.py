@@ -17,6 +17,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, NamedTuple
 
 from holdfast.common.durations import parse_seconds
+from holdfast.core.plugin.labels import label_of
+from holdfast.core.plugin.presentation import Format, Reference
 from holdfast.proto.errors import InvalidArgument
 
 INTEGER_MAX = 2**63 - 1
@@ -95,6 +97,10 @@ class Field(ABC):
     hints: FormHints | None = None
     null_value: Any = EMPTY
     """What null stands for in Vault mode. None: an omitted parameter. `EMPTY` needs `PathSpec.null_clears`."""
+    label: str = ""
+    """The label in a form, if the one that `labels.label_of` derives from the name is not clear."""
+    value_format: Format | None = None
+    refers_to: Reference | None = None
 
     kind: ClassVar[str] = "any"
     """The type's name in help."""
@@ -200,6 +206,7 @@ class Duration(Field):
     maximum: int = DURATION_S_MAX
     exact: bool = False
     null_value: Any = None
+    value_format: Format | None = Format.DURATION
     kind: ClassVar[str] = "duration"
 
     def read(self, value: Any, name: str) -> Any:
@@ -234,6 +241,7 @@ class Texts(Field):
     count_max: int = 1000
     distinct: bool = True
     choices: tuple[str, ...] = ()
+    value_format: Format | None = Format.NAMES
     kind: ClassVar[str] = "list of strings"
 
     def read(self, value: Any, name: str) -> Any:
@@ -265,6 +273,7 @@ class Integers(Field):
     minimum: int = 0
     maximum: int = INTEGER_MAX
     count_max: int = 1000
+    value_format: Format | None = Format.NAMES
     kind: ClassVar[str] = "list of integers"
 
     def read(self, value: Any, name: str) -> Any:
@@ -467,11 +476,21 @@ def default_of(field: Field) -> Any:
     return list(field.default) if isinstance(field.default, tuple) else field.default
 
 
+def form_schema(name: str, spec: Field) -> dict[str, Any]:
+    """Return a parameter's JSON Schema with its label, format and reference."""
+    schema = {**spec.schema(), "title": spec.label or label_of(name)}
+    if spec.value_format:
+        schema["x-holdfast-format"] = spec.value_format.value
+    if spec.refers_to:
+        schema["x-holdfast-reference"] = spec.refers_to.describe()
+    return schema
+
+
 def schema_of(declared: Mapping[str, Field], *, free_form: bool = False) -> dict[str, Any]:
     """Return the JSON Schema of an object with these parameters."""
     properties: dict[str, Any] = {}
     for name, spec in declared.items():
-        described = {**spec.schema(), "description": spec.help}
+        described = {**form_schema(name, spec), "description": spec.help}
         if (default := default_of(spec)) not in (None, "", []):
             described["default"] = default
         if spec.deprecated:

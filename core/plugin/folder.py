@@ -9,6 +9,7 @@ import msgspec
 from holdfast.core.plugin.contract import HandlerContext, OperationSpec, PathSpec, StorageView
 from holdfast.core.plugin.declared import with_nulls
 from holdfast.core.plugin.names import PAGING, names_in
+from holdfast.core.plugin.presentation import Capture, Reference
 from holdfast.core.plugin.records import Record, find, save
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import InvalidArgument, NotFound
@@ -25,6 +26,9 @@ class Folder(Generic[R]):
     capture: the name of the path capture.
     """
 
+    label = ""
+    """The title of the list; see `PathSpec.label`."""
+
     def __init__(
         self,
         path: str,
@@ -37,7 +41,7 @@ class Folder(Generic[R]):
     ) -> None:
         self.path = path
         self.kind = kind
-        self.captures = {capture: name}
+        self.captures: dict[str, str] = {capture: Capture(name, Reference(one, path))}
         self._capture = capture
         self._one = one
         self._tree = tree
@@ -78,9 +82,8 @@ class Folder(Generic[R]):
 
     def list_path(self, path: str, several: str) -> PathSpec:
         """Return an API path that lists the records. several: the help for that path."""
-        return PathSpec(
-            path, {Operation.LIST: OperationSpec(self.names, f"List the {self._one} names.", PAGING)}, several
-        )
+        listing = OperationSpec(self.names, f"List the {self._one} names.", PAGING)
+        return PathSpec(path, {Operation.LIST: listing}, several, label=self.label)
 
     async def names(self, ctx: HandlerContext, view: StorageView) -> Response:
         """List the record names."""

@@ -11,6 +11,7 @@ from typing import Any, ClassVar
 from holdfast.common import json_codec
 from holdfast.core.plugin import Field, Object, Text, Texts
 from holdfast.core.plugin.fields import coerce_map, coerce_text, schema_of
+from holdfast.core.plugin.presentation import POLICY, Reference
 from holdfast.core.request import PATH_BYTES_MAX
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.paths import check_name
@@ -82,6 +83,7 @@ class Policies(Texts):
     count_max: int = 256
     distinct: bool = False
     as_written: bool = False
+    refers_to: Reference | None = POLICY
     kind: ClassVar[str] = "list of policies"
 
     def effective(self, value: Any) -> Any:

@@ -9,6 +9,7 @@ from typing import Any, ClassVar
 
 from holdfast.common.times import InvalidTime, parse_time
 from holdfast.core.plugin.fields import Text
+from holdfast.core.plugin.presentation import Format
 from holdfast.proto.errors import InvalidArgument
 
 
@@ -18,6 +19,7 @@ class Moment(Text):
 
     default: Any = None
     bytes_max: int = 128
+    value_format: Format | None = Format.TIME
     kind: ClassVar[str] = "time"
 
 

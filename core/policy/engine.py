@@ -40,6 +40,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Effect, Via, with_effects
 from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.presentation import POLICY, Format
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules
 from holdfast.core.policy.conditions import zone_of
@@ -73,7 +74,11 @@ _TOKEN: dict[str, Field] = {
 }
 
 _TEXT: dict[str, Field] = {
-    "policy": Text("Policy document in HCL or JSON, optionally base64-encoded.", bytes_max=2 * TEXT_BYTES_MAX),
+    "policy": Text(
+        "Policy document in HCL or JSON, optionally base64-encoded.",
+        bytes_max=2 * TEXT_BYTES_MAX,
+        value_format=Format.MULTILINE,
+    ),
     "rules": Text("Deprecated name for policy.", bytes_max=2 * TEXT_BYTES_MAX, deprecated="policy"),
 }
 
@@ -253,7 +258,9 @@ class _CapabilityQueries:
             "path": Text("Path of the denied request.", required=True),
             "operation": Text("Operation of the denied request.", default="read", choices=tuple(Operation)),
             "accessor": Text(accessor),
-            "policies": Texts("Policies to evaluate instead of a token's policies.", count_max=PATHS_MAX),
+            "policies": Texts(
+                "Policies to evaluate instead of a token's policies.", count_max=PATHS_MAX, refers_to=POLICY
+            ),
             "parameters": Object("Parameters of the denied request."),
             "wrap_ttl": Duration("Wrapping TTL of the denied request."),
             "remote_address": Text("Client IP address of the denied request, for rules with bound_cidrs."),

@@ -146,7 +146,8 @@ async def _codes(
         if not code:
             raise PermissionDenied(
                 f"permission denied: this request requires a code for the MFA method {method.display_name}: send it"
-                f" as X-Vault-MFA, or with -mfa={method.display_name}:CODE"
+                f" as X-Vault-MFA, or with -mfa={method.display_name}:CODE",
+                details={"mfa_method": method.display_name},
             )
         codes[method.id] = method, code
     return list(codes.values())

@@ -16,6 +16,7 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.names import all_names
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.policy.store import policy_name
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.decoding import FORMAT, decode_record
@@ -153,7 +154,10 @@ class PasswordPolicies:
     def paths(self) -> Sequence[PathSpec]:
         listing = OperationSpec(_list, "List the password policies.")
         text = Text(
-            "Policy document in HCL or JSON, optionally base64-encoded.", bytes_max=2 * TEXT_BYTES_MAX, required=True
+            "Policy document in HCL or JSON, optionally base64-encoded.",
+            bytes_max=2 * TEXT_BYTES_MAX,
+            required=True,
+            value_format=Format.MULTILINE,
         )
         source = Text(
             "The source of random bytes. As in Vault's open edition, a policy with `seal` generates no passwords.",

@@ -13,6 +13,7 @@ from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountTable, mount_table_in
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.policy.conditions import zone_of
 from holdfast.core.policy.lint import short_kv_paths, unmatchable_rules, weak_restrictions
 from holdfast.core.policy.rules import Rule
@@ -24,7 +25,13 @@ PROBLEMS_MAX = 50
 
 _HELP = "Check a policy document without storing it."
 
-_FIELDS = {"policy": Text("Policy document in HCL or JSON, optionally base64-encoded.", bytes_max=2 * TEXT_BYTES_MAX)}
+_FIELDS = {
+    "policy": Text(
+        "Policy document in HCL or JSON, optionally base64-encoded.",
+        bytes_max=2 * TEXT_BYTES_MAX,
+        value_format=Format.MULTILINE,
+    )
+}
 
 
 def validation_mounts(policies: StoredPolicies) -> Sequence[SystemMount]:

@@ -16,7 +16,7 @@ from holdfast.core.mounts.table import AUTH_PREFIX, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.declared import no_effect
-from holdfast.core.plugin.fields import Boolean, Duration, Field, Integer, Text
+from holdfast.core.plugin.fields import Boolean, Duration, Field, FormHints, Integer, Text
 from holdfast.core.plugin.forms import PathPattern, PathPatterns
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import QUOTAS_NAME, rules_path
@@ -51,13 +51,15 @@ class Rate(Field):
 
 _NAME = {"name": "Name of the quota."}
 
+_IGNORED = FormHints(initial=None, required_to_create=False, has_effect=False)
+
 _TARGET: Mapping[str, Field] = {
     "path": PathPattern(
         'Mount, namespace or path that the quota applies to, optionally ending in "*". Empty for everything.'
     ),
     "role": Text("Apply the quota only to logins with this role, on the auth method at `path`."),
-    "name": Text("Name of the quota. Accepted for compatibility; the name in the path is used."),
-    "type": Text("Type of the quota. Accepted for compatibility; the type in the path is used."),
+    "name": Text("Name of the quota. Accepted for compatibility; the name in the path is used.", hints=_IGNORED),
+    "type": Text("Type of the quota. Accepted for compatibility; the type in the path is used.", hints=_IGNORED),
 }
 
 _RATE: Mapping[str, Field] = {

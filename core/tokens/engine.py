@@ -32,6 +32,7 @@ from holdfast.core.plugin.effects import Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.fields import NotNull, missing
 from holdfast.core.plugin.forms import After, common
 from holdfast.core.plugin.names import PAGING, read_page
+from holdfast.core.plugin.presentation import Capture, Reference
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.names import DEFAULT_POLICY
 from holdfast.core.tokens import store, token_scope
@@ -202,7 +203,7 @@ class TokenEngine:
                 {Operation.UPDATE: create},
                 "Creates a token from a token role.",
                 null_clears=True,
-                captures={"role": "Name of the token role."},
+                captures={"role": Capture("Name of the token role.", Reference("role", "roles"))},
                 tree=True,
             ),
             PathSpec(
@@ -215,7 +216,7 @@ class TokenEngine:
                 "access-key/{role}",
                 {Operation.UPDATE: create_key},
                 "Creates an access key from a token role.",
-                captures={"role": "Name of the token role."},
+                captures={"role": Capture("Name of the token role.", Reference("role", "roles"))},
                 tree=True,
             ),
             PathSpec(

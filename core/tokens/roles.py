@@ -42,6 +42,7 @@ from holdfast.core.plugin.diagnostics import Finding, stored_records
 from holdfast.core.plugin.forms import Networks, Policies
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS
 from holdfast.core.plugin.names import all_names
+from holdfast.core.plugin.presentation import POLICY_GLOB
 from holdfast.core.plugin.records import find
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry, smaller
 from holdfast.proto.errors import FailedPrecondition, NotFound
@@ -67,10 +68,10 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True):
     ] = ()
     disallowed_policies: Annotated[tuple[str, ...], Policies("Policies that tokens of this role must not have.")] = ()
     allowed_policies_glob: Annotated[
-        tuple[str, ...], Policies("Like allowed_policies, but with `*` as a wildcard.")
+        tuple[str, ...], Policies("Like allowed_policies, but with `*` as a wildcard.", refers_to=POLICY_GLOB)
     ] = ()
     disallowed_policies_glob: Annotated[
-        tuple[str, ...], Policies("Like disallowed_policies, but with `*` as a wildcard.")
+        tuple[str, ...], Policies("Like disallowed_policies, but with `*` as a wildcard.", refers_to=POLICY_GLOB)
     ] = ()
     allowed_entity_aliases: Annotated[
         tuple[str, ...],

@@ -10,6 +10,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from holdfast.core.plugin import Integer, Object, Text
+from holdfast.core.plugin.presentation import PASSWORD_POLICY, Format
 from holdfast.engines.database.records import Config
 from holdfast.proto.errors import InvalidArgument
 
@@ -33,13 +34,19 @@ CREDENTIAL_TYPE = Text(
 CREDENTIAL_CONFIG = Object(
     "Options for the generated credentials.",
     members={
-        "password_policy": Text("The password policy for this role, instead of the connection's.", default=None),
+        "password_policy": Text(
+            "The password policy for this role, instead of the connection's.", default=None, refers_to=PASSWORD_POLICY
+        ),
         "format": Text("For rsa_private_key: the format of the key, which must be pkcs8."),
         "key_bits": Integer("For rsa_private_key and client_certificate: the size of the key."),
         "key_type": Text("For client_certificate: rsa, ec or ed25519."),
         "signature_bits": Integer("For client_certificate: 256, 384 or 512."),
         "common_name_template": Text("For client_certificate: the template of the common name.", bytes_max=2048),
-        "ca_cert": Text("For client_certificate: the issuer's certificate, in PEM.", bytes_max=_PEM_BYTES_MAX),
+        "ca_cert": Text(
+            "For client_certificate: the issuer's certificate, in PEM.",
+            bytes_max=_PEM_BYTES_MAX,
+            value_format=Format.MULTILINE,
+        ),
         "ca_private_key": Text(
             "For client_certificate: the issuer's private key, in PEM. It is never returned.",
             bytes_max=_PEM_BYTES_MAX,

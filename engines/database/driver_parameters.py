@@ -8,6 +8,7 @@ from typing import Any
 
 from holdfast.core.plugin import Boolean, Field, Integer, Text
 from holdfast.core.plugin.declared import no_effect
+from holdfast.core.plugin.presentation import Format
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -31,7 +32,10 @@ class DriverParameter(Field):
 
 
 def _declare(**parsers: Field) -> Mapping[str, DriverParameter]:
-    return {name: DriverParameter(parser.help, parser=parser) for name, parser in parsers.items()}
+    return {
+        name: DriverParameter(parser.help, parser=parser, value_format=parser.value_format)
+        for name, parser in parsers.items()
+    }
 
 
 _TIMEOUT = Integer(no_effect("MongoDB connections use the request's deadline"))
@@ -47,7 +51,11 @@ REDIS = _declare(
     port=Integer("For Redis and Valkey: the server's port.", maximum=65_535),
     tls=Boolean("For Redis and Valkey: connect with TLS."),
     insecure_tls=Boolean("For Redis and Valkey: do not verify the server's certificate."),
-    ca_cert=Text("For Redis and Valkey: the CA certificates that verify the server, in PEM.", bytes_max=256 * 1024),
+    ca_cert=Text(
+        "For Redis and Valkey: the CA certificates that verify the server, in PEM.",
+        bytes_max=256 * 1024,
+        value_format=Format.MULTILINE,
+    ),
 )
 DRIVER_PARAMETERS = {**MONGODB, **REDIS}
 

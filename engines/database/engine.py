@@ -42,6 +42,7 @@ from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.presentation import PASSWORD_POLICY, Format, Reference
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone, SideEffectContext
 from holdfast.core.plugin.usage import combine_reports
 from holdfast.engines.database import credentials, unused_details
@@ -57,7 +58,7 @@ from holdfast.engines.database.credential_types import (
 from holdfast.engines.database.diagnostics import diagnose_mount
 from holdfast.engines.database.driver import Revocation, Tls, redact_url
 from holdfast.engines.database.driver_parameters import DRIVER_PARAMETERS, pop_driver_parameters
-from holdfast.engines.database.drivers import USER_DRIVERS, Connections, check_allowed, is_allowed
+from holdfast.engines.database.drivers import DRIVERS, USER_DRIVERS, Connections, check_allowed, is_allowed
 from holdfast.engines.database.records import (
     CONFIG,
     DELETED_ROLES,
@@ -96,7 +97,11 @@ _PEM_BYTES_MAX = 256 * 1024
 """The size limit of a PEM parameter, large enough for the CA bundles of cloud providers."""
 
 _CONFIG: Mapping[str, Field] = {
-    "plugin_name": Text("The database plugin, such as postgresql-database-plugin.", default=None),
+    "plugin_name": Text(
+        "The database plugin, such as postgresql-database-plugin.",
+        default=None,
+        refers_to=Reference("database plugin", "/sys/plugins/catalog/database", built_in=(*DRIVERS, *USER_DRIVERS)),
+    ),
     "plugin_version": Text("The version of a binary plug-in in the catalog.", default=None),
     "connection_url": Text(
         "The connection URL, with the placeholders {{username}} and {{password}}.", bytes_max=4096, default=None
@@ -109,7 +114,9 @@ _CONFIG: Mapping[str, Field] = {
     "verify_connection": Boolean("Verify the connection before storing it.", default=None),
     "root_rotation_statements": Statements("The SQL statements that change the password of the engine's own user."),
     "username_template": Text("The template for the names of dynamic users.", bytes_max=2048, default=None),
-    "password_policy": Text("The password policy for all passwords generated for this connection.", default=None),
+    "password_policy": Text(
+        "The password policy for all passwords generated for this connection.", default=None, refers_to=PASSWORD_POLICY
+    ),
     "max_open_connections": Integer(
         "The maximum number of open connections. 0 selects the default of 4. A value below 0 or above 64 means 64.",
         minimum=-INTEGER_MAX,
@@ -135,21 +142,27 @@ _CONFIG: Mapping[str, Field] = {
         "The CA certificates that verify the server, in PEM. Makes TLS mandatory.",
         bytes_max=_PEM_BYTES_MAX,
         default=None,
+        value_format=Format.MULTILINE,
     ),
     "tls_certificate_key": Text(
         "A client certificate and its private key, in PEM. It is never returned.",
         bytes_max=_PEM_BYTES_MAX,
         secret=True,
         default=None,
+        value_format=Format.MULTILINE,
     ),
     "tls_certificate": Text(
-        "A client certificate in PEM, whose key is in private_key.", bytes_max=_PEM_BYTES_MAX, default=None
+        "A client certificate in PEM, whose key is in private_key.",
+        bytes_max=_PEM_BYTES_MAX,
+        default=None,
+        value_format=Format.MULTILINE,
     ),
     "private_key": Text(
         "The private key of tls_certificate, in PEM. It is never returned.",
         bytes_max=_PEM_BYTES_MAX,
         secret=True,
         default=None,
+        value_format=Format.MULTILINE,
     ),
     "tls_server_name": Text(
         "For MySQL: the name in the server's certificate, if it differs from the host in the URL.",
@@ -182,7 +195,9 @@ _DETAILS = (
 """The parameters that a read returns in `connection_details` if they have been written."""
 
 _ROLE: Mapping[str, Field] = {
-    "db_name": Text("The name of the connection under config/.", default=None),
+    "db_name": Text(
+        "The name of the connection under config/.", default=None, refers_to=Reference("connection", "config")
+    ),
     "creation_statements": Statements(
         "The SQL statements that create a user from {{name}}, {{password}} and {{expiration}}."
     ),
@@ -210,6 +225,8 @@ _IMPORTED_LEASE: Mapping[str, Field] = {
 
 
 class _Connections(Folder[Config]):
+    label = "Connections"
+
     def __init__(self, connections: Connections) -> None:
         super().__init__(CONFIG, Config, "connection", "The connection's name.")
         self._connections = connections

@@ -18,6 +18,7 @@ import msgspec
 from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, StorageView, records
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
+from holdfast.core.plugin.presentation import Format
 from holdfast.engines.database.driver import Target, Tls
 from holdfast.proto.errors import InvalidArgument
 
@@ -136,6 +137,7 @@ class Statements(Field):
     """A parameter that takes an SQL string or a list of SQL strings. Commas are not treated as separators."""
 
     default: Any = None
+    value_format: Format | None = Format.SQL
     kind: ClassVar[str] = "list of strings"
 
     def read(self, value: Any, name: str) -> Any:

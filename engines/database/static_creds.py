@@ -25,6 +25,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.helpers.credentials import schedule, static_roles
 from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.presentation import Reference
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.database.credential_types import (
@@ -56,7 +57,9 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 _PERIOD_S_MIN, _WINDOW_S_MIN = 5, 3600
 
 _PARAMETERS: Mapping[str, Field] = {
-    "db_name": Text("The name of the connection under config/.", default=None),
+    "db_name": Text(
+        "The name of the connection under config/.", default=None, refers_to=Reference("connection", "config")
+    ),
     "username": Text("The name of an existing database user. Cannot be changed later.", default=None),
     "rotation_period": Duration("The interval between password rotations: at least 5 seconds."),
     "rotation_schedule": Text(

@@ -32,6 +32,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.helpers.import_paths import import_path
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone, SideEffectContext, Threads, in_order
 from holdfast.engines.gcp import bindings
@@ -73,7 +74,9 @@ _IMPORT_PARAMETERS: Mapping[str, Field] = {
     **_COMMON,
     "email": Text("The email address of the service account.", required=True),
     "project": Text("The project of a roleset's service account."),
-    "private_key": Text("The key that requests access tokens, in PEM.", bytes_max=16 * 1024, secret=True),
+    "private_key": Text(
+        "The key that requests access tokens, in PEM.", bytes_max=16 * 1024, secret=True, value_format=Format.MULTILINE
+    ),
     "private_key_id": Text("The id of that key."),
 }
 _HELP = {

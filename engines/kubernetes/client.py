@@ -15,6 +15,7 @@ from holdfast.core.plugin import Boolean, Text
 from holdfast.core.plugin.helpers.http_json import Server, quoted
 from holdfast.core.plugin.helpers.kubernetes_pod import own_api_server, read_pod_credentials
 from holdfast.core.plugin.helpers.label_selectors import matches_selector
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, in_order
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
@@ -32,7 +33,9 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     kubernetes_host: Annotated[
         str, Text("The API server's URL, such as https://10.0.0.1:6443. Defaults to that of the node's own pod.")
     ] = ""
-    kubernetes_ca_cert: Annotated[str, Text("The CA certificate of the API server, in PEM.", bytes_max=64 * 1024)] = ""
+    kubernetes_ca_cert: Annotated[
+        str, Text("The CA certificate of the API server, in PEM.", bytes_max=64 * 1024, value_format=Format.MULTILINE)
+    ] = ""
     service_account_jwt: Annotated[
         str,
         Text(

@@ -36,6 +36,7 @@ from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.helpers.label_selectors import Selector
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import SideEffectContext, Threads
 from holdfast.engines.kubernetes.client import CLUSTER_ROLE, ROLE, Account, Config, KubernetesClient, for_revocation
@@ -92,7 +93,8 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
         str, Text("An existing Role or ClusterRole to bind to generated service accounts.")
     ] = ""
     generated_role_rules: Annotated[
-        str, Rules("The rules of a generated role to bind to generated service accounts.")
+        str,
+        Rules("The rules of a generated role to bind to generated service accounts.", value_format=Format.MULTILINE),
     ] = ""
     kubernetes_role_type: Annotated[str, Text("The kind of the role: Role or ClusterRole.")] = ROLE
     name_template: Annotated[

@@ -11,6 +11,7 @@ from holdfast.common.json_codec import DATA_BYTES_MAX
 from holdfast.core.plugin import Base64, Boolean, Duration, Field, Integer, Integers, Object, Text, Texts
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.names import PAGING
+from holdfast.core.plugin.presentation import Format
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import STAGES_MAX
 from holdfast.proto.errors import InvalidArgument
@@ -42,6 +43,7 @@ class Timestamp(Text):
 
     default: Any = None
     bytes_max: int = 64
+    value_format: Format | None = Format.TIME
     kind: ClassVar[str] = "time"
 
     def read(self, value: Any, name: str) -> Any:

@@ -16,6 +16,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.diagnostics import Finding, revalidate
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.engines.kv.records import decode_secret, load, load_for_update, not_found, store
 from holdfast.engines.kv.resource_policy import MALFORMED_POLICY, denies, is_public, parse_new_statements
@@ -27,7 +28,12 @@ PUBLIC_POLICY = {"kind": "public_policy"}
 """Error details for a policy that grants public access."""
 
 POLICY: Mapping[str, Field] = {
-    "policy": Text("The policy document, in AWS's JSON format.", required=True, bytes_max=POLICY_BYTES_MAX),
+    "policy": Text(
+        "The policy document, in AWS's JSON format.",
+        required=True,
+        bytes_max=POLICY_BYTES_MAX,
+        value_format=Format.MULTILINE,
+    ),
     "block_public": Boolean("Reject a policy that grants public access.", default=False),
 }
 

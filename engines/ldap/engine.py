@@ -38,6 +38,7 @@ from holdfast.core.plugin.helpers.ldap import (
 )
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, SideEffectContext, Threads
 from holdfast.core.plugin.usage import combine_reports
@@ -59,7 +60,9 @@ _NAME = "The name of the role. It may contain slashes."
 
 _IMPORTED_LEASE: Mapping[str, Field] = {
     "service_account_name": Text("For a check-out: the name of the account."),
-    "deletion_ldif": Text("For a dynamic account: the LDIF template that deletes it.", bytes_max=4 * 1024),
+    "deletion_ldif": Text(
+        "For a dynamic account: the LDIF template that deletes it.", bytes_max=4 * 1024, value_format=Format.MULTILINE
+    ),
     "template_data": Object(
         "The values of the template's variables, such as Username.", values=Text("A value."), default={}, secret=True
     ),

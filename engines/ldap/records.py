@@ -25,6 +25,7 @@ from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 from holdfast.core.plugin.helpers.ldap import LdapEndpoint
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.presentation import PASSWORD_POLICY, Format
 from holdfast.core.plugin.records import find
 from holdfast.proto.errors import FailedPrecondition
 
@@ -50,24 +51,30 @@ class Config(LdapEndpoint, frozen=True, kw_only=True):
     """The configuration, with Vault's fields. `password` is bindpass; `next_password` is pending during a rotation."""
 
     format: int = 1
-    binddn: Annotated[str, Text("The DN that the engine binds as, or with upndomain its account name.", required=True)]
+    binddn: Annotated[
+        str,
+        Text("The DN that the engine binds as, or with upndomain its account name.", required=True, label="Bind DN"),
+    ]
     password: Annotated[
         str, Text("The password of binddn. It is never returned.", secret=True), Stored(parameter="bindpass")
     ] = ""
-    userdn: Annotated[str, Text("The base DN for account searches.")] = ""
+    userdn: Annotated[str, Text("The base DN for account searches.", label="User DN")] = ""
     userattr: Annotated[
         str,
         Text(
             "The attribute that holds an account's name: cn, or userPrincipalName in Active Directory.",
             pattern="[A-Za-z][A-Za-z0-9-]*",
             rule="an attribute",
+            label="User attribute",
         ),
     ] = ""
-    upndomain: Annotated[str, Text("The domain of user principal names, as in NAME@DOMAIN.")] = ""
+    upndomain: Annotated[str, Text("The domain of user principal names, as in NAME@DOMAIN.", label="UPN domain")] = ""
     schema: Annotated[str, Defaulted("The LDAP schema of the directory.", choices=SCHEMAS, fallback="openldap")] = (
         "openldap"
     )
-    password_policy: Annotated[str, Text("The password policy for generated passwords.")] = ""
+    password_policy: Annotated[str, Text("The password policy for generated passwords.", refers_to=PASSWORD_POLICY)] = (
+        ""
+    )
     length: Annotated[int, Integer("The length of generated passwords.", maximum=256, deprecated="password_policy")] = 0
     skip_static_role_import_rotation: Annotated[
         bool,
@@ -138,6 +145,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
             bytes_max=16 * 1024,
             required=True,
             null_value=None,
+            value_format=Format.MULTILINE,
         ),
     ]
     deletion_ldif: Annotated[
@@ -147,6 +155,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
             bytes_max=4 * 1024,
             required=True,
             null_value=None,
+            value_format=Format.MULTILINE,
         ),
     ]
     rollback_ldif: Annotated[
@@ -155,6 +164,7 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
             "The LDIF template that runs first to clean up if the creation of {{.Username}} fails partway.",
             bytes_max=4 * 1024,
             null_value=None,
+            value_format=Format.MULTILINE,
         ),
     ] = ""
     username_template: Annotated[

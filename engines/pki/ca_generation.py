@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, Integer, Response, StorageView, Text, Texts
 from holdfast.core.plugin.fields import NotNull
+from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import ca_subject, issuers, keys, name_constraints, records
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import name_validation as names
@@ -29,6 +30,7 @@ from holdfast.engines.pki.issuance import (
 )
 from holdfast.engines.pki.issue_sign import CSR, ISSUER
 from holdfast.engines.pki.records import ALWAYS_ERR, Certificate, Issuer, Key, Urls
+from holdfast.engines.pki.references import KEY_REFERENCE
 from holdfast.engines.pki.role import SUBJECT, check_signature_bits, flag
 from holdfast.engines.pki.x509_builder import (
     CA_USAGES,
@@ -47,7 +49,10 @@ _KEY: Mapping[str, Field] = {
     "key_bits": Integer("The key size in bits. 0 selects the default for the key type.", maximum=8192, null_value=0),
     "key_name": Text("The name of the new key.", null_value=NotNull()),
     "key_ref": Text(
-        "The id or name of the key to use if the path ends in `existing`.", default="default", null_value=""
+        "The id or name of the key to use if the path ends in `existing`.",
+        default="default",
+        null_value="",
+        refers_to=KEY_REFERENCE,
     ),
     "signature_bits": Integer("The size of the signature's hash in bits. 0 selects it automatically.", default=0),
     "use_pss": flag("Sign with PSS padding if the key is an RSA key."),
@@ -80,7 +85,7 @@ REQUEST: Mapping[str, Field] = {
     "add_basic_constraints": flag("Add a basic constraints extension with CA:true to the CSR."),
     "key_usage": Texts("The key usages that the CSR requests, such as CertSign and CRLSign."),
     **dict.fromkeys(("ttl", "not_before_duration"), Duration("Has no effect: a CSR has no validity period.")),
-    "not_after": Text("Has no effect: a CSR has no validity period."),
+    "not_after": Text("Has no effect: a CSR has no validity period.", value_format=Format.TIME),
 }
 ROOT: Mapping[str, Field] = {
     **names.NAME_FIELDS,
@@ -109,6 +114,7 @@ INTERMEDIATE: Mapping[str, Field] = {
         "The subject key identifier, in hex. Defaults to the hash of the key.",
         pattern="([0-9A-Fa-f]{2}:?)+",
         rule="hexadecimal bytes, with or without colons",
+        label="Subject key ID",
     ),
     "issuer_name": Text("Has no effect: signing does not create an issuer."),
     "signature_bits": _KEY["signature_bits"],
@@ -116,7 +122,10 @@ INTERMEDIATE: Mapping[str, Field] = {
 }
 SELF_ISSUED: Mapping[str, Field] = {
     "certificate": Text(
-        "The self-issued CA certificate to sign, in PEM.", bytes_max=forms.PEM_BYTES_MAX, required=True
+        "The self-issued CA certificate to sign, in PEM.",
+        bytes_max=forms.PEM_BYTES_MAX,
+        required=True,
+        value_format=Format.MULTILINE,
     ),
     "issuer_ref": ISSUER,
     "require_matching_certificate_algorithms": flag(

@@ -28,6 +28,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.effects import Effect
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.forms import Objects
+from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import effects, encoding, records
 from holdfast.engines.pki.records import CrlSettings, Issuer
 from holdfast.engines.pki.x509_builder import CrlEntry, CrlTemplate, EncodedExtension, sign_crl
@@ -82,7 +83,9 @@ _CRL: Mapping[str, Field] = {
     ),
 }
 RESIGN: Mapping[str, Field] = {
-    "crls": Texts("The CRLs to combine, in PEM. The issuer's key must have signed each CRL."),
+    "crls": Texts(
+        "The CRLs to combine, in PEM. The issuer's key must have signed each CRL.", value_format=Format.MULTILINE
+    ),
     **_CRL,
 }
 SIGN: Mapping[str, Field] = {

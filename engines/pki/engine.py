@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 import msgspec
@@ -28,6 +29,7 @@ from holdfast.core.plugin.helpers.unmatchable import unmatchable
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.presentation import EDITS_ONLY, Capture, Format, Presentation, Reference
 from holdfast.engines.pki import ca_generation as authorities
 from holdfast.engines.pki import config_endpoints as settings
 from holdfast.engines.pki import crl_signing, encoding, issuers, ocsp, records, role, snapshot_import
@@ -45,15 +47,20 @@ from holdfast.engines.pki.managed.contacts_and_issuers import ISSUERS
 from holdfast.engines.pki.managed.paths import managed_paths
 from holdfast.engines.pki.managed.store import FOLDER
 from holdfast.engines.pki.name_validation import check_other_sans, check_patterns
+from holdfast.engines.pki.references import ISSUER_REFERENCE, KEY_REFERENCE
 from holdfast.engines.pki.usage import report_usage
 from holdfast.proto.errors import InvalidArgument
 
-_DEFAULT = Text("The id or name of the new default issuer.")
+_DEFAULT = Text("The id or name of the new default issuer.", refers_to=ISSUER_REFERENCE)
+_TIMES = Presentation(response_formats=dict.fromkeys(("expiration", "revocation_time"), Format.UNIX_TIME))
 _CAPTURES = {
-    "issuer": 'An issuer\'s id or name, or "default".',
-    "key": "A key's id or name.",
-    "kind": "internal (generate a key), exported (generate a key and return it once) or existing (use key_ref).",
-    "role": "The name of the role.",
+    "issuer": Capture('An issuer\'s id or name, or "default".', ISSUER_REFERENCE),
+    "key": Capture("A key's id or name.", KEY_REFERENCE),
+    "kind": Capture(
+        "internal (generate a key), exported (generate a key and return it once) or existing (use key_ref).",
+        choices=("internal", "exported", "existing"),
+    ),
+    "role": Capture("The name of the role.", Reference("role", "roles")),
     "serial": "The certificate's serial number.",
     "request": "The OCSP request in base64 or base64url.",
 }
@@ -193,7 +200,7 @@ def _path(
 
 
 def _public(pattern: str, handler: Handler, help_: str) -> PathSpec:
-    return _path(pattern, help_, public=True, read=OperationSpec(handler, help_))
+    return _path(pattern, help_, public=True, read=OperationSpec(handler, help_, presentation=_TIMES))
 
 
 def _default_issuer(pattern: str, handler: Handler, help_: str) -> PathSpec:
@@ -201,11 +208,11 @@ def _default_issuer(pattern: str, handler: Handler, help_: str) -> PathSpec:
 
 
 def _update(handler: Handler, help_: str, fields: Mapping[str, Field] | None = None) -> OperationSpec:
-    return OperationSpec(handler, help_, fields or {})
+    return OperationSpec(handler, help_, fields or {}, presentation=_TIMES)
 
 
-def _signing(handler: Handler, help_: str, fields: Mapping[str, Field]) -> OperationSpec:
-    return OperationSpec(handler, help_, fields, serialize=False)
+def _signing(handler: Handler, help_: str, fields: Mapping[str, Field], *, primary: bool = False) -> OperationSpec:
+    return OperationSpec(handler, help_, fields, serialize=False, presentation=replace(_TIMES, primary=primary))
 
 
 def _stateless_signing(handler: Handler, help_: str, fields: Mapping[str, Field]) -> OperationSpec:
@@ -306,8 +313,8 @@ _PUBLIC = (
     ),
 )
 
-_ISSUE = _signing(issuing.issue, "Generate a private key and issue a certificate for it.", issuing.ISSUE)
-_SIGN = _signing(issuing.sign_csr, "Sign a CSR.", issuing.SIGN)
+_ISSUE = _signing(issuing.issue, "Generate a private key and issue a certificate for it.", issuing.ISSUE, primary=True)
+_SIGN = _signing(issuing.sign_csr, "Sign a CSR.", issuing.SIGN, primary=True)
 _VERBATIM = _signing(issuing.sign_verbatim, "Sign a CSR verbatim, without checking its names.", issuing.SIGN_VERBATIM)
 
 _CERTIFICATES = (
@@ -422,7 +429,9 @@ _AUTHORITIES = (
         "issuer/{issuer}",
         "An issuer and its settings.",
         read=OperationSpec(issuers.read, "Read the issuer."),
-        update=_update(issuers.update_issuer, "Update the issuer.", issuers.UPDATE_FIELDS),
+        update=OperationSpec(
+            issuers.update_issuer, "Update the issuer.", issuers.UPDATE_FIELDS, presentation=EDITS_ONLY
+        ),
         patch=_update(issuers.update_issuer, "Update the issuer.", issuers.UPDATE_FIELDS),
         delete=_update(issuers.remove, "Delete the issuer, but not its key."),
         null_clears=True,
@@ -446,7 +455,9 @@ _AUTHORITIES = (
         "key/{key}",
         "A key's metadata. The private key is never returned.",
         read=OperationSpec(issuers.read_key, "Read the key's metadata."),
-        update=_update(issuers.rename_key, "Rename the key.", {"key_name": issuers.NAME}),
+        update=OperationSpec(
+            issuers.rename_key, "Rename the key.", {"key_name": issuers.NAME}, presentation=EDITS_ONLY
+        ),
         delete=_update(issuers.remove_key, "Delete the key."),
         null_clears=True,
     ),
@@ -483,7 +494,7 @@ _SETTINGS = (
         update=_update(
             issuers.write_default_key,
             "Set the default key.",
-            {"default": Text("The id or name of the new default key.", required=True)},
+            {"default": Text("The id or name of the new default key.", required=True, refers_to=KEY_REFERENCE)},
         ),
     ),
     _path(

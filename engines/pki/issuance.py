@@ -12,6 +12,7 @@ from cryptography import x509
 from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, NewLease, Response, StorageView, Text
 from holdfast.core.plugin.context import run_without_thread
 from holdfast.core.plugin.fields import NotNull
+from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, name_constraints, records
 from holdfast.engines.pki.ca_certificates import parse_ca
@@ -41,7 +42,7 @@ FORMAT: Mapping[str, Field] = {
 }
 VALIDITY_FIELDS: Mapping[str, Field] = {
     "ttl": Duration("The validity period of the certificate."),
-    "not_after": Text("The expiry time, instead of ttl, such as 2027-01-31T00:00:00Z."),
+    "not_after": Text("The expiry time, instead of ttl, such as 2027-01-31T00:00:00Z.", value_format=Format.TIME),
 }
 
 

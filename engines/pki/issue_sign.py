@@ -11,11 +11,13 @@ from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, T
 from holdfast.core.plugin.context import run_without_thread
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.folder import Folder
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.records import decoded
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, records
 from holdfast.engines.pki import name_validation as names
 from holdfast.engines.pki.issuance import FORMAT, VALIDITY_FIELDS, sign_and_store
+from holdfast.engines.pki.references import ISSUER_REFERENCE
 from holdfast.engines.pki.role import (
     ANY_KEY,
     JSON_ONLY,
@@ -32,12 +34,22 @@ ISSUE: Mapping[str, Field] = {
     **names.NAME_FIELDS,
     **VALIDITY_FIELDS,
     **FORMAT,
-    "issuer_ref": Text("The expected issuer. The path or the role selects the issuer, and any other is rejected."),
+    "issuer_ref": Text(
+        "The expected issuer. The path or the role selects the issuer, and any other is rejected.",
+        refers_to=ISSUER_REFERENCE,
+    ),
 }
-CSR = Text("The certificate signing request, in PEM. It is required.", bytes_max=forms.PEM_BYTES_MAX)
+CSR = Text(
+    "The certificate signing request, in PEM. It is required.",
+    bytes_max=forms.PEM_BYTES_MAX,
+    value_format=Format.MULTILINE,
+)
 """`forms.read_csr` rejects an empty one, because Vault reports a missing issuer first."""
 ISSUER = Text(
-    "The id or name of the signing issuer, unless the path names one.", default="default", null_value=NotNull("issuer")
+    "The id or name of the signing issuer, unless the path names one.",
+    default="default",
+    null_value=NotNull("issuer"),
+    refers_to=ISSUER_REFERENCE,
 )
 SIGN: Mapping[str, Field] = {"csr": CSR, **ISSUE}
 SIGN_VERBATIM: Mapping[str, Field] = {

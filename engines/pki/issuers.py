@@ -22,6 +22,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.pki import effects, keys, records
 from holdfast.engines.pki import encoding as forms
@@ -38,13 +39,20 @@ NAME = Text(
 URL_FIELDS: Mapping[str, Field] = {name: Texts(f"The URLs of the {name.replace('_', ' ')}.") for name in URLS}
 BUNDLE: Mapping[str, Field] = {
     "pem_bundle": Text(
-        "Certificates and private keys, in PEM.", bytes_max=forms.PEM_BYTES_MAX, required=True, secret=True
+        "Certificates and private keys, in PEM.",
+        bytes_max=forms.PEM_BYTES_MAX,
+        required=True,
+        secret=True,
+        value_format=Format.MULTILINE,
     ),
 }
 KEY: Mapping[str, Field] = {**BUNDLE, "key_name": NAME}
 SIGNED: Mapping[str, Field] = {
     "certificate": Text(
-        "The signed certificate and its CA chain, in PEM.", bytes_max=forms.PEM_BYTES_MAX, required=True
+        "The signed certificate and its CA chain, in PEM.",
+        bytes_max=forms.PEM_BYTES_MAX,
+        required=True,
+        value_format=Format.MULTILINE,
     ),
 }
 UPDATE_FIELDS: Mapping[str, Field] = {

@@ -21,6 +21,7 @@ from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, T
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import paced, scan
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import issuers, keys, records
@@ -41,12 +42,17 @@ REVOKE: Mapping[str, Field] = {
         "The certificate itself, instead of serial_number. Needed if the certificate was not stored.",
         null_value=NotNull(),
         bytes_max=forms.PEM_BYTES_MAX,
+        value_format=Format.MULTILINE,
     ),
 }
 REVOKE_WITH_KEY: Mapping[str, Field] = {
     **REVOKE,
     "private_key": Text(
-        "The certificate's private key, as proof of possession.", bytes_max=64 * 1024, required=True, secret=True
+        "The certificate's private key, as proof of possession.",
+        bytes_max=64 * 1024,
+        required=True,
+        secret=True,
+        value_format=Format.MULTILINE,
     ),
 }
 

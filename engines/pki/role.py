@@ -12,9 +12,11 @@ import msgspec
 from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Field, Integer, Text, Texts
 from holdfast.core.plugin.declared import parameters, response
 from holdfast.core.plugin.helpers import compatibility
+from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.certificate_policies import PolicyIdentifiers
 from holdfast.engines.pki.records import Record
+from holdfast.engines.pki.references import ISSUER_REFERENCE
 from holdfast.engines.pki.x509_builder import LEGACY_ORDER, SIGNATURE_BITS, SUBJECT_ORDERS, VAULT_ORDER
 from holdfast.proto.errors import InvalidArgument
 
@@ -40,11 +42,15 @@ class _AsWritten(Texts):
 class Role(Record, frozen=True, kw_only=True):
     """A stored role. The defaults apply to roles that earlier releases stored; ROLE_FIELDS has those of new roles."""
 
-    issuer_ref: Annotated[str, Text("The id or name of the signing issuer.")] = "default"
+    issuer_ref: Annotated[str, Text("The id or name of the signing issuer.", refers_to=ISSUER_REFERENCE)] = "default"
     ttl: Annotated[int, Duration("The default validity period of certificates. 0 selects the mount's default.")] = 0
     max_ttl: Annotated[int, Duration("The maximum validity period that a request may specify.")] = 0
     not_after: Annotated[
-        str, Text("A fixed expiry time for all certificates, instead of ttl, such as 2027-01-31T00:00:00Z.")
+        str,
+        Text(
+            "A fixed expiry time for all certificates, instead of ttl, such as 2027-01-31T00:00:00Z.",
+            value_format=Format.TIME,
+        ),
     ] = ""
     not_before_duration: Annotated[int, Duration("How far to backdate notBefore, to tolerate clock skew.")] = 30
     allow_localhost: Annotated[bool, Boolean("Allow certificates for localhost.")] = True
@@ -103,12 +109,22 @@ class Role(Record, frozen=True, kw_only=True):
     ext_key_usage_oids: Annotated[tuple[str, ...], _AsWritten("Additional extended key usages, as OIDs.")] = ()
     use_csr_common_name: Annotated[bool, Boolean("Take the common name from the CSR.")] = True
     use_csr_sans: Annotated[bool, Boolean("Take the subject alternative names from the CSR.")] = True
-    ou: Annotated[tuple[str, ...], _AsWritten("The organizational units (OU) of the subject.")] = ()
-    organization: Annotated[tuple[str, ...], _AsWritten("The organizations (O) of the subject.")] = ()
+    ou: Annotated[
+        tuple[str, ...], _AsWritten("The organizational units (OU) of the subject.", value_format=Format.LINES)
+    ] = ()
+    organization: Annotated[
+        tuple[str, ...], _AsWritten("The organizations (O) of the subject.", value_format=Format.LINES)
+    ] = ()
     country: Annotated[tuple[str, ...], _AsWritten("The countries (C) of the subject, as two-letter codes.")] = ()
-    locality: Annotated[tuple[str, ...], _AsWritten("The localities (L) of the subject.")] = ()
-    province: Annotated[tuple[str, ...], _AsWritten("The provinces or states (ST) of the subject.")] = ()
-    street_address: Annotated[tuple[str, ...], _AsWritten("The street addresses of the subject.")] = ()
+    locality: Annotated[
+        tuple[str, ...], _AsWritten("The localities (L) of the subject.", value_format=Format.LINES)
+    ] = ()
+    province: Annotated[
+        tuple[str, ...], _AsWritten("The provinces or states (ST) of the subject.", value_format=Format.LINES)
+    ] = ()
+    street_address: Annotated[
+        tuple[str, ...], _AsWritten("The street addresses of the subject.", value_format=Format.LINES)
+    ] = ()
     postal_code: Annotated[tuple[str, ...], _AsWritten("The postal codes of the subject.")] = ()
     subject_order: Annotated[
         str,
@@ -147,7 +163,8 @@ class Role(Record, frozen=True, kw_only=True):
     policy_identifiers: Annotated[
         tuple[str, ...],
         PolicyIdentifiers(
-            'Certificate policies: OIDs, or objects such as {"oid": "1.2.3", "cps": "https://…", "notice": "…"}.'
+            'Certificate policies: OIDs, or objects such as {"oid": "1.2.3", "cps": "https://…", "notice": "…"}.',
+            value_format=Format.LINES,
         ),
     ] = ()
     basic_constraints_valid_for_non_ca: Annotated[bool, Boolean("Add a basic constraints extension with CA:false.")] = (

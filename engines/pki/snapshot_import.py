@@ -13,6 +13,7 @@ from holdfast.core.plugin import Base64, Boolean, Field, HandlerContext, Object,
 from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.helpers.import_paths import Timestamp, import_path, unix_time
 from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import encoding, issuers, keys, records
 from holdfast.engines.pki.acme import jws
@@ -27,12 +28,16 @@ _NO_AUTHORITY = "unassigned"
 """The CA identifier of a certificate whose issuer was deleted from a mount that has no default issuer."""
 
 _KEY: Mapping[str, Field] = {
-    "private_key": Text("The private key, in PEM.", bytes_max=64 * 1024, required=True, secret=True),
+    "private_key": Text(
+        "The private key, in PEM.", bytes_max=64 * 1024, required=True, secret=True, value_format=Format.MULTILINE
+    ),
     "key_name": issuers.NAME,
 }
 _ISSUER: Mapping[str, Field] = {
     **issuers.UPDATE_FIELDS,
-    "certificate": Text("The CA certificate, in PEM.", bytes_max=encoding.PEM_BYTES_MAX, required=True),
+    "certificate": Text(
+        "The CA certificate, in PEM.", bytes_max=encoding.PEM_BYTES_MAX, required=True, value_format=Format.MULTILINE
+    ),
     "ca_chain": Texts("The certificate and its parent CAs, each in PEM."),
     "revocation_time": Timestamp("When the issuer was revoked, if ever."),
 }

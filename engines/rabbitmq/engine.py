@@ -36,6 +36,7 @@ from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
+from holdfast.core.plugin.presentation import PASSWORD_POLICY, Format
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import SideEffectContext, Threads
 from holdfast.engines.rabbitmq.client import Connection, RabbitmqClient, Role
@@ -93,11 +94,13 @@ _CONNECTION: Mapping[str, Field] = {
     "username": Text("The name of a RabbitMQ administrator.", required=True),
     "password": Text("The administrator's password. It is never returned.", required=True, secret=True),
     "certificate": Text(
-        "The CA certificates to trust, in PEM. If empty, the system's CAs are used.", bytes_max=64 * 1024
+        "The CA certificates to trust, in PEM. If empty, the system's CAs are used.",
+        bytes_max=64 * 1024,
+        value_format=Format.MULTILINE,
     ),
     "verify_connection": Boolean("Verify the connection before storing it.", default=True),
     "username_template": Text("The template for the names of dynamic users.", bytes_max=2048),
-    "password_policy": Text("The password policy for generated passwords."),
+    "password_policy": Text("The password policy for generated passwords.", refers_to=PASSWORD_POLICY),
 }
 _LEASE: Mapping[str, Field] = {
     "ttl": Duration("The initial TTL of a user's lease.", default=0),

@@ -40,6 +40,7 @@ from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.helpers.unmatchable import unmatchable
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.names import all_names, paced
+from holdfast.core.plugin.presentation import CREATES_ONLY, Format
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.ssh import keys, zero_address
 from holdfast.engines.ssh import otp as passwords
@@ -74,14 +75,24 @@ _KEY_TYPE = Text("The type of the new key.", choices=keys.KEY_TYPES)
 _KEY_BITS = Integer("The key size in bits, for key types that have several sizes.", maximum=16384, default=0)
 _AUTHORITY: Mapping[str, Field] = {
     "generate_signing_key": Boolean("Generate the CA key. Otherwise send it in private_key."),
-    "private_key": Text("An existing CA private key to import.", bytes_max=_PEM_BYTES_MAX, secret=True),
-    "public_key": Text("The CA public key. Optional: it is derived from private_key.", bytes_max=_PEM_BYTES_MAX),
+    "private_key": Text(
+        "An existing CA private key to import.", bytes_max=_PEM_BYTES_MAX, secret=True, value_format=Format.MULTILINE
+    ),
+    "public_key": Text(
+        "The CA public key. Optional: it is derived from private_key.",
+        bytes_max=_PEM_BYTES_MAX,
+        value_format=Format.MULTILINE,
+    ),
     "key_type": _KEY_TYPE,
     "key_bits": _KEY_BITS,
 }
 _IMPORTED_AUTHORITY: Mapping[str, Field] = {
-    "private_key": Text("The CA private key.", bytes_max=_PEM_BYTES_MAX, required=True, secret=True),
-    "public_key": Text("The CA public key, as Vault returns it.", bytes_max=_PEM_BYTES_MAX),
+    "private_key": Text(
+        "The CA private key.", bytes_max=_PEM_BYTES_MAX, required=True, secret=True, value_format=Format.MULTILINE
+    ),
+    "public_key": Text(
+        "The CA public key, as Vault returns it.", bytes_max=_PEM_BYTES_MAX, value_format=Format.MULTILINE
+    ),
 }
 _CERTIFICATE: Mapping[str, Field] = {
     "valid_principals": Texts("The user names or host names for which the certificate is valid."),
@@ -92,7 +103,12 @@ _CERTIFICATE: Mapping[str, Field] = {
     "extensions": Metadata("Extensions, such as permit-pty."),
 }
 _SIGN = {
-    "public_key": Text("The public key to sign, as in a .pub file.", bytes_max=_PEM_BYTES_MAX, required=True),
+    "public_key": Text(
+        "The public key to sign, as in a .pub file.",
+        bytes_max=_PEM_BYTES_MAX,
+        required=True,
+        value_format=Format.MULTILINE,
+    ),
     **_CERTIFICATE,
 }
 _ISSUE = {**_CERTIFICATE, "key_type": replace(_KEY_TYPE, null_value=NotNull()), "key_bits": _KEY_BITS}
@@ -168,7 +184,9 @@ class SshEngine:
                 "config/ca",
                 {
                     Operation.READ: OperationSpec(self.read_authority, "Read the CA public key."),
-                    Operation.UPDATE: OperationSpec(self.make_authority, "Generate or import the CA key.", _AUTHORITY),
+                    Operation.UPDATE: OperationSpec(
+                        self.make_authority, "Generate or import the CA key.", _AUTHORITY, presentation=CREATES_ONLY
+                    ),
                     Operation.DELETE: OperationSpec(self.delete_authority, "Delete the CA key."),
                 },
                 "The CA that signs SSH certificates.",

@@ -15,6 +15,7 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.effects import Check, Effect, Via
+from holdfast.core.plugin.presentation import Reference
 from holdfast.core.plugin.records import find, save
 from holdfast.proto.errors import InvalidArgument, NotFound
 
@@ -77,7 +78,13 @@ PATH = PathSpec(
         Operation.UPDATE: OperationSpec(
             _write,
             "Replace the list of roles that accept any IP address.",
-            {"roles": Texts("The OTP roles whose cidr_list and exclude_cidr_list are ignored.", required=True)},
+            {
+                "roles": Texts(
+                    "The OTP roles whose cidr_list and exclude_cidr_list are ignored.",
+                    required=True,
+                    refers_to=Reference("role", "roles"),
+                )
+            },
         ),
         Operation.DELETE: OperationSpec(_delete, "Restrict all roles to their CIDR lists again."),
     },

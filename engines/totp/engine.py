@@ -27,6 +27,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name, from_url, secret_of
+from holdfast.core.plugin.presentation import CREATES_ONLY, STORES_NOTHING
 from holdfast.proto.errors import Corruption, FailedPrecondition, InvalidArgument
 
 QR_PIXELS_MAX = 2000
@@ -88,7 +89,7 @@ class TotpEngine:
     def paths(self) -> Sequence[PathSpec]:
         return (
             *_KEYS.record_paths(
-                OperationSpec(self.create, "Generate or import a key.", _CREATE),
+                OperationSpec(self.create, "Generate or import a key.", _CREATE, presentation=CREATES_ONLY),
                 "A TOTP key.",
                 several="The TOTP keys.",
                 reading="Read the key's settings, without the key itself.",
@@ -98,7 +99,10 @@ class TotpEngine:
                 {
                     Operation.READ: OperationSpec(self.code, "Generate the current code."),
                     Operation.UPDATE: OperationSpec(
-                        self.check, "Validate a code. Each code is accepted only once.", _CHECK
+                        self.check,
+                        "Validate a code. Each code is accepted only once.",
+                        _CHECK,
+                        presentation=STORES_NOTHING,
                     ),
                 },
                 "Generates and validates TOTP codes.",

@@ -13,6 +13,7 @@ from typing import Any
 from holdfast.core.plugin import Base64, Duration, Field, HandlerContext, Response, StorageView, Text
 from holdfast.core.plugin.forms import Metadata, matches
 from holdfast.core.plugin.helpers.batches import answer
+from holdfast.core.plugin.presentation import Format, Reference
 from holdfast.core.plugin.records import find
 from holdfast.engines.transform import templates, tokens
 from holdfast.engines.transform.ff1 import Ff1
@@ -42,7 +43,10 @@ _STEPS_MAX = 200
 _YIELD_EVERY = 10
 """How many values to process before yielding to the event loop."""
 
-_TRANSFORMATION = Text("The name of the transformation. Required if the role has several.")
+_TRANSFORMATION = Text(
+    "The name of the transformation. Required if the role has several.",
+    refers_to=Reference("transformation", "transformation"),
+)
 _TWEAK = Base64("The tweak for format-preserving encryption: 7 bytes in base64.")
 _EXPIRATION = Text('Find only tokens with this expiration time, such as 2027-01-31T00:00:00Z, or "any" for all tokens.')
 
@@ -51,7 +55,9 @@ ENCODE: Mapping[str, Field] = {
     "transformation": _TRANSFORMATION,
     "tweak": _TWEAK,
     "ttl": Duration("The TTL of the token that replaces the value.", default=0),
-    "expiration": Text("The token's expiration time, instead of ttl, such as 2027-01-31T00:00:00Z."),
+    "expiration": Text(
+        "The token's expiration time, instead of ttl, such as 2027-01-31T00:00:00Z.", value_format=Format.TIME
+    ),
     "metadata": Metadata("Metadata to store with the token.", default=None, bytes_max=4096),
 }
 DECODE: Mapping[str, Field] = {
@@ -70,8 +76,12 @@ TOKEN: Mapping[str, Field] = {
 FIND: Mapping[str, Field] = {
     **TOKEN,
     "expiration": _EXPIRATION,
-    "min_expiration": Text("Find only tokens that expire at or after this time. Requires max_expiration."),
-    "max_expiration": Text("Find only tokens that expire at or before this time. Requires min_expiration."),
+    "min_expiration": Text(
+        "Find only tokens that expire at or after this time. Requires max_expiration.", value_format=Format.TIME
+    ),
+    "max_expiration": Text(
+        "Find only tokens that expire at or before this time. Requires min_expiration.", value_format=Format.TIME
+    ),
 }
 REMOVE: Mapping[str, Field] = {
     "token": Text("The token that tokenization returned for a value.", bytes_max=_VALUE_BYTES_MAX, secret=True),

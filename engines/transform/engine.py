@@ -26,6 +26,7 @@ from holdfast.core.plugin.helpers.batches import with_batch
 from holdfast.core.plugin.helpers.due_index import DUE, first_due
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.presentation import Capture, Reference
 from holdfast.core.plugin.records import Record, find, save
 from holdfast.engines.transform import encode_decode as coding
 from holdfast.engines.transform import templates, tokens
@@ -56,23 +57,41 @@ _PAGE = 25
 """How many tokens to delete in one write, without yielding to the event loop."""
 
 _FILTER = Text("A glob that selects the names to list. * matches any characters.", default="*")
-_ROLE: Mapping[str, Field] = {"transformations": Texts("The transformations that the role may use.", default=None)}
+_ROLE: Mapping[str, Field] = {
+    "transformations": Texts(
+        "The transformations that the role may use.",
+        default=None,
+        refers_to=Reference("transformation", "transformation"),
+    )
+}
 _TEMPLATE: Mapping[str, Field] = {
     "type": Text("The syntax of the template's pattern.", choices=("regex",), default=None),
     "pattern": Text("An RE2 regular expression whose capture groups are transformed.", bytes_max=4096, default=None),
-    "alphabet": Text("The name of the alphabet of the transformed characters.", default=None),
+    "alphabet": Text(
+        "The name of the alphabet of the transformed characters.",
+        refers_to=Reference("alphabet", "alphabet"),
+        default=None,
+    ),
     "encode_format": Text(
         "The format of an encoded value, such as $1-$2. If empty, the input's format is preserved.", default=None
     ),
     "decode_formats": Metadata("Named formats for decoded values.", default=None),
 }
 _COMMON: Mapping[str, Field] = {
-    "allowed_roles": Texts("The roles that may use the transformation. * matches any characters.", default=None)
+    "allowed_roles": Texts(
+        "The roles that may use the transformation. * matches any characters.",
+        default=None,
+        refers_to=Reference("role", "role", globs=True),
+    )
 }
 _KEYED: Mapping[str, Field] = {"deletion_allowed": Boolean("Allow deleting the transformation and its key.")}
 _TEMPLATES: Mapping[str, Field] = {
-    "template": Text("The name of the template.", default=None),
-    "templates": Texts("The template as a list of one name, as Terraform sends it.", default=None),
+    "template": Text("The name of the template.", default=None, refers_to=Reference("template", "template")),
+    "templates": Texts(
+        "The template as a list of one name, as Terraform sends it.",
+        default=None,
+        refers_to=Reference("template", "template"),
+    ),
 }
 _PARAMETERS: Mapping[str, Mapping[str, Field]] = {
     FPE: {
@@ -219,7 +238,7 @@ class TransformEngine:
 def _path(pattern: str, help_: str, operations: Mapping[Operation, OperationSpec]) -> PathSpec:
     texts = {
         "name": "The name of the role, transformation, template or alphabet.",
-        "role": "The role's name.",
+        "role": Capture("The role's name.", Reference("role", "role")),
         "decode_format": "A name from the template's decode_formats.",
     }
     captures = {name: text for name, text in texts.items() if f"{{{name}" in pattern}

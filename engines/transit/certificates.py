@@ -15,6 +15,7 @@ from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto import remote_keys
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.helpers.crypto.key_attributes import SIGN
+from holdfast.core.plugin.presentation import Format
 from holdfast.engines.transit import store
 from holdfast.engines.transit.hsm import sign as sign_by_hsm
 from holdfast.engines.transit.key_types import Family, KeyType, private_key, public_key
@@ -27,7 +28,11 @@ _CERTIFICATES_MAX = 10
 
 _VERSION = Integer("The key version. Defaults to the latest.", default=0, null_value=NotNull())
 CSR = {
-    "csr": Text("A CSR in PEM, used as a template for the subject and extensions.", bytes_max=_PEM_BYTES_MAX),
+    "csr": Text(
+        "A CSR in PEM, used as a template for the subject and extensions.",
+        bytes_max=_PEM_BYTES_MAX,
+        value_format=Format.MULTILINE,
+    ),
     "version": _VERSION,
 }
 CHAIN = {
@@ -35,6 +40,7 @@ CHAIN = {
         "The certificate chain in PEM, starting with the key's own certificate.",
         bytes_max=_PEM_BYTES_MAX,
         required=True,
+        value_format=Format.MULTILINE,
     ),
     "version": _VERSION,
 }

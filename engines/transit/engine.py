@@ -15,6 +15,7 @@ from holdfast.core.plugin.helpers.soft_delete import RULES_PATH
 from holdfast.core.plugin.helpers.tool_paths import tool_paths
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.presentation import CREATES_ONLY, Capture, Reference
 from holdfast.engines.transit import (
     certificates,
     effects,
@@ -63,6 +64,7 @@ class TransitEngine:
 
 
 _NAME = {"name": "The name of the key."}
+_EXISTING = {"name": Capture(_NAME["name"], Reference("key", "keys"))}
 _ALGORITHM = {**_NAME, "algorithm": "The hash function."}
 
 
@@ -103,7 +105,7 @@ _PATHS: tuple[PathSpec, ...] = (
             Operation.READ: OperationSpec(
                 keys.read, "Read the key's configuration and versions, without secret key material.", keys.READ
             ),
-            **_write_operation(keys.create, "Create a key.", keys.CREATE),
+            Operation.UPDATE: OperationSpec(keys.create, "Create a key.", keys.CREATE, presentation=CREATES_ONLY),
             Operation.DELETE: OperationSpec(
                 keys.delete, "Delete the key. Requires deletion_allowed in its configuration."
             ),
@@ -271,21 +273,21 @@ def _hsm_capable_paths(hsm: Hsm) -> Sequence[PathSpec]:
     )
     hmac = _read_only_operation(partial(signing.hmac, hsm), "Compute HMACs.", signing.HMAC_REQUEST)
     return (
-        PathSpec("sign/{name}", sign, "Signs data with a key.", captures=_NAME),
+        PathSpec("sign/{name}", sign, "Signs data with a key.", captures=_EXISTING),
         PathSpec(
             "sign/{name}/{algorithm}",
             sign,
             "Signs data with a key, using the hash algorithm in the path.",
             captures=_ALGORITHM,
         ),
-        PathSpec("verify/{name}", verify, "Verifies signatures and HMACs.", captures=_NAME),
+        PathSpec("verify/{name}", verify, "Verifies signatures and HMACs.", captures=_EXISTING),
         PathSpec(
             "verify/{name}/{algorithm}",
             verify,
             "Verifies signatures and HMACs, using the hash algorithm in the path.",
             captures=_ALGORITHM,
         ),
-        PathSpec("hmac/{name}", hmac, "Computes HMACs.", captures=_NAME),
+        PathSpec("hmac/{name}", hmac, "Computes HMACs.", captures=_EXISTING),
         PathSpec(
             "hmac/{name}/{algorithm}",
             hmac,
@@ -353,14 +355,14 @@ def _hsm_capable_paths(hsm: Hsm) -> Sequence[PathSpec]:
                 encryption.VAULT_ENCRYPT_REQUEST,
             ),
             "Encrypts data with a key.",
-            captures=_NAME,
+            captures=_EXISTING,
             exists=encryption.key_exists,
         ),
         PathSpec(
             "decrypt/{name}",
             _read_only_operation(partial(encryption.decrypt, hsm), "Decrypt a ciphertext.", encryption.DECRYPT_REQUEST),
             "Decrypts data with a key.",
-            captures=_NAME,
+            captures=_EXISTING,
         ),
         PathSpec(
             "rewrap/{name}",
@@ -371,7 +373,7 @@ def _hsm_capable_paths(hsm: Hsm) -> Sequence[PathSpec]:
                 encryption.VAULT_REWRAP_REQUEST,
             ),
             "Re-encrypts ciphertexts without revealing their plaintext.",
-            captures=_NAME,
+            captures=_EXISTING,
         ),
         PathSpec(
             "datakey/{what}/{name}",

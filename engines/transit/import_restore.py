@@ -18,6 +18,7 @@ from holdfast.core.plugin import Base64, Boolean, HandlerContext, Integer, Respo
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.helpers.soft_delete import check_unprotected
+from holdfast.core.plugin.presentation import Format
 from holdfast.engines.transit import backup_format as backup
 from holdfast.engines.transit import effects, store
 from holdfast.engines.transit.deferred import deferred, used
@@ -49,7 +50,9 @@ _MATERIAL = {
     "ciphertext": Base64(
         "The key to import, wrapped with the public key from `wrapping_key`.", bytes_max=16 * 1024, secret=True
     ),
-    "public_key": Text("A public key in PEM, instead of ciphertext.", bytes_max=16 * 1024),
+    "public_key": Text(
+        "A public key in PEM, instead of ciphertext.", bytes_max=16 * 1024, value_format=Format.MULTILINE
+    ),
     "hash_function": Text(
         "The hash function of RSA-OAEP. Defaults to SHA256.", bytes_max=16, default=None, null_value=""
     ),

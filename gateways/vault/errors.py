@@ -8,6 +8,7 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
+from urllib.parse import urlencode
 
 from holdfast.core.binary.translation import PLUGIN_DATA, PLUGIN_STATUS
 from holdfast.core.mounts.table import NO_ROUTE
@@ -132,6 +133,7 @@ _LOGINS: Mapping[str, tuple[str, int | None]] = {
 }
 """The phrase and status of a failed login, by auth method type."""
 
+_PUBLIC_DETAILS = ("mfa_method", "line", "column")
 
 _USERINFO = re.compile(r"(?:.+/)?identity/oidc/provider/[^/]+/userinfo")
 """The OIDC UserInfo endpoint, whose clients understand only OAuth 2.0 errors (RFC 6750, section 3)."""
@@ -161,7 +163,13 @@ def error_response(error: HoldfastError, path: str = "", method: str = "GET") ->
     if status == 403 and not message.startswith("permission denied"):
         message = f"permission denied: {message}"  # clients match this phrase
     retry = () if error.retry_after_ms is None else ((b"retry-after", b"%d" % -(-error.retry_after_ms // 1000)),)
-    return VaultResponse(status, encoded({"errors": [message]}), retry)
+    return VaultResponse(status, encoded({"errors": [message]}), (*retry, _error_header(error)))
+
+
+def _error_header(error: HoldfastError) -> tuple[bytes, bytes]:
+    """Return the header that identifies an error, because Vault's error body has only a message."""
+    details = {name: error.details[name] for name in _PUBLIC_DETAILS if name in error.details}
+    return b"x-holdfast-error", urlencode({"reason": error.reason, **details}, errors="replace").encode()
 
 
 def _find_vault_phrase(error: HoldfastError, path: str, *, writes: bool) -> tuple[str, int | None]:

@@ -10,6 +10,7 @@ from cryptography import x509
 from holdfast.cluster.raft.consensus import Member
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Field, Text
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.join import join_token
@@ -61,8 +62,10 @@ class CaPaths:
 
     def paths(self) -> Sequence[PathSpec]:
         parameters: Mapping[str, Field] = {
-            "certificate": Text("The CA's certificate (PEM).", bytes_max=65_536),
-            "private_key": Text("The CA's unencrypted private key (PEM).", bytes_max=65_536, secret=True),
+            "certificate": Text("The CA's certificate (PEM).", bytes_max=65_536, value_format=Format.MULTILINE),
+            "private_key": Text(
+                "The CA's unencrypted private key (PEM).", bytes_max=65_536, secret=True, value_format=Format.MULTILINE
+            ),
         }
         return (
             PathSpec(

@@ -12,6 +12,7 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Boolean, Duration, Field, Text
 from holdfast.core.plugin.names import all_names
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Overloaded, PermissionDenied
 from holdfast.server.config import parse_address
@@ -44,7 +45,9 @@ CSR_BYTES_MAX = 4096
 REDEEMED: Mapping[str, Field] = {
     "secret": Text("The join token's secret.", secret=True),
     "node_id": Text("The new node's id."),
-    "certificate_request": Text("The node's CSR (PKCS #10), as base64-encoded DER.", bytes_max=2 * CSR_BYTES_MAX),
+    "certificate_request": Text(
+        "The node's CSR (PKCS #10), as base64-encoded DER.", bytes_max=2 * CSR_BYTES_MAX, value_format=Format.MULTILINE
+    ),
     "cluster_address": Text("The address at which other nodes reach the new node, host:port."),
     "api_address": Text("The address at which clients reach the new node, host:port."),
 }

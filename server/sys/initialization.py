@@ -13,6 +13,7 @@ from holdfast.cluster.seal.recipients import KEY_CHARS_MAX, validate_recipients
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.core.plugin import Integer, Response, Text, Texts
 from holdfast.core.plugin.contract import ActionContext
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import InvalidArgument
 from holdfast.server.sys.key_answers import encode_shares, encode_token
@@ -21,11 +22,17 @@ from holdfast.storage.transaction import Transaction
 INIT_FIELDS = {
     "secret_shares": Integer("The number of key shares to generate. Default: 5.", default=0),
     "secret_threshold": Integer("The number of key shares needed to unseal a node. Default: 3.", default=0),
-    "pgp_keys": Texts("OpenPGP public keys to encrypt the key shares to, one for each share.", distinct=False),
-    "root_token_pgp_key": Text("An OpenPGP public key to encrypt the root token to.", bytes_max=KEY_CHARS_MAX),
+    "pgp_keys": Texts(
+        "OpenPGP public keys to encrypt the key shares to, one for each share.",
+        distinct=False,
+        value_format=Format.MULTILINE,
+    ),
+    "root_token_pgp_key": Text(
+        "An OpenPGP public key to encrypt the root token to.", bytes_max=KEY_CHARS_MAX, value_format=Format.MULTILINE
+    ),
     "recovery_shares": Integer("Replaces `secret_shares`, and returns the key shares as recovery keys.", default=0),
     "recovery_threshold": Integer("Replaces `secret_threshold` for recovery keys.", default=0),
-    "recovery_pgp_keys": Texts("Replaces `pgp_keys` for recovery keys.", distinct=False),
+    "recovery_pgp_keys": Texts("Replaces `pgp_keys` for recovery keys.", distinct=False, value_format=Format.MULTILINE),
 }
 
 _RECOVERY_WARNING = "the recovery keys are the cluster's only key shares: unseal it with them now, and keep them"

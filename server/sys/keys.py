@@ -38,6 +38,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.times import go_duration
 from holdfast.core.tokens import TOKEN_CHARS
 from holdfast.core.vault_mode.state import is_vault_mode
@@ -72,7 +73,11 @@ _REKEY = {
     "require_verification": Boolean(
         "Whether the new key shares take effect only after they are verified.", default=False
     ),
-    "pgp_keys": Texts("OpenPGP public keys to encrypt the key shares to, one for each share.", distinct=False),
+    "pgp_keys": Texts(
+        "OpenPGP public keys to encrypt the key shares to, one for each share.",
+        distinct=False,
+        value_format=Format.MULTILINE,
+    ),
     "age_recipients": Texts("age recipients to encrypt the key shares to, one for each share.", distinct=False),
     "backup": Boolean("Store the key shares, encrypted to `pgp_keys`, at sys/rekey/backup.", default=False),
     "Backup": Boolean("The same as `backup`, as the `vault` command spells it.", default=False),

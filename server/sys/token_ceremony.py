@@ -15,6 +15,7 @@ from holdfast.cluster.seal.generate_root import GenerateRoot
 from holdfast.cluster.seal.recipients import KEY_CHARS_MAX, validate_recipients
 from holdfast.core.plugin import Operation, PathSpec, Response, Text
 from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
+from holdfast.core.plugin.presentation import Format
 from holdfast.gateways.common.limits import SHARE_CHARS_MAX
 from holdfast.server.sys.key_answers import encode_token, generate_root_response
 
@@ -38,7 +39,7 @@ GIVEN = {"key": SHARE, "nonce": NONCE}
 
 _BEGIN = {
     "otp": Text("The one-time pad to encode the token with. If omitted, one is generated and returned.", secret=True),
-    "pgp_key": Text("An OpenPGP key to encrypt the token to.", bytes_max=KEY_CHARS_MAX),
+    "pgp_key": Text("An OpenPGP key to encrypt the token to.", bytes_max=KEY_CHARS_MAX, value_format=Format.MULTILINE),
 }
 
 

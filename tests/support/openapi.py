@@ -43,7 +43,7 @@ class Operation:
 def operations(document: Json) -> Iterator[Operation]:
     for path, item in document["paths"].items():
         captures = item.get("parameters", [])
-        greedy = path.endswith("}") and any("May contain slashes" in one.get("description", "") for one in captures)
+        greedy = path.endswith("}") and any("x-holdfast-allows-slashes" in one.get("schema", {}) for one in captures)
         for verb in item.keys() & {"get", "post", "patch", "delete"}:
             schema = item[verb].get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
             if "$ref" in schema:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 import msgspec
@@ -16,22 +17,37 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import BINARY_TYPE, mount_table
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Texts
 from holdfast.core.plugin.binary import catalog
+from holdfast.core.plugin.presentation import AUTH_ACCESSOR, ENTITY_ID, GROUP_ID, MFA_METHOD, Reference
 from holdfast.proto.errors import InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
 
 _IDS_MAX = 256
 _FIELDS: Mapping[str, Field] = {
     "mfa_method_ids": Texts(
-        "IDs of the accepted MFA methods. Passing any one of them is sufficient.", default=None, count_max=16
+        "IDs of the accepted MFA methods. Passing any one of them is sufficient.",
+        default=None,
+        count_max=16,
+        label="MFA methods",
+        refers_to=replace(MFA_METHOD, accepts_name=False),
     ),
     "auth_method_accessors": Texts(
-        "Require MFA for logins to the auth mounts with these accessors.", default=None, count_max=_IDS_MAX
+        "Require MFA for logins to the auth mounts with these accessors.",
+        default=None,
+        count_max=_IDS_MAX,
+        refers_to=AUTH_ACCESSOR,
     ),
     "auth_method_types": Texts(
-        "Require MFA for logins to auth methods of these types.", default=None, count_max=_IDS_MAX
+        "Require MFA for logins to auth methods of these types.",
+        default=None,
+        count_max=_IDS_MAX,
+        refers_to=Reference("auth method type", "/sys/plugins/catalog/auth"),
     ),
-    "identity_group_ids": fields.Ids("Require MFA for members of these groups.", default=None, count_max=_IDS_MAX),
-    "identity_entity_ids": fields.Ids("Require MFA for these entities.", default=None, count_max=_IDS_MAX),
+    "identity_group_ids": fields.Ids(
+        "Require MFA for members of these groups.", default=None, count_max=_IDS_MAX, refers_to=GROUP_ID
+    ),
+    "identity_entity_ids": fields.Ids(
+        "Require MFA for these entities.", default=None, count_max=_IDS_MAX, refers_to=ENTITY_ID
+    ),
 }
 
 

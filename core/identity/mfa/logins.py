@@ -37,6 +37,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.presentation import MFA_METHOD
 from holdfast.core.policy.templates import EntityPolicies
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
 from holdfast.storage.decoding import FORMAT, decode_record
@@ -57,7 +58,7 @@ _ENROL: Mapping[str, Field] = {
     "mfa_request_id": Text(
         "ID of the pending login, from mfa_requirement in the login response.", required=True, secret=True
     ),
-    "mfa_method_id": Text("ID or name of the MFA method.", required=True),
+    "mfa_method_id": Text("ID or name of the MFA method.", required=True, label="MFA method", refers_to=MFA_METHOD),
 }
 _VALIDATE: Mapping[str, Field] = {
     "mfa_request_id": Text(

@@ -29,6 +29,7 @@ from holdfast.core.plugin import (
     legacy_markers,
 )
 from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name
+from holdfast.core.plugin.presentation import EDITS_ONLY, ENTITY_ID, MFA_METHOD, Capture, Presentation
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
 
@@ -56,8 +57,10 @@ _DEFAULTS: Mapping[str, Any] = {
     "max_validation_attempts": 5,
     "enable_self_enrollment": False,
 }
-_OWN: Mapping[str, Field] = {"method_id": Text("ID or name of the MFA method.", required=True)}
-_OF_ENTITY: Mapping[str, Field] = {**_OWN, "entity_id": Text("ID of the entity.", required=True)}
+_OWN: Mapping[str, Field] = {
+    "method_id": Text("ID or name of the MFA method.", required=True, label="MFA method", refers_to=MFA_METHOD)
+}
+_OF_ENTITY: Mapping[str, Field] = {**_OWN, "entity_id": Text("ID of the entity.", required=True, refers_to=ENTITY_ID)}
 
 
 def method_paths() -> Sequence[PathSpec]:
@@ -68,8 +71,17 @@ def method_paths() -> Sequence[PathSpec]:
         _path("mfa/method", listing, "The MFA methods."),
         _path(
             "mfa/method/totp",
-            {**listing, Operation.UPDATE: OperationSpec(_create, "Create a TOTP method.", METHOD_FIELDS)},
+            {
+                **listing,
+                Operation.UPDATE: OperationSpec(
+                    _create,
+                    "Create a TOTP method.",
+                    METHOD_FIELDS,
+                    presentation=Presentation(edits=False, id_field="method_id"),
+                ),
+            },
             "TOTP (time-based one-time password) MFA methods.",
+            label="TOTP methods",
             null_clears=True,
         ),
         _path(
@@ -88,7 +100,10 @@ def method_paths() -> Sequence[PathSpec]:
             {
                 Operation.READ: reading,
                 Operation.UPDATE: OperationSpec(
-                    _update, "Update a TOTP method. Existing secrets are not affected.", METHOD_FIELDS
+                    _update,
+                    "Update a TOTP method. Existing secrets are not affected.",
+                    METHOD_FIELDS,
+                    presentation=EDITS_ONLY,
                 ),
                 Operation.DELETE: OperationSpec(_delete, "Delete a TOTP method."),
             },
@@ -103,12 +118,17 @@ def _update_operation(handler: Any, help_: str, parameters: Mapping[str, Field])
 
 
 def _path(
-    pattern: str, operations: Mapping[Operation, OperationSpec], help_: str = "", *, null_clears: bool = False
+    pattern: str,
+    operations: Mapping[Operation, OperationSpec],
+    help_: str = "",
+    *,
+    null_clears: bool = False,
+    label: str = "",
 ) -> PathSpec:
-    captures = {"id": "ID or name of the MFA method."} if "{id}" in pattern else {}
+    captures = {"id": Capture("ID or name of the MFA method.", MFA_METHOD)} if "{id}" in pattern else {}
     help_ = help_ or next(iter(operations.values())).help
     # tree: the methods of parent namespaces apply too
-    return PathSpec(pattern, operations, help_, captures=captures, tree=True, null_clears=null_clears)
+    return PathSpec(pattern, operations, help_, captures=captures, tree=True, null_clears=null_clears, label=label)
 
 
 def store(txn: Transaction, scope: Scope, settings: Settings) -> None:

@@ -4,7 +4,7 @@ parameters."""
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -42,6 +42,7 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.names import all_names, paced, scan
+from holdfast.core.plugin.presentation import ENTITY_ID, GROUP_ID, Format, Reference
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 Write = Callable[[HandlerContext, Store, str], Awaitable[None]]
@@ -72,11 +73,12 @@ _KEY: Mapping[str, Field] = {
     "allowed_client_ids": Texts("Client IDs of the roles and clients that may use the key; * for all.", default=None),
 }
 _ROLE: Mapping[str, Field] = {
-    "key": fields.Name("Name of the signing key."),
+    "key": fields.Name("Name of the signing key.", refers_to=Reference("key", "oidc/key", built_in=("default",))),
     "template": Text(
         "Template of the claims, as JSON, optionally base64-encoded.",
         bytes_max=2 * claims.TEMPLATE_BYTES_MAX,
         default=None,
+        value_format=Format.MULTILINE,
     ),
     "client_id": Text("Audience (aud claim) of the tokens. Generated if omitted."),
     "ttl": Duration("TTL of the identity tokens. Defaults to 24 hours."),
@@ -86,14 +88,20 @@ _SCOPE: Mapping[str, Field] = {
     "description": Text("Human-readable description of the scope.", default=None),
 }
 _ASSIGNMENT: Mapping[str, Field] = {
-    "entity_ids": Texts("IDs of the assigned entities; * for all.", default=None),
-    "group_ids": Texts("IDs of the assigned groups; * for all.", default=None),
+    "entity_ids": Texts(
+        "IDs of the assigned entities; * for all.", default=None, refers_to=replace(ENTITY_ID, built_in=("*",))
+    ),
+    "group_ids": Texts(
+        "IDs of the assigned groups; * for all.", default=None, refers_to=replace(GROUP_ID, built_in=("*",))
+    ),
 }
 CLIENT_FIELDS: Mapping[str, Field] = {
-    "key": fields.Name("Name of the signing key."),
-    "redirect_uris": Texts("Allowed redirect URIs.", default=None),
+    "key": fields.Name("Name of the signing key.", refers_to=Reference("key", "oidc/key", built_in=("default",))),
+    "redirect_uris": Texts("Allowed redirect URIs.", default=None, value_format=Format.LINES),
     "assignments": fields.Names(
-        "Assignments that define who may use the client; allow_all for everyone.", default=None
+        "Assignments that define who may use the client; allow_all for everyone.",
+        default=None,
+        refers_to=Reference("assignment", "oidc/assignment", built_in=("allow_all",)),
     ),
     "client_type": Text(
         "confidential (with a client secret) or public. Cannot be changed later.", choices=("confidential", "public")
@@ -104,7 +112,9 @@ CLIENT_FIELDS: Mapping[str, Field] = {
 _PROVIDER: Mapping[str, Field] = {
     "issuer": _ISSUER,
     "allowed_client_ids": Texts("Client IDs that may use the provider; * for all.", default=None),
-    "scopes_supported": fields.Names("Names of the scopes that clients may request.", default=None),
+    "scopes_supported": fields.Names(
+        "Names of the scopes that clients may request.", default=None, refers_to=Reference("scope", "oidc/scope")
+    ),
 }
 _PROVIDER_FILTER: Mapping[str, Field] = {"allowed_client_id": Text("List only the providers that allow this client.")}
 

@@ -18,6 +18,7 @@ from holdfast.core.plugin.declared import Written, no_effect, updated
 from holdfast.core.plugin.fields import Boolean, Duration, Text
 from holdfast.core.plugin.forms import Defaulted
 from holdfast.core.plugin.helpers.http_json import split, trust_of
+from holdfast.core.plugin.presentation import Format
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage import compatibility
 from holdfast.storage.feature_level import FeatureLevel
@@ -62,12 +63,15 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
         str,
         Text("LDAP server URL: ldaps://HOST, or ldap://HOST with starttls. Comma-separated URLs are tried in order."),
     ] = "ldap://127.0.0.1"
-    starttls: Annotated[bool, Boolean("Upgrade ldap:// connections with StartTLS before sending any request.")] = False
+    starttls: Annotated[
+        bool, Boolean("Upgrade ldap:// connections with StartTLS before sending any request.", label="StartTLS")
+    ] = False
     certificate: Annotated[
         str,
         Text(
             "PEM-encoded CA certificates that verify the LDAP server. Defaults to the system's CAs.",
             bytes_max=64 * 1024,
+            value_format=Format.MULTILINE,
         ),
     ] = ""
     request_timeout: Annotated[
@@ -89,10 +93,21 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
         str, Defaulted("Maximum TLS version: tls12 or tls13.", choices=_TLS_VERSIONS, fallback="tls13")
     ] = "tls13"
     client_tls_cert: Annotated[
-        str, Text("PEM-encoded client certificate to present to the LDAP server.", bytes_max=64 * 1024)
+        str,
+        Text(
+            "PEM-encoded client certificate to present to the LDAP server.",
+            bytes_max=64 * 1024,
+            value_format=Format.MULTILINE,
+        ),
     ] = ""
     client_tls_key: Annotated[
-        str, Text("PEM-encoded private key of client_tls_cert. It is never returned.", bytes_max=16 * 1024, secret=True)
+        str,
+        Text(
+            "PEM-encoded private key of client_tls_cert. It is never returned.",
+            bytes_max=16 * 1024,
+            secret=True,
+            value_format=Format.MULTILINE,
+        ),
     ] = ""
     dereference_aliases: Annotated[
         str,

@@ -54,7 +54,9 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
     token_policies: Annotated[
         tuple[str, ...], Policies("Policies to attach to the issued tokens.", as_written=True)
     ] = ()
-    token_no_default_policy: Annotated[bool, Boolean("Do not attach the default policy to the issued tokens.")] = False
+    token_no_default_policy: Annotated[
+        bool, Boolean("Do not attach the default policy to the issued tokens.", label="Omit the default policy")
+    ] = False
     token_num_uses: Annotated[
         int, Integer("Maximum number of uses of an issued token; 0 for no limit.", maximum=2**31 - 1)
     ] = 0

@@ -19,6 +19,7 @@ import msgspec
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Integer, Response, StorageView, Text
 from holdfast.core.plugin.helpers.credentials import schedule
 from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at
+from holdfast.core.plugin.presentation import Reference
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.kv.records import load, load_for_update, not_found, store
@@ -43,7 +44,12 @@ _CRON = re.compile(r"cron\((?P<fields>[^()]+)\)")
 _WEEKDAY = re.compile(r"(?<![#A-Z])[1-7](?=[-,L#]|$)")
 
 ROTATION: Mapping[str, Field] = {
-    "rotator": Text("The name of the rotator, or an ARN that ends with that name.", default=None, bytes_max=2048),
+    "rotator": Text(
+        "The name of the rotator, or an ARN that ends with that name.",
+        default=None,
+        bytes_max=2048,
+        refers_to=Reference("rotator", "rotators"),
+    ),
     "after_days": Integer("The number of days between rotations.", minimum=1, maximum=1000),
     "schedule": Text(
         'The rotation schedule, instead of after_days: "rate(10 days)", or "cron(0 8 ? * SAT *)" in UTC.',

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import Any
 
 import msgspec
@@ -23,11 +24,13 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.forms import Networks
 from holdfast.core.plugin.names import PAGING
+from holdfast.core.plugin.presentation import EDITS_ONLY, Reference
 from holdfast.engines.pki import records
 from holdfast.engines.pki.acme import accounts, challenges, directory, management, nonces, orders, store
 from holdfast.engines.pki.acme import revoke_cert as revoking
 from holdfast.engines.pki.acme.directory import signed_handler
 from holdfast.engines.pki.acme.store import Config
+from holdfast.engines.pki.references import ISSUER_REFERENCE
 from holdfast.engines.pki.role import Role
 from holdfast.proto.errors import InvalidArgument
 
@@ -35,9 +38,15 @@ _POLICIES = ("not-required", "new-account-required", "always-required")
 
 CONFIG: Mapping[str, Field] = {
     "enabled": Boolean("Enable ACME."),
-    "allowed_issuers": Texts("The issuers that ACME may use, by id or name. * allows all.", default=None),
+    "allowed_issuers": Texts(
+        "The issuers that ACME may use, by id or name. * allows all.",
+        default=None,
+        refers_to=replace(ISSUER_REFERENCE, built_in=("*", "default")),
+    ),
     "allowed_roles": Texts(
-        "The roles that ACME may use. * allows all, and also the directory without a role.", default=None
+        "The roles that ACME may use. * allows all, and also the directory without a role.",
+        default=None,
+        refers_to=Reference("role", "roles", built_in=("*",)),
     ),
     "allow_role_ext_key_usage": Boolean("Use the role's extended key usages instead of only server authentication."),
     "default_directory_policy": Text(
@@ -113,14 +122,14 @@ def paths() -> Iterator[PathSpec]:
     delete_eab = {Operation.DELETE: OperationSpec(accounts.delete_eab_key, "Delete an EAB key.")}
     yield _path("eab/{binding}", "An external account binding (EAB) key.", delete_eab)
     list_accounts = {Operation.LIST: OperationSpec(management.list_accounts, "List the ACME accounts' ids.", PAGING)}
-    yield _path("acme/mgmt/account/keyid", "The ACME accounts.", list_accounts)
+    yield PathSpec("acme/mgmt/account/keyid", list_accounts, "The ACME accounts.", label="ACME accounts")
     yield _path(
         "acme/mgmt/account/keyid/{account}",
         "An ACME account.",
         {
             Operation.READ: OperationSpec(management.read_account, "Read the account and its orders."),
             Operation.UPDATE: OperationSpec(
-                management.write_status, "Revoke or reinstate the account.", management.STATUS
+                management.write_status, "Revoke or reinstate the account.", management.STATUS, presentation=EDITS_ONLY
             ),
         },
     )

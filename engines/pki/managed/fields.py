@@ -12,6 +12,7 @@ from holdfast.core.plugin import Boolean, Field, Integer, Text, Texts
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.soft_delete import Rules
 from holdfast.core.plugin.helpers.version_ids import id_of
+from holdfast.core.plugin.presentation import Format, Reference
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys
@@ -70,6 +71,7 @@ IMPORT: Mapping[str, Field] = {
         bytes_max=forms.PEM_BYTES_MAX,
         required=True,
         secret=True,
+        value_format=Format.MULTILINE,
     ),
     "password": Text("The password of a PKCS #12 bundle.", secret=True),
     **CREATE,
@@ -79,7 +81,10 @@ PRIVATE: Mapping[str, Field] = {
 }
 MERGE: Mapping[str, Field] = {
     "certificates": Text(
-        "The signed certificate and its CA chain, in PEM.", bytes_max=forms.PEM_BYTES_MAX, required=True
+        "The signed certificate and its CA chain, in PEM.",
+        bytes_max=forms.PEM_BYTES_MAX,
+        required=True,
+        value_format=Format.MULTILINE,
     ),
     **VERSION,
 }
@@ -89,7 +94,9 @@ PERSON: Mapping[str, Field] = {
     "phone": Text("The contact's phone number."),
 }
 ISSUER: Mapping[str, Field] = {
-    "role": Text("The role that signs. Defaults to the role with the issuer's name."),
+    "role": Text(
+        "The role that signs. Defaults to the role with the issuer's name.", refers_to=Reference("role", "roles")
+    ),
     "provider": Text("Stored and returned for Azure clients; it has no effect."),
     "organization": Text("Stored and returned for Azure clients; it has no effect."),
     "enabled": Boolean("Whether the issuer may sign."),

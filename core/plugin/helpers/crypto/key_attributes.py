@@ -13,6 +13,7 @@ import msgspec
 
 from holdfast.core.plugin.fields import Boolean, Field, Integer, Texts
 from holdfast.core.plugin.forms import Metadata
+from holdfast.core.plugin.presentation import Format
 from holdfast.proto.errors import FailedPrecondition
 
 ENCRYPT, DECRYPT, SIGN, VERIFY, WRAP, UNWRAP = "encrypt", "decrypt", "sign", "verify", "wrap", "unwrap"
@@ -25,10 +26,14 @@ _LATEST_UNIX_S = 253_402_300_799  # the year 9999
 MEMBERS: Mapping[str, Field] = {
     "enabled": Boolean("Whether the key version can be used."),
     "not_before": Integer(
-        "Unix time from which the version can encrypt and sign; 0 for no restriction.", maximum=_LATEST_UNIX_S
+        "Unix time from which the version can encrypt and sign; 0 for no restriction.",
+        maximum=_LATEST_UNIX_S,
+        value_format=Format.UNIX_TIME,
     ),
     "expires": Integer(
-        "Unix time after which the version can no longer encrypt or sign; 0 for no expiration.", maximum=_LATEST_UNIX_S
+        "Unix time after which the version can no longer encrypt or sign; 0 for no expiration.",
+        maximum=_LATEST_UNIX_S,
+        value_format=Format.UNIX_TIME,
     ),
     "operations": Texts("Operations that the version may be used for. Defaults to all.", choices=OPERATIONS),
     "tags": Metadata("Custom tags, as string key-value pairs.", count_max=15, key_bytes_max=512, value_bytes_max=512),
