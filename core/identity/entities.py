@@ -25,7 +25,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.presentation import ENTITY_ID, STORES_NOTHING
+from holdfast.core.plugin.presentation import EDITS_ONLY, ENTITY_ID, STORES_NOTHING
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import InvalidArgument, NotFound
 
@@ -79,14 +79,14 @@ def entity_paths() -> Sequence[PathSpec]:
         PathSpec("entity/name", listing.listing(_list_names, listing.NAME_PAGING), "The names of the entities."),
         PathSpec(
             "entity/id/{id}",
-            _operations({**_NAME, **_FIELDS}),
+            _operations(OperationSpec(_write, "Update an entity.", {**_NAME, **_FIELDS}, presentation=EDITS_ONLY)),
             "An entity, by ID.",
             captures={"id": "ID of the entity."},
             null_clears=True,
         ),
         PathSpec(
             "entity/name/{name...}",
-            _operations({**_FIELDS, **_SAME_ID}),
+            _operations(OperationSpec(_write, "Create or update an entity.", {**_FIELDS, **_SAME_ID})),
             "An entity, by name.",
             captures={"name": "Name of the entity."},
             null_clears=True,
@@ -108,12 +108,10 @@ def _update_path(
     return PathSpec(pattern, operations, help_, null_clears=null_clears)
 
 
-def _operations(parameters: Mapping[str, Field]) -> dict[Operation, OperationSpec]:
+def _operations(write: OperationSpec) -> dict[Operation, OperationSpec]:
     return {
         Operation.READ: OperationSpec(_read, "Read an entity."),
-        Operation.UPDATE: OperationSpec(
-            _write, "Update an entity. If it is addressed by name and does not exist, create it.", parameters
-        ),
+        Operation.UPDATE: write,
         Operation.DELETE: OperationSpec(_delete, "Delete an entity. Its tokens are rejected afterwards."),
     }
 

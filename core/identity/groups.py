@@ -55,14 +55,14 @@ def group_paths() -> Sequence[PathSpec]:
         PathSpec("group/name", listing.listing(_list_names, listing.NAME_PAGING), "The names of the groups."),
         PathSpec(
             "group/id/{id}",
-            _operations({**_NAME, **_FIELDS}),
+            _operations(OperationSpec(_write, "Update a group.", {**_NAME, **_FIELDS}, presentation=EDITS_ONLY)),
             "A group, by ID.",
             captures={"id": "ID of the group or group alias."},
             null_clears=True,
         ),
         PathSpec(
             "group/name/{name...}",
-            _operations({**_FIELDS, **_SAME_ID}),
+            _operations(OperationSpec(_write, "Create or update a group.", {**_FIELDS, **_SAME_ID})),
             "A group, by name.",
             captures={"name": "Name of the group."},
             null_clears=True,
@@ -90,12 +90,10 @@ def group_paths() -> Sequence[PathSpec]:
     )
 
 
-def _operations(parameters: Mapping[str, Field]) -> dict[Operation, OperationSpec]:
+def _operations(write: OperationSpec) -> dict[Operation, OperationSpec]:
     return {
         Operation.READ: OperationSpec(_read, "Read a group."),
-        Operation.UPDATE: OperationSpec(
-            _write, "Update a group. If it is addressed by name and does not exist, create it.", parameters
-        ),
+        Operation.UPDATE: write,
         Operation.DELETE: OperationSpec(_delete, "Delete a group. Its members lose its policies."),
     }
 

@@ -19,7 +19,7 @@ from holdfast.core.mounts.engine import describe_mount
 from holdfast.core.mounts.openapi import Mounted, document
 from holdfast.core.mounts.path_help import describe_path, engine_help, mount_text, path_text
 from holdfast.core.mounts.paths import Pattern
-from holdfast.core.mounts.router import MountedEngine, SystemMount
+from holdfast.core.mounts.router import MountedEngine, SystemMount, specs_in_vault_mode
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import BINARY_TYPE, Mount, MountTable, mount_table
 from holdfast.core.mounts.tuning import effective_settings
@@ -149,8 +149,16 @@ class Introspection:
                 raise NotFound("no such mount, or it is not visible to the token")
         enabled = [mount.path for mount in seen if not mount.path.startswith("sys/")]
         omitted = set(enabled[DESCRIBED_MAX:])
+        assert isinstance(view, Transaction)
+        entries = (await mount_table(view, ctx.scope)).mounts
         described_items = [
-            Mounted(mount.path, mount.engine.type, mount.specs) for mount in seen if mount.path not in omitted
+            Mounted(
+                mount.path,
+                mount.engine.type,
+                specs_in_vault_mode(mount, entries.get(mount.path)) if ctx.vault_mode else mount.specs,
+            )
+            for mount in seen
+            if mount.path not in omitted
         ]
         warnings: tuple[str, ...] = ()
         if omitted:

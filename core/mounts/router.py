@@ -356,6 +356,12 @@ def _as_in_vault(found: MatchedPath, patterns: _Patterns) -> MatchedPath:
     return msgspec.structs.replace(found, spec=with_rights(found.spec, rights, (spec for _, spec in patterns)))
 
 
+def specs_in_vault_mode(mounted: MountedEngine, entry: Mount | None) -> Sequence[PathSpec]:
+    """Return a mount's declarations with the capabilities that Vault mode requires. entry: None if it is built in."""
+    rights = ((spec, vault_rights(_endpoint(entry, mounted.path, spec))) for spec in mounted.specs)
+    return [spec if own is None else with_rights(spec, own, mounted.specs) for spec, own in rights]
+
+
 def _endpoint(mount: Mount | None, mount_path: str, spec: PathSpec) -> Endpoint:
     if mount is not None:
         return Endpoint(AUTH_PREFIX + mount.type if mount.kind is Kind.AUTH else mount.type, spec.pattern)

@@ -24,7 +24,6 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin.presentation import Format
 from holdfast.core.quotas.lease_counts import LeaseCounts, LeaseReservation, QuotaTarget
 from holdfast.core.quotas.limiter import rules_path
 from holdfast.core.quotas.rules import LeaseCount, Quotas, Rules
@@ -204,7 +203,7 @@ class _Compiled:
 
     def __init__(self, record: bytes | None) -> None:
         self._quotas = Quotas.decode(record).lease_counts
-        self._rules = Rules(self._quotas.items(), value_format=Format.MULTILINE)
+        self._rules = Rules(self._quotas.items())
         self._places: dict[str, QuotaTarget] = {}
 
     def deciding(self, path: str) -> tuple[str, LeaseCount] | None:

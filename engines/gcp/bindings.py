@@ -16,6 +16,7 @@ from typing import Any, ClassVar
 from holdfast.common.hcl import Body, HclError, parse, plain, reject
 from holdfast.core.plugin import Text
 from holdfast.core.plugin.helpers.http_json import quoted
+from holdfast.core.plugin.presentation import Format
 from holdfast.proto.errors import InvalidArgument
 
 Bindings = dict[str, list[str]]
@@ -117,6 +118,7 @@ class BindingsText(Text):
     """A bindings parameter: HCL, optionally base64-encoded."""
 
     bytes_max: int = 16 * 1024
+    value_format: Format | None = Format.MULTILINE
     kind: ClassVar[str] = "bindings"
 
     def read(self, value: Any, name: str) -> Any:

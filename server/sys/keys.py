@@ -68,8 +68,10 @@ Recover = Callable[[str], Awaitable[bytes]]
 """Decrypts the root key with the named auto-unseal provider."""
 
 _REKEY = {
-    "secret_shares": Integer("The number of new key shares. Default: 5.", default=0),
-    "secret_threshold": Integer("The number of key shares needed to unseal a node. Default: 3.", default=0),
+    "secret_shares": Integer("The number of new key shares. Default: 5.", label="Key shares", default=0),
+    "secret_threshold": Integer(
+        "The number of key shares needed to unseal a node. Default: 3.", label="Threshold", default=0
+    ),
     "require_verification": Boolean(
         "Whether the new key shares take effect only after they are verified.", default=False
     ),

@@ -15,6 +15,7 @@ import msgspec
 from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text, Texts
 from holdfast.core.plugin.helpers.http_json import check_url, trust_of
 from holdfast.core.plugin.names import names_in
+from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.records import find, save
 from holdfast.proto.errors import InvalidArgument, NotFound
 
@@ -33,7 +34,9 @@ ROTATOR: Mapping[str, Field] = {
         "For type http: the URL that receives each rotation step, as an AWS Lambda rotation function would.",
         bytes_max=2048,
     ),
-    "ca": Text("For type http: the CA certificate of the server, in PEM.", bytes_max=65_536),
+    "ca": Text(
+        "For type http: the CA certificate of the server, in PEM.", bytes_max=65_536, value_format=Format.MULTILINE
+    ),
     "authorization": Text("For type http: the value of the Authorization header.", bytes_max=4096, secret=True),
     "hosts": Texts('For database types: the hosts that secrets may name, such as "db-*.example.org".'),
     "connection_url": Text(

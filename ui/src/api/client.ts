@@ -17,6 +17,8 @@ export class ApiError extends Error {
     message: string,
     readonly path = "",
     readonly body?: JsonObject,
+    /** The fields of the X-Holdfast-Error header, such as `reason`. */
+    readonly details: Record<string, string | undefined> = {},
   ) {
     super(message);
   }
@@ -24,6 +26,7 @@ export class ApiError extends Error {
 
 export const hasStatus = (error: unknown, status: number): boolean =>
   error instanceof ApiError && error.status === status;
+export const detailsOf = (error: unknown): ApiError["details"] => (error instanceof ApiError ? error.details : {});
 export const isDenied = (error: unknown): boolean => hasStatus(error, 403);
 export const isNotFound = (error: unknown): boolean => hasStatus(error, 404);
 export const messageOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));
@@ -131,12 +134,13 @@ export async function errorOf(response: Response, path: string): Promise<ApiErro
   const errors = Array.isArray(body?.errors) ? body.errors.join("\n").replace(REPEATED_PHRASE, "") : "";
   const fallback =
     response.status === 404 ? `Nothing exists at ${path}.` : `The node returned HTTP ${response.status}.`;
-  return new ApiError(response.status, errors || fallback, path, body);
+  const details = Object.fromEntries(new URLSearchParams(response.headers.get("X-Holdfast-Error") ?? ""));
+  return new ApiError(response.status, errors || fallback, path, body, details);
 }
 
-/** Return the MFA method whose code a denied request lacks. The API has no error codes, so this reads the message. */
+/** Return the MFA method whose code a denied request lacks. */
 function missingMfaMethod(error: unknown): string | undefined {
-  return isDenied(error) ? /-mfa=(.+):CODE/.exec(messageOf(error))?.[1] : undefined;
+  return detailsOf(error).mfa_method;
 }
 
 /** Return whether a request failed only for lack of an MFA code or an approval. */

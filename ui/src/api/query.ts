@@ -58,12 +58,15 @@ export type Capability = "create" | "read" | "update" | "patch" | "delete" | "li
  * Return a function that tells whether the token has any of some capabilities on one of `paths`.
  * The function returns true while the answer is unknown, because the server makes the decision in any case.
  */
-export function useCapabilities(paths: string[]): (path: string, ...anyOf: Capability[]) => boolean {
+export function useCapabilities(
+  paths: string[],
+  namespace?: string,
+): (path: string, ...anyOf: Capability[]) => boolean {
   const { data } = useQuery(
     async (signal) =>
-      session.value?.limitedUses
+      !session.value || session.value.limitedUses || paths.length === 0
         ? undefined
-        : api.write<Record<string, string[]>>("sys/capabilities-self", { paths }, { signal }),
+        : api.write<Record<string, string[]>>("sys/capabilities-self", { paths }, { signal, namespace }),
     [paths.join("\n")],
   );
   return (path, ...anyOf) => {

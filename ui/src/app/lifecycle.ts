@@ -1,5 +1,5 @@
 /** Starts, renews and ends the session, and shares it with the other tabs of this origin. */
-import { ApiError, api, isDenied, lastFailure, request } from "../api/client";
+import { ApiError, api, detailsOf, isDenied, lastFailure, request } from "../api/client";
 import { clearToasts } from "../components";
 import { Store } from "../lib/store";
 import { discardDraft, keepDraft, keptDraft, resumeDraft } from "./keptDraft";
@@ -72,7 +72,7 @@ function lifetimeOf(ttlSeconds: number, renewable: boolean): Pick<Session, "expi
   return { expiresAt: ttlSeconds ? at(1) : undefined, renewAt: ttlSeconds && renewable ? at(0.5) : undefined };
 }
 
-const isInvalidToken = (error: unknown) => isDenied(error) && /invalid token/.test((error as ApiError).message);
+const isInvalidToken = (error: unknown) => isDenied(error) && detailsOf(error).reason === "UNAUTHENTICATED";
 
 /** Start a session with a token that the user already has. Throws ApiError. */
 export async function logInWithToken(token: string): Promise<void> {

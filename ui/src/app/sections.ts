@@ -1,6 +1,7 @@
 import { secretSections } from "../screens/secrets";
 import { adminSections } from "../screens/sections";
+import { systemSections } from "../screens/system";
 import type { Section } from "./section";
 
 /** The navigation, in order. */
-export const sections: Section[] = [...secretSections, ...adminSections];
+export const sections: Section[] = [...secretSections, ...adminSections, ...systemSections];

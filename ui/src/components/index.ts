@@ -1,3 +1,4 @@
+export * from "./Allowed";
 export * from "./Button";
 export * from "./Composites";
 export * from "./Dialog";

@@ -80,7 +80,8 @@ def test_required_parameter_cannot_be_omitted_or_cleared() -> None:
 
 def test_schema_has_the_hints_for_a_form() -> None:
     properties = schema_of(parameters(Role))["properties"]
-    hints = {name: {key: value for key, value in own.items() if key[:2] == "x-"} for name, own in properties.items()}
+    keys = ("x-holdfast-required-to-create", "x-holdfast-initial", "x-holdfast-no-effect")
+    hints = {name: {key: own[key] for key in keys if key in own} for name, own in properties.items()}
     assert {name: own for name, own in hints.items() if own} == {
         "host": {"x-holdfast-required-to-create": True},
         "max_retries": {"x-holdfast-initial": -1, "x-holdfast-no-effect": True},

@@ -10,9 +10,9 @@ import {
   Button,
   Card,
   Checkbox,
-  CodeBlock,
   Empty,
   Form,
+  LinkButton,
   LoadMore,
   Page,
   Segmented,
@@ -144,10 +144,13 @@ export function AuditLog() {
 function NoDevice() {
   return (
     <Card>
-      <Empty icon={ScrollText} title="No file audit device is enabled">
-        Search reads the files that a file audit device writes on each node. Enable one to record requests from now on:
+      <Empty
+        icon={ScrollText}
+        title="No file audit device is enabled"
+        action={<LinkButton to="/audit-devices">Open audit devices</LinkButton>}
+      >
+        Search reads the files that a file audit device writes on each node. Enable one to record requests from now on.
       </Empty>
-      <CodeBlock label="command" text="holdfast audit enable file file_path=/var/log/holdfast/audit-{node_id}.log" />
     </Card>
   );
 }

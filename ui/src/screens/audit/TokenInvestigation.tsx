@@ -6,6 +6,7 @@ import { useQuery } from "../../api/query";
 import { Link, setQuery, useLocation } from "../../app/router";
 import {
   Alert,
+  Allowed,
   Async,
   Badge,
   Button,
@@ -155,12 +156,14 @@ function Findings({ analysis, subject, onRevoked }: { analysis: Analysis; subjec
     <>
       <Badge tone={STATUSES[status][1]}>{STATUSES[status][0]}</Badge>
       {status === "valid" && (
-        <ConfirmButton icon={Ban} action="Revoke" question="Revoke this token?" onConfirm={revoke}>
-          <p>
-            Its child tokens and its leases are revoked too. Secrets that it has read remain valid until you rotate
-            them.
-          </p>
-        </ConfirmButton>
+        <Allowed path={"token" in subject ? "auth/token/revoke" : "auth/token/revoke-accessor"}>
+          <ConfirmButton icon={Ban} action="Revoke" question="Revoke this token?" onConfirm={revoke}>
+            <p>
+              Its child tokens and its leases are revoked too. Secrets that it has read remain valid until you rotate
+              them.
+            </p>
+          </ConfirmButton>
+        </Allowed>
       )}
     </>
   );

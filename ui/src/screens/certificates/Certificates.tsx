@@ -6,6 +6,8 @@ import { usePages } from "../../api/paging";
 import { useQuery } from "../../api/query";
 import { Link, setQuery, useLocation } from "../../app/router";
 import {
+  Allowed,
+  AllowedUnder,
   Async,
   Badge,
   Button,
@@ -137,9 +139,11 @@ function CertificateList({ mount }: { mount: string }) {
       <div class="row">
         <SearchField label="Filter by name or serial number" value={filter} onChange={setFilter} />
         <Segmented label="Status" options={VIEWS} value={view} onChange={(name) => setQuery({ view: name })} />
-        <Button variant="primary" icon={Plus} onClick={() => setIssuing(true)}>
-          Issue
-        </Button>
+        <AllowedUnder path={`${mount}/issue/`}>
+          <Button variant="primary" icon={Plus} onClick={() => setIssuing(true)}>
+            Issue
+          </Button>
+        </AllowedUnder>
       </div>
       <Card flush>
         <LoadMore onLoad={pages.loadMore}>
@@ -246,9 +250,11 @@ function CertificateDialog({
                 Download
               </Button>
               {!revocation_time && (
-                <ConfirmButton icon={Ban} action="Revoke" question={`Revoke ${name}?`} onConfirm={revoke}>
-                  <p>Clients that check the CRL or OCSP then reject this certificate. This cannot be undone.</p>
-                </ConfirmButton>
+                <Allowed path={`${mount}/revoke`}>
+                  <ConfirmButton icon={Ban} action="Revoke" question={`Revoke ${name}?`} onConfirm={revoke}>
+                    <p>Clients that check the CRL or OCSP then reject this certificate. This cannot be undone.</p>
+                  </ConfirmButton>
+                </Allowed>
               )}
             </div>
           </>

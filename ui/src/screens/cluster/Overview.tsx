@@ -4,6 +4,7 @@ import { api, messageOf } from "../../api/client";
 import { useSession } from "../../app/session";
 import {
   Alert,
+  Allowed,
   Badge,
   Card,
   ConfirmButton,
@@ -91,28 +92,32 @@ function NodeActions({ node, onDone }: { node: NodeStatus; onDone: () => void })
   return (
     <>
       {node.peers.filter(({ voter }) => voter).length > 1 && hasQuorum(node) && (
-        <ConfirmButton
-          danger={false}
-          icon={ArrowRightLeft}
-          action="Transfer leadership"
-          question={`Make ${node.leader_id} step down?`}
-          onConfirm={stepDown}
-        >
-          <p>Another voter becomes the leader. Writes pause briefly.</p>
-        </ConfirmButton>
+        <Allowed path="sys/step-down" needs={[["update"], ["sudo"]]} namespace="">
+          <ConfirmButton
+            danger={false}
+            icon={ArrowRightLeft}
+            action="Transfer leadership"
+            question={`Make ${node.leader_id} step down?`}
+            onConfirm={stepDown}
+          >
+            <p>Another voter becomes the leader. Writes pause briefly.</p>
+          </ConfirmButton>
+        </Allowed>
       )}
-      <ConfirmButton
-        icon={Lock}
-        action="Seal this node"
-        question={`Seal ${node.node_id}?`}
-        typed={node.node_id}
-        onConfirm={seal}
-      >
-        <p>
-          The node discards its keys and serves no secrets until it is unsealed with {node.t} of{" "}
-          {formatCount(node.n, "key share")}. Behind a load balancer, the request seals whichever node receives it.
-        </p>
-      </ConfirmButton>
+      <Allowed path="sys/seal" needs={[["update"], ["sudo"]]} namespace="">
+        <ConfirmButton
+          icon={Lock}
+          action="Seal this node"
+          question={`Seal ${node.node_id}?`}
+          typed={node.node_id}
+          onConfirm={seal}
+        >
+          <p>
+            The node discards its keys and serves no secrets until it is unsealed with {node.t} of{" "}
+            {formatCount(node.n, "key share")}. Behind a load balancer, the request seals whichever node receives it.
+          </p>
+        </ConfirmButton>
+      </Allowed>
     </>
   );
 }
@@ -274,19 +279,21 @@ function MemberTable({ members, onChanged }: { members: Member[]; onChanged: () 
           actions: true,
           cell: (member) =>
             !member.connected && (
-              <ConfirmButton
-                small
-                action="Remove"
-                label={`Remove ${member.id}`}
-                question={`Remove ${member.id} from the cluster?`}
-                typed={member.id}
-                onConfirm={() => remove(member)}
-              >
-                <p>
-                  Remove a member only if it will not return. Its machine can join again only with an empty data folder
-                  and a new node ID.
-                </p>
-              </ConfirmButton>
+              <Allowed path="sys/storage/raft/remove-peer" namespace="">
+                <ConfirmButton
+                  small
+                  action="Remove"
+                  label={`Remove ${member.id}`}
+                  question={`Remove ${member.id} from the cluster?`}
+                  typed={member.id}
+                  onConfirm={() => remove(member)}
+                >
+                  <p>
+                    Remove a member only if it will not return. Its machine can join again only with an empty data
+                    folder and a new node ID.
+                  </p>
+                </ConfirmButton>
+              </Allowed>
             ),
         },
       ]}

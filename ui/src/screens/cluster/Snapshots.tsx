@@ -2,7 +2,7 @@ import { CalendarClock, Download, Upload } from "lucide";
 import { useState } from "preact/hooks";
 import { api, errorOf, request, send } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { Alert, Async, Button, Card, ConfirmDialog, Empty, Stat, Table, Time, toast } from "../../components";
+import { Alert, Allowed, Async, Button, Card, ConfirmDialog, Empty, Stat, Table, Time, toast } from "../../components";
 import { download } from "../../lib/download";
 import { formatDuration } from "../../lib/format";
 import { ClusterFrame } from "./Overview";
@@ -48,12 +48,16 @@ export function Snapshots() {
   const [restoring, setRestoring] = useState(false);
   const actions = (
     <>
-      <Button icon={Upload} onClick={() => setRestoring(true)}>
-        Restore a snapshot
-      </Button>
-      <Button variant="primary" icon={Download} onClick={saveSnapshot}>
-        Download a snapshot
-      </Button>
+      <Allowed path={SNAPSHOT} namespace="">
+        <Button icon={Upload} onClick={() => setRestoring(true)}>
+          Restore a snapshot
+        </Button>
+      </Allowed>
+      <Allowed path={SNAPSHOT} needs={[["read"]]} namespace="">
+        <Button variant="primary" icon={Download} onClick={saveSnapshot}>
+          Download a snapshot
+        </Button>
+      </Allowed>
     </>
   );
   return (

@@ -57,24 +57,26 @@ export function Initialize({ status }: { status: SealStatus }) {
   );
 }
 
+/** Return an item of `Details` that reveals, copies and downloads a key. */
+export const keyItem = (label: string, value: string): [string, ComponentChildren] => [
+  label,
+  <div class="masked" key={label}>
+    <div class="grow">
+      <MaskedValue value={value} label={label.toLowerCase()} />
+    </div>
+    <Button
+      small
+      variant="ghost"
+      icon={Download}
+      label={`Download ${label.toLowerCase()}`}
+      onClick={() => download(`holdfast-${label.toLowerCase().replace(" ", "-")}.txt`, `${value}\n`)}
+    />
+  </div>,
+];
+
 export function SaveKeys({ keys }: { keys: Keys }) {
   const [saved, setSaved] = useState(false);
   useUnsavedWarning(true);
-  const itemOf = (label: string, value: string): [string, ComponentChildren] => [
-    label,
-    <div class="masked" key={label}>
-      <div class="grow">
-        <MaskedValue value={value} label={label.toLowerCase()} />
-      </div>
-      <Button
-        small
-        variant="ghost"
-        icon={Download}
-        label={`Download ${label.toLowerCase()}`}
-        onClick={() => download(`holdfast-${label.toLowerCase().replace(" ", "-")}.txt`, `${value}\n`)}
-      />
-    </div>,
-  ];
   const finish = async () => {
     await refreshSeal();
     newKeys.set(null);
@@ -87,8 +89,8 @@ export function SaveKeys({ keys }: { keys: Keys }) {
       <div class="key-list">
         <Details
           items={[
-            ...keys.keys.map((key, index) => itemOf(`Share ${index + 1}`, key)),
-            itemOf("Root token", keys.root_token),
+            ...keys.keys.map((key, index) => keyItem(`Share ${index + 1}`, key)),
+            keyItem("Root token", keys.root_token),
           ]}
         />
       </div>

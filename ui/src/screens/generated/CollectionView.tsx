@@ -1,10 +1,13 @@
 /** The list, detail and forms of a collection such as roles. The query parameters `item` and `action` select one. */
 import { ArrowLeft, Folder, Pencil, Plus, Trash2 } from "lucide";
 import { useState } from "preact/hooks";
+import { useAllows } from "../../api/access";
 import { api, hasStatus, isDenied } from "../../api/client";
 import { useCapabilities, useQuery } from "../../api/query";
 import { Link, type Query, setQuery, useLocation } from "../../app/router";
 import {
+  Allowed,
+  AllowedUnder,
   Async,
   Button,
   Card,
@@ -22,13 +25,12 @@ import {
 import { matchesFilter } from "../../lib/text";
 import {
   type Collection,
-  canCreate,
-  canEdit,
   checkName,
-  collectionTitle,
+  creationOf,
   type Endpoint,
   fillPath,
   itemEndpoints,
+  needsTo,
   type Operation,
   operationsOf,
 } from "./model";
@@ -48,14 +50,18 @@ interface ViewProps {
 
 const open = (item: string, action = "") => setQuery({ item, action }, { replace: false });
 
+/** Return the name of an item that is addressed by its ID, or "". */
+const nameOf = ({ captures }: Endpoint, info?: Record<string, unknown>) =>
+  String(info?.[captures[0]?.reference?.name_field ?? ""] ?? "");
+
 export function CollectionView(props: ViewProps) {
   const { query } = useLocation();
   const item = query.get("item") ?? "";
   const action = query.get("action");
   const [created, setCreated] = useState<Saved>();
-  const { write } = props.collection.item;
+  const write = creationOf(props.collection);
   const showCreated = (name: string, response: Saved) => {
-    if (response.data) setCreated(response); // such as a TOTP key's URL, which cannot be read again
+    if (response.data && !write?.idField) setCreated(response); // such as a TOTP key's URL, which cannot be read again
     open(name);
   };
   return (
@@ -80,15 +86,23 @@ function ItemList({ mount, collection: { list, item }, to, query, folder }: View
   const path = `${fillPath(mount, list)}/${folder}`;
   const names = useQuery((signal) => api.list<Record<string, unknown>>(path, { signal }), [path]);
   const [filter, setFilter] = useState("");
-  const title = collectionTitle(list.template);
-  const aliasOf = (name: string) => {
-    const info = names.data?.key_info?.[name];
-    return String(info?.issuer_name ?? info?.key_name ?? "");
-  };
-  const create = canCreate(item) && (
+  const aliasOf = (name: string) => nameOf(item, names.data?.key_info?.[name]);
+  const creation = creationOf({ list, item });
+  const link = (
     <LinkButton variant="primary" icon={Plus} to={to} query={{ ...query, action: "create" }}>
       Create
     </LinkButton>
+  );
+  const create = creation?.idField ? (
+    <Allowed path={fillPath(mount, list)} needs={creation.needs}>
+      {link}
+    </Allowed>
+  ) : (
+    creation && (
+      <AllowedUnder path={fillPath(mount, item).replace(/\{.*/, "")} needs={needsTo("create", creation)}>
+        {link}
+      </AllowedUnder>
+    )
   );
   return (
     <>
@@ -101,10 +115,14 @@ function ItemList({ mount, collection: { list, item }, to, query, folder }: View
           {({ keys }) => (
             <Table
               key={filter}
-              label={title}
+              label={list.label}
               rows={keys.filter((name) => matchesFilter(filter, name, aliasOf(name)))}
               rowKey={(name) => name}
-              empty={<Empty title={filter ? "No name matches" : "Nothing here yet"}>{item.description}</Empty>}
+              empty={
+                <Empty title={filter ? "No name matches" : "Nothing here yet"}>
+                  {(creation?.idField ? list : item).description}
+                </Empty>
+              }
               columns={[
                 {
                   header: "Name",
@@ -133,11 +151,26 @@ function CreateItem(props: ViewProps & { operation: Operation; onCreated: (name:
   const { item, list } = props.collection;
   const [name, setName] = useState("");
   const path = fillPath(props.mount, item, [name.trim()]);
+  const listPath = fillPath(props.mount, list);
+  const fields = props.operation.fields.filter((field) => field.name !== item.captures[0]?.name);
+  const { idField } = props.operation;
+  if (idField) {
+    return (
+      <Card title={`Create in ${listPath}/`} description={list.description}>
+        <ObjectForm
+          path={listPath}
+          operation={props.operation}
+          onSaved={(response) => props.onCreated(String(response.data?.[idField]), response)}
+          onCancel={() => open("")}
+        />
+      </Card>
+    );
+  }
   return (
-    <Card title={`Create in ${fillPath(props.mount, list)}/`} description={item.description}>
+    <Card title={`Create in ${listPath}/`} description={item.description}>
       <ObjectForm
         path={path}
-        operation={props.operation}
+        operation={{ ...props.operation, fields }}
         check={async () => {
           checkName(item, name);
           await requireAbsent(path);
@@ -176,7 +209,7 @@ function Item({
     },
     [path, editing],
   );
-  const can = useCapabilities([path]);
+  const allows = useAllows(path);
   const remove = async () => {
     await api.delete(path);
     toast(`Deleted ${path}`);
@@ -184,12 +217,12 @@ function Item({
   };
   const actions = stored.data && (
     <>
-      {canEdit(item) && can(path, "update") && (
+      {item.write?.edits && allows(needsTo("update", item.write)) && (
         <LinkButton icon={Pencil} to={to} query={{ ...query, item: name, action: "edit" }}>
           Edit
         </LinkButton>
       )}
-      {item.delete && can(path, "delete") && (
+      {item.delete && allows(item.delete.needs) && (
         <ConfirmButton action="Delete" icon={Trash2} question={`Delete ${name}?`} onConfirm={remove}>
           <p>{item.delete.summary} This cannot be undone.</p>
         </ConfirmButton>
@@ -200,18 +233,18 @@ function Item({
     <>
       <div>
         <LinkButton small variant="ghost" icon={ArrowLeft} to={to} query={query}>
-          {collectionTitle(list.template)}
+          {list.label}
         </LinkButton>
       </div>
       {!editing && (
         <ItemOperations
           mount={mount}
           name={name}
-          endpoints={itemEndpoints(endpoints, collection)}
+          endpoints={itemEndpoints(mount, endpoints, collection)}
           onDone={stored.reload}
         />
       )}
-      <Card title={name} description={<code>{path}</code>} actions={!editing && actions}>
+      <Card title={nameOf(item, stored.data) || name} description={<code>{path}</code>} actions={!editing && actions}>
         <Async query={stored}>
           {(data) =>
             editing && item.write ? (
@@ -232,38 +265,45 @@ function Item({
   );
 }
 
-const COMMON_OPERATIONS = /^(Generate|Issue|Encrypt|Decrypt|Rotate|Read the role ID)/;
-
-const titleOf = ({ summary }: Operation) => summary.split(/[.,:](?: |$)/)[0] ?? summary;
+/** How many actions an item shows before "More actions", unless some are declared as primary. */
+const FIRST_ACTIONS = 4;
 
 function ItemOperations(props: { mount: string; name: string; endpoints: Endpoint[]; onDone: () => void }) {
   const [selected, setSelected] = useState<{ endpoint: Endpoint; operation: Operation }>();
   const [showAll, setShowAll] = useState(false);
-  const choices = props.endpoints
-    .flatMap((endpoint) => operationsOf(endpoint).map((operation) => ({ endpoint, operation })))
-    .filter(({ operation }) => operation.needsToken)
-    // The API often offers one operation under two methods.
+  const all = props.endpoints
+    .flatMap((endpoint) =>
+      operationsOf(endpoint).map((operation) => {
+        const path = fillPath(props.mount, endpoint, [props.name]) + (operation.verb === "list" ? "/" : "");
+        return { endpoint, operation, path };
+      }),
+    )
+    .filter(({ operation }) => operation.needsToken);
+  const can = useCapabilities(all.filter(({ endpoint }) => endpoint.captures.length === 1).map(({ path }) => path));
+  const choices = all
+    .filter(({ operation, path }) => operation.needs.every((anyOf) => can(path, ...anyOf)))
+    // The API often offers one operation under two methods or paths.
     .filter(
-      ({ operation }, index, all) => all.findIndex((one) => one.operation.summary === operation.summary) === index,
+      ({ operation }, index, allowed) => allowed.findIndex((one) => one.operation.label === operation.label) === index,
     );
   if (choices.length === 0) return null;
-  const isCommon = ({ operation }: (typeof choices)[number]) =>
-    choices.length <= 4 || COMMON_OPERATIONS.test(operation.summary);
-  const shown = showAll ? choices : choices.filter(isCommon);
+  const primary = choices.filter(({ operation }) => operation.primary);
+  const first = primary.length ? primary : choices.slice(0, FIRST_ACTIONS);
+  const shown = showAll ? choices : first;
   return (
     <div class="row">
       {shown.map((choice) => (
-        <Button small key={choice.operation.summary} onClick={() => setSelected(choice)}>
-          {titleOf(choice.operation)}
+        <Button small key={choice.operation.label} onClick={() => setSelected(choice)}>
+          {choice.operation.label}
         </Button>
       ))}
-      {!choices.every(isCommon) && (
+      {first.length < choices.length && (
         <Button small variant="ghost" onClick={() => setShowAll(!showAll)}>
           {showAll ? "Fewer actions" : "More actions"}
         </Button>
       )}
       {selected && (
-        <Dialog wide title={titleOf(selected.operation)} onClose={() => setSelected(undefined)}>
+        <Dialog wide title={selected.operation.label} onClose={() => setSelected(undefined)}>
           <OperationForm {...selected} mount={props.mount} fixed={[props.name]} onDone={props.onDone} />
         </Dialog>
       )}
@@ -283,8 +323,8 @@ export function Setting({ mount, endpoint }: { mount: string; endpoint: Endpoint
       }),
     [path, editing],
   );
-  const can = useCapabilities([path]);
-  const mayWrite = can(path, "create", "update");
+  const allows = useAllows(path);
+  const mayWrite = !!endpoint.write && allows(needsTo(stored.data ? "update" : "create", endpoint.write));
   const close = () => setEditing(false);
   const remove = async () => {
     await api.delete(path);
@@ -293,12 +333,12 @@ export function Setting({ mount, endpoint }: { mount: string; endpoint: Endpoint
   };
   const actions = !editing && stored.data && (
     <>
-      {canEdit(endpoint) && mayWrite && (
+      {endpoint.write?.edits && mayWrite && (
         <Button icon={Pencil} onClick={() => setEditing(true)}>
           Edit
         </Button>
       )}
-      {endpoint.delete && can(path, "delete") && (
+      {endpoint.delete && allows(endpoint.delete.needs) && (
         <ConfirmButton action="Delete" icon={Trash2} question={`Delete ${path}?`} typed={path} onConfirm={remove}>
           <p>{endpoint.delete.summary} This cannot be undone.</p>
         </ConfirmButton>

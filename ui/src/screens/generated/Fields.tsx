@@ -1,43 +1,60 @@
 /** Form controls for the fields of an OpenAPI operation. */
+import "./generated.css";
 import { useState } from "preact/hooks";
 import { Checkbox, Select, TextArea, TextField } from "../../components";
 import type { Json, JsonObject } from "../../lib/json";
-import { humanize } from "../../lib/text";
 import type { Field } from "./model";
-import { type Edits, isEmptyValue, type Kind, kindOf, toText } from "./values";
+import { ReferencePicker } from "./ReferencePicker";
+import { TextBlocks } from "./TextBlocks";
+import { blocksOf, type Edits, isEmptyValue, type Kind, kindOf, toText } from "./values";
 
 /** How many fields a form shows before "More options", besides common ones and those that are required or set. */
 const PROMINENT_COUNT = 6;
 const PROMINENT_NAMES = /^(token_)?(policies|(default_|max_)?ttl)$|^allow(ed_domains|_subdomains)$/;
 
-const MULTILINE =
-  /pem|certificate|_cert$|^csr$|^crl$|ldif|private_key|public_key|credentials|_document|^tls_ca$|_rules$/;
-
-const LIST_HINTS: Partial<Record<Kind, string>> = {
-  list: "One per line.",
-  names: "Separate names with commas or line breaks.",
-  statements: "End each statement with a semicolon.",
+const HINTS: Partial<Record<Kind, string>> = {
+  lines: "One per line. A comma is part of the value.",
+  names: "Separate with commas or line breaks.",
+  time: "Enter it in UTC.",
+  "unix-time": "Enter it in UTC.",
 };
 
 interface ControlProps {
   field: Field;
-  stored: Json | undefined;
+  stored?: Json;
   text: string | undefined;
   onChange: (text: string) => void;
   /** Set when an existing object is edited: whether an omitted parameter keeps its value. */
   keepsOmitted?: boolean;
 }
 
-function Control({ field, stored, text, onChange, keepsOmitted }: ControlProps) {
-  const { name, schema, required } = field;
+export function Control(props: ControlProps) {
+  const { field, stored, text, onChange } = props;
+  const kind = kindOf(field, stored);
+  if (!field.reference || kind === "json") return <Input {...props} />;
+  return (
+    <div class="field">
+      <Input {...props} />
+      <ReferencePicker
+        reference={field.reference}
+        multiple={kind === "names"}
+        text={text ?? toText(kind, stored)}
+        onChange={onChange}
+      />
+    </div>
+  );
+}
+
+function Input({ field, stored, text, onChange, keepsOmitted }: ControlProps) {
+  const { label, schema, required } = field;
   const kind = kindOf(field, stored);
   const value = text ?? toText(kind, stored);
   const fallback = toText(kind, schema.default);
-  const notes = [schema.description?.replaceAll("`", ""), LIST_HINTS[kind]];
+  const notes = [schema.description?.replaceAll("`", ""), HINTS[kind]];
   if (schema.writeOnly && keepsOmitted !== undefined) {
     notes.push(keepsOmitted ? "Leave empty to keep the stored value." : "Enter the value again to keep it.");
   }
-  const common = { label: humanize(name), value, onChange, required, hint: notes.filter(Boolean).join(" ") };
+  const common = { label, value, onChange, required, hint: notes.filter(Boolean).join(" ") };
 
   if (kind === "boolean" && (typeof stored === "boolean" || fallback)) {
     const checked = (value || fallback) === "true";
@@ -52,8 +69,15 @@ function Control({ field, stored, text, onChange, keepsOmitted }: ControlProps) 
     const unset = { value: "", label: required ? "Select" : fallback ? `Default (${fallback})` : "Default" };
     return <Select {...common} options={[unset, ...choices, ...unlisted]} />;
   }
-  const multiline = kind === "text" && (MULTILINE.test(name) || /[\r\n]/.test(String(stored ?? "")));
-  if (multiline || kind in LIST_HINTS || kind === "json") {
+  if (kind === "time" || kind === "unix-time") return <TextField {...common} type="datetime-local" />;
+  if (kind === "blocks") {
+    const noun = schema["x-holdfast-format"] === "sql" ? "statement" : "item";
+    return (
+      <TextBlocks {...common} noun={noun} items={blocksOf(value)} onChange={(items) => onChange(toText(kind, items))} />
+    );
+  }
+  const multiline = kind === "multiline";
+  if (multiline || kind === "names" || kind === "lines" || kind === "json") {
     const rows = Math.min(10, Math.max(multiline ? 3 : 2, value.split("\n").length));
     // A password input would drop the line breaks of a key, so CSS masks this text.
     return (
@@ -78,12 +102,11 @@ export function Fields({ fields, stored = {}, edits, onChange, keepsOmitted }: F
   const [prominent] = useState(() => {
     const isSet = ({ name, schema }: Field) =>
       !isEmptyValue(stored[name]) && stored[name] !== (schema.default ?? 0) && stored[name] !== false;
-    const chosen = fields
-      .filter(({ schema }) => !schema["x-holdfast-no-effect"])
-      .filter(
-        (field, index) => index < PROMINENT_COUNT || field.required || PROMINENT_NAMES.test(field.name) || isSet(field),
-      );
-    return new Set((fields.length - chosen.length > 2 ? chosen : fields).map(({ name }) => name));
+    const effective = fields.filter(({ schema }) => !schema["x-holdfast-no-effect"]);
+    const chosen = effective.filter(
+      (field, index) => index < PROMINENT_COUNT || field.required || PROMINENT_NAMES.test(field.name) || isSet(field),
+    );
+    return new Set((effective.length - chosen.length > 2 ? chosen : effective).map(({ name }) => name));
   });
   const render = (shown: Field[]) => (
     <div class="field-grid">

@@ -5,9 +5,8 @@ import { api, type Envelope, isDenied, isNotFound, request } from "../../api/cli
 import { useUnsavedWarning } from "../../app/router";
 import { Async, Checkbox, Empty, Form, toast } from "../../components";
 import type { JsonObject } from "../../lib/json";
-import { humanize } from "../../lib/text";
 import { Fields } from "./Fields";
-import { forCreation, type Operation, useEndpoints } from "./model";
+import { forCreation, type Operation, selectFields, useEndpoints } from "./model";
 import { changedValues, type Edits, flattenStored, resentValues } from "./values";
 
 export type Saved = Envelope<JsonObject | null>;
@@ -87,7 +86,7 @@ export function ObjectForm({ path, operation, check, submitLabel, onSaved, onCan
       {replaces && unsentSecrets.length > 0 && (
         <Checkbox
           required
-          label={`Save without: ${unsentSecrets.map(({ name }) => humanize(name)).join(", ")}`}
+          label={`Save without: ${unsentSecrets.map(({ label }) => label).join(", ")}`}
           hint="Saving replaces the whole object, and the server never returns sensitive values. A value that you do not enter again is cleared."
           value={clearing}
           onChange={setClearing}
@@ -113,7 +112,7 @@ export function GeneratedForm({ mount, template, only, partial, ...form }: Gener
       {(endpoints) => {
         const write = endpoints.find((endpoint) => endpoint.template === template)?.write;
         if (!write) return <Empty title="The server does not support this operation" />;
-        const fields = only?.flatMap((wanted) => write.fields.filter(({ name }) => name === wanted)) ?? write.fields;
+        const fields = only ? selectFields(write, only) : write.fields;
         return <ObjectForm {...form} operation={{ ...write, fields, partial: partial || write.partial }} />;
       }}
     </Async>

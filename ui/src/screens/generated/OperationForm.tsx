@@ -1,11 +1,10 @@
 /** The form that sends one request. Nothing is sent before the user submits it. */
 import { useState } from "preact/hooks";
 import { api, errorOf, request, send } from "../../api/client";
-import { Button, CodeBlock, ConfirmDialog, Form, TextField } from "../../components";
+import { Button, CodeBlock, ConfirmDialog, Form } from "../../components";
 import { download } from "../../lib/download";
 import { displayJson, isJsonObject, type JsonObject, parseJson } from "../../lib/json";
-import { humanize } from "../../lib/text";
-import { Fields } from "./Fields";
+import { Control, Fields } from "./Fields";
 import { type Endpoint, type Field, fillPath, isDestructive, type Operation } from "./model";
 import type { Saved } from "./ObjectForm";
 import { Result } from "./Response";
@@ -15,12 +14,16 @@ export const METHODS = { read: "GET", list: "LIST", write: "POST", patch: "PATCH
 
 const OTHER_PARAMETERS: Field = {
   name: "other_parameters",
+  label: "Other parameters",
   required: false,
   schema: { type: "object", description: "Any further parameters, as a JSON object." },
 };
 
 /** A JSON response, or a file such as a certificate. */
 type Outcome = { response: Saved } | { file: Blob; text?: string };
+
+/** Some paths, such as sys/rekey/update in Vault mode, return their data without an envelope. */
+const withEnvelope = (body: Saved | JsonObject) => ("data" in body ? body : { data: body }) as Saved;
 
 async function run(path: string, { verb, needsToken }: Operation, values: JsonObject): Promise<Outcome> {
   if (verb === "write" || verb === "patch") return { response: await request(METHODS[verb], path, { body: values }) };
@@ -55,7 +58,7 @@ export function OperationForm({ mount, endpoint, operation, fixed = [], submitLa
   const [confirming, setConfirming] = useState(false);
   const path = fillPath(mount, endpoint, captures);
   const fields = operation.freeForm ? [...operation.fields, OTHER_PARAMETERS] : operation.fields;
-  const destructive = isDestructive(endpoint, operation);
+  const destructive = isDestructive(mount, endpoint, operation);
 
   const execute = async () => {
     setOutcome(undefined);
@@ -75,14 +78,12 @@ export function OperationForm({ mount, endpoint, operation, fixed = [], submitLa
           <span class="badge">{METHODS[operation.verb]}</span> <code>{path}</code>
         </p>
         {endpoint.captures.map(
-          ({ name, schema }, index) =>
+          (field, index) =>
             index >= fixed.length && (
-              <TextField
-                key={name}
-                required
-                label={humanize(name)}
-                hint={schema.description}
-                value={captures[index] ?? ""}
+              <Control
+                key={field.name}
+                field={field}
+                text={captures[index]}
                 onChange={(value) => setCaptures(captures.with(index, value))}
               />
             ),
@@ -105,7 +106,7 @@ export function OperationForm({ mount, endpoint, operation, fixed = [], submitLa
       )}
       {outcome &&
         ("response" in outcome ? (
-          <Result response={outcome.response} />
+          <Result response={withEnvelope(outcome.response)} formats={operation.responseFormats} />
         ) : (
           <section class="stack" aria-label="Result">
             {outcome.text && <CodeBlock text={outcome.text} label="response" />}

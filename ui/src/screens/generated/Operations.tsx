@@ -1,10 +1,11 @@
 /** Every operation of a mount. The query parameters `endpoint` and `verb` select one. */
 import { ArrowLeft } from "lucide";
 import { useState } from "preact/hooks";
+import { useGrantedUnder } from "../../api/access";
 import { Link, type Query, useLocation } from "../../app/router";
-import { Badge, Card, Empty, LinkButton, SearchField, Table } from "../../components";
+import { Badge, Card, Checkbox, Empty, LinkButton, SearchField, Table } from "../../components";
 import { matchesFilter } from "../../lib/text";
-import { type Endpoint, operationsOf } from "./model";
+import { type Endpoint, fillPath, operationsOf } from "./model";
 import { METHODS, OperationForm } from "./OperationForm";
 
 const TONES = { read: "info", list: "info", write: "success", patch: "warning", delete: "danger" } as const;
@@ -13,6 +14,8 @@ export function Operations(props: { mount: string; endpoints: Endpoint[]; to: st
   const { mount, endpoints, to, query } = props;
   const location = useLocation();
   const [filter, setFilter] = useState("");
+  const [showAll, setShowAll] = useState(false);
+  const isGranted = useGrantedUnder();
   const rows = endpoints.flatMap((endpoint) => operationsOf(endpoint).map((operation) => ({ endpoint, operation })));
   const selected = rows.find(
     ({ endpoint, operation }) =>
@@ -32,14 +35,26 @@ export function Operations(props: { mount: string; endpoints: Endpoint[]; to: st
       </>
     );
   }
+  const granted = rows.filter(({ endpoint, operation }) =>
+    isGranted(`${fillPath(mount, endpoint)}/`.replace(/\{.*/, ""), operation.needs),
+  );
   return (
     <>
       <SearchField label="Filter operations" value={filter} onChange={setFilter} />
+      {granted.length < rows.length && (
+        <Checkbox
+          label={`Show what your policies do not grant (${rows.length - granted.length})`}
+          value={showAll}
+          onChange={setShowAll}
+        />
+      )}
       <Card flush>
         <Table
           key={filter}
           label="Operations"
-          rows={rows.filter(({ endpoint, operation }) => matchesFilter(filter, endpoint.template, operation.summary))}
+          rows={(showAll ? rows : granted).filter(({ endpoint, operation }) =>
+            matchesFilter(filter, endpoint.template, operation.summary),
+          )}
           rowKey={({ endpoint, operation }) => `${operation.verb} ${endpoint.template}`}
           empty={<Empty title="No operation matches" />}
           columns={[

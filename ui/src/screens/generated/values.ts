@@ -1,9 +1,9 @@
 /** Converts between API values and the text of form controls, and builds request bodies from edits. */
 import { displayJson, isJsonObject, type Json, type JsonObject, parseJson, stringifyJson } from "../../lib/json";
-import { humanize, splitList } from "../../lib/text";
-import type { Field } from "./model";
+import { splitList } from "../../lib/text";
+import type { Field, Format } from "./model";
 
-export type Kind = "text" | "choice" | "boolean" | "integer" | "duration" | "list" | "names" | "statements" | "json";
+export type Kind = "text" | "choice" | "boolean" | "integer" | "blocks" | "json" | Exclude<Format, "sql">;
 
 /** The text of each control that the user has touched, by field name. */
 export type Edits = Record<string, string>;
@@ -16,30 +16,37 @@ const DURATION_UNITS: [string, number][] = [
 
 const isLine = (item: Json) => typeof item === "number" || (typeof item === "string" && !/[\r\n]|^\s|\s$/.test(item));
 
-const POLICY_LIST = /(^|_)policies(_glob)?$/;
-const STATEMENT_LIST = /_statements$/;
+/** Return the items in the text of a "blocks" control, which is a JSON array. */
+export const blocksOf = (text: string): string[] => JSON.parse(text || "[]");
 
-/** Return the kind of control for a list. Policy names are also separated by commas, and SQL may span lines. */
-function listKind(name: string, items: Json[]): Kind {
-  if (STATEMENT_LIST.test(name)) return items.length > 1 ? "json" : "statements";
+/** Format a time or Unix time for a datetime-local input. Returns "" if it is neither. */
+function toUtc(value: Json): string {
+  return new Date(typeof value === "number" ? value * 1000 : String(value)).toJSON()?.slice(0, 19) ?? "";
+}
+
+function listKind(format: Format | undefined, items: Json[]): Kind {
+  if (format === "sql" || format === "multiline") return "blocks";
   if (!items.every(isLine)) return "json";
-  if (!POLICY_LIST.test(name)) return "list";
+  if (format === "lines") return "lines";
   return items.some((item) => String(item).includes(",")) ? "json" : "names";
 }
 
 /** Return the kind of control for a field. A stored value that the usual control would change is edited as JSON. */
-export function kindOf({ name, schema }: Field, stored?: Json): Kind {
+export function kindOf({ schema }: Field, stored?: Json): Kind {
+  const format = schema["x-holdfast-format"];
   const types = [schema.type ?? []].flat();
   if (types.includes("object") || types.length === 0) return "json";
   if (types.includes("array")) {
     if (schema.items?.type === "object" || isJsonObject(stored)) return "json";
-    return listKind(name, Array.isArray(stored) ? stored : []);
+    return listKind(format, Array.isArray(stored) ? stored : []);
   }
   if (Array.isArray(stored) || isJsonObject(stored)) return "json";
   if (types.includes("boolean")) return "boolean";
   if (schema.enum) return "choice";
-  if (types.includes("string")) return schema.examples && types.includes("integer") ? "duration" : "text";
-  return "integer";
+  if (format === "duration" || format === "multiline") return format;
+  if ((format === "time" || format === "unix-time") && (!stored || toUtc(stored))) return format;
+  if (!types.includes("string")) return "integer";
+  return /[\r\n]/.test(String(stored ?? "")) ? "multiline" : "text";
 }
 
 /** Format seconds without rounding, in a form that the API accepts. */
@@ -51,27 +58,31 @@ export function formatExactDuration(seconds: number): string {
 export function toText(kind: Kind, value: Json | undefined): string {
   if (value === undefined || value === null || value === "") return "";
   if (kind === "json") return stringifyJson(value, true);
+  if (kind === "blocks") return JSON.stringify([value].flat());
+  if (kind === "time" || kind === "unix-time") return value ? toUtc(value) : "";
   if (kind === "duration" && typeof value === "number") return formatExactDuration(value);
   return Array.isArray(value) ? value.join("\n") : displayJson(value);
 }
 
-function fromText({ name, schema }: Field, kind: Kind, text: string): Json {
+function fromText({ label, schema }: Field, kind: Kind, text: string): Json {
   if (kind === "boolean") return text === "true";
   if (kind === "names") return splitList(text);
-  if (kind === "statements") return text.trim() ? [text] : [];
-  if (kind === "list") {
+  if (kind === "blocks") return blocksOf(text).filter((item) => item.trim());
+  if (kind === "time") return text && `${toUtc(`${text}Z`)}Z`;
+  if (kind === "unix-time") return text && Date.parse(`${text}Z`) / 1000;
+  if (kind === "lines") {
     return text
       .split("\n")
       .map((line) => line.trim())
       .filter(Boolean);
   }
-  if (kind === "text" || kind === "choice") return text;
+  if (kind === "text" || kind === "multiline" || kind === "choice") return text;
   if (kind === "duration") return text.trim();
   if (!text.trim()) return kind === "integer" ? "" : [schema.type].flat().includes("object") ? {} : [];
   try {
     return parseJson(text);
   } catch {
-    throw new Error(`${humanize(name)} is not ${kind === "json" ? "valid JSON" : "a number"}.`);
+    throw new Error(`${label} is not ${kind === "json" ? "valid JSON" : "a number"}.`);
   }
 }
 

@@ -6,6 +6,7 @@ import { usePages } from "../../api/paging";
 import { useCapabilities, useQuery } from "../../api/query";
 import { href, Link, navigate } from "../../app/router";
 import {
+  AllowedUnder,
   Async,
   Badge,
   Button,
@@ -52,9 +53,11 @@ export function PrincipalList({ kind }: { kind: IdentityKind }) {
   const actions = (
     <>
       <LinkButton to="/engines/identity">MFA and OIDC settings</LinkButton>
-      <Button variant="primary" icon={Plus} onClick={() => setNewName("")}>
-        Create {kind}
-      </Button>
+      <AllowedUnder path={`identity/${kind}/`}>
+        <Button variant="primary" icon={Plus} onClick={() => setNewName("")}>
+          Create {kind}
+        </Button>
+      </AllowedUnder>
     </>
   );
   return (

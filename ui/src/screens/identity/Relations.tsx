@@ -2,10 +2,10 @@
 import { Plus } from "lucide";
 import { useState } from "preact/hooks";
 import { api } from "../../api/client";
-import { useQuery } from "../../api/query";
+import { useCapabilities, useQuery } from "../../api/query";
 import { Link } from "../../app/router";
 import { useSession } from "../../app/session";
-import { Async, Button, Card, ConfirmButton, ConfirmDialog, Select, Table, TextField } from "../../components";
+import { Allowed, Async, Button, Card, ConfirmButton, ConfirmDialog, Select, Table, TextField } from "../../components";
 import { useMounts } from "../mounts/mounts";
 import { findId, type IdentityKind, KINDS, listPage, type Principal } from "./records";
 
@@ -19,9 +19,11 @@ export function Aliases({ kind, owner, onChanged }: { kind: IdentityKind; owner:
     onChanged();
   };
   const add = (kind === "entity" || aliases.length === 0) && (
-    <Button small icon={Plus} onClick={() => setAdding(true)}>
-      Add alias
-    </Button>
+    <Allowed path={`identity/${kind}-alias`}>
+      <Button small icon={Plus} onClick={() => setAdding(true)}>
+        Add alias
+      </Button>
+    </Allowed>
   );
   return (
     <Card flush title="Aliases" actions={add}>
@@ -37,15 +39,17 @@ export function Aliases({ kind, owner, onChanged }: { kind: IdentityKind; owner:
             header: "Actions",
             actions: true,
             cell: ({ id, name }) => (
-              <ConfirmButton
-                small
-                action="Remove"
-                label={`Remove the alias ${name}`}
-                question={`Remove the alias ${name}?`}
-                onConfirm={() => remove(id)}
-              >
-                <p>Logins with this name are then no longer linked to {owner.name}.</p>
-              </ConfirmButton>
+              <Allowed path={`identity/${kind}-alias/id/${id}`} needs={[["delete"]]}>
+                <ConfirmButton
+                  small
+                  action="Remove"
+                  label={`Remove the alias ${name}`}
+                  question={`Remove the alias ${name}?`}
+                  onConfirm={() => remove(id)}
+                >
+                  <p>Logins with this name are then no longer linked to {owner.name}.</p>
+                </ConfirmButton>
+              </Allowed>
             ),
           },
         ]}
@@ -130,7 +134,9 @@ export function Members({ title, kind, ids, group, onChanged }: MembersProps) {
     const id = await findId(kind, name?.trim() ?? "");
     await change((members) => [...new Set([...members, id])]);
   };
-  const actions = group && (
+  const groupPath = `identity/group/id/${group?.id}`;
+  const editable = useCapabilities(group ? [groupPath] : [])(groupPath, "update");
+  const actions = group && editable && (
     <Button small icon={Plus} onClick={() => setName("")}>
       Add {kind}
     </Button>
@@ -156,7 +162,8 @@ export function Members({ title, kind, ids, group, onChanged }: MembersProps) {
             header: "Actions",
             actions: true,
             cell: (id) =>
-              group && (
+              group &&
+              editable && (
                 <ConfirmButton
                   small
                   action="Remove"

@@ -7,6 +7,8 @@ import { useQuery } from "../../api/query";
 import { Link, setQuery, useLocation } from "../../app/router";
 import { useSession } from "../../app/session";
 import {
+  Allowed,
+  AllowedUnder,
   Async,
   Badge,
   Button,
@@ -66,18 +68,20 @@ export function Leases() {
     pages.reload();
   };
   const actions = prefix && !!pages.data?.[0]?.length && (
-    <ConfirmButton
-      icon={Ban}
-      action="Revoke all"
-      question={`Revoke every lease under ${prefix}?`}
-      typed={prefix}
-      onConfirm={revokeAll}
-    >
-      <p>
-        Their credentials stop working, and applications that use them lose access. This includes leases that the filter
-        hides.
-      </p>
-    </ConfirmButton>
+    <AllowedUnder path={`sys/leases/revoke-prefix/${prefix}`} needs={[["update"], ["sudo"]]}>
+      <ConfirmButton
+        icon={Ban}
+        action="Revoke all"
+        question={`Revoke every lease under ${prefix}?`}
+        typed={prefix}
+        onConfirm={revokeAll}
+      >
+        <p>
+          Their credentials stop working, and applications that use them lose access. This includes leases that the
+          filter hides.
+        </p>
+      </ConfirmButton>
+    </AllowedUnder>
   );
   return (
     <Page
@@ -203,13 +207,17 @@ function LeaseDialog({ id, onRevoked }: { id: string; onRevoked: () => void }) {
             />
             <div class="row">
               {data.renewable && (
-                <Button icon={RefreshCw} onClick={renew}>
-                  Renew
-                </Button>
+                <Allowed path="sys/leases/renew">
+                  <Button icon={RefreshCw} onClick={renew}>
+                    Renew
+                  </Button>
+                </Allowed>
               )}
-              <ConfirmButton icon={Ban} action="Revoke" question="Revoke this lease?" onConfirm={revoke}>
-                <p>Its credentials stop working at once.</p>
-              </ConfirmButton>
+              <Allowed path="sys/leases/revoke">
+                <ConfirmButton icon={Ban} action="Revoke" question="Revoke this lease?" onConfirm={revoke}>
+                  <p>Its credentials stop working at once.</p>
+                </ConfirmButton>
+              </Allowed>
             </div>
           </>
         )}

@@ -5,6 +5,7 @@ import { api, isDenied } from "../../api/client";
 import { useQuery } from "../../api/query";
 import { href, Link, navigate, setQuery, useLocation } from "../../app/router";
 import {
+  AllowedUnder,
   Async,
   Badge,
   Card,
@@ -67,9 +68,11 @@ export function MountList({ kind }: { kind: MountKind }) {
         kind === "secret" ? "Engines store, generate or encrypt data." : "How people and applications log in."
       }
       actions={
-        <LinkButton variant="primary" icon={Plus} to={screen} query={{ enable: true }}>
-          Enable {noun}
-        </LinkButton>
+        <AllowedUnder path={`${KINDS[kind].sys}/`}>
+          <LinkButton variant="primary" icon={Plus} to={screen} query={{ enable: true }}>
+            Enable {noun}
+          </LinkButton>
+        </AllowedUnder>
       }
     >
       <SearchField label="Filter by path or type" value={filter} onChange={setFilter} />

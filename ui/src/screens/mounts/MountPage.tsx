@@ -4,17 +4,25 @@ import { useState } from "preact/hooks";
 import { ApiError, api } from "../../api/client";
 import { useCapabilities, useQuery } from "../../api/query";
 import { href, Link, navigate, useLocation } from "../../app/router";
-import { Async, Badge, Card, ConfirmButton, ErrorState, LinkButton, Page, Tabs, toast } from "../../components";
-import { humanize } from "../../lib/text";
+import {
+  Async,
+  Badge,
+  Card,
+  ConfirmButton,
+  ErrorState,
+  LinkButton,
+  Loading,
+  Page,
+  Tabs,
+  toast,
+} from "../../components";
 import { SOURCES } from "../credentials/Credentials";
 import { CollectionView, Setting } from "../generated/CollectionView";
 import {
   type Collection,
   collectionsOf,
-  collectionTitle,
   type Endpoint,
-  type Field,
-  type Operation,
+  selectFields,
   settingsOf,
   useEndpoints,
 } from "../generated/model";
@@ -32,7 +40,7 @@ function rankOf({ list }: Collection): number {
 }
 
 /** Vault's older names for other collections, and the collections that the Identity screen shows. */
-const HIDDEN_COLLECTIONS = /whitelist|blacklist|^(entity|group)(-alias)?\/(id|name)$/;
+const HIDDEN_COLLECTIONS = /whitelist|blacklist|^((entity|group)(-alias)?|alias|persona)\/(id|name)$/;
 
 export function MountPage({ kind, name }: { kind: MountKind; name: string }) {
   const { title, screen, prefix, noun } = KINDS[kind];
@@ -90,14 +98,14 @@ function MountViews({ kind, mount, onTuned }: { kind: MountKind; mount: Mount; o
     <Async query={loaded}>
       {(endpoints) => {
         const storesSecrets = /^(kv|(ns_)?cubbyhole)$/.test(mount.type); // reading one must be a deliberate act
-        const collections = (storesSecrets ? [] : collectionsOf(endpoints))
+        const collections = (storesSecrets || path === "sys" ? [] : collectionsOf(endpoints))
           .filter(({ list }) => !HIDDEN_COLLECTIONS.test(list.template))
           .sort((a, b) => rankOf(a) - rankOf(b));
-        const settings = settingsOf(endpoints);
+        const settings = path === "sys" ? [] : settingsOf(endpoints);
         const views = [
-          ...collections.map(({ list: { template } }) => ({
+          ...collections.map(({ list: { template, label } }) => ({
             id: template,
-            label: collectionTitle(template),
+            label,
           })),
           ...(settings.length ? [{ id: "settings", label: "Configuration" }] : []),
           { id: "tuning", label: "Tuning" },
@@ -130,7 +138,7 @@ function Settings({ mount, settings, to }: { mount: string; settings: Endpoint[]
     <>
       {settings.length > 1 && (
         <nav class="chips" aria-label="Configuration">
-          {settings.map(({ template }) => (
+          {settings.map(({ template, label }) => (
             <Link
               key={template}
               class="chip"
@@ -138,7 +146,7 @@ function Settings({ mount, settings, to }: { mount: string; settings: Endpoint[]
               query={{ view: "settings", setting: template }}
               aria-current={template === selected?.template ? "page" : undefined}
             >
-              {humanize(template.replace(/^config\//, ""))}
+              {label}
             </Link>
           ))}
         </nav>
@@ -148,36 +156,12 @@ function Settings({ mount, settings, to }: { mount: string; settings: Endpoint[]
   );
 }
 
-const DURATION = { type: ["string", "integer"], examples: [] };
-const LIST = { type: "array", items: { type: "string" } };
-
-/** These are declared here, because a token may tune one mount without access to the document of `sys/`. */
-const TUNING_SCHEMAS: Record<string, Field["schema"]> = {
-  description: { type: "string" },
-  default_lease_ttl: { ...DURATION, description: 'The default TTL of leases and tokens, or "system".' },
-  max_lease_ttl: { ...DURATION, description: 'The maximum TTL of leases and tokens, including renewals, or "system".' },
-  listing_visibility: {
-    type: "string",
-    enum: ["hidden", "unauth"],
-    description: "With unauth, the mount is listed also for tokens without access to it.",
-  },
-  audit_non_hmac_request_keys: { ...LIST, description: "Request parameters that the audit log records in plaintext." },
-  audit_non_hmac_response_keys: { ...LIST, description: "Response fields that the audit log records in plaintext." },
-  token_type: {
-    type: "string",
-    enum: ["default-service", "default-batch", "service", "batch"],
-    description: "The type of the tokens that logins issue. A role can override a default-* value.",
-  },
-  user_lockout_config: {
-    type: "object",
-    description: "lockout_threshold, lockout_duration, lockout_counter_reset_duration and lockout_disable.",
-  },
-};
-
-function tuningOperation(kind: MountKind, { type }: Mount): Operation {
-  const names = Object.keys(TUNING_SCHEMAS).slice(0, type.endsWith("token") ? 3 : kind === "secret" ? 6 : undefined);
-  const fields = names.map((name) => ({ name, schema: TUNING_SCHEMAS[name] ?? {}, required: false }));
-  return { verb: "write", summary: "", fields, freeForm: false, partial: true, writes: true, needsToken: true };
+/** Return the names of the settings that apply to a mount. */
+function tuningFields(kind: MountKind, { type }: Mount): string[] {
+  const names = ["description", "default_lease_ttl", "max_lease_ttl"];
+  if (type.endsWith("token")) return names;
+  names.push("listing_visibility", "audit_non_hmac_request_keys", "audit_non_hmac_response_keys");
+  return kind === "secret" ? names : [...names, "token_type", "user_lockout_config"];
 }
 
 function Tuning({ kind, mount, onTuned }: { kind: MountKind; mount: Mount; onTuned: () => void }) {
@@ -186,8 +170,11 @@ function Tuning({ kind, mount, onTuned }: { kind: MountKind; mount: Mount; onTun
   const [saves, setSaves] = useState(0);
   const tuning = useQuery((signal) => api.read(`${path}/tune`, { signal }), [path, saves]);
   const can = useCapabilities([path, `${path}/tune`]);
-  const operation = tuningOperation(kind, mount);
-  const tunable = can(`${path}/tune`, "update") && (kind === "auth" || !isBuiltIn(mount));
+  const endpoints = useEndpoints(sys);
+  const write = endpoints.data?.find(({ template }) => template === "{path}/tune")?.write;
+  const fields = selectFields(write, tuningFields(kind, mount));
+  const hasSudo = (target: string) => kind === "secret" || can(target, "sudo");
+  const tunable = can(`${path}/tune`, "update") && hasSudo(`${path}/tune`) && (kind === "auth" || !isBuiltIn(mount));
   const saved = () => {
     setSaves(saves + 1);
     onTuned();
@@ -213,15 +200,23 @@ function Tuning({ kind, mount, onTuned }: { kind: MountKind; mount: Mount; onTun
       >
         <Async query={tuning}>
           {(stored) =>
-            tunable ? (
-              <ObjectForm key={saves} path={`${path}/tune`} operation={operation} stored={stored} onSaved={saved} />
+            endpoints.loading ? (
+              <Loading />
+            ) : write && tunable ? (
+              <ObjectForm
+                key={saves}
+                path={`${path}/tune`}
+                operation={{ ...write, fields, partial: true }}
+                stored={stored}
+                onSaved={saved}
+              />
             ) : (
-              <StoredValues data={stored} fields={operation.fields} />
+              <StoredValues data={stored} fields={fields} />
             )
           }
         </Async>
       </Card>
-      {!isBuiltIn(mount) && can(path, "delete") && (
+      {!isBuiltIn(mount) && can(path, "delete") && hasSudo(path) && (
         <Card>
           <div class="row spread">
             <div>

@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import { api } from "../../api/client";
 import { useQuery } from "../../api/query";
 import {
+  Allowed,
   Async,
   Badge,
   Button,
@@ -96,12 +97,14 @@ function RequestCard({
   const action = approved ? (
     <Badge tone="success">Approved</Badge>
   ) : (
-    <ConfirmButton danger={false} icon={Check} action="Approve" question="Approve this request?" onConfirm={approve}>
-      <p>
-        <strong>{requester.name}</strong> may then {operation} <code>{path}</code> once. You cannot withdraw an
-        approval.
-      </p>
-    </ConfirmButton>
+    <Allowed path="sys/control-group/authorize">
+      <ConfirmButton danger={false} icon={Check} action="Approve" question="Approve this request?" onConfirm={approve}>
+        <p>
+          <strong>{requester.name}</strong> may then {operation} <code>{path}</code> once. You cannot withdraw an
+          approval.
+        </p>
+      </ConfirmButton>
+    </Allowed>
   );
   const factors = request.factors?.map(({ name, groups, required, approvals }) => (
     <p key={name}>

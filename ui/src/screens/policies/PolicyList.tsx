@@ -4,7 +4,19 @@ import { useState } from "preact/hooks";
 import { api, isDenied } from "../../api/client";
 import { useQuery } from "../../api/query";
 import { href, Link, navigate } from "../../app/router";
-import { Async, Badge, Card, Empty, LinkButton, OpenByName, Page, SearchField, Table, Tabs } from "../../components";
+import {
+  AllowedUnder,
+  Async,
+  Badge,
+  Card,
+  Empty,
+  LinkButton,
+  OpenByName,
+  Page,
+  SearchField,
+  Table,
+  Tabs,
+} from "../../components";
 import { matchesFilter } from "../../lib/text";
 
 const TABS = [
@@ -17,9 +29,11 @@ export const OPERATIONS = ["read", "list", "create", "update", "patch", "delete"
 
 export function PoliciesFrame({ tab, children }: { tab: string; children: ComponentChildren }) {
   const create = (
-    <LinkButton variant="primary" icon={Plus} to="/policies/new">
-      Create policy
-    </LinkButton>
+    <AllowedUnder path="sys/policies/acl/">
+      <LinkButton variant="primary" icon={Plus} to="/policies/new">
+        Create policy
+      </LinkButton>
+    </AllowedUnder>
   );
   return (
     <Page title="Policies" description="Policies define what tokens may do." actions={create}>

@@ -1,7 +1,7 @@
 /** Shows, creates and edits one ACL policy. */
 import { Activity, Copy, Trash2 } from "lucide";
 import { useEffect, useState } from "preact/hooks";
-import { api, hasStatus, messageOf } from "../../api/client";
+import { api, detailsOf, hasStatus, messageOf } from "../../api/client";
 import { useCapabilities, useQuery } from "../../api/query";
 import { href, navigate, type Params, useLocation, useUnsavedWarning } from "../../app/router";
 import { useSession } from "../../app/session";
@@ -66,9 +66,10 @@ function useProblems(text: string, enabled: boolean): Problem[] {
 }
 
 function problemOf(error: unknown): Problem | undefined {
-  const match = /\bline (\d+)(?:, column (\d+))?: (.*)/s.exec(messageOf(error));
-  if (!match || !hasStatus(error, 400)) return undefined;
-  return { severity: "error", line: Number(match[1]), column: Number(match[2] ?? 0), message: match[3] ?? "" };
+  const { line, column = 0 } = detailsOf(error);
+  return line
+    ? { severity: "error", line: Number(line), column: Number(column), message: messageOf(error) }
+    : undefined;
 }
 
 export function NewPolicy() {

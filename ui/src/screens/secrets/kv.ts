@@ -213,7 +213,7 @@ export async function patchContents(secret: Item, patch: JsonObject, cas: number
 }
 
 export const isCasConflict = (error: unknown): boolean =>
-  error instanceof ApiError && error.message.startsWith("check-and-set parameter did not match");
+  error instanceof ApiError && error.details.reason === "CONFLICT";
 
 export function stateOf({ destroyed, deletion_time }: Version): "active" | "deleted" | "destroyed" {
   if (destroyed) return "destroyed";

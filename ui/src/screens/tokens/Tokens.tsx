@@ -7,6 +7,8 @@ import { useQuery } from "../../api/query";
 import { href, Link, navigate } from "../../app/router";
 import { useSession } from "../../app/session";
 import {
+  Allowed,
+  AllowedUnder,
   Async,
   Button,
   Card,
@@ -91,9 +93,11 @@ export function Tokens() {
       <LinkButton to="/auth-methods/token" query={{ view: "roles" }}>
         Token roles
       </LinkButton>
-      <Button variant="primary" icon={Plus} onClick={() => setCreating(true)}>
-        Create token
-      </Button>
+      <AllowedUnder path="auth/token/create/">
+        <Button variant="primary" icon={Plus} onClick={() => setCreating(true)}>
+          Create token
+        </Button>
+      </AllowedUnder>
     </>
   );
   return (
@@ -226,13 +230,17 @@ function TokenDialog({
             <div class="row">
               <Button onClick={investigate}>Investigate</Button>
               {data.renewable && (
-                <Button icon={RefreshCw} onClick={renew}>
-                  Renew
-                </Button>
+                <Allowed path="auth/token/renew-accessor">
+                  <Button icon={RefreshCw} onClick={renew}>
+                    Renew
+                  </Button>
+                </Allowed>
               )}
-              <ConfirmButton icon={Ban} action="Revoke" question="Revoke this token?" onConfirm={revoke}>
-                <p>Its child tokens and its leases are revoked too. This cannot be undone.</p>
-              </ConfirmButton>
+              <Allowed path="auth/token/revoke-accessor">
+                <ConfirmButton icon={Ban} action="Revoke" question="Revoke this token?" onConfirm={revoke}>
+                  <p>Its child tokens and its leases are revoked too. This cannot be undone.</p>
+                </ConfirmButton>
+              </Allowed>
             </div>
           </>
         )}

@@ -5,6 +5,8 @@ import { api, isDenied } from "../../api/client";
 import { useQuery } from "../../api/query";
 import { Link, setQuery, useLocation } from "../../app/router";
 import {
+  Allowed,
+  AllowedUnder,
   Async,
   Badge,
   Button,
@@ -69,9 +71,11 @@ function KeyList({ mount }: { mount: string }) {
     <>
       <div class="row">
         <SearchField label="Filter keys" value={filter} onChange={setFilter} />
-        <Button variant="primary" icon={Plus} onClick={() => setNewName("")}>
-          Create key
-        </Button>
+        <AllowedUnder path={`${mount}/keys/`}>
+          <Button variant="primary" icon={Plus} onClick={() => setNewName("")}>
+            Create key
+          </Button>
+        </AllowedUnder>
       </div>
       <Card flush>
         <Async query={keys}>
@@ -149,19 +153,25 @@ function KeyPage({ mount, name }: { mount: string; name: string }) {
   };
   const actions = key && (
     <>
-      <ConfirmButton danger={false} icon={RotateCw} action="Rotate" question={`Rotate ${name}?`} onConfirm={rotate}>
-        <p>
-          New data is encrypted or signed with version {key.latest_version + 1}. Older versions still decrypt and
-          verify.
-        </p>
-      </ConfirmButton>
-      <Button icon={Settings} onClick={() => setConfiguring(true)}>
-        Settings
-      </Button>
-      {key.deletion_allowed && (
-        <ConfirmButton icon={Trash2} action="Delete" question={`Delete ${name}?`} typed={name} onConfirm={remove}>
-          <p>Data that this key has encrypted can no longer be decrypted.</p>
+      <Allowed path={`${path}/rotate`}>
+        <ConfirmButton danger={false} icon={RotateCw} action="Rotate" question={`Rotate ${name}?`} onConfirm={rotate}>
+          <p>
+            New data is encrypted or signed with version {key.latest_version + 1}. Older versions still decrypt and
+            verify.
+          </p>
         </ConfirmButton>
+      </Allowed>
+      <Allowed path={`${path}/config`}>
+        <Button icon={Settings} onClick={() => setConfiguring(true)}>
+          Settings
+        </Button>
+      </Allowed>
+      {key.deletion_allowed && (
+        <Allowed path={path} needs={[["delete"]]}>
+          <ConfirmButton icon={Trash2} action="Delete" question={`Delete ${name}?`} typed={name} onConfirm={remove}>
+            <p>Data that this key has encrypted can no longer be decrypted.</p>
+          </ConfirmButton>
+        </Allowed>
       )}
     </>
   );

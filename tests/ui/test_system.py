@@ -1,0 +1,133 @@
+"""Audit devices, quotas, password policies, rekey and the other operations of sys/."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import expect
+from support.browser import Api, Ui
+from support.running import Running, running_cluster
+
+
+def test_audit_device_is_enabled_records_requests_and_is_disabled(ui: Ui, api: Api, tmp_path: Path) -> None:
+    ui.open("/audit-devices")
+    ui.click("Enable audit device")
+    ui.fill("Name", "from-ui")
+    ui.fill("File path", f"{tmp_path}/{{node_id}}.log")
+    ui.fill("Rotate max files", "3")
+    ui.check("audit-device-enable")
+    ui.click("Enable")
+    ui.expect_text("rotate_max_files")
+    ui.check("audit-devices")
+    token = api.create_token("audit-reader", 'path "sys/audit" { capabilities = ["read", "sudo"] }')
+    assert any("audit-reader" in log.read_text() for log in tmp_path.glob("*.log"))
+
+    page = ui.open("/audit-devices", token=token)
+    ui.expect_text("from-ui/")
+    expect(page.get_by_role("main").get_by_role("button")).to_have_count(0)
+
+    ui.open("/audit-devices")
+    ui.click("Disable from-ui")
+    ui.fill("Type from-ui to confirm", "from-ui")
+    ui.click("Disable")
+    ui.expect_text("Disabled from-ui/")
+    assert "from-ui/" not in api.read("sys/audit")
+
+
+def test_rate_limit_is_created_enforced_and_edited(ui: Ui, api: Api) -> None:
+    api.write("sys/mounts/limited", {"type": "kv"})
+    ui.open("/quotas")
+    ui.click("Create")
+    for label, value in {"Name": "slow", "Path": "limited/", "Rate": "1", "Interval": "1h"}.items():
+        ui.fill(label, value)
+    ui.check("quota-create")
+    ui.click("Create")
+    ui.expect_text("Saved sys/quotas/rate-limit/slow")
+    before = api.read("sys/quotas/rate-limit/slow")
+    assert 429 in {api.send("GET", "limited/a").status for _ in range(5)}
+    ui.click("Edit")
+    ui.fill("Rate", "2.5")
+    ui.click("Save")
+    ui.expect_text("2.5")
+    assert api.read("sys/quotas/rate-limit/slow") == before | {"rate": 2.5}
+    ui.click("Lease counts")
+    ui.click("Create")
+    for label, value in {"Name": "few", "Path": "limited/", "Max leases": "7"}.items():
+        ui.fill(label, value)
+    ui.click("Create")
+    ui.expect_text("Saved sys/quotas/lease-count/few")
+    assert api.read("sys/quotas/lease-count/few")["max_leases"] == 7
+
+
+def test_example_password_policy_generates_a_password(ui: Ui) -> None:
+    page = ui.open("/password-policies")
+    ui.click("Create")
+    ui.fill("Name", "example")
+    ui.fill("Policy", page.locator("pre").inner_text())
+    ui.check("password-policy-create")
+    ui.click("Create")
+    ui.click("Generate a password")
+    ui.click("Send request")
+    assert len(reveal(ui, "Password")) == 24
+
+
+def test_system_api_asks_before_a_write(ui: Ui) -> None:
+    ui.open("/system")
+    ui.fill("Filter operations", "tools/")
+    ui.check("system-api")
+    ui.click("tools/random")
+    ui.click("Send request")
+    ui.expect_text("Send this request?")
+    assert "POST sys/tools/random" not in ui.requests
+    ui.click("Send")
+    ui.expect_text("The request succeeded")
+
+
+def reveal(ui: Ui, label: str) -> str:
+    ui.click(f"Reveal {label}")
+    return ui.page.locator(f".masked:has([aria-label='Hide {label}']) code").last.inner_text()
+
+
+def submit_shares(ui: Ui, label: str, shares: Sequence[str]) -> None:
+    for entered, share in enumerate(shares):
+        ui.expect_text(f"{entered} of {len(shares)} shares entered")
+        ui.fill(label, share)
+        ui.click("Submit share")
+
+
+@pytest.fixture(scope="module")
+def rekeyed(running: Running) -> Iterator[Running]:
+    """A node of its own, because other tests need the shared cluster's key shares."""
+    with running_cluster(1) as single:
+        yield single
+
+
+@pytest.mark.parametrize("vault_mode", [False, True])
+def test_rekey_yields_shares_that_unseal_the_node(ui: Ui, rekeyed: Running, vault_mode: bool) -> None:
+    node = rekeyed.cluster.nodes[0]
+    with closing(Api(rekeyed)) as api:
+        api.write("sys/config/vault-mode", {"enabled": vault_mode})
+        threshold = api.request("GET", "sys/seal-status")["t"]
+        ui.open("/rekey", token=rekeyed.token, node=node)
+        ui.click("Start rekey")
+        ui.click("Cancel rekey")
+        ui.click("Cancel rekey")
+        ui.fill("Key shares", "3")
+        ui.fill("Threshold", "2")
+        ui.check("rekey-start")
+        ui.click("Start rekey")
+        ui.expect_text("3, with a threshold of 2")
+        ui.check("rekey-progress")
+
+        ui.open("/rekey", token="", node=node)
+        submit_shares(ui, "Current key share", rekeyed.shares[:threshold])
+        rekeyed.shares = [reveal(ui, f"share {number}") for number in (1, 3)]
+        ui.check("rekey-shares")
+        ui.page.get_by_label("I have saved the shares").check()
+        ui.click("Continue")
+        submit_shares(ui, "New key share", rekeyed.shares)
+        ui.expect_text("The new key shares are in effect")
+
+        api.write("sys/seal")
+        assert [api.request("POST", "sys/unseal", {"key": key})["sealed"] for key in rekeyed.shares] == [True, False]
