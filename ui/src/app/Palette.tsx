@@ -52,7 +52,9 @@ function Palette({ sections, onClose }: { sections: Section[]; onClose: () => vo
     if (confirmLeaving()) navigate(href(path));
   };
   const places: Choice[] = [
-    ...sections.map(({ title, icon, path }) => ({ label: title, icon, note: "Page", choose: goTo(path) })),
+    ...sections
+      .flatMap((section) => [section, ...(section.pages ?? [])])
+      .map(({ title, icon, path }) => ({ label: title, icon, note: "Page", choose: goTo(path) })),
     ...mounts.map((mount) => ({ label: mount.path, icon: Database, note: "Mount", choose: goTo(screenOf(mount)) })),
   ];
   const choices = places.filter(({ label }) => label.toLowerCase().includes(typed.toLowerCase())).slice(0, 30);

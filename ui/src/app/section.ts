@@ -1,7 +1,7 @@
 import type { IconNode } from "lucide";
 import type { Route } from "./router";
 
-export const GROUPS = ["Secrets", "Access", "Operations"] as const;
+export const GROUPS = ["Start", "Secrets", "Access", "Operations"] as const;
 
 /** An entry of the navigation, with the screens under it. */
 export interface Section {
@@ -11,6 +11,8 @@ export interface Section {
   /** The first screen. The entry is highlighted for every path under it. */
   path: string;
   routes: Route[];
+  /** Further screens that the search offers. */
+  pages?: Pick<Section, "title" | "icon" | "path">[];
   /** API path prefixes. The entry is hidden if the token's policies grant nothing under any of them. */
   needs?: string[];
 }

@@ -84,6 +84,7 @@ export function Certificates() {
       icon={FileBadge}
       to="/certificates"
       types={["pki"]}
+      task={{ label: "Set up a CA", to: "/guided/ca" }}
     >
       {({ name }) => <CertificateList mount={name} />}
     </MountScreen>
@@ -115,11 +116,8 @@ function CertificateList({ mount }: { mount: string }) {
     .sort((a, b) => (Date.parse(a.not_after) - Date.parse(b.not_after)) * (view === "Expired" ? -1 : 1));
   const serial = query.get("serial");
   const setUp = (
-    <LinkButton
-      to={`/engines/${mount}`}
-      query={{ view: "operations", endpoint: "root/generate/{kind}", verb: "write" }}
-    >
-      Generate a root CA
+    <LinkButton variant="primary" to="/guided/ca" query={{ mount }}>
+      Set up a CA
     </LinkButton>
   );
   return (

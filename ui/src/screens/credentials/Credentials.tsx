@@ -43,6 +43,7 @@ export function Credentials() {
       icon={KeySquare}
       to="/credentials"
       types={Object.keys(SOURCES)}
+      task={{ label: "Connect a database", to: "/guided/database" }}
     >
       {({ name: mount, type }) => {
         const sources = SOURCES[type] ?? [];

@@ -12,11 +12,13 @@ interface MountScreenProps {
   to: string;
   /** The engine types that the screen works with. The first is suggested when none is enabled. */
   types: string[];
+  /** The guided task to offer when no engine is enabled. */
+  task?: { label: string; to: string };
   children: (mount: Mount) => ComponentChildren;
 }
 
 /** A screen that works with one secrets engine at a time. The query parameter `mount` selects the engine. */
-export function MountScreen({ title, description, icon, to, types, children }: MountScreenProps) {
+export function MountScreen({ title, description, icon, to, types, task, children }: MountScreenProps) {
   const query = useMounts("secret");
   const wanted = useLocation().query.get("mount");
   const mounts = query.data?.filter(({ type }) => types.includes(type)) ?? [];
@@ -34,9 +36,16 @@ export function MountScreen({ title, description, icon, to, types, children }: M
     </>
   );
   const enable = (
-    <LinkButton variant="primary" to="/engines" query={{ enable: true, type: types[0] }}>
-      Enable a secrets engine
-    </LinkButton>
+    <>
+      {task && (
+        <LinkButton variant="primary" to={task.to}>
+          {task.label}
+        </LinkButton>
+      )}
+      <LinkButton variant={task ? "default" : "primary"} to="/engines" query={{ enable: true, type: types[0] }}>
+        Enable a secrets engine
+      </LinkButton>
+    </>
   );
   return (
     <Page title={title} description={description} actions={actions}>

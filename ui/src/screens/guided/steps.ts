@@ -1,0 +1,78 @@
+/** Probes and steps that several tasks share. */
+import { api, isNotFound } from "../../api/client";
+import type { JsonObject } from "../../lib/json";
+import { KINDS, type MountKind } from "../mounts/mounts";
+import { CREATE_OR_UPDATE, type Need, type Probe, type Step } from "./plan";
+
+export function ignoreNotFound(error: unknown): undefined {
+  if (!isNotFound(error)) throw error;
+}
+
+/** A probe that reads a path. `adapt` returns undefined for a response that has only defaults. */
+export function readProbe(path: string, adapt = (data: JsonObject): JsonObject | undefined => data): Probe {
+  return { needs: [[path, "read"]], find: () => api.read(path).then((data) => data && adapt(data), ignoreNotFound) };
+}
+
+/** Reads the table, because reading a missing mount fails with the same status as an invalid request. */
+function mountProbe(kind: MountKind, path: string): Probe {
+  return readProbe(KINDS[kind].sys, (table) => table[`${path}/`] as JsonObject | undefined);
+}
+
+export type MountBody = {
+  type: string;
+  description?: string;
+  options?: { version: string };
+  config?: { max_lease_ttl: number };
+};
+
+export function engineStep(id: string, title: string, path: string, body: MountBody): Step {
+  const { config, ...rest } = body;
+  return {
+    id,
+    title,
+    path: `sys/mounts/${path}`,
+    body,
+    capabilities: CREATE_OR_UPDATE,
+    probe: mountProbe("secret", path),
+    terraform: { type: "vault_mount", arguments: { path, ...rest, max_lease_ttl_seconds: config?.max_lease_ttl } },
+  };
+}
+
+export function authMethodStep(path: string, type: string): Step {
+  return {
+    id: "auth",
+    title: "Enable the auth method",
+    path: `sys/auth/${path}`,
+    body: { type },
+    capabilities: [...CREATE_OR_UPDATE, "sudo"],
+    probe: mountProbe("auth", path),
+    terraform: { type: "vault_auth_backend", arguments: { path, type } },
+  };
+}
+
+/** Return a path for use in a policy. Throws if it would match other paths, because policies have no escapes. */
+export function literalPath(path: string): string {
+  if (/[*+{}]/.test(path)) {
+    throw new Error(`A policy would read *, + and braces in ${path} as a pattern. Choose a path without them.`);
+  }
+  return path;
+}
+
+export function formatPolicy(rules: Need[]): string {
+  const quote = (text: string) => JSON.stringify(text);
+  return rules
+    .map(([path, ...granted]) => `path ${quote(path)} {\n  capabilities = [${granted.map(quote).join(", ")}]\n}\n`)
+    .join("\n");
+}
+
+export function policyStep(name: string, rules: Need[]): Step {
+  const policy = formatPolicy(rules);
+  return {
+    id: "policy",
+    title: "Write the policy",
+    path: `sys/policies/acl/${name}`,
+    body: { policy },
+    capabilities: CREATE_OR_UPDATE,
+    terraform: { type: "vault_policy", arguments: { name, policy } },
+  };
+}
