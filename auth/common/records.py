@@ -60,7 +60,9 @@ class Records(ABC, Generic[T]):
         self.fields = fields
         self._path, self._lists = path, lists or (path,)
         name = f"Name of the {singular}." if exact else f"Name of the {singular} (case-insensitive)."
-        self.captures = {capture: Capture(name, Reference(singular, self._lists[0], caseless=not exact))}
+        self.captures: Mapping[str, str] = {
+            capture: Capture(name, Reference(singular, self._lists[0], caseless=not exact))
+        }
         self._singular, self._plural, self._about = singular, plural, about or f"Manage one of the {plural}."
         self._capture, self._exact, self._creates = capture, exact, creates
         self._count_max, self._calls_external = count_max, calls_external
