@@ -26,7 +26,7 @@ from holdfast.common.insecure import url_risks
 from holdfast.core.plugin import Boolean, HandlerContext, Redacted, StorageView, Text, Texts
 from holdfast.core.plugin.declared import Stored, no_effect
 from holdfast.core.plugin.forms import JsonText
-from holdfast.core.plugin.presentation import LOGIN_ROLE
+from holdfast.core.plugin.presentation import LOGIN_ROLE, Format
 from holdfast.core.plugin.records import find
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
@@ -52,7 +52,7 @@ class Config(Redacted, frozen=True, kw_only=True):
     ] = ""
     public_keys: Annotated[
         tuple[str, ...],
-        Texts("PEM-encoded public keys that verify JWTs. Set exactly one key source."),
+        Texts("PEM-encoded public keys that verify JWTs. Set exactly one key source.", value_format=Format.MULTILINE),
         Stored(parameter="jwt_validation_pubkeys"),
     ] = ()
     jwks_pairs: tuple[tuple[str, str], ...] = ()

@@ -28,8 +28,11 @@ TYPES_BY_FORMAT = {
 NAMES_AN_OBJECT = re.compile(
     r"(\w+_)?(policies(_glob)?|entity_ids?|method_ids?|mount_accessor)|(default_)?role|password_policy|db_name|\w+_ref"
 )
-WITHOUT_REFERENCE = {("/sys/quotas/rate-limit/{name}", "role")}
-"""The role belongs to the auth method that another parameter names."""
+WITHOUT_REFERENCE = {
+    ("/sys/quotas/rate-limit/{name}", "role"),
+    *((f"/identity/persona{suffix}", name) for suffix in ("", "/id/{id}") for name in ("entity_id", "mount_accessor")),
+}
+"""The role belongs to the auth method that another parameter names. A persona's parameters have no effect."""
 
 
 class Parameter(NamedTuple):
