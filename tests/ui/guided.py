@@ -3,6 +3,7 @@
 import uuid
 from collections.abc import Mapping
 from typing import Any
+from urllib.parse import urljoin
 
 from playwright.sync_api import Locator, expect
 from support.browser import Api, Ui
@@ -16,6 +17,10 @@ DATABASE_PASSWORD = """@ it's "$ecret" \\%41 """
 CA_INPUTS = {"CA name": "Acme", "Domain": "acme.test"}
 
 _READ_MOUNTS = 'path "sys/mounts" { capabilities = ["read"] }\npath "sys/auth" { capabilities = ["read"] }\n'
+_SET_SESSION_NAMESPACE = """(namespace) => {
+    const session = JSON.parse(sessionStorage.getItem("holdfast.session"));
+    sessionStorage.setItem("holdfast.session", JSON.stringify({...session, namespace}));
+}"""
 
 
 class Guided:
@@ -51,7 +56,11 @@ class Guided:
         return self.authenticate(f"userpass/login/{name}", password=f"{name}-password")
 
     def open(self, path: str, token: str | None = None) -> None:
-        self.ui.open(f"{path}?namespace={self.namespace}", token=token)
+        """token: one from this namespace, which the session then records as a login does. Defaults to root."""
+        page = self.ui.open("/assets/icon.svg", token=token)  # runs no script
+        if token:
+            page.evaluate(_SET_SESSION_NAMESPACE, self.namespace)
+        page.goto(urljoin(page.url, f"/ui{path}?namespace={self.namespace}"))
 
     def enter(self, inputs: Mapping[str, str]) -> None:
         for label, value in inputs.items():
