@@ -16,9 +16,8 @@ function formatParameter(name: string, value: Value, outputs: Outputs): string[]
     const existing = outputs.get(value.step);
     return existing ? formatParameter(name, existing, outputs) : [`${name}="$${variableOf(value.step)}"`];
   }
-  const text = typeof value === "object" ? JSON.stringify(value) : String(value);
   // Without the backslash, the CLI would read a file or standard input.
-  return [`${name}=${shellQuote(text.replace(/^(@|-$)/, "\\$1"))}`];
+  return [`${name}=${shellQuote(String(value).replace(/^(@|-$)/, "\\$1"))}`];
 }
 
 function formatEnable(command: string, path: string, { type, description, options, config }: MountBody): string {
@@ -38,6 +37,10 @@ function formatCommand(step: Step, outputs: Outputs): string {
   // Every line of a generated policy begins with fixed text, so none can end the here-document.
   if (table === "policies/acl") return `holdfast policy write ${shellQuote(name)} - <<'EOF'\n${body.policy}EOF`;
   if (table && body.type) return formatEnable(table === "auth" ? "auth" : "secrets", name, body as MountBody);
+  // A key=value argument cannot hold an object. Steps that have one use no secrets or outputs.
+  if (Object.values(body).some((value) => value?.constructor === Object)) {
+    return `holdfast write ${shellQuote(path)} - <<'EOF'\n${JSON.stringify(body, null, 2)}\nEOF`;
+  }
   const [secret] = secretsOf(step);
   const input = secret ? `printf %s "$${secret.variable.toUpperCase()}" | ` : "";
   const command = [
