@@ -60,12 +60,20 @@ _RUN_AXE = """async (options) => (await axe.run(document, {...options, resultTyp
     .flatMap((violation) => violation.nodes.map((node) => `${violation.id}: ${node.html}: ${node.failureSummary}`))"""
 
 
+class _RetryUnavailable(urllib3.Retry):
+    """Returns a 429 to the test. By default, urllib3 would sleep until the rate limit's interval ends."""
+
+    RETRY_AFTER_STATUS_CODES = frozenset({503})
+
+
 class Api:
     """The HTTP API with the root token. A method returns the response's `data`, and fails the test on an error."""
 
     def __init__(self, running: Running) -> None:
         self._running = running
-        self._pool = urllib3.PoolManager(ca_certs=str(running.cluster.ca_file), timeout=DEADLINE_S)
+        self._pool = urllib3.PoolManager(
+            ca_certs=str(running.cluster.ca_file), timeout=DEADLINE_S, retries=_RetryUnavailable(3)
+        )
 
     def close(self) -> None:
         self._pool.clear()
