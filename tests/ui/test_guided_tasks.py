@@ -116,6 +116,7 @@ def test_database_task_resumes_after_wrong_password_and_issues_users(ui: Ui, gui
             assert "$ecret" not in ui.page.content()
             ui.check(f"guided-{view.lower()}")
         guided.apply()
+        expect(ui.page.get_by_text("Apply has run since this preview")).to_be_visible()
         guided.run_check()
         assert not server.sql("SELECT rolname FROM pg_roles WHERE rolname ~ '^v-'")
         assert guided.read("database/config?list=true")["keys"] == ["orders"]

@@ -72,8 +72,10 @@ export function Preview({ review, statuses }: { review: Review; statuses: Review
             <StepItem key={step.id} step={step} status={status} outputs={review.outputs} />
           ))}
         </ol>
-      ) : (
+      ) : statuses === review.statuses ? (
         <Code review={review} view={view} />
+      ) : (
+        <p>Apply has run since this preview. Preview again to get the code for any remaining steps.</p>
       )}
     </Card>
   );
