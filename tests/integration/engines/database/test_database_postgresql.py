@@ -93,7 +93,7 @@ async def test_dynamic_user_lifecycle(server: Postgres) -> None:
         ({"connection_url": "postgresql://{{username}}:{{password}}@/postgres"}, "names no host"),
         ({"connection_url": "postgresql://{{username}}:{{password}}@x/db?service=other"}, "must not contain service"),
         ({"connection_url": "nonsense:s3cr3t"}, "not a valid PostgreSQL URL"),
-        ({"plugin_name": "oracle"}, "one of mysql"),
+        ({"plugin_name": "oracle"}, "in the catalog, or one of "),
         ({"username_template": "{{"}, "username_template is invalid"),
         ({"username_template": "{{ nonesuch }}"}, 'function "nonesuch" is not supported'),
     ],
