@@ -59,6 +59,8 @@ def read_objects(guided: Guided, paths: Sequence[str]) -> dict[str, str]:
     fields = {}
     for path in ("sys/mounts", "sys/auth", *policies, *paths):
         data = guided.read(path)
+        # Terraform also sends the connection's options that are off, and a read returns what was sent.
+        data |= {f"detail {name}": value for name, value in data.pop("connection_details", {}).items() if value}
         for name, value in (describe_certificate(data["certificate"]) if "certificate" in data else data).items():
             if name not in ("namespace_id", "modify_index"):
                 text = re.sub(r'"namespace_id": "\w+"', "", json.dumps(value, sort_keys=True))
@@ -181,7 +183,7 @@ def test_gitlab_workload(compare: Compare) -> None:
             mounting("mounts/apps", "kv"),
             check_inputs={"Workload token": ci.token(**claims, ref_type="branch")},
         )
-        compare(case).run_check({"Workload token": ci.token(**claims, ref_type="tag")}, "ref_type")
+        compare(case).run_check({"Workload token": ci.token(**claims, ref_type="tag")}, "the claim ref_type")
 
 
 @pytest.mark.requires("initdb")

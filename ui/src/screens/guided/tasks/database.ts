@@ -133,7 +133,13 @@ export const database: Task<Name> = {
     const policy = `database-${role}`;
     const plugin_name = `${product}-database-plugin`;
     const allowed_roles = Object.keys(ACCESS).map((access) => `${name}-${access}`);
-    const server = { connection_url: url, tls_ca: values.ca || undefined, max_open_connections: 4 };
+    // Terraform's defaults are spelled out, so that every way to apply the plan gives the same connection.
+    const server = {
+      connection_url: url,
+      tls_ca: values.ca || undefined,
+      max_open_connections: 4,
+      password_authentication: product === "mysql" ? undefined : "password",
+    };
     const password = new Secret(`db_password_${name.replaceAll("-", "_")}`, values.password);
     const roleBody = { db_name: name, creation_statements: statements, default_ttl: 3600, max_ttl: 86_400 };
     return {

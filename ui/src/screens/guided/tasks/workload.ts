@@ -86,6 +86,8 @@ function ciSteps(values: Values<Name>): Step[] {
     values.platform === "github"
       ? { user_claim: "repository", bound_claims: { repository, ref: `refs/heads/${branch}` } }
       : { user_claim: "project_path", bound_claims: { project_path: repository, ref: branch, ref_type: "branch" } };
+  // Terraform takes one string for each claim, and writes it as a list.
+  const bound_claims = Object.fromEntries(Object.entries(claims.bound_claims).map(([name, value]) => [name, [value]]));
   return [
     authMethodStep(mount, "jwt"),
     {
@@ -98,8 +100,8 @@ function ciSteps(values: Values<Name>): Step[] {
     roleStep(
       values,
       "jwt",
-      { role_type: "jwt", bound_audiences: [values.audience], bound_claims_type: "string", ...claims },
-      { disable_bound_claims_parsing: true }, // the provider would split a branch name at commas
+      { role_type: "jwt", bound_audiences: [values.audience], bound_claims_type: "string", ...claims, bound_claims },
+      { ...claims, disable_bound_claims_parsing: true }, // the provider would split a branch name at commas
     ),
   ];
 }
