@@ -112,8 +112,21 @@ def test_schema_shows_required_secret_deprecated_and_default() -> None:
     assert schema_of(declared) == {
         "type": "object",
         "properties": {
-            "password": {"type": "string", "format": "password", "description": "The password.", "writeOnly": True},
-            "old": {"type": "integer", "minimum": 0, "description": "A number.", "default": 2, "deprecated": True},
+            "password": {
+                "type": "string",
+                "format": "password",
+                "title": "Password",
+                "description": "The password.",
+                "writeOnly": True,
+            },
+            "old": {
+                "type": "integer",
+                "minimum": 0,
+                "title": "Old",
+                "description": "A number.",
+                "default": 2,
+                "deprecated": True,
+            },
         },
         "additionalProperties": False,
         "required": ["password"],
