@@ -98,6 +98,7 @@ POLICIES = Conformance(
         Sample("delete", "web"),
         Sample("read", "web", rejected=NotFound),
     ],
+    prepare=_with_no_mounts,
 )
 
 
