@@ -60,11 +60,11 @@ lint: dev ## check formatting, lint rules, types, import contracts and .proto fi
 	@$(BIN)/buf lint
 
 check: lint ## run lint, then the unit, property and simulation tests
-	@$(PYTEST) -n 2 -m "not slow" tests/unit tests/property tests/simulation
+	@$(PYTEST) -n 2 -m "not slow and not exhaustive" tests/unit tests/property tests/simulation
 
 # More workers than cores, because tests with real processes mostly wait. The longest suites start first.
 test: dev ## run the tests of check and the cluster tests; skips tests that need a missing program or root
-	@$(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder -m "not slow" \
+	@$(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder -m "not slow and not exhaustive" \
 	  tests/ui tests/integration tests/e2e tests/simulation tests/fuzz tests/property tests/unit
 
 # The simulations use the CPU time that the tests leave idle. The installation tests take longest, so they start first.
