@@ -63,6 +63,10 @@ REVIEWED = {
     """,
     "a regular file that is only parsed as CA certificates": "audit/http:ca_file audit/syslog:ca_file",
     "a setting of the audit file": "audit/file:mode audit/file:rotate_bytes audit/file:rotate_duration",
+    "the audit devices' options above, as the OpenAPI document publishes them": """
+        sys/audit:address sys/audit:authorization_file sys/audit:ca_file sys/audit:file_path sys/audit:mode
+        sys/audit:rotate_bytes sys/audit:rotate_duration sys/audit:tag sys/audit:uri
+    """,
 }
 
 
