@@ -142,7 +142,7 @@ def test_types_built_into_vault_need_a_registered_plugin(source):
     vault.write(f"long/data/{'k' * 600}", a="b")
     file = source.save()
     with running_cluster(1, source.settings) as running, follower(running, running.token) as api:
-        # The test plugin stands in for both programs. An inactive cluster does not run them.
+        # The test plugin replaces both programs. An inactive cluster does not run them.
         for entry in ("secret/consul", f"database/{mssql}"):
             api.write(f"sys/plugins/catalog/{entry}", command=SECRETS, sha256=source.checksum)
         holdfast = Holdfast(running, VAULT_ADDR=vault.url, VAULT_TOKEN=vault.token)
