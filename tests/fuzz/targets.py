@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 
 from fuzz.fuzzer import Shape, Target
 from structlog.testing import capture_logs
-from support import http_rig
+from support import http_wire
 
 from holdfast.auth.aws import signed_message
 from holdfast.client import policy_format
@@ -115,7 +115,7 @@ def _serve_connection(data: bytes) -> None:
 
     async def serve() -> None:
         asyncio.get_running_loop().set_exception_handler(lambda _, context: failures.append(context))
-        async with http_rig.connect(proxy_protocol_behavior="use_always") as wire:
+        async with http_wire.connect(proxy_protocol_behavior="use_always") as wire:
             await wire.send(data, 4096)
         await wire.settle()
         failures.extend(wire.connection.server.tasks)
@@ -128,22 +128,22 @@ def _serve_connection(data: bytes) -> None:
 
 def _resolve_forwarded_for(data: bytes) -> None:
     settings = ListenerSettings(bind="", x_forwarded_for_authorized_addrs=("127.0.0.1",))
-    addresses.ForwardedFor(settings).resolve(http_rig.PEER, [(b"x-forwarded-for", data)])
+    addresses.ForwardedFor(settings).resolve(http_wire.PEER, [(b"x-forwarded-for", data)])
 
 
 _HTTP1_CHUNKED = b"POST /a?b HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n"
 _HTTP2_FRAMES = (
-    http_rig.Frame(http_rig.SETTINGS, 0, 0, b"\0\1\0\0\0\0\0\4\0\0\0\5"),
-    http_rig.Frame(http_rig.HEADERS, 0x28, 3, b"\1\0\0\0\1\7\x83\x86\0"),
-    http_rig.Frame(http_rig.CONTINUATION, 4, 3, b"\x44\2/a"),
-    http_rig.Frame(http_rig.DATA, 8, 3, b"\1body\0"),
-    http_rig.Frame(http_rig.HEADERS, 5, 3, b"\0\1a\1b"),
-    http_rig.Frame(http_rig.WINDOW_UPDATE, 0, 3, b"\0\0\1\0"),
-    http_rig.Frame(http_rig.PING, 0, 0, bytes(8)),
-    http_rig.Frame(http_rig.RST_STREAM, 0, 1, bytes(4)),
-    http_rig.Frame(http_rig.GOAWAY, 0, 0, bytes(8)),
+    http_wire.Frame(http_wire.SETTINGS, 0, 0, b"\0\1\0\0\0\0\0\4\0\0\0\5"),
+    http_wire.Frame(http_wire.HEADERS, 0x28, 3, b"\1\0\0\0\1\7\x83\x86\0"),
+    http_wire.Frame(http_wire.CONTINUATION, 4, 3, b"\x44\2/a"),
+    http_wire.Frame(http_wire.DATA, 8, 3, b"\1body\0"),
+    http_wire.Frame(http_wire.HEADERS, 5, 3, b"\0\1a\1b"),
+    http_wire.Frame(http_wire.WINDOW_UPDATE, 0, 3, b"\0\0\1\0"),
+    http_wire.Frame(http_wire.PING, 0, 0, bytes(8)),
+    http_wire.Frame(http_wire.RST_STREAM, 0, 1, bytes(4)),
+    http_wire.Frame(http_wire.GOAWAY, 0, 0, bytes(8)),
 )
-_HTTP2_OPEN = http_rig.HTTP2_START + http_rig.request_frame(1, ("content-length", "999999"), flags=0)
+_HTTP2_OPEN = http_wire.HTTP2_START + http_wire.request_frame(1, ("content-length", "999999"), flags=0)
 
 
 def _read_peer_frames(data: bytes) -> None:
@@ -354,7 +354,7 @@ TARGETS = (
         (),
         (_HTTP2_OPEN + b"".join(frame.encode() for frame in _HTTP2_FRAMES),),
         12,
-        (Shape(_HTTP2_OPEN, http_rig.Frame(http_rig.DATA, 0, 1, b"a").encode()),),
+        (Shape(_HTTP2_OPEN, http_wire.Frame(http_wire.DATA, 0, 1, b"a").encode()),),
     ),
     Target(
         "hpack",

@@ -20,7 +20,7 @@ import h11
 import hpack
 import pytest
 from fuzz.http_streams import generate_http1, generate_http2, split
-from support import http_rig
+from support import http_wire
 
 from holdfast.gateways.asgi import Receive, Scope, Send
 
@@ -60,7 +60,7 @@ async def parse_with_server(parts: Iterable[bytes]) -> Requests:
         await send({"type": "http.response.start", "status": 204, "headers": []})
         await send({"type": "http.response.body"})
 
-    async with http_rig.connect(record) as wire:
+    async with http_wire.connect(record) as wire:
         for part in parts:
             await wire.send(part)
     return requests
@@ -148,13 +148,13 @@ async def test_the_server_and_the_reference_see_the_same_requests(
 )
 async def test_an_http2_request_with_conflicting_headers_is_rejected(fields: list[tuple[str, str]]) -> None:
     for body in (b"", b"abc"):
-        end = http_rig.Frame(http_rig.DATA, http_rig.END_STREAM, 1, body).encode()
-        assert not await parse_with_server([http_rig.HTTP2_START + http_rig.request_frame(1, *fields, flags=0) + end])
+        end = http_wire.Frame(http_wire.DATA, http_wire.END_STREAM, 1, body).encode()
+        assert not await parse_with_server([http_wire.HTTP2_START + http_wire.request_frame(1, *fields, flags=0) + end])
 
 
 @pytest.mark.parametrize(("name", "accepted"), [("a", True), ("A", False), ("connection", False)])
 async def test_an_http2_request_with_a_malformed_trailer_is_rejected(name: str, accepted: bool) -> None:
-    flags = http_rig.END_STREAM | http_rig.END_HEADERS
-    trailer = http_rig.Frame(http_rig.HEADERS, flags, 1, hpack.Encoder().encode([(name, "b")])).encode()
-    data = http_rig.HTTP2_START + http_rig.request_frame(1, flags=0) + trailer
+    flags = http_wire.END_STREAM | http_wire.END_HEADERS
+    trailer = http_wire.Frame(http_wire.HEADERS, flags, 1, hpack.Encoder().encode([(name, "b")])).encode()
+    data = http_wire.HTTP2_START + http_wire.request_frame(1, flags=0) + trailer
     assert bool(await parse_with_server([data])) is accepted

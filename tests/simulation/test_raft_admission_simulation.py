@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 import structlog
-from support.raft_rig import put
+from support.raft_machine import put
 from support.raft_world import World
 
 from holdfast.cluster.raft.admission import admit

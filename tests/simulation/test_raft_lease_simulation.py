@@ -12,7 +12,7 @@ import msgspec
 import pytest
 import structlog
 from support import sim_runs
-from support.raft_rig import put
+from support.raft_machine import put
 from support.raft_story import SMALL
 from support.raft_world import CLOCK_SPREAD, Process, Violation, World
 

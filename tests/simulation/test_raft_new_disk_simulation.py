@@ -8,7 +8,7 @@ import pytest
 import structlog
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
-from support.raft_rig import put
+from support.raft_machine import put
 from support.raft_world import World
 
 from holdfast.cluster.raft.admission import admit

@@ -10,6 +10,7 @@ from typing import Any, Self
 
 from support.audit_lines import entry_of
 from support.local_consensus import LocalConsensus
+from support.node.jobs import LeaderJobs
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.auth.userpass import UserpassMethod
@@ -58,6 +59,9 @@ class CoreNode:
     """One node's core and everything below it. For tests to set: `time` (Unix seconds), `sealed`, `waited_s` (see
     Core)."""
 
+    jobs: LeaderJobs
+    """Set by `support.node.engines.engine_node`."""
+
     def __init__(
         self,
         consensus: LocalConsensus | None = None,
@@ -91,6 +95,7 @@ class CoreNode:
         self.barrier = Barrier(keyring or Keyring.generate(secrets.token_bytes), secrets.token_bytes)
         self.time = 1_800_000_000.0
         self.runtime = Runtime(monotonic=lambda: self.time, wall_clock=lambda: self.time)
+        self.engines = tuple(engines)
         self.sealed = False
         self.role = ClusterRole()
         self.waited_s = 0.0
@@ -167,9 +172,13 @@ class CoreNode:
         more.setdefault("token", self.token)
         return Request(operation=Operation(operation), path=path, data=data or {}, **more)
 
+    async def respond(self, operation: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Response:
+        """Handle a request, and return the whole response."""
+        return await self.core.handle(self.request(operation, path, data, **more))
+
     async def ask(self, operation: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Any:
         """The response's data."""
-        return (await self.core.handle(self.request(operation, path, data, **more))).data
+        return (await self.respond(operation, path, data, **more)).data
 
     async def auth(self, path: str, data: dict[str, Any] | None = None, **more: Any) -> dict[str, Any]:
         """What a write answers of the token that it made or renewed, as a login does."""

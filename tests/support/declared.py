@@ -17,7 +17,7 @@ from typing import Any
 
 from support.core_node import CoreNode
 from support.examples import examples
-from support.kv_rig import SavedSnapshots
+from support.node.kv import SavedSnapshots
 
 from holdfast.audit_devices.file import FileDevice
 from holdfast.cluster.runtime import Runtime

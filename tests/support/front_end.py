@@ -16,7 +16,7 @@ from unittest import mock
 import grpc
 from google.rpc import error_details_pb2, status_pb2
 from support.local_consensus import LocalConsensus
-from support.seal_rig import stream
+from support.seal_managers import stream
 
 from holdfast.cluster.peer.calls import Handler
 from holdfast.cluster.raft.consensus import Role

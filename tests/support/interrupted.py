@@ -12,8 +12,10 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 import pytest
+from support.core_node import CoreNode
 from support.crashing_consensus import CrashingConsensus
-from support.mounted_rig import MountedRig
+from support.node.engines import mounted_node, restart_node
+from support.node.leases import count_lease_records
 
 from holdfast.core.leases.expiration_manager import GRACE_S
 from holdfast.core.leases.times import SLOT_S
@@ -57,13 +59,13 @@ async def nothing_is_left(
     leased: bool = True,
 ) -> int:
     """Ask for a credential again and again, held up at each step in turn, until there is none left. written: see
-    MountedRig.begin. ask: operation, path below the mount, data. outside: what there is in the outside system. leased:
+    mount_engine. ask: operation, path below the mount, data. outside: what there is in the outside system. leased:
     whether it comes with a lease; else periodic work undoes it, once nothing can come late. Returns how many steps
     there are."""
     before = outside()
     for step in range(2, STEPS_MAX):  # the first question is the core's own
         monkeypatch.setattr(side_effects, "Deadline", Deadline)
-        rig, cuts = await MountedRig(engine(), CrashingConsensus()).begin(written), list[Cut]()
+        rig, cuts = await mounted_node(engine(), written, CrashingConsensus()), list[Cut]()
         monkeypatch.setattr(side_effects, "Deadline", lambda _, n=step, cuts=cuts: cuts.append(Cut(n)) or cuts[-1])
         asked = asyncio.create_task(_asked(rig, ask))
         while not asked.done() and not (cuts and cuts[0].stands.is_set()):  # noqa: ASYNC110  (a thread sets it)
@@ -72,33 +74,32 @@ async def nothing_is_left(
             assert await asked, "nothing held it up"
             if not leased:
                 return step - 2
-            await rig.ask("update", f"sys/leases/revoke-prefix/{rig.engine.type}/{ask[1]}")
-            await rig.keep()
+            await rig.ask("update", f"sys/leases/revoke-prefix/{rig.engines[0].type}/{ask[1]}")
+            await rig.jobs.expire_leases()
             assert outside() == before
             return step - 2
-        stopped = rig.node.consensus
-        rig.restart()
-        rig.lead()
+        stopped = rig.consensus
+        rig = restart_node(rig)
         stopped.stopped = True
-        await rig.keep()
+        await rig.jobs.expire_leases()
         if leased:
-            rig.advance(GRACE_S + CONFIRMED_S + 2 * SLOT_S)
-            await rig.keep()
+            rig.jobs.advance(GRACE_S + CONFIRMED_S + 2 * SLOT_S)
+            await rig.jobs.expire_leases()
             assert outside() == before, f"a process that ends at step {step} leaves something"
         cuts[0].woken.set()
         assert not await asked, "nobody is given what was undone"
-        rig.advance(LATE_S + 2 * SLOT_S)
-        await rig.keep()
-        await rig.work()
+        rig.jobs.advance(LATE_S + 2 * SLOT_S)
+        await rig.jobs.expire_leases()
+        await rig.jobs.run_periodic()
         assert outside() == before, f"a process that stood still at step {step} leaves something"
-        assert await rig.lease_records() == 0
+        assert await count_lease_records(rig) == 0
     raise AssertionError("the steps never end")
 
 
-async def _asked(rig: MountedRig, ask: tuple[str, str, Mapping[str, Any]]) -> bool:
+async def _asked(rig: CoreNode, ask: tuple[str, str, Mapping[str, Any]]) -> bool:
     operation, path, data = ask
     try:
-        await rig.ask(operation, f"{rig.engine.type}/{path}", dict(data))
+        await rig.ask(operation, f"{rig.engines[0].type}/{path}", dict(data))
     except HoldfastError:
         return False
     return True

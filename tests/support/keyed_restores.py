@@ -5,7 +5,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
-from support.keyed_clusters import KeyedCluster
+from support.clusters.keyed import KeyedCluster
 from support.snapshot_files import file_of
 
 from holdfast.cluster.snapshot.distribution import Distribution

@@ -10,7 +10,7 @@ from typing import Any
 
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
-from support.raft_rig import members
+from support.raft_machine import members
 
 from holdfast.cluster.peer.links import OnMessage, OnSession
 from holdfast.cluster.raft.consensus import Member

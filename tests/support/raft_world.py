@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
-from support.raft_rig import member, members
+from support.raft_machine import member, members
 from support.sim_bounds import Bounds
 from support.sim_checks import Checks, Violation, WatchedJournal, WatchedMachine
 from support.sim_contact import Contact

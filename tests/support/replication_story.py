@@ -12,7 +12,8 @@ from collections import Counter
 from dataclasses import dataclass
 
 import pytest
-from support.two_clusters import ReplicatingCluster, clusters, follow, in_step, secret_key, until
+from support.clusters import clusters
+from support.clusters.replicating import ReplicatingCluster, follow, in_step, secret_key, until
 
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.replication import copying, ranges, source, unsent

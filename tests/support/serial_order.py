@@ -13,10 +13,11 @@ from dataclasses import dataclass, field
 from typing import Any, TypeVar
 from unittest import mock
 
-from support.connected_clusters import ConnectedCluster, primary_and_secondary
+from support.clusters import primary_and_secondary
+from support.clusters.served import ServedCluster
 from support.core_node import CoreNode
 from support.folder_engine import FolderEngine
-from support.kv_rig import SavedSnapshots
+from support.node.kv import SavedSnapshots
 from support.virtual_time import run_in_virtual_time
 
 from holdfast.core.background.worker_pool import WorkerPool
@@ -190,7 +191,7 @@ class Oracle:
 
 
 async def _check_seed(
-    workload: Workload, seed: int, primary: ConnectedCluster, secondary: ConnectedCluster, single: CoreNode
+    workload: Workload, seed: int, primary: ServedCluster, secondary: ServedCluster, single: CoreNode
 ) -> str:
     rng, namespace = random.Random(seed), f"case-{seed}"
     steps = rng.sample(workload.choices, 7)
@@ -198,7 +199,7 @@ async def _check_seed(
     tokens = await _prepare(primary, namespace, workload, setup)
     await secondary.catch_up(primary)
 
-    async def send(step: Step, cluster: ConnectedCluster, delay_s: float) -> Any:
+    async def send(step: Step, cluster: ServedCluster, delay_s: float) -> Any:
         await asyncio.sleep(delay_s)
         return await _run(cluster, namespace, step, tokens)
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 from support.memory_store import MemoryStore
-from support.raft_rig import members
+from support.raft_machine import members
 
 from holdfast.cluster.raft import membership, messages
 from holdfast.cluster.raft.consensus import Outcome, Role

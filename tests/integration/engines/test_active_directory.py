@@ -7,7 +7,8 @@ from typing import Any
 import ldap3
 import pytest
 from support.core_node import CoreNode
-from support.mounted_rig import MountedRig
+from support.node.engines import mounted_node
+from support.node.leases import count_lease_records
 from support.samba import DOMAIN, PASSWORD, USERS, Samba, samba
 
 from holdfast.auth.ldap import LdapMethod
@@ -56,8 +57,8 @@ class Domain:
         finally:
             connection.unbind()
 
-    async def engine(self, **settings: str) -> MountedRig:
-        return await MountedRig(LdapEngine()).begin({"config": {**self.config, "schema": "ad", **settings}})
+    async def engine(self, **settings: str) -> CoreNode:
+        return await mounted_node(LdapEngine(), {"config": {**self.config, "schema": "ad", **settings}})
 
     async def method(self, **settings: Any) -> CoreNode:
         node = await CoreNode(methods=[LdapMethod()]).bootstrap()
@@ -95,13 +96,13 @@ async def test_an_account_that_has_already_left_its_group_is_revoked(domain: Dom
         "deletion_ldif": f"{membership.replace('add:', 'delete:')}\ndn: {entry}\nchangetype: delete\n",
     }
     await rig.ask("update", "ldap/role/web", role)
-    lease = await rig.whole("read", "ldap/creds/web")
+    lease = await rig.respond("read", "ldap/creds/web")
     name, password = lease.data["username"], lease.data["password"]
     assert domain.binds(name, password)
     domain.change(group, ldap3.MODIFY_DELETE, "member", dn_of(name))
     await rig.ask("update", "sys/leases/revoke", {"lease_id": lease.lease_id, "sync": True})
     assert not domain.binds(name, password)
-    assert await rig.lease_records() == 0
+    assert await count_lease_records(rig) == 0
 
 
 @pytest.mark.parametrize("binddn", ["{}", "{}.upn", f"{{}}.upn@{DOMAIN}", "EXAMPLE\\{}", dn_of("{}")])

@@ -7,9 +7,11 @@ from typing import Any
 
 import pytest
 from support.aws_samples import POLICY
+from support.core_node import CoreNode
 from support.interrupted import nothing_is_left
 from support.moto_server import REGION, MotoServer, moto_server
-from support.mounted_rig import MountedRig
+from support.node.engines import engine_node, mount_engine
+from support.node.leases import count_lease_records
 
 from holdfast.core.plugin.side_effects import LATE_S
 from holdfast.engines.aws import AwsEngine
@@ -55,10 +57,10 @@ def keys(aws: MotoServer, user: str) -> list[str]:
     return [one["AccessKeyId"] for one in aws.client("iam").list_access_keys(UserName=user)["AccessKeyMetadata"]]
 
 
-async def started(root: dict[str, Any], **roles: dict[str, Any]) -> MountedRig:
-    rig = MountedRig(AwsEngine())
-    rig.node.time = time.time()  # AWS's keys have the time of their making
-    return await rig.begin({"config/root": root, **{f"roles/{name}": role for name, role in roles.items()}})
+async def started(root: dict[str, Any], **roles: dict[str, Any]) -> CoreNode:
+    rig = engine_node(AwsEngine())
+    rig.time = time.time()  # AWS's keys have the time of their making
+    return await mount_engine(rig, {"config/root": root, **{f"roles/{name}": role for name, role in roles.items()}})
 
 
 FULL = {
@@ -70,7 +72,7 @@ FULL = {
 
 async def test_iam_user_has_role_policies_and_expires_with_lease(aws: MotoServer, root: dict[str, Any]) -> None:
     rig = await started(root, web=FULL)
-    given = await rig.whole("read", "aws/creds/web")
+    given = await rig.respond("read", "aws/creds/web")
     iam = aws.client("iam")
     [name] = users(aws) - {"engine"}
     assert keys(aws, name) == [given.data["access_key"]]
@@ -82,7 +84,7 @@ async def test_iam_user_has_role_policies_and_expires_with_lease(aws: MotoServer
     assert [one["GroupName"] for one in iam.list_groups_for_user(UserName=name)["Groups"]] == ["readers"]
     assert iam.list_user_tags(UserName=name)["Tags"] == [{"Key": "team", "Value": "web"}]
     await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert users(aws) == {"engine"}
 
 
@@ -102,7 +104,7 @@ async def test_permissions_boundary_is_sent_at_user_creation(
     await rig.ask("read", "aws/creds/web")
     assert ("create_user", FULL["permissions_boundary_arn"]) in sent
     await rig.ask("update", "sys/leases/revoke-prefix/aws")
-    await rig.keep()
+    await rig.jobs.expire_leases()
 
 
 async def test_sts_credentials_use_requested_role(aws: MotoServer, root: dict[str, Any]) -> None:
@@ -110,13 +112,13 @@ async def test_sts_credentials_use_requested_role(aws: MotoServer, root: dict[st
         root, deploy={"credential_type": "assumed_role", "role_arns": ROLE_ARN, "session_tags": "a=b"},
         guest={"credential_type": "federation_token", "iam_groups": "readers"},
     )  # fmt: skip
-    given = await rig.whole("update", "aws/sts/deploy", {"ttl": "20m", "role_session_name": "release-7"})
+    given = await rig.respond("update", "aws/sts/deploy", {"ttl": "20m", "role_session_name": "release-7"})
     assert given.data["arn"] == "arn:aws:sts::123456789012:assumed-role/deploy/release-7"
     assert (given.lease_duration_s, given.data["ttl"], given.renewable) == (1200, 1200, False)
     assert (await rig.ask("read", "aws/creds/guest"))["session_token"]
     await rig.ask("update", "sys/leases/revoke-prefix/aws")
-    await rig.keep()
-    assert await rig.lease_records() == 0
+    await rig.jobs.expire_leases()
+    assert await count_lease_records(rig) == 0
 
 
 @pytest.mark.parametrize("group", ["nobody", "nonsuch"])
@@ -126,7 +128,7 @@ async def test_token_for_groups_that_allow_nothing_is_rejected(root: dict[str, A
     rig = await started(root, deploy=role)
     with pytest.raises(FailedPrecondition):
         await rig.ask("read", "aws/creds/deploy")
-    assert await rig.lease_records() == 0
+    assert await count_lease_records(rig) == 0
 
 
 async def test_aws_error_reports_its_code_and_leaves_no_user(aws: MotoServer, root: dict[str, Any]) -> None:
@@ -134,13 +136,13 @@ async def test_aws_error_reports_its_code_and_leaves_no_user(aws: MotoServer, ro
     with pytest.raises(FailedPrecondition, match="NoSuchEntity") as refused:
         await rig.ask("read", "aws/creds/web")
     assert "s3cr3t" not in repr(refused.value)
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert users(aws) == {"engine"}
     await rig.ask("update", "aws/config/root", {**root, "iam_endpoint": "http://127.0.0.1:1"})
-    before = await rig.lease_records()
+    before = await count_lease_records(rig)
     with pytest.raises(Unavailable, match="cannot be reached"):
         await rig.ask("read", "aws/creds/web")
-    assert await rig.lease_records() == before, "nothing was done, so there is nothing to undo"
+    assert await count_lease_records(rig) == before, "nothing was done, so there is nothing to undo"
 
 
 async def test_static_role_retains_current_and_previous_key(aws: MotoServer, root: dict[str, Any]) -> None:
@@ -151,8 +153,8 @@ async def test_static_role_retains_current_and_previous_key(aws: MotoServer, roo
     await rig.ask("update", "aws/static-roles/app", {"username": "app", "rotation_period": "1h"})
     first = (await rig.ask("read", "aws/static-creds/app"))["access_key"]
     assert set(keys(aws, "app")) == {theirs, first}, "who has the key from before goes on"
-    rig.advance(3610)
-    await rig.work()
+    rig.jobs.advance(3610)
+    await rig.jobs.run_periodic()
     second = (await rig.ask("read", "aws/static-creds/app"))["access_key"]
     assert set(keys(aws, "app")) == {first, second}
     await rig.ask("delete", "aws/static-roles/app")
@@ -166,20 +168,20 @@ async def test_root_rotation_deletes_previous_key(aws: MotoServer, root: dict[st
     assert set(keys(aws, "engine")) == {root["access_key"], made}
     with pytest.raises(FailedPrecondition, match="rotation of this key is in progress"):
         await rig.ask("update", "aws/config/rotate-root")
-    rig.advance(30)
-    await rig.work()
+    rig.jobs.advance(30)
+    await rig.jobs.run_periodic()
     assert keys(aws, "engine") == [made]
     assert (await rig.ask("read", "aws/config/root"))["access_key"] == made
     assert await rig.ask("read", "aws/creds/web")
     await rig.ask("update", "sys/leases/revoke-prefix/aws")
-    await rig.keep()
+    await rig.jobs.expire_leases()
 
 
 async def test_unstored_access_key_is_deleted(
     aws: MotoServer, root: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     rig = await started(root)
-    engine: Any = rig.engine
+    engine: Any = rig.engines[0]
     change_key = engine._root._cloud.change_key
 
     def unanswered(*args: Any) -> None:
@@ -191,8 +193,8 @@ async def test_unstored_access_key_is_deleted(
         with pytest.raises(Unavailable):
             await rig.ask("update", "aws/config/rotate-root")
     assert len(keys(aws, "engine")) == 2
-    rig.advance(LATE_S + 10)
-    await rig.work()
+    rig.jobs.advance(LATE_S + 10)
+    await rig.jobs.run_periodic()
     assert keys(aws, "engine") == [root["access_key"]]
 
 

@@ -7,10 +7,11 @@ from typing import Any
 import pytest
 import requests
 from support.aws_samples import POLICY
+from support.core_node import CoreNode
 from support.kubernetes_samples import RULES
 from support.ldap_samples import CREATION, DELETION
 from support.moto_server import MotoServer, moto_server
-from support.mounted_rig import MountedRig
+from support.node.engines import mounted_node
 from support.rabbitmq_samples import TOPICS, VHOSTS
 from support.slapd import BASE, MANAGER, PASSWORDS, Slapd, slapd
 from support.vault_server import TOKEN, VaultServer, vault_server
@@ -196,7 +197,7 @@ async def test_dynamic_credential_responses_match_vault(
     vault.client.sys.enable_secrets_engine(name)
     theirs = [of_vault(vault, name, *request) for request in asked]
     vault.client.sys.disable_secrets_engine(name)
-    rig = await MountedRig(make()).begin({})
+    rig = await mounted_node(make(), {})
     wrong = []
     for request, expected in zip(asked, theirs, strict=True):
         found = await of_holdfast(rig, name, *request)
@@ -215,7 +216,7 @@ def of_vault(vault: VaultServer, mount: str, operation: str, path: str, data: di
     return ("served", answer.json().get("data") if answer.content else None) if answer.ok else ("refused", None)
 
 
-async def of_holdfast(rig: MountedRig, mount: str, operation: str, path: str, data: dict[str, Any]) -> tuple[str, Any]:
+async def of_holdfast(rig: CoreNode, mount: str, operation: str, path: str, data: dict[str, Any]) -> tuple[str, Any]:
     try:
         return "served", await rig.ask(operation, f"{mount}/{path}", dict(data))
     except NotFound:

@@ -8,11 +8,12 @@ from typing import Any
 
 import pytest
 from cryptography.hazmat.primitives.serialization import load_pem_private_key, pkcs12
+from support.core_node import CoreNode
 from support.feature_levels import set_level
 from support.gcp_samples import BINDINGS, ENGINE
 from support.google_cloud import UNIQUE_ID, GoogleCloud, google_cloud
 from support.interrupted import nothing_is_left
-from support.mounted_rig import MountedRig
+from support.node.engines import engine_node, mount_engine, mounted_node
 
 from holdfast.common import insecure
 from holdfast.engines.gcp import GcpEngine, credential_issuer
@@ -34,8 +35,8 @@ def cloud(monkeypatch: pytest.MonkeyPatch) -> Iterator[GoogleCloud]:
         yield cloud
 
 
-async def started(cloud: GoogleCloud, **written: dict[str, Any]) -> MountedRig:
-    return await MountedRig(GcpEngine()).begin({"config": cloud.config(), **written})
+async def started(cloud: GoogleCloud, **written: dict[str, Any]) -> CoreNode:
+    return await mounted_node(GcpEngine(), {"config": cloud.config(), **written})
 
 
 async def test_a_roleset_has_an_account_that_gives_tokens_and_is_removed(cloud: GoogleCloud) -> None:
@@ -49,15 +50,15 @@ async def test_a_roleset_has_an_account_that_gives_tokens_and_is_removed(cloud: 
     given = await rig.ask("read", "gcp/roleset/ci/token")
     assert cloud.who(given["token"]) == email
     await rig.ask("update", "gcp/roleset/ci/rotate")
-    rig.advance(20)
-    await rig.work()
+    rig.jobs.advance(20)
+    await rig.jobs.run_periodic()
     [another] = cloud.accounts.keys() - {ENGINE, APP}
     assert another != email
     assert cloud.policies["shop"]["bindings"] == [{"role": "roles/viewer", "members": [f"serviceAccount:{another}"]}]
     assert cloud.who((await rig.ask("read", "gcp/roleset/ci/token"))["token"]) == another
     await rig.ask("delete", "gcp/roleset/ci")
-    rig.advance(20)
-    await rig.work()
+    rig.jobs.advance(20)
+    await rig.jobs.run_periodic()
     assert cloud.everything() == before | {"policies": {"shop": []}}
 
 
@@ -69,26 +70,26 @@ async def test_foreign_iam_conditions_are_preserved(cloud: GoogleCloud) -> None:
     await rig.ask("update", "gcp/roleset/ci", KEYS)
     assert len(cloud.policies["shop"]["bindings"]) == 2
     await rig.ask("delete", "gcp/roleset/ci")
-    rig.advance(20)
-    await rig.work()
+    rig.jobs.advance(20)
+    await rig.jobs.run_periodic()
     assert cloud.policies["shop"] == {"version": 3, "etag": "2", "bindings": [theirs]}
 
 
 async def test_service_account_key_expires_with_lease(cloud: GoogleCloud) -> None:
     rig = await started(cloud)
     await rig.ask("update", "gcp/roleset/ci", KEYS)
-    given = await rig.whole("read", "gcp/roleset/ci/key", {"ttl": "30m"})
+    given = await rig.respond("read", "gcp/roleset/ci/key", {"ttl": "30m"})
     assert given.lease_duration_s == 1800
     [email] = cloud.accounts.keys() - {ENGINE, APP}
     shown = json.loads(base64.b64decode(given.data["private_key_data"]))
     assert (shown["type"], shown["client_email"], shown["project_id"]) == ("service_account", email, "shop")
     assert set(cloud.accounts[email]) == {shown["private_key_id"]}
-    other = MountedRig(GcpEngine())  # who has the key asks Google with it
-    await other.begin({"config": {**cloud.config(), "credentials": json.dumps(shown)}})
+    other = engine_node(GcpEngine())  # who has the key asks Google with it
+    await mount_engine(other, {"config": {**cloud.config(), "credentials": json.dumps(shown)}})
     await other.ask("update", "gcp/impersonated-account/app", {"service_account_email": APP})
     assert cloud.who((await other.ask("read", "gcp/impersonated-account/app/token"))["token"]) == APP
     await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert cloud.accounts[email] == {}
     with pytest.raises(FailedPrecondition):
         await other.ask("read", "gcp/impersonated-account/app/token")
@@ -99,13 +100,13 @@ async def test_root_rotation_waits_for_key_propagation(cloud: GoogleCloud) -> No
     assert cloud.who((await rig.ask("read", "gcp/static-account/app/token"))["token"]) == APP
     await rig.ask("update", "gcp/config/rotate-root")
     assert len(cloud.accounts[ENGINE]) == 2
-    rig.advance(2 * PROPAGATION_S + 10)
-    await rig.work()
+    rig.jobs.advance(2 * PROPAGATION_S + 10)
+    await rig.jobs.run_periodic()
     assert len(cloud.accounts[ENGINE]) == 1
     assert "first" not in cloud.accounts[ENGINE]
     await rig.ask("update", "gcp/static-account/app/rotate-key")
-    rig.advance(20)
-    await rig.work()
+    rig.jobs.advance(20)
+    await rig.jobs.run_periodic()
     assert len(cloud.accounts[APP]) == 1
 
 
@@ -116,8 +117,8 @@ async def test_partially_created_account_is_deleted(cloud: GoogleCloud) -> None:
         await rig.ask("update", "gcp/roleset/ci", ROLESET)
     with pytest.raises(FailedPrecondition, match="check the roles"):
         await rig.ask("update", "gcp/roleset/ci", {**ROLESET, "bindings": BINDINGS.replace("viewer", "mistyped")})
-    rig.advance(CONSISTENT_AFTER_S + 10)
-    await rig.work()
+    rig.jobs.advance(CONSISTENT_AFTER_S + 10)
+    await rig.jobs.run_periodic()
     assert cloud.everything()["accounts"] == before["accounts"]
     await rig.ask("update", "gcp/config", {**cloud.config(), "endpoint": "http://127.0.0.1:1/{service}"})
     with pytest.raises(Unavailable, match="cannot be reached"):
@@ -128,10 +129,10 @@ STATIC = {"service_account_email": APP, "secret_type": "service_account_key", "b
 GRANTED = [{"role": "roles/viewer", "members": [f"serviceAccount:{APP}"]}]
 
 
-async def work_for(rig: MountedRig, minutes: int) -> None:
+async def work_for(rig: CoreNode, minutes: int) -> None:
     for _ in range(minutes):
-        rig.advance(70)
-        await rig.work()
+        rig.jobs.advance(70)
+        await rig.jobs.run_periodic()
 
 
 async def test_a_key_file_has_the_fields_that_googles_libraries_require(cloud: GoogleCloud) -> None:
@@ -152,7 +153,7 @@ async def test_a_key_has_the_requested_algorithm_and_type(
     cloud: GoogleCloud, algorithm: str, key_type: str, bits: int
 ) -> None:
     rig = await started(cloud, **{"static-account/app": STATIC})
-    response = await rig.whole(
+    response = await rig.respond(
         "update", "gcp/static-account/app/key", {"key_algorithm": algorithm, "key_type": key_type}
     )
     content = base64.b64decode(response.data["private_key_data"])
@@ -195,10 +196,10 @@ async def test_a_key_that_has_not_propagated_is_deleted_later(
         with pytest.raises(Unavailable):
             await rig.ask("read", "gcp/static-account/app/key")
     else:
-        lease_id = (await rig.whole("read", "gcp/static-account/app/key")).lease_id
+        lease_id = (await rig.respond("read", "gcp/static-account/app/key")).lease_id
         await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": False})
     cloud.stale_keys = 4
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert len(cloud.accounts[APP]) == 1
     await work_for(rig, 4)
     assert cloud.accounts[APP] == {}
@@ -225,10 +226,10 @@ async def test_a_cleanup_that_overlaps_with_a_write_leaves_the_roles(
         asyncio.get_running_loop(),
         google.GoogleClient.bind,
     )
-    await set_level(rig.node, level)
+    await set_level(rig, level)
     await rig.ask("delete", "gcp/static-account/app")
-    rig.advance(20)
-    outer, inner = rig.work(), rig.ask("update", "gcp/static-account/app", STATIC)
+    rig.jobs.advance(20)
+    outer, inner = rig.jobs.run_periodic(), rig.ask("update", "gcp/static-account/app", STATIC)
     if overlapped == "write":
         outer, inner = inner, outer
 
@@ -249,9 +250,9 @@ async def test_a_cleanup_that_overlaps_with_a_write_leaves_the_roles(
 @pytest.mark.parametrize("path", ["static-account/app", "roleset/app"])
 async def test_a_renewal_checks_the_account_and_the_maximum_ttl_again(cloud: GoogleCloud, path: str) -> None:
     rig = await started(cloud, **{path: KEYS if path.startswith("roleset") else STATIC})
-    renewal = {"lease_id": (await rig.whole("read", f"gcp/{path}/key")).lease_id, "increment": "2h"}
+    renewal = {"lease_id": (await rig.respond("read", f"gcp/{path}/key")).lease_id, "increment": "2h"}
     await rig.ask("update", "gcp/config", {"max_ttl": "10m"})
-    assert 590 < (await rig.whole("update", "sys/leases/renew", renewal)).lease_duration_s <= 600
+    assert 590 < (await rig.respond("update", "sys/leases/renew", renewal)).lease_duration_s <= 600
     await rig.ask("update", f"gcp/{path}", {"bindings": BINDINGS.replace("viewer", "editor")})
     with pytest.raises(FailedPrecondition, match="cannot be renewed"):
         await rig.ask("update", "sys/leases/renew", renewal)

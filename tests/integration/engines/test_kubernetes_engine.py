@@ -11,7 +11,8 @@ import pytest
 from support.interrupted import nothing_is_left
 from support.kube_server import ADMIN, KubeServer, kube_server
 from support.kubernetes_samples import RULES
-from support.mounted_rig import MountedRig
+from support.node.engines import mounted_node
+from support.node.leases import count_lease_records
 from support.running import eventually
 
 from holdfast.core.plugin.helpers import kubernetes_pod
@@ -58,10 +59,10 @@ def may_list_pods(server: KubeServer, namespace: str, token: str) -> bool:
 
 
 async def test_token_has_role_permissions_until_lease_expiry(kubernetes: KubeServer) -> None:
-    rig = await MountedRig(KubernetesEngine()).begin(written(kubernetes, web=MADE))
+    rig = await mounted_node(KubernetesEngine(), written(kubernetes, web=MADE))
     await rig.ask("read", "kubernetes/check")
     asked = {"kubernetes_namespace": "shop", "ttl": "20m", "audiences": "kubernetes"}
-    given = await rig.whole("update", "kubernetes/creds/web", asked)
+    given = await rig.respond("update", "kubernetes/creds/web", asked)
     token = given.data["service_account_token"]
     claims = jwt.decode(token, options={"verify_signature": False})
     assert claims["sub"] == f"system:serviceaccount:shop:{given.data['service_account_name']}"
@@ -70,16 +71,16 @@ async def test_token_has_role_permissions_until_lease_expiry(kubernetes: KubeSer
     assert not may_list_pods(kubernetes, "default", token)
     assert len(objects(kubernetes)) == 3
     await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert objects(kubernetes) == set()
-    assert await rig.lease_records() == 0
+    assert await count_lease_records(rig) == 0
 
 
 async def test_existing_service_accounts_and_cluster_role_bindings(kubernetes: KubeServer) -> None:
     there = {"allowed_kubernetes_namespaces": "default", "service_account_name": "reader", "token_default_ttl": "10m"}
     view = {"allowed_kubernetes_namespace_selector": '{"matchLabels": {"tier": "web"}}', "kubernetes_role_name": "view"}
     written_roles = written(kubernetes, there=there, view={**view, "kubernetes_role_type": "ClusterRole"})
-    rig = await MountedRig(KubernetesEngine()).begin(written_roles)
+    rig = await mounted_node(KubernetesEngine(), written_roles)
     assert (await rig.ask("update", "kubernetes/creds/there"))["service_account_name"] == "reader"
     with pytest.raises(InvalidArgument, match="does not allow this namespace"):
         await rig.ask("update", "kubernetes/creds/view", {"kubernetes_namespace": "default"})
@@ -90,15 +91,15 @@ async def test_existing_service_accounts_and_cluster_role_bindings(kubernetes: K
         "clusterrolebindings",
     }
     await rig.ask("update", "sys/leases/revoke-prefix/kubernetes")
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert objects(kubernetes) == set()
 
 
 async def test_rejected_request_leaves_no_objects(kubernetes: KubeServer) -> None:
-    rig = await MountedRig(KubernetesEngine()).begin(written(kubernetes, web=MADE))
+    rig = await mounted_node(KubernetesEngine(), written(kubernetes, web=MADE))
     with pytest.raises(FailedPrecondition, match="HTTP status 404"):
         await rig.ask("update", "kubernetes/creds/web", {"kubernetes_namespace": "nonsuch"})
-    assert await rig.lease_records() == 0
+    assert await count_lease_records(rig) == 0
     await rig.ask("update", "kubernetes/config", written(kubernetes)["config"] | {"service_account_jwt": "s3cr3t"})
     with pytest.raises(FailedPrecondition, match="denied this mount") as refused:
         await rig.ask("read", "kubernetes/check")
@@ -123,7 +124,7 @@ async def test_the_pods_token_is_used_only_for_its_own_api_server(
     monkeypatch.setattr(kubernetes_pod, "SERVICE_ACCOUNT", tmp_path)
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", str(urlsplit(kubernetes.url).hostname))
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT_HTTPS", str(urlsplit(kubernetes.url).port))
-    rig = await MountedRig(KubernetesEngine()).begin({})
+    rig = await mounted_node(KubernetesEngine(), {})
     with pytest.raises(InvalidArgument, match="Vault mode"):
         await rig.ask("update", "kubernetes/config", {"kubernetes_host": kubernetes.url})
     await rig.ask("update", "sys/config/vault-mode", {"enabled": True})

@@ -6,9 +6,11 @@ from unittest import mock
 
 import ldap3
 import pytest
+from support.core_node import CoreNode
 from support.interrupted import nothing_is_left
 from support.ldap_samples import CREATION, DELETION
-from support.mounted_rig import MountedRig
+from support.node.engines import mounted_node
+from support.node.leases import count_lease_records
 from support.slapd import BASE, MANAGER, PASSWORDS, Slapd, slapd
 
 from holdfast.engines.ldap import LdapEngine, client
@@ -42,9 +44,9 @@ def config(directory: Slapd, **more: Any) -> dict[str, Any]:
     }  # fmt: skip
 
 
-async def started(directory: Slapd, **roles: Any) -> MountedRig:
+async def started(directory: Slapd, **roles: Any) -> CoreNode:
     written = {"config": config(directory), **{f"role/{name}": role for name, role in roles.items()}}
-    return await MountedRig(LdapEngine()).begin(written)
+    return await mounted_node(LdapEngine(), written)
 
 
 def logs_in(directory: Slapd, dn: str, password: str) -> bool:
@@ -66,16 +68,16 @@ def people(directory: Slapd) -> set[str]:
 
 async def test_dynamic_account_expires_with_lease(directory: Slapd) -> None:
     rig, before = await started(directory, web=ROLE), people(directory)
-    given = await rig.whole("read", "ldap/creds/web")
+    given = await rig.respond("read", "ldap/creds/web")
     [dn] = given.data["distinguished_names"]
     assert dn == f"uid={given.data['username']},{PEOPLE}"
     assert logs_in(directory, dn, given.data["password"])
     assert people(directory) == before | {dn, f"member {dn}"}
     assert given.lease_duration_s == 3600
     await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert people(directory) == before
-    assert await rig.lease_records() == 0
+    assert await count_lease_records(rig) == 0
 
 
 async def test_partially_created_account_is_deleted(directory: Slapd) -> None:
@@ -88,7 +90,7 @@ async def test_partially_created_account_is_deleted(directory: Slapd) -> None:
     with pytest.raises(FailedPrecondition):
         await rig.ask("read", "ldap/creds/web")
     assert people(directory) != before
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert people(directory) == before
 
 
@@ -98,10 +100,10 @@ async def test_ldif_values_cannot_inject_attributes(directory: Slapd) -> None:
     rule = 'length = 24\nrule "charset" { charset = "ab :<\\\\,=+#\\"\'" min-chars = 24 }'
     await rig.ask("update", "sys/policies/password/odd", {"policy": rule})
     await rig.ask("update", "ldap/config", config(directory, password_policy="odd"))
-    given = await rig.whole("read", "ldap/creds/web")
+    given = await rig.respond("read", "ldap/creds/web")
     assert logs_in(directory, given.data["distinguished_names"][0], given.data["password"])
     await rig.ask("update", "sys/leases/revoke-prefix/ldap")
-    await rig.keep()
+    await rig.jobs.expire_leases()
 
 
 async def test_static_role_returns_current_password(directory: Slapd) -> None:
@@ -109,8 +111,8 @@ async def test_static_role_returns_current_password(directory: Slapd) -> None:
     await rig.ask("update", "ldap/static-role/team/ada", {"username": "ada", "rotation_period": "1h"})
     first = await rig.ask("read", "ldap/static-cred/team/ada")
     assert logs_in(directory, dn, first["password"])
-    rig.advance(3610)
-    await rig.work()
+    rig.jobs.advance(3610)
+    await rig.jobs.run_periodic()
     second = await rig.ask("read", "ldap/static-cred/team/ada")
     assert second["last_password"] == first["password"] != second["password"]
     assert logs_in(directory, dn, second["password"])
@@ -123,23 +125,23 @@ async def test_static_role_returns_current_password(directory: Slapd) -> None:
 async def test_library_checkout_is_exclusive(directory: Slapd) -> None:
     rig, dn = await started(directory), f"uid=bob,{PEOPLE}"
     await rig.ask("update", "ldap/library/team", {"service_account_names": "bob", "ttl": "1h", "max_ttl": "2h"})
-    mine = await rig.whole("update", "ldap/library/team/check-out")
+    mine = await rig.respond("update", "ldap/library/team/check-out")
     assert logs_in(directory, dn, mine.data["password"])
     with pytest.raises(InvalidArgument, match="No service accounts available"):
         await rig.ask("update", "ldap/library/team/check-out")
     await rig.ask("update", "sys/policies/acl/all", {"policy": 'path "ldap/*" { capabilities = ["update"] }'})
-    other = await rig.whole("update", "auth/token/create", {"policies": ["all"]})
+    other = await rig.respond("update", "auth/token/create", {"policies": ["all"]})
     token = other.auth["client_token"]
     with pytest.raises(PermissionDenied):
         await rig.ask("update", "ldap/library/team/check-in", {"service_account_names": "bob"}, token=token)
     assert await rig.ask("update", "ldap/library/team/check-in") == {"check_ins": ["bob"]}
     assert not logs_in(directory, dn, mine.data["password"])
-    theirs = await rig.whole("update", "ldap/library/team/check-out", token=token)
+    theirs = await rig.respond("update", "ldap/library/team/check-out", token=token)
     await rig.ask("update", "sys/leases/revoke", {"lease_id": mine.lease_id})
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert logs_in(directory, dn, theirs.data["password"]), "the lease of a loan that ended takes nobody's account"
     await rig.ask("update", "sys/leases/revoke", {"lease_id": theirs.lease_id})
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert not logs_in(directory, dn, theirs.data["password"])
     assert await rig.ask("read", "ldap/library/team/status") == {"bob": {"available": True}}
 
@@ -175,7 +177,7 @@ async def test_invalid_config_is_reported_and_leaves_no_lease(
     with pytest.raises((FailedPrecondition, Unavailable), match=message) as refused:
         await rig.ask("read", "ldap/creds/web")
     assert "s3cr3t" not in repr(refused.value)
-    assert await rig.lease_records() == 0
+    assert await count_lease_records(rig) == 0
 
 
 async def test_interrupted_creation_leaves_no_account(directory: Slapd, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -191,12 +193,12 @@ def add_account(directory: Slapd, name: str, password: str = "earlier") -> str:
     return dn
 
 
-async def revoke(rig: MountedRig, lease_id: str) -> None:
+async def revoke(rig: CoreNode, lease_id: str) -> None:
     await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
 
 
-async def renew(rig: MountedRig, lease_id: str) -> int:
-    return (await rig.whole("update", "sys/leases/renew", {"lease_id": lease_id, "increment": "2h"})).lease_duration_s
+async def renew(rig: CoreNode, lease_id: str) -> int:
+    return (await rig.respond("update", "sys/leases/renew", {"lease_id": lease_id, "increment": "2h"})).lease_duration_s
 
 
 @pytest.mark.parametrize("namespace", ["", "team/"])
@@ -214,7 +216,7 @@ async def test_the_end_of_a_check_out_uses_the_password_policy_while_it_exists(
     await rig.ask("update", f"{namespace}ldap/library/team", {"service_account_names": name})
 
     async def check_out_and_revoke(change: tuple[Any, ...]) -> str:
-        loan = await rig.whole("update", f"{namespace}ldap/library/team/check-out")
+        loan = await rig.respond("update", f"{namespace}ldap/library/team/check-out")
         await rig.ask(*change)
         await rig.ask("update", f"{namespace}sys/leases/revoke", {"lease_id": loan.lease_id, "sync": True})
         return str(loan.data["password"])
@@ -227,7 +229,7 @@ async def test_the_end_of_a_check_out_uses_the_password_policy_while_it_exists(
 async def test_a_rejected_deletion_step_is_reported_and_does_not_stop_the_others(directory: Slapd) -> None:
     rejected = f"dn: {PEOPLE}\nchangetype: delete\n\n"  # the entry has children
     rig = await started(directory, web={"creation_ldif": CREATION, "deletion_ldif": rejected + DELETION})
-    lease = await rig.whole("read", "ldap/creds/web")
+    lease = await rig.respond("read", "ldap/creds/web")
     with pytest.raises(FailedPrecondition):
         await revoke(rig, lease.lease_id)
     assert not logs_in(directory, lease.data["distinguished_names"][0], lease.data["password"])
@@ -236,7 +238,7 @@ async def test_a_rejected_deletion_step_is_reported_and_does_not_stop_the_others
 async def test_a_missing_value_does_not_skip_the_rest_of_a_modification(directory: Slapd) -> None:
     lock = DELETION.replace("delete", "modify") + "delete: description\n-\ndelete: userPassword\n-\n"
     rig = await started(directory, web={"creation_ldif": CREATION, "deletion_ldif": lock})
-    lease = await rig.whole("read", "ldap/creds/web")
+    lease = await rig.respond("read", "ldap/creds/web")
     await revoke(rig, lease.lease_id)
     assert not logs_in(directory, lease.data["distinguished_names"][0], lease.data["password"])
 
@@ -261,10 +263,10 @@ async def test_a_library_changes_the_passwords_of_added_accounts_only(directory:
 
 async def test_a_renewal_checks_the_role_again(directory: Slapd) -> None:
     rig = await started(directory, **{"team/web": ROLE})
-    lease_id = (await rig.whole("read", "ldap/creds/team/web")).lease_id
+    lease_id = (await rig.respond("read", "ldap/creds/team/web")).lease_id
     await rig.ask("update", "ldap/role/team/web", {"max_ttl": "10m"})
     assert 590 < await renew(rig, lease_id) <= 600
-    rig.advance(120)
+    rig.jobs.advance(120)
     await rig.ask("update", "ldap/role/team/web", {"max_ttl": "1m"})
     with pytest.raises(FailedPrecondition, match="older than the maximum TTL"):
         await renew(rig, lease_id)
@@ -277,7 +279,7 @@ async def test_a_renewal_checks_the_role_again(directory: Slapd) -> None:
 async def test_a_renewal_checks_the_library_and_the_check_out_again(directory: Slapd) -> None:
     rig, _ = await started(directory), add_account(directory, "renewed")
     await rig.ask("update", "ldap/library/team", {"service_account_names": "renewed"})
-    lease_id = (await rig.whole("update", "ldap/library/team/check-out")).lease_id
+    lease_id = (await rig.respond("update", "ldap/library/team/check-out")).lease_id
     await rig.ask("update", "ldap/library/team", {"ttl": "5m", "max_ttl": "10m"})
     assert 590 < await renew(rig, lease_id) <= 600
     await rig.ask("update", "ldap/library/team/check-in")
@@ -296,7 +298,7 @@ async def test_the_configured_ttls_apply_to_accounts_and_check_outs(directory: S
     rig, _ = await started(directory, web={**ROLE, "default_ttl": 0}), add_account(directory, "limited")
     await rig.ask("update", "ldap/config", {"ttl": "5m", "max_ttl": "10m"})
     await rig.ask("update", "ldap/library/team", {"service_account_names": "limited"})
-    leases = await rig.whole("read", "ldap/creds/web"), await rig.whole("update", "ldap/library/team/check-out")
+    leases = await rig.respond("read", "ldap/creds/web"), await rig.respond("update", "ldap/library/team/check-out")
     assert [lease.lease_duration_s for lease in leases] == [300, 600]
     await rig.ask("update", "ldap/config", {"max_ttl": "4m"})
     assert all([230 < await renew(rig, lease.lease_id) <= 240 for lease in leases])

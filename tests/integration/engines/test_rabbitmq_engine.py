@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 from support.interrupted import nothing_is_left
-from support.mounted_rig import MountedRig
+from support.node.engines import mounted_node
+from support.node.leases import count_lease_records
 from support.rabbitmq import ADMIN, PASSWORD, RabbitMq, rabbitmq
 
 from holdfast.engines.rabbitmq import RabbitmqEngine
@@ -31,8 +32,8 @@ def written(broker: RabbitMq, **role: Any) -> dict[str, dict[str, Any]]:
 
 
 async def test_user_has_role_permissions_until_lease_expiry(broker: RabbitMq) -> None:
-    rig = await MountedRig(RabbitmqEngine()).begin(written(broker))
-    given = await rig.whole("read", "rabbitmq/creds/web")
+    rig = await mounted_node(RabbitmqEngine(), written(broker))
+    given = await rig.respond("read", "rabbitmq/creds/web")
     name, password = given.data["username"], given.data["password"]
     assert broker.ask("whoami", name, password)["name"] == name
     found = {
@@ -43,17 +44,17 @@ async def test_user_has_role_permissions_until_lease_expiry(broker: RabbitMq) ->
     assert (topic["vhost"], topic["exchange"], topic["write"]) == ("web/shop", "amq.topic", "^orders")
     assert given.lease_duration_s == 3600
     await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert not broker.users()
-    assert await rig.lease_records() == 0
+    assert await count_lease_records(rig) == 0
 
 
 async def test_rejected_request_leaves_no_user_and_echoes_nothing(broker: RabbitMq) -> None:
-    rig = await MountedRig(RabbitmqEngine()).begin(written(broker, vhosts={"nonsuch-s3cr3t": {"read": ".*"}}))
+    rig = await mounted_node(RabbitmqEngine(), written(broker, vhosts={"nonsuch-s3cr3t": {"read": ".*"}}))
     with pytest.raises(FailedPrecondition, match="HTTP status 400") as refused:
         await rig.ask("read", "rabbitmq/creds/web")
     assert "s3cr3t" not in repr(refused.value)
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert not broker.users()
     connection = written(broker)["config/connection"] | {"password": "wrong-s3cr3t"}
     with pytest.raises(FailedPrecondition, match="denied this mount") as refused:

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import pytest
 from support import declared
 from support.core_node import CoreNode
-from support.lease_rig import LeaseRig
+from support.node.leases import issue_lease, lease_node
 
 from holdfast.core.plugin import Operation, OperationSpec
 from holdfast.core.plugin.effects import Check, Effect, RouteEffect
@@ -271,8 +271,8 @@ async def test_a_rule_on_an_issuer_or_key_holds_for_every_reference() -> None:
 
 @pytest.mark.parametrize("verb", ["renew", "revoke"])
 async def test_a_rule_on_a_lease_holds_when_the_body_names_the_lease(verb: str) -> None:
-    rig = await LeaseRig().start()
-    node, lease_id = rig.node, (await rig.give()).lease_id
+    rig = await lease_node()
+    node, lease_id = rig, (await issue_lease(rig)).lease_id
     data = {"lease_id": lease_id}
     for path in (f"sys/leases/{verb}", f"sys/{verb}"):
         assert await is_denied(node, rule("sys/*") + rule(f"sys/leases/{verb}/{lease_id}", DENY), "update", path, data)

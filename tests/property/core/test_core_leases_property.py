@@ -9,10 +9,12 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from support.examples import examples
-from support.lease_rig import LeaseRig
+from support.node.engines import engine_node
+from support.node.leases import issue_lease, live_credentials, mount_lease_engine
 
 from holdfast.core.leases.expiration_manager import GRACE_S
 from holdfast.core.leases.times import SLOT_S
+from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotFound
 
 ROLES = {"short": (60, 300), "long": (600, 3600)}
@@ -36,7 +38,7 @@ class Leases(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.loop = asyncio.new_event_loop()
-        self.rig = LeaseRig()
+        self.rig = engine_node(LeaseEngine())
         self.held: dict[str, Held] = {}
         self.tokens: list[tuple[str, int | None, bool]] = []
         self.run(self.begin())
@@ -45,10 +47,10 @@ class Leases(RuleBasedStateMachine):
         return self.loop.run_until_complete(work)
 
     async def begin(self) -> None:
-        await self.rig.start()
+        await mount_lease_engine(self.rig)
         for role, (ttl, longest) in ROLES.items():
             await self.rig.ask("update", f"lease/config/{role}", {"ttl": ttl, "max_ttl": longest})
-        self.tokens.append((self.rig.node.token, None, True))
+        self.tokens.append((self.rig.token, None, True))
 
     def teardown(self) -> None:
         """Whatever happened, what still lives is looked at just before its end and just after it: which of the rules
@@ -56,7 +58,7 @@ class Leases(RuleBasedStateMachine):
         try:
             self.to_the_end()
         finally:
-            self.run(self.rig.keeper.stop())
+            self.run(self.rig.jobs.expiration.stop())
             self.loop.close()
 
     def to_the_end(self) -> None:
@@ -67,8 +69,8 @@ class Leases(RuleBasedStateMachine):
             self.what_lives_is_what_the_model_says()
 
     def to_the_end_of(self, held: Held, *, over: bool) -> None:
-        left = held.expires - self.rig.node.time
-        self.rig.advance(left + SLOT_S if over else max(0.0, left - 0.5))
+        left = held.expires - self.rig.time
+        self.rig.jobs.advance(left + SLOT_S if over else max(0.0, left - 0.5))
 
     # --- the model
 
@@ -77,10 +79,10 @@ class Leases(RuleBasedStateMachine):
         return alive and (parent is None or self.valid(parent))
 
     def may_live(self, held: Held) -> bool:
-        return not held.revoked and self.valid(held.token) and self.rig.node.time < held.expires + SLOT_S
+        return not held.revoked and self.valid(held.token) and self.rig.time < held.expires + SLOT_S
 
     def must_live(self, held: Held) -> bool:
-        return not held.revoked and self.valid(held.token) and self.rig.node.time < held.expires
+        return not held.revoked and self.valid(held.token) and self.rig.time < held.expires
 
     def one_of(self, data: st.DataObject, leases: list[Held]) -> Held:
         """By its place in the order of giving: names are random, and what is drawn must not depend on them."""
@@ -94,8 +96,8 @@ class Leases(RuleBasedStateMachine):
             self.give_one(role, 0)
 
     def give_one(self, role: str, number: int) -> None:
-        answer = self.run(self.rig.give(token=self.tokens[number][0], role=role))
-        now = self.rig.node.time
+        answer = self.run(issue_lease(self.rig, token=self.tokens[number][0], role=role))
+        now = self.rig.time
         self.held[answer.data["number"]] = Held(answer.lease_id, role, number, now, now + ROLES[role][0])
 
     @rule(role=st.sampled_from(sorted(ROLES)), data=st.data())
@@ -109,7 +111,7 @@ class Leases(RuleBasedStateMachine):
         number = data.draw(st.integers(0, len(self.tokens) - 1))
         if self.valid(number) and len(self.tokens) < 8:
             made = self.run(
-                self.rig.whole("update", "auth/token/create", {"policies": ["root"]}, token=self.tokens[number][0])
+                self.rig.respond("update", "auth/token/create", {"policies": ["root"]}, token=self.tokens[number][0])
             )
             self.tokens.append((made.auth["client_token"], number, True))
 
@@ -129,17 +131,17 @@ class Leases(RuleBasedStateMachine):
         held = self.one_of(data, list(self.held.values()))
         try:
             answer = self.run(
-                self.rig.whole("update", "sys/leases/renew", {"lease_id": held.lease_id, "increment": increment})
+                self.rig.respond("update", "sys/leases/renew", {"lease_id": held.lease_id, "increment": increment})
             )
         except (NotFound, FailedPrecondition):
-            ended = self.rig.node.time >= held.issued + ROLES[held.role][1]
+            ended = self.rig.time >= held.issued + ROLES[held.role][1]
             assert ended or not self.must_live(held), "a lease that lives was not renewed"
             return
         assert self.may_live(held), "a lease was renewed that had ended"
         ttl, longest = ROLES[held.role]
-        expected = max(1, min(increment or ttl, int(longest - (self.rig.node.time - held.issued))))
+        expected = max(1, min(increment or ttl, int(longest - (self.rig.time - held.issued))))
         assert answer.lease_duration_s == expected
-        held.expires = self.rig.node.time + expected
+        held.expires = self.rig.time + expected
 
     @rule(data=st.data(), sync=st.booleans())
     def revoke(self, data: st.DataObject, sync: bool) -> None:
@@ -156,7 +158,7 @@ class Leases(RuleBasedStateMachine):
 
     @rule(seconds=st.integers(1, 200))
     def advance(self, seconds: int) -> None:
-        self.rig.advance(seconds)
+        self.rig.jobs.advance(seconds)
 
     @rule(data=st.data(), over=st.booleans())
     def until_one_ends(self, data: st.DataObject, over: bool) -> None:
@@ -167,10 +169,10 @@ class Leases(RuleBasedStateMachine):
 
     @rule()
     def another_leader(self) -> None:
-        self.run(self.rig.keep())
-        self.rig.new_keeper()
-        self.run(self.rig.keep())
-        self.rig.advance(GRACE_S)
+        self.run(self.rig.jobs.expire_leases())
+        self.rig.jobs.restart_expiration()
+        self.run(self.rig.jobs.expire_leases())
+        self.rig.jobs.advance(GRACE_S)
 
     @rule()
     def tidy(self) -> None:
@@ -181,10 +183,10 @@ class Leases(RuleBasedStateMachine):
     @invariant()
     def what_lives_is_what_the_model_says(self) -> None:
         try:
-            self.run(self.rig.keep())
+            self.run(self.rig.jobs.expire_leases())
         except HoldfastError as problem:
             raise AssertionError("the keeper failed") from problem
-        live = self.run(self.rig.live())
+        live = self.run(live_credentials(self.rig))
         assert {number for number, held in self.held.items() if self.must_live(held)} <= live
         assert live <= {number for number, held in self.held.items() if self.may_live(held)}
         count = self.run(self.rig.ask("read", "sys/leases/count", {"type": "all"}))["lease_count"]

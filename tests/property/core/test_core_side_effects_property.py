@@ -6,9 +6,11 @@ import asyncio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.accounts import AccountsEngine, Outside
+from support.core_node import CoreNode
 from support.crashing_consensus import Crash, CrashingConsensus
 from support.examples import examples
-from support.lease_rig import LeaseRig
+from support.node.engines import restart_node
+from support.node.leases import issue_lease, lease_node
 
 from holdfast.common import json_codec
 from holdfast.core.leases import store
@@ -33,42 +35,42 @@ WOKEN_S = st.sampled_from([LATE_S - 1, LATE_S - 15, CONFIRMED_S, 0])
 def test_external_credentials_and_leases_correspond(lives: list[tuple[object, int]]) -> None:
     async def main() -> None:
         outside = Outside()
-        rig = await LeaseRig(AccountsEngine(outside), CrashingConsensus()).start(ttl="1h", max_ttl="2h")
+        rig = await lease_node(AccountsEngine(outside), CrashingConsensus(), ttl="1h", max_ttl="2h")
         answered = set()
         for befalls, woken_s in lives:
             if isinstance(befalls, tuple):
-                rig.node.consensus.crash_in, rig.node.consensus.crash_after = befalls
+                rig.consensus.crash_in, rig.consensus.crash_after = befalls
             else:
                 outside.befalls = str(befalls)
             try:
-                response = await rig.give()
+                response = await issue_lease(rig)
                 answered.add(response.data["number"])
                 assert response.lease_duration_s == 3600
             except Crash:
-                rig.restart()
+                rig = restart_node(rig)
             except HoldfastError:
                 pass
-            rig.node.consensus.crash_in = None
-            await rig.keep()  # the grace of a new leader begins
+            rig.consensus.crash_in = None
+            await rig.jobs.expire_leases()  # the grace of a new leader begins
             await everything_has_a_lease(rig, outside)
-            rig.advance(woken_s)
-            await rig.keep()
+            rig.jobs.advance(woken_s)
+            await rig.jobs.expire_leases()
             outside.wake()
             await everything_has_a_lease(rig, outside)
-        rig.advance(LATE_S + GRACE_S + 2 * SLOT_S)
-        await rig.keep()
+        rig.jobs.advance(LATE_S + GRACE_S + 2 * SLOT_S)
+        await rig.jobs.expire_leases()
         assert answered <= outside.accounts, "a lease was given for what is not there"
         assert outside.accounts == await leased(rig), "something is left outside, or a lease for nothing"
 
     asyncio.run(main())
 
 
-async def everything_has_a_lease(rig: LeaseRig, outside: Outside) -> None:
+async def everything_has_a_lease(rig: CoreNode, outside: Outside) -> None:
     assert outside.accounts <= await leased(rig), "something was made that no lease will have undone"
 
 
-async def leased(rig: LeaseRig) -> set[str]:
+async def leased(rig: CoreNode) -> set[str]:
     """The accounts that leases stand for, ended ones among them while they are taken back."""
-    view = Transaction(rig.node.consensus, rig.node.barrier).view(LEASES_PREFIX)
+    view = Transaction(rig.consensus, rig.barrier).view(LEASES_PREFIX)
     entries = [await store.load(view, f"lease/creds/r/{name}") for name in await view.list("entry/lease/creds/r")]
     return {json_codec.loads(entry.private)["number"] for entry in entries if entry is not None}

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from support.crashing_consensus import Crash, CrashingConsensus
-from support.database_rig import DatabaseRig
 from support.database_samples import FakeDriver
 from support.examples import examples
+from support.node.engines import database_node, restart_node
 
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone
 from holdfast.engines.database.driver import Target
@@ -68,31 +68,30 @@ FAULTS = ("", "late", "crash before", "crash after", "down", "answer lost", "out
 def test_returned_password_matches_database(steps: list[tuple[str, object]]) -> None:
     async def main() -> None:
         database = Unsteady()
-        rig = await DatabaseRig(Connections({"fake": database}), CrashingConsensus()).start(db=CONFIG)
+        rig = await database_node(Connections({"fake": database}), CrashingConsensus(), db=CONFIG)
         role = {"db_name": "db", "username": "app", "rotation_period": "30d"}
         await rig.ask("update", "database/static-roles/app", role)
         for path, fault in steps:
             stood, database.late = database.late, []
             if isinstance(fault, tuple):
-                rig.node.consensus.crash_in, rig.node.consensus.crash_after = fault
+                rig.consensus.crash_in, rig.consensus.crash_after = fault
             else:
                 database.befalls = "answer lost" if fault == "outage" else str(fault)
             try:
                 await rig.ask("update", f"database/{path}", {"rotation_period": "29d"} if "static" in path else {})
             except Crash:
-                rig.restart()
-                rig.lead()
+                rig = restart_node(rig)
             except HoldfastError:
                 pass
-            rig.node.consensus.crash_in, database.befalls, database.down = None, "", fault == "outage"
-            await rig.work()
+            rig.consensus.crash_in, database.befalls, database.down = None, "", fault == "outage"
+            await rig.jobs.run_periodic()
             await database.wake(stood)  # those of the step before, 40 s ago
-            rig.advance(40)
-            await rig.work()
+            rig.jobs.advance(40)
+            await rig.jobs.run_periodic()
         database.down = False
         for _ in range(4):
-            rig.advance(LATE_S)
-            await rig.work()
+            rig.jobs.advance(LATE_S)
+            await rig.jobs.run_periodic()
         assert (await rig.ask("read", "database/static-creds/app"))["password"] == database.users["app"]
         await rig.ask("update", "database/reset/db")
 

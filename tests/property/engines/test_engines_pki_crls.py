@@ -7,7 +7,7 @@ from cryptography import x509
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from support.examples import examples
-from support.pki_node import WEB, crl, issued, pki, work
+from support.node.pki import WEB, crl, issued, pki, work
 
 HOUR = 3600
 KINDS: dict[str, dict[str, Any]] = {

@@ -14,7 +14,7 @@ from support.golden.facts import fact, record, summary, terms
 from support.golden.link_commands import LinkCommands
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
-from support.raft_rig import members, put
+from support.raft_machine import members, put
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.admission import admit

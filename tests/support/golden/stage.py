@@ -18,7 +18,7 @@ from support.golden import trace
 from support.golden.promises import Promises, Violation
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
-from support.raft_rig import members
+from support.raft_machine import members
 
 from holdfast.cluster.raft import membership, messages
 from holdfast.cluster.raft.consensus import Role

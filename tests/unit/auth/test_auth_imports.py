@@ -10,12 +10,14 @@ import pytest
 from support.answering import answering
 from support.client_certificates import Authority
 from support.core_node import CoreNode
-from support.lease_rig import LeaseRig
+from support.node.engines import engine_node
+from support.node.leases import issue_lease, live_credentials
 
 from holdfast.auth.cert import CertMethod
 from holdfast.auth.common import passwords
 from holdfast.auth.github import GithubMethod
 from holdfast.auth.userpass import UserpassMethod
+from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.tokens import vault_tokens
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, Unauthenticated
 
@@ -158,34 +160,34 @@ async def test_an_entity_keeps_an_id_with_openbaos_namespace_suffix() -> None:
 
 
 async def test_revoking_an_imported_parent_revokes_the_leases_of_its_child() -> None:
-    rig = LeaseRig()
-    node = await importing(rig.node)
+    rig = engine_node(LeaseEngine())
+    node = await importing(rig)
     await node.ask("update", "auth/token/import/key", {"key": base64.b64encode(b"key").decode()})
     await import_token(node, "s.child", parent=SHORT_ID, policies=["root"])
     await import_token(node, SHORT_ID, policies=["root"])
     await node.ask("update", "sys/import/activate")
     await node.ask("update", "sys/mounts/lease", {"type": "leasing"})
     await node.ask("update", "lease/config/r", {"ttl": "300s", "max_ttl": "1h"})
-    await rig.give(token="s.child")
-    await rig.keep()
-    assert len(await rig.live()) == 1
+    await issue_lease(rig, token="s.child")
+    await rig.jobs.expire_leases()
+    assert len(await live_credentials(rig)) == 1
     await node.ask("update", "auth/token/revoke-self", token=long_form(b"key"))
-    await rig.keep()
-    assert await rig.live() == set()
+    await rig.jobs.expire_leases()
+    assert await live_credentials(rig) == set()
 
 
 async def test_revoking_a_parent_revokes_its_imported_child_in_another_namespace() -> None:
-    rig = LeaseRig()
-    node = await importing(rig.node)
+    rig = engine_node(LeaseEngine())
+    node = await importing(rig)
     child = "s.child." + (await node.ask("update", "sys/namespaces/team"))["id"]
     with pytest.raises(InvalidArgument):
         await import_token(node, child, "team", parent="s.parent")
     await import_token(node, "s.parent")
     await import_token(node, child, "team", parent="s.parent")
-    await rig.keep()
+    await rig.jobs.expire_leases()
     await node.ask("read", "auth/token/lookup-self", token=child, namespace="team")
     await node.ask("update", "auth/token/revoke-self", token="s.parent")
-    await rig.keep()
+    await rig.jobs.expire_leases()
     with pytest.raises(Unauthenticated):
         await node.ask("read", "auth/token/lookup-self", token=child, namespace="team")
 

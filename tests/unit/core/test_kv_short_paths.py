@@ -4,7 +4,7 @@ from itertools import product
 from pathlib import Path
 
 import pytest
-from support.audit_search_rig import audited_node, rule
+from support.node.audit_search import audited_node, rule
 
 from holdfast.common.kv_paths import MOUNT_ROUTES, SECRET_ROUTES, KvPath
 from holdfast.engines.kv import KvEngine

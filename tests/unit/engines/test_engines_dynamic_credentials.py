@@ -9,7 +9,7 @@ from support.aws_samples import FakeAws
 from support.gcp_samples import FakeGoogle, credentials, one_key
 from support.kubernetes_samples import FakeCluster
 from support.ldap_samples import CREATION, DELETION, FakeDirectory
-from support.mounted_rig import MountedRig
+from support.node.engines import mounted_node
 
 from holdfast.core.leases.times import SLOT_S
 from holdfast.core.plugin.conformance.trial import START, Randomness
@@ -159,15 +159,15 @@ CONFIG = {"url": "ldaps://ldap.example.com", "binddn": "cn=admin", "bindpass": "
 
 async def test_failed_checkout_quarantines_account_until_deadline(directory: Unanswered) -> None:
     library = {"service_account_names": "svc", "ttl": "1h"}
-    rig = await MountedRig(LdapEngine(directory)).begin({"config": CONFIG, "library/team": library})
+    rig = await mounted_node(LdapEngine(directory), {"config": CONFIG, "library/team": library})
     directory.answers = False
     with pytest.raises(Unavailable):
         await rig.ask("update", "ldap/library/team/check-out")
     directory.answers = True
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert (await rig.ask("read", "ldap/library/team/status"))["svc"]["available"] is False
-    rig.advance(LATE_S + 2 * SLOT_S)
-    await rig.keep()
+    rig.jobs.advance(LATE_S + 2 * SLOT_S)
+    await rig.jobs.expire_leases()
     assert await rig.ask("read", "ldap/library/team/status") == {"svc": {"available": True}}
 
 
@@ -188,7 +188,7 @@ def meanwhile(system: Any, method: str, asked: Callable[[], Awaitable[object]]) 
 
 async def test_account_is_not_checked_in_during_checkout(directory: Unanswered) -> None:
     library = {"service_account_names": "svc", "ttl": "1h"}
-    rig = await MountedRig(LdapEngine(directory)).begin({"config": CONFIG, "library/team": library})
+    rig = await mounted_node(LdapEngine(directory), {"config": CONFIG, "library/team": library})
     refusals = list[FailedPrecondition]()
 
     async def take_back() -> None:
@@ -205,7 +205,7 @@ async def test_account_is_not_checked_in_during_checkout(directory: Unanswered) 
 
 async def test_concurrent_checkouts_get_distinct_accounts(directory: Unanswered) -> None:
     library = {"service_account_names": "one,two", "ttl": "1h"}
-    rig = await MountedRig(LdapEngine(directory)).begin({"config": CONFIG, "library/team": library})
+    rig = await mounted_node(LdapEngine(directory), {"config": CONFIG, "library/team": library})
     asked = (rig.ask("update", "ldap/library/team/check-out") for _ in range(3))
     given = await asyncio.gather(*asked, return_exceptions=True)
     assert sorted(one["service_account_name"] for one in given if isinstance(one, dict)) == ["one", "two"]
@@ -215,9 +215,9 @@ async def test_concurrent_checkouts_get_distinct_accounts(directory: Unanswered)
 @pytest.mark.parametrize("name", ["team", "manage"])
 async def test_batch_token_cannot_check_in_another_borrowers_account(directory: Unanswered, name: str) -> None:
     library = {"service_account_names": "svc", "ttl": "1h"}
-    rig = await MountedRig(LdapEngine(directory)).begin({"config": CONFIG, f"library/{name}": library})
+    rig = await mounted_node(LdapEngine(directory), {"config": CONFIG, f"library/{name}": library})
     await rig.ask("update", "sys/policies/acl/all", {"policy": 'path "ldap/*" { capabilities = ["update"] }'})
-    made = [await rig.whole("update", "auth/token/create", {"policies": ["all"], "type": "batch"}) for _ in range(2)]
+    made = [await rig.respond("update", "auth/token/create", {"policies": ["all"], "type": "batch"}) for _ in range(2)]
     one, other = (answer.auth["client_token"] for answer in made)
     await rig.ask("update", f"ldap/library/{name}/check-out", token=one)
     with pytest.raises(PermissionDenied):
@@ -226,7 +226,7 @@ async def test_batch_token_cannot_check_in_another_borrowers_account(directory: 
 
 
 async def test_config_write_after_lost_response_retains_pending_password(directory: Unanswered) -> None:
-    rig = await MountedRig(LdapEngine(directory)).begin({"config": CONFIG})
+    rig = await mounted_node(LdapEngine(directory), {"config": CONFIG})
     directory.answers = False
     with pytest.raises(Unavailable):
         await rig.ask("update", "ldap/rotate-root")
@@ -235,22 +235,22 @@ async def test_config_write_after_lost_response_retains_pending_password(directo
     await rig.ask("update", "ldap/config", CONFIG)
     await rig.ask("update", "ldap/static-role/app", {"username": "app", "rotation_period": "1h"})
     assert holds in directory.tried
-    rig.advance(LATE_S + 2 * SLOT_S)
-    await rig.work()
+    rig.jobs.advance(LATE_S + 2 * SLOT_S)
+    await rig.jobs.run_periodic()
     await rig.ask("update", "ldap/static-role/web", {"username": "web", "rotation_period": "1h"})
     assert directory.tried == (holds,)
 
 
 async def test_role_that_never_deletes_accounts_causes_warning(directory: Unanswered) -> None:
-    rig = await MountedRig(LdapEngine(directory)).begin({"config": CONFIG})
+    rig = await mounted_node(LdapEngine(directory), {"config": CONFIG})
     for deletion, stays in ((DELETION.replace("uid=", "UID = "), False), (DELETION.replace("people", "staff"), True)):
         role = {"creation_ldif": CREATION, "deletion_ldif": deletion}
-        written = await rig.whole("update", "ldap/role/web", role)
+        written = await rig.respond("update", "ldap/role/web", role)
         assert any("those entries remain" in warning for warning in written.warnings) is stays
 
 
 async def test_rejected_role_does_not_reserve_account(directory: Unanswered) -> None:
-    rig = await MountedRig(LdapEngine(directory)).begin({"config": CONFIG})
+    rig = await mounted_node(LdapEngine(directory), {"config": CONFIG})
     refused: dict[str, Any] = {"username": "nobody", "rotation_period": "1h"}
     with pytest.raises(FailedPrecondition):
         await rig.ask("update", "ldap/static-role/one", refused)
@@ -265,7 +265,7 @@ def test_gcp_service_account_determines_project(project: str) -> None:
 
 
 async def test_gcp_config_requires_valid_key() -> None:
-    rig = await MountedRig(GcpEngine(FakeGoogle(), one_key)).begin({"config": {"credentials": credentials()}})
+    rig = await mounted_node(GcpEngine(FakeGoogle(), one_key), {"config": {"credentials": credentials()}})
     with pytest.raises(InvalidArgument, match="no RSA key") as refused:
         await rig.ask("update", "gcp/config", {"credentials": {"client_email": "x@y", "private_key": "s3cr3t"}})
     assert "s3cr3t" not in repr(refused.value)
@@ -274,7 +274,7 @@ async def test_gcp_config_requires_valid_key() -> None:
 async def test_write_during_gcp_key_creation_is_preserved() -> None:
     google, account = FakeGoogle(), {"service_account_email": "app@shop.iam.gserviceaccount.com"}
     written = {"config": {"credentials": credentials()}, "static-account/app": account}
-    rig = await MountedRig(GcpEngine(google, one_key)).begin(written)
+    rig = await mounted_node(GcpEngine(google, one_key), written)
     meanwhile(google, "add_key", lambda: rig.ask("update", "gcp/config", {"ttl": "1h"}))
     await rig.ask("update", "gcp/config/rotate-root")
     assert (await rig.ask("read", "gcp/config"))["ttl"] == 3600
@@ -309,12 +309,13 @@ async def test_retained_account_keeps_new_bindings() -> None:
     both, one = (
         f'resource "{shop}" {{ roles = {roles} }}' for roles in ('["roles/viewer", "roles/editor"]', '["roles/viewer"]')
     )
-    rig = await MountedRig(GcpEngine(google, one_key)).begin(
-        {"config": {"credentials": credentials()}, "static-account/app": {**account, "bindings": both}}
+    rig = await mounted_node(
+        GcpEngine(google, one_key),
+        {"config": {"credentials": credentials()}, "static-account/app": {**account, "bindings": both}},
     )
     await rig.ask("update", "gcp/static-account/app", {"bindings": one})
-    rig.advance(LATE_S + 2 * SLOT_S)
-    await rig.work()
+    rig.jobs.advance(LATE_S + 2 * SLOT_S)
+    await rig.jobs.run_periodic()
     assert google.may == {(shop, "roles/viewer")}
 
 
@@ -334,10 +335,10 @@ async def test_deleted_static_role_leaves_no_orphaned_key() -> None:
     cloud = UnansweredAws()
     role = {"username": "app", "rotation_period": "1h"}
     root = {"access_key": "AKIAEXAMPLE", "secret_key": "s3cr3t"}
-    rig = await MountedRig(AwsEngine(cloud)).begin({"config/root": root, "static-roles/app": role})
+    rig = await mounted_node(AwsEngine(cloud), {"config/root": root, "static-roles/app": role})
     cloud.answers = False
-    rig.advance(3600 + 2 * SLOT_S)
-    await rig.work()
+    rig.jobs.advance(3600 + 2 * SLOT_S)
+    await rig.jobs.run_periodic()
     assert len(cloud.users["app"]) == 2
     await rig.ask("delete", "aws/static-roles/app")
     assert cloud.users["app"] == set()
@@ -347,22 +348,22 @@ async def test_a_scheduled_rotation_is_audited_once_and_only_when_it_succeeds() 
     cloud, events = UnansweredAws(), list[tuple[str, str, str]]()
     role = {"username": "app", "rotation_period": "1h"}
     root = {"access_key": "AKIAEXAMPLE", "secret_key": "s3cr3t"}
-    rig = await MountedRig(AwsEngine(cloud)).begin({"config/root": root, "static-roles/app": role})
-    rig.lead(event=lambda name, **data: events.append((name, data["effect"], data["path"])))
+    rig = await mounted_node(AwsEngine(cloud), {"config/root": root, "static-roles/app": role})
+    rig.jobs.restart_periodic(event=lambda name, **data: events.append((name, data["effect"], data["path"])))
     cloud.answers = False
-    rig.advance(3600 + 2 * SLOT_S)
-    await rig.work()
+    rig.jobs.advance(3600 + 2 * SLOT_S)
+    await rig.jobs.run_periodic()
     assert events == []
     cloud.answers = True
     for _ in range(3):  # the retry, and the step that sets the same key again
-        rig.advance(LATE_S + 2 * SLOT_S)
-        await rig.work()
+        rig.jobs.advance(LATE_S + 2 * SLOT_S)
+        await rig.jobs.run_periodic()
     assert events == [("periodic_effect", "static_role.rotate", "aws/static-roles/app")]
 
 
 async def test_no_two_static_roles_change_the_key_of_one_user() -> None:
     role = {"username": "app", "rotation_period": "1h"}
-    rig = await MountedRig(AwsEngine(UnansweredAws())).begin({"static-roles/first": role})
+    rig = await mounted_node(AwsEngine(UnansweredAws()), {"static-roles/first": role})
     with pytest.raises(InvalidArgument, match="delete that one first"):
         await rig.ask("update", "aws/static-roles/second", role)
     await rig.ask("update", "aws/static-roles/first", {"rotation_period": "2h"})
@@ -371,7 +372,7 @@ async def test_no_two_static_roles_change_the_key_of_one_user() -> None:
 
 
 async def test_ineffective_wildcard_in_name_list_grants_nothing() -> None:
-    rig = await MountedRig(KubernetesEngine(FakeCluster())).begin({})
+    rig = await mounted_node(KubernetesEngine(FakeCluster()), {})
     for namespaces in ("team-*", "shop,*-dev"):
         role = {"allowed_kubernetes_namespaces": namespaces, "service_account_name": "reader"}
         config = {"kubernetes_host": "https://127.0.0.1:1", "service_account_jwt": "x"}
@@ -388,7 +389,7 @@ async def test_ineffective_wildcard_in_name_list_grants_nothing() -> None:
 
 @pytest.mark.parametrize("namespace", ["..", ".", "a/b", "Shop"])
 async def test_kubernetes_namespace_must_be_valid_name(namespace: str) -> None:
-    rig = await MountedRig(KubernetesEngine(FakeCluster())).begin({})
+    rig = await mounted_node(KubernetesEngine(FakeCluster()), {})
     with pytest.raises(InvalidArgument, match="name of a namespace"):
         await rig.ask("update", "kubernetes/creds/web", {"kubernetes_namespace": namespace})
 
@@ -401,14 +402,14 @@ async def test_a_kubernetes_token_does_not_outlive_a_maximum_ttl(path: str, para
         "config": {"kubernetes_host": "https://127.0.0.1:1", "service_account_jwt": "x"},
         "roles/web": {"allowed_kubernetes_namespaces": "shop", "service_account_name": "reader"},
     }
-    rig = await MountedRig(KubernetesEngine(FakeCluster())).begin(written)
+    rig = await mounted_node(KubernetesEngine(FakeCluster()), written)
     await rig.ask("update", path, {parameter: "5m"})
     with pytest.raises(InvalidArgument, match="at least ten minutes"):
         await rig.ask("update", "kubernetes/creds/web")
 
 
 async def test_gcp_settings_that_are_written_before_the_credentials_are_retained() -> None:
-    rig = await MountedRig(GcpEngine(FakeGoogle(), one_key)).begin({"config": {"ttl": "1h"}})
+    rig = await mounted_node(GcpEngine(FakeGoogle(), one_key), {"config": {"ttl": "1h"}})
     assert (await rig.ask("read", "gcp/config"))["service_account_email"] == ""
     await rig.ask("update", "gcp/config", {"credentials": credentials()})
     config = await rig.ask("read", "gcp/config")

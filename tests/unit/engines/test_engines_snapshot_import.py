@@ -6,7 +6,8 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from support.mounted_rig import MountedRig
+from support.core_node import CoreNode
+from support.node.engines import engine_node
 
 from holdfast.client.migration.snapshot.fields import Fields
 from holdfast.client.migration.snapshot.translators.engines.rotations import convert_static_account
@@ -24,37 +25,37 @@ CONNECTION = {
 }
 
 
-async def start_import(engine: Engine) -> MountedRig:
-    rig = MountedRig(engine)
-    await rig.node.bootstrap()
-    await rig.node.ask("delete", "sys/mounts/secret")
-    await rig.node.ask("update", "sys/import/begin", DIGEST)
-    await rig.node.ask("update", f"sys/mounts/{engine.type}", {"type": engine.type})
+async def start_import(engine: Engine) -> CoreNode:
+    rig = engine_node(engine)
+    await rig.bootstrap()
+    await rig.ask("delete", "sys/mounts/secret")
+    await rig.ask("update", "sys/import/begin", DIGEST)
+    await rig.ask("update", f"sys/mounts/{engine.type}", {"type": engine.type})
     return rig
 
 
-def format_time(rig: MountedRig, offset_s: float) -> str:
-    return datetime.fromtimestamp(rig.node.time + offset_s, UTC).isoformat()
+def format_time(rig: CoreNode, offset_s: float) -> str:
+    return datetime.fromtimestamp(rig.time + offset_s, UTC).isoformat()
 
 
-def describe_lease(rig: MountedRig, name: str, mount: str = "ssh", **more: Any) -> dict[str, Any]:
+def describe_lease(rig: CoreNode, name: str, mount: str = "ssh", **more: Any) -> dict[str, Any]:
     times = {"issue_time": format_time(rig, -60), "expire_time": format_time(rig, 3600)}
     return {"lease_id": f"{mount}/creds/web/{name}", **times, "data": {"otp": name, "ip": "10.0.0.1"}, **more}
 
 
 async def test_a_lease_whose_token_has_ended_is_reported_and_revoked() -> None:
     rig = await start_import(SshEngine())
-    leases = [describe_lease(rig, "ended", token="hvs.unknown"), describe_lease(rig, "owned", token=rig.node.token)]
-    response = await rig.node.core.handle(rig.node.request("update", "sys/leases/import", {"leases": leases}))
+    leases = [describe_lease(rig, "ended", token="hvs.unknown"), describe_lease(rig, "owned", token=rig.token)]
+    response = await rig.core.handle(rig.request("update", "sys/leases/import", {"leases": leases}))
     assert response.warnings == ("leases whose tokens have ended or were not imported will be revoked: 1",)
-    await rig.node.ask("update", "sys/import/finish", DIGEST)
-    await rig.node.ask("update", "sys/import/activate")
-    await rig.keep()
-    rig.advance(GRACE_S + 10)
-    await rig.keep()
-    assert (await rig.node.ask("list", "sys/leases/lookup/ssh/creds/web"))["keys"] == ["owned"]
+    await rig.ask("update", "sys/import/finish", DIGEST)
+    await rig.ask("update", "sys/import/activate")
+    await rig.jobs.expire_leases()
+    rig.jobs.advance(GRACE_S + 10)
+    await rig.jobs.expire_leases()
+    assert (await rig.ask("list", "sys/leases/lookup/ssh/creds/web"))["keys"] == ["owned"]
     with pytest.raises(InvalidArgument, match="OTP not found"):
-        await rig.node.ask("update", "ssh/verify", {"otp": "ended"})
+        await rig.ask("update", "ssh/verify", {"otp": "ended"})
 
 
 @pytest.mark.parametrize(
@@ -62,25 +63,25 @@ async def test_a_lease_whose_token_has_ended_is_reported_and_revoked() -> None:
 )
 async def test_an_invalid_lease_rejects_its_whole_batch(invalid: dict[str, Any]) -> None:
     rig = await start_import(SshEngine())
-    await rig.node.ask("update", "sys/mounts/kv", {"type": "kv"})
+    await rig.ask("update", "sys/mounts/kv", {"type": "kv"})
     leases = [describe_lease(rig, "valid"), describe_lease(rig, "invalid", **invalid)]
     with pytest.raises(InvalidArgument):
-        await rig.node.ask("update", "sys/leases/import", {"leases": leases})
+        await rig.ask("update", "sys/leases/import", {"leases": leases})
     with pytest.raises(NotFound):
-        await rig.node.ask("list", "sys/leases/lookup/ssh")
+        await rig.ask("list", "sys/leases/lookup/ssh")
 
 
 @pytest.mark.parametrize("schedule", [{"rotation_period": "24h"}, {"rotation_schedule": "0 * * * *"}])
 async def test_a_static_role_whose_schedule_was_restarted_keeps_its_next_rotation(schedule: dict[str, str]) -> None:
     rig = await start_import(DatabaseEngine())
-    rig.node.time += 600 - rig.node.time % 3600
+    rig.time += 600 - rig.time % 3600
     times = {"last_rotation": format_time(rig, -30 * 86_400), "next_rotation": format_time(rig, 3000)}
     role = {"db_name": "main", "username": "app", "password": "current", **schedule, **times}
     with pytest.raises(FailedPrecondition, match="connection"):
-        await rig.node.ask("update", "database/import/static-roles/app", role)
-    await rig.node.ask("update", "database/import/config/main", CONNECTION)
-    await rig.node.ask("update", "database/import/static-roles/app", role)
-    credentials = await rig.node.ask("read", "database/static-creds/app")
+        await rig.ask("update", "database/import/static-roles/app", role)
+    await rig.ask("update", "database/import/config/main", CONNECTION)
+    await rig.ask("update", "database/import/static-roles/app", role)
+    credentials = await rig.ask("read", "database/static-creds/app")
     assert (credentials["password"], credentials["ttl"]) == ("current", 3000)
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from support.core_node import CoreNode
-from support.pki_node import parsed
+from support.node.pki import parsed
 from support.pki_samples import request
 
 from holdfast.common import http

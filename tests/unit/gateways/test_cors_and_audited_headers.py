@@ -6,7 +6,7 @@ import pytest
 from support.core_node import CoreNode, Recording
 from support.feature_levels import set_level
 from support.gateway import Meter
-from support.http_rig import connect, echo
+from support.http_wire import connect, echo
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 import yaml
-from support.worker_rig import worker_rig
+from support.node.workers import node_with_workers
 
 from holdfast.core.audit import table
 from holdfast.core.audit.hashing import KEY_PATH
@@ -96,32 +96,30 @@ def test_openbao_audit_block(tmp_path: Path, text: str) -> None:
 
 async def test_declared_device_records_in_every_process_and_cannot_be_disabled(tmp_path: Path) -> None:
     file = tmp_path / "audit.log"
-    async with worker_rig(audit=declared(file, allowed_destinations=())) as rig:
-        await rig.node.ask("update", SECRET, VALUE)
+    async with node_with_workers(audit=declared(file, allowed_destinations=())) as rig:
+        await rig.ask("update", SECRET, VALUE)
         await rig.workers[0].ask("read", SECRET)
-        assert (await rig.node.ask("read", "sys/audit"))["file/"]["declared"]
-        assert (await rig.node.ask("update", "sys/audit-hash/file", {"input": "a"}))["hash"]
+        assert (await rig.ask("read", "sys/audit"))["file/"]["declared"]
+        assert (await rig.ask("update", "sys/audit-hash/file", {"input": "a"}))["hash"]
         with pytest.raises(FailedPrecondition, match="cannot disable"):
-            await rig.node.ask("delete", "sys/audit/file")
+            await rig.ask("delete", "sys/audit/file")
         with pytest.raises(AlreadyExists):
-            await rig.node.ask("update", "sys/audit/file", {"options": {"file_path": "stdout"}})
+            await rig.ask("update", "sys/audit/file", {"options": {"file_path": "stdout"}})
         with pytest.raises(FailedPrecondition, match="allowed_destinations"):
-            await rig.node.ask("update", "sys/audit/b", {"type": "file", "options": {"file_path": f"{tmp_path}/b"}})
-        search = NodeSearch("node", rig.audit.types, rig.node.core._committer.transaction, declared=rig.audit.declared)
-        assert list(map(search.log_file, (await search.devices(rig.node.core._committer.transaction())).values())) == [
-            file
-        ]
+            await rig.ask("update", "sys/audit/b", {"type": "file", "options": {"file_path": f"{tmp_path}/b"}})
+        search = NodeSearch("node", rig.audit.types, rig.core._committer.transaction, declared=rig.audit.declared)
+        assert list(map(search.log_file, (await search.devices(rig.core._committer.transaction())).values())) == [file]
     assert request_paths(file)[0] == SECRET
     assert request_paths(tmp_path / "audit.worker-1.log") == [SECRET]
 
 
 async def test_api_creation_can_be_forbidden(tmp_path: Path) -> None:
-    async with worker_rig(audit=AuditSettings(allow_api_creation=False)) as rig:
+    async with node_with_workers(audit=AuditSettings(allow_api_creation=False)) as rig:
         options = {"file_path": f"{tmp_path}/audit.log"}
         with pytest.raises(FailedPrecondition, match="allow_api_creation"):
-            await rig.node.ask("update", "sys/audit/file", {"options": options})
+            await rig.ask("update", "sys/audit/file", {"options": options})
         device = table.Device(type="file", uuid="u", created="", options=options)
-        assert "allow_api_creation" in await rig.audit.test_here(rig.node.core._committer.transaction(), "f/", device)
+        assert "allow_api_creation" in await rig.audit.test_here(rig.core._committer.transaction(), "f/", device)
     assert not list(tmp_path.iterdir())
 
 
@@ -130,32 +128,32 @@ async def test_stored_device_cannot_write_own_files(tmp_path: Path, has_declared
     """The table arrives without a test, as it does from an earlier release, a primary or a snapshot."""
     (data := tmp_path / "data").mkdir()
     settings = declared(tmp_path / "audit.log") if has_declared_device else None
-    async with worker_rig(audit=settings, protected=(str(data),)) as rig:
-        await rig.node.ask("update", SECRET, VALUE)
+    async with node_with_workers(audit=settings, protected=(str(data),)) as rig:
+        await rig.ask("update", SECRET, VALUE)
         device = table.Device(type="file", uuid="u", created="", options={"file_path": f"{data}/audit.log"})
-        txn = rig.node.core._committer.transaction()
+        txn = rig.core._committer.transaction()
         txn.put(table.TABLE_PATH, table.encode({"old/": device}))
-        await rig.node.consensus.propose(txn.batch(), timeout_s=10)
-        for process in (rig.node, *rig.workers):
+        await rig.consensus.propose(txn.batch(), timeout_s=10)
+        for process in (rig, *rig.workers):
             if has_declared_device:
                 await process.ask("read", SECRET)
             else:
                 with pytest.raises(AuditFailed):
                     await process.ask("read", SECRET)
         if has_declared_device:
-            await rig.node.ask("delete", "sys/audit/old")
+            await rig.ask("delete", "sys/audit/old")
     assert not list(data.iterdir())
 
 
 async def test_declared_device_follows_a_replaced_audit_key(tmp_path: Path) -> None:
     """A new DR secondary deletes its audit key, and later copies that of the primary."""
-    async with worker_rig(audit=declared(file := tmp_path / "audit.log")) as rig:
-        await rig.node.ask("update", SECRET, VALUE)
-        begin = rig.node.core._committer.transaction
+    async with node_with_workers(audit=declared(file := tmp_path / "audit.log")) as rig:
+        await rig.ask("update", SECRET, VALUE)
+        begin = rig.core._committer.transaction
         (txn := begin()).delete(KEY_PATH)
-        await rig.node.consensus.propose(txn.batch(), timeout_s=10)
+        await rig.consensus.propose(txn.batch(), timeout_s=10)
         assert not (await rig.audit.current(begin())).active
         (txn := begin()).put(KEY_PATH, b"n" * 32)
-        await rig.node.consensus.propose(txn.batch(), timeout_s=10)
-        await rig.node.ask("read", SECRET)
+        await rig.consensus.propose(txn.batch(), timeout_s=10)
+        await rig.ask("read", SECRET)
     assert [json.loads(line)["chain"]["seq"] for line in file.read_text().splitlines()][:4] == [1, 2, 1, 2]

@@ -7,7 +7,8 @@ from unittest.mock import patch
 
 import msgspec
 import pytest
-from support.keyed_clusters import KeyedCluster, keyed_clusters
+from support.clusters import clusters
+from support.clusters.keyed import KeyedCluster
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
@@ -35,7 +36,7 @@ async def enrolment_of(cluster: KeyedCluster) -> enrolment.Enrolment:
 
 @virtual
 async def test_the_error_says_that_the_token_is_used_and_its_advice_works(monkeypatch: pytest.MonkeyPatch) -> None:
-    async with keyed_clusters("london", "paris") as (london, paris):
+    async with clusters("london", "paris", keys=True) as (london, paris):
         primary, secondary = await enrolment_of(london), await enrolment_of(paris)
         transitions = (await london.leading()).transitions
         await transitions.enable_primary(Mode.DR)
@@ -63,7 +64,7 @@ async def test_the_error_says_that_the_token_is_used_and_its_advice_works(monkey
 
 @virtual
 async def test_cluster_with_too_much_local_data_gets_removal_hint() -> None:
-    async with keyed_clusters("london", "rome") as (london, rome):
+    async with clusters("london", "rome", keys=True) as (london, rome):
         for name in "ab":
             await rome.put(f"local/token/id/{name}", bytes(MAX_BATCH_BYTES // 2))
         with pytest.raises(FailedPrecondition, match=r"too many tokens.*use a new cluster"):

@@ -10,8 +10,8 @@ import pytest
 from support import plugins
 from support.core_node import CoreNode, Recording, request_id
 from support.feature_levels import set_level
-from support.lease_rig import Counts
 from support.local_consensus import Fault, LocalConsensus
+from support.node.jobs import Counts
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime

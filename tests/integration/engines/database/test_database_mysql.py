@@ -8,9 +8,10 @@ from typing import Any
 import pymysql
 import pytest
 from structlog.testing import capture_logs
-from support.database_rig import DatabaseRig
+from support.core_node import CoreNode
 from support.mysql import ADMIN, CREATION, PASSWORD, MysqlServer, mysql_server
-from support.rotation_rig import RotationRig
+from support.node.engines import database_node, read_app_secret, rotation_node
+from support.node.leases import count_lease_records
 
 from holdfast.core.leases.times import SLOT_S
 from holdfast.core.plugin.side_effects import LATE_S
@@ -41,15 +42,15 @@ def server(request: pytest.FixtureRequest) -> MysqlServer:
     return server
 
 
-async def started(server: MysqlServer) -> DatabaseRig:
-    rig = await DatabaseRig().start(postgresql=server.config)
+async def started(server: MysqlServer) -> CoreNode:
+    rig = await database_node(postgresql=server.config)
     await rig.ask("update", "database/roles/readonly", ROLE)
     return rig
 
 
 async def test_dynamic_user_lifecycle(server: MysqlServer) -> None:
     rig = await started(server)
-    given = await rig.whole("read", "database/creds/readonly")
+    given = await rig.respond("read", "database/creds/readonly")
     name, password = given.data["username"], given.data["password"]
     assert len(name) <= 32
     assert server.sql("SELECT name FROM shop.things", user=name, password=password) == [("one",)]
@@ -57,9 +58,9 @@ async def test_dynamic_user_lifecycle(server: MysqlServer) -> None:
         server.sql("DELETE FROM shop.things", user=name, password=password)
     await rig.ask("update", "sys/leases/renew", {"lease_id": given.lease_id, "increment": "2h"})
     await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert not server.users()
-    assert await rig.lease_records() == 0
+    assert await count_lease_records(rig) == 0
 
 
 @pytest.mark.parametrize(
@@ -89,10 +90,10 @@ async def test_host_restricted_user_is_dropped(server: MysqlServer) -> None:
         f"CREATE USER '{{{{name}}}}'@'{host}' IDENTIFIED BY '{{{{password}}}}';" for host in ("10.%", "::1")
     )
     await rig.ask("update", "database/roles/bound", {**ROLE, "creation_statements": hosts})
-    given = await rig.whole("read", "database/creds/bound")
+    given = await rig.respond("read", "database/creds/bound")
     assert server.users()
     await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert not server.users()
 
 
@@ -104,11 +105,11 @@ async def test_partially_created_user_is_dropped(server: MysqlServer) -> None:
     with pytest.raises(FailedPrecondition, match="rejected a statement"):
         await rig.ask("read", "database/creds/torn")
     assert server.users()
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert not server.users()
-    rig.advance(LATE_S + SLOT_S)
-    await rig.keep()
-    assert await rig.lease_records() == 0
+    rig.jobs.advance(LATE_S + SLOT_S)
+    await rig.jobs.expire_leases()
+    assert await count_lease_records(rig) == 0
 
 
 async def test_user_is_dropped_after_lost_creation_response(server: MysqlServer) -> None:
@@ -121,7 +122,7 @@ async def test_user_is_dropped_after_lost_creation_response(server: MysqlServer)
     with pytest.raises(HoldfastError):
         await rig.ask("read", "database/creds/silent")
     assert server.users()
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert not server.users()
 
 
@@ -165,11 +166,11 @@ async def test_tls_is_verified_unless_disabled(server: MysqlServer) -> None:
         server.sql(f"ALTER USER '{ADMIN}'@'%' REQUIRE NONE", tls=True)
 
 
-async def configure(rig: DatabaseRig, **parameters: object) -> None:
+async def configure(rig: CoreNode, **parameters: object) -> None:
     await rig.ask("update", "database/config/postgresql", parameters)
 
 
-async def limit_administrator(rig: DatabaseRig, server: MysqlServer, privileges: str = "CREATE USER") -> None:
+async def limit_administrator(rig: CoreNode, server: MysqlServer, privileges: str = "CREATE USER") -> None:
     """Connect as a user that cannot read mysql.user."""
     server.sql(
         f"CREATE USER limited IDENTIFIED BY 'pw-\u20ac'; GRANT {privileges} ON *.* TO limited;"
@@ -178,14 +179,14 @@ async def limit_administrator(rig: DatabaseRig, server: MysqlServer, privileges:
     await configure(rig, username="limited", password="pw-\u20ac")
 
 
-async def issue(rig: DatabaseRig, **role: object) -> tuple[str, dict[str, Any]]:
+async def issue(rig: CoreNode, **role: object) -> tuple[str, dict[str, Any]]:
     """Return a new user's lease ID and login."""
     await rig.ask("update", "database/roles/readonly", role)
-    response = await rig.whole("read", "database/creds/readonly")
+    response = await rig.respond("read", "database/creds/readonly")
     return response.lease_id, {"user": response.data["username"], "password": response.data["password"]}
 
 
-async def revoke(rig: DatabaseRig, lease_id: str) -> None:
+async def revoke(rig: CoreNode, lease_id: str) -> None:
     await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
 
 
@@ -261,7 +262,7 @@ async def test_the_definer_of_a_view_cannot_log_in_after_revocation(server: Mysq
     _, login = await issue(rig, creation_statements=CREATION + "GRANT CREATE VIEW ON shop.* TO '{{name}}'")
     server.sql("CREATE VIEW shop.own AS SELECT 1", **login)
     await rig.ask("update", "sys/leases/revoke-prefix/database")
-    await rig.keep()
+    await rig.jobs.expire_leases()
     with pytest.raises(pymysql.OperationalError):
         server.connect(**login)
 
@@ -329,49 +330,46 @@ async def test_a_compound_revocation_statement_is_not_split(mariadb: MysqlServer
 
 
 async def test_single_user_rotation_changes_own_password(mariadb: MysqlServer) -> None:
-    rig = RotationRig(Connections())
-    await rig.start(type="mariadb", hosts=["127.0.0.1"])
+    rig = await rotation_node(Connections(), type="mariadb", hosts=["127.0.0.1"])
     mariadb.sql("CREATE USER 'own'@'%' IDENTIFIED BY 'old'")
     where = {"host": "127.0.0.1", "port": mariadb.port}
-    await rig.ask("update", "data/app", {"data": {"username": "own", "password": "old", **where}})
-    await rig.ask("update", "rotation/app")
-    await rig.passes()
-    assert not (await rig.ask("read", "rotation/app"))["problem"]
-    assert mariadb.sql("SELECT 1", user="own", password=(await rig.value())["password"])
+    await rig.ask("update", "secret/data/app", {"data": {"username": "own", "password": "old", **where}})
+    await rig.ask("update", "secret/rotation/app")
+    await rig.jobs.run_periodic(after_s=10)
+    assert not (await rig.ask("read", "secret/rotation/app"))["problem"]
+    assert mariadb.sql("SELECT 1", user="own", password=(await read_app_secret(rig))["password"])
     with pytest.raises(pymysql.OperationalError):
         mariadb.sql("SELECT 1", user="own", password="old")
 
 
 async def test_alternating_user_has_same_grants(mariadb: MysqlServer) -> None:
-    rig = RotationRig(Connections())
-    await rig.start(type="mariadb", hosts=["127.0.0.1"], admin="admin")
+    rig = await rotation_node(Connections(), type="mariadb", hosts=["127.0.0.1"], admin="admin")
     mariadb.sql("CREATE USER 'turns'@'%' IDENTIFIED BY 'old'")
     mariadb.sql("GRANT SELECT ON shop.* TO 'turns'@'%'")
     where = {"host": "127.0.0.1", "port": mariadb.port, "dbname": "shop"}
-    await rig.ask("update", "data/admin", {"data": {"username": ADMIN, "password": PASSWORD, **where}})
-    await rig.ask("update", "data/app", {"data": {"username": "turns", "password": "old", **where}})
+    await rig.ask("update", "secret/data/admin", {"data": {"username": ADMIN, "password": PASSWORD, **where}})
+    await rig.ask("update", "secret/data/app", {"data": {"username": "turns", "password": "old", **where}})
     for name in ("turns_clone", "turns"):
-        before = await rig.value()
-        await rig.ask("update", "rotation/app")
-        await rig.passes(LATE_S + 10)
-        after = await rig.value()
-        assert after["username"] == name, await rig.ask("read", "rotation/app")
+        before = await read_app_secret(rig)
+        await rig.ask("update", "secret/rotation/app")
+        await rig.jobs.run_periodic(after_s=LATE_S + 10)
+        after = await read_app_secret(rig)
+        assert after["username"] == name, await rig.ask("read", "secret/rotation/app")
         for value in (before, after):
             given = {"user": value["username"], "password": value["password"]}
             assert mariadb.sql("SELECT name FROM shop.things", **given) == [("one",)]
 
 
 async def test_the_password_of_another_account_of_the_same_name_does_not_rotate_a_user(mariadb: MysqlServer) -> None:
-    rig = RotationRig(Connections())
-    await rig.start(type="mariadb", hosts=["127.0.0.1"], admin="admin")
+    rig = await rotation_node(Connections(), type="mariadb", hosts=["127.0.0.1"], admin="admin")
     mariadb.sql("CREATE USER 'twice'@'%' IDENTIFIED BY 'strong'")
     mariadb.sql("GRANT SELECT ON shop.* TO 'twice'@'%'")
     mariadb.sql("CREATE USER 'twice'@'127.0.0.1' IDENTIFIED BY 'weak'")
     assert mariadb.sql("SELECT 1", user="twice", password="weak")
     location = {"host": "127.0.0.1", "port": mariadb.port}
-    await rig.ask("update", "data/admin", {"data": {"username": ADMIN, "password": PASSWORD, **location}})
-    await rig.ask("update", "data/app", {"data": {"username": "twice", "password": "weak", **location}})
-    await rig.ask("update", "rotation/app")
-    await rig.passes(LATE_S + 10)
-    assert (await rig.ask("read", "rotation/app"))["problem"]
+    await rig.ask("update", "secret/data/admin", {"data": {"username": ADMIN, "password": PASSWORD, **location}})
+    await rig.ask("update", "secret/data/app", {"data": {"username": "twice", "password": "weak", **location}})
+    await rig.ask("update", "secret/rotation/app")
+    await rig.jobs.run_periodic(after_s=LATE_S + 10)
+    assert (await rig.ask("read", "secret/rotation/app"))["problem"]
     assert not mariadb.sql("SELECT 1 FROM mysql.user WHERE user = 'twice_clone'")

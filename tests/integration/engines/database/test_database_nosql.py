@@ -14,10 +14,13 @@ import pytest
 from pymongo.common import URI_OPTIONS_VALIDATOR_MAP
 from pymongo.errors import OperationFailure
 from structlog.testing import capture_logs
-from support.database_rig import DatabaseRig
+from support.core_node import CoreNode
+from support.node.engines import database_node, engine_node
+from support.node.leases import count_lease_records
 from support.nosql import ADMIN, PASSWORD, Mongodb, Valkey, mongodb_server, valkey_server
 
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
+from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.driver import Revocation, Target
 from holdfast.engines.database.driver_parameters import pop_driver_parameters
 from holdfast.engines.database.drivers import Connections
@@ -47,21 +50,21 @@ def server(request: pytest.FixtureRequest) -> Any:
     return request.getfixturevalue(request.param)
 
 
-async def start(server: Server, creation: str = "", **config: Any) -> DatabaseRig:
-    rig = await DatabaseRig().start(db=server.config | config)
+async def start(server: Server, creation: str = "", **config: Any) -> CoreNode:
+    rig = await database_node(db=server.config | config)
     await rig.ask("update", "database/roles/app", {"db_name": "db", "creation_statements": creation or server.creation})
     return rig
 
 
-async def issue(rig: DatabaseRig) -> tuple[str, str, str]:
-    issued = await rig.whole("read", "database/creds/app")
+async def issue(rig: CoreNode) -> tuple[str, str, str]:
+    issued = await rig.respond("read", "database/creds/app")
     return issued.data["username"], issued.data["password"], issued.lease_id
 
 
-async def revoke(rig: DatabaseRig, lease_id: str) -> None:
+async def revoke(rig: CoreNode, lease_id: str) -> None:
     await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id})
-    await rig.keep()
-    assert await rig.lease_records() == 0
+    await rig.jobs.expire_leases()
+    assert await count_lease_records(rig) == 0
 
 
 def record(server: Server, **changes: Any) -> Config:
@@ -72,7 +75,7 @@ def record(server: Server, **changes: Any) -> Config:
 
 async def test_dynamic_user_over_tls(server: Server) -> None:
     rig = await start(server, **server.tls())
-    assert not (await rig.whole("read", "database/config/db")).warnings
+    assert not (await rig.respond("read", "database/config/db")).warnings
     name, password, lease_id = await issue(rig)
     await rig.ask("update", "sys/leases/renew", {"lease_id": lease_id})
     assert server.logs_in(name, password)
@@ -105,7 +108,7 @@ async def test_static_role_after_root_rotation(server: Server) -> None:
     await rig.ask("update", "database/rotate-root/db")
     assert not server.logs_in(root, "p@ss/%ff:word")
     await rig.ask("update", "database/static-roles/s", {"db_name": "db", "username": user, "rotation_period": "1h"})
-    assert server.logs_in(user, (await rig.whole("read", "database/static-creds/s")).data["password"])
+    assert server.logs_in(user, (await rig.respond("read", "database/static-creds/s")).data["password"])
     assert not server.logs_in(user, PASSWORD)
     assert server.privileges(user) == privileges
 
@@ -117,7 +120,7 @@ async def test_interrupted_root_rotation_uses_pending_password(server: Server) -
 
 
 async def test_pending_password_is_not_sent_to_another_address(valkey: Valkey) -> None:
-    node, digest = DatabaseRig().node, {"digest": "a" * 64}
+    node, digest = engine_node(DatabaseEngine()), {"digest": "a" * 64}
     pending = valkey.config | {"password": "outdated", "next_password": PASSWORD}
     await node.bootstrap()
     await node.ask("delete", "sys/mounts/secret")
@@ -153,7 +156,7 @@ async def test_name_collision_leaves_existing_user_unchanged(server: Server) -> 
     privileges, rig = server.privileges(user), await start(server, username_template=user)
     with pytest.raises(FailedPrecondition, match="already exists"):
         await issue(rig)
-    assert await rig.lease_records() == 0
+    assert await count_lease_records(rig) == 0
     assert server.privileges(user) == privileges
 
 
@@ -208,7 +211,7 @@ async def test_mongodb_unmet_write_concern_keeps_lease_for_cleanup(mongodb: Mong
     rig = await start(mongodb, write_concern='{"w": 2, "wtimeout": 100}')
     with pytest.raises(HoldfastError, match="write_concern"):
         await issue(rig)
-    assert await rig.lease_records() > 0
+    assert await count_lease_records(rig) > 0
 
 
 async def test_mongodb_client_certificate_login(mongodb: Mongodb) -> None:

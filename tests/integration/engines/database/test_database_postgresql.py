@@ -7,13 +7,14 @@ from datetime import UTC, datetime
 
 import psycopg
 import pytest
-from support.database_rig import DatabaseRig
+from support.core_node import CoreNode
+from support.node.engines import engine_node, mount_engine, read_app_secret, rotation_node
+from support.node.leases import count_lease_records
 from support.postgres import ADMIN, CREATION, PASSWORD, Postgres, postgres
-from support.rotation_rig import RotationRig
 
 from holdfast.core.leases.times import SLOT_S
 from holdfast.core.plugin.side_effects import LATE_S, Deadline
-from holdfast.engines.database import postgresql_connections
+from holdfast.engines.database import DatabaseEngine, postgresql_connections
 from holdfast.engines.database.driver import Target
 from holdfast.engines.database.drivers import Connections
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
@@ -28,12 +29,12 @@ def server() -> Iterator[Postgres]:
         yield server
 
 
-async def started(server: Postgres) -> DatabaseRig:
+async def started(server: Postgres) -> CoreNode:
     for name in server.users():  # of the test before
         server.sql(f'DROP OWNED BY "{name}"; DROP ROLE "{name}"')
-    rig = DatabaseRig()
-    rig.node.time = int(time.time())  # PostgreSQL compares VALID UNTIL with the real clock
-    await rig.start(postgresql=server.config)
+    rig = engine_node(DatabaseEngine())
+    rig.time = int(time.time())  # PostgreSQL compares VALID UNTIL with the real clock
+    await mount_engine(rig, {"config/postgresql": server.config})
     await rig.ask("update", "database/roles/readonly", ROLE)
     return rig
 
@@ -58,7 +59,7 @@ def test_a_pooled_connection_is_reused_and_closes_with_its_event_loop(
 
 async def test_dynamic_user_lifecycle(server: Postgres) -> None:
     rig = await started(server)
-    given = await rig.whole("read", "database/creds/readonly")
+    given = await rig.respond("read", "database/creds/readonly")
     assert given.lease_duration_s == 3600
     name, password = given.data["username"], given.data["password"]
     assert name.startswith("v-root-readonly-")
@@ -66,7 +67,7 @@ async def test_dynamic_user_lifecycle(server: Postgres) -> None:
     async def ends_s() -> float:
         [(until,)] = server.sql(f"SELECT rolvaliduntil FROM pg_roles WHERE rolname = '{name}'")
         assert isinstance(until, datetime)
-        return until.astimezone(UTC).timestamp() - rig.node.time
+        return until.astimezone(UTC).timestamp() - rig.time
 
     assert server.sql("SELECT name FROM things", user=name, password=password) == [("one",)]
     assert 3600 <= await ends_s() <= 3610
@@ -78,11 +79,11 @@ async def test_dynamic_user_lifecycle(server: Postgres) -> None:
         host="127.0.0.1", port=server.port, dbname="postgres", user=name, password=password, autocommit=True
     ) as session:
         await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})
-        await rig.keep()
+        await rig.jobs.expire_leases()
         assert name not in server.users()
         with pytest.raises(psycopg.OperationalError):
             session.execute("SELECT 1")
-    assert await rig.lease_records() == 0
+    assert await count_lease_records(rig) == 0
 
 
 @pytest.mark.parametrize(
@@ -126,7 +127,7 @@ async def test_failed_statement_leaves_no_user_and_hides_password(server: Postgr
         await rig.ask("read", "database/creds/torn")
     assert "near" not in repr(refused.value)
     assert not server.users()
-    assert await rig.lease_records() == 0
+    assert await count_lease_records(rig) == 0
 
 
 async def test_unmanaged_user_is_never_dropped(server: Postgres) -> None:
@@ -137,28 +138,28 @@ async def test_unmanaged_user_is_never_dropped(server: Postgres) -> None:
     await rig.ask("update", "database/roles/taken", {**ROLE, "creation_statements": creation})
     with pytest.raises(FailedPrecondition, match="DuplicateObject"):
         await rig.ask("read", "database/creds/taken")
-    rig.advance(LATE_S + 2 * SLOT_S)
-    await rig.keep()
+    rig.jobs.advance(LATE_S + 2 * SLOT_S)
+    await rig.jobs.expire_leases()
     assert server.sql("SELECT count(*) FROM pg_roles WHERE rolname = 'taken'") == [(1,)]
 
 
 async def test_a_revocation_waits_for_a_database_that_is_down(server: Postgres) -> None:
     rig = await started(server)
-    given = await rig.whole("read", "database/creds/readonly")
+    given = await rig.respond("read", "database/creds/readonly")
     server.stop()
     try:
         await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})
-        await rig.keep()
-        assert rig.observer.revocations["failed"] == 1
+        await rig.jobs.expire_leases()
+        assert rig.jobs.observer.revocations["failed"] == 1
         with pytest.raises(Unavailable, match="cannot be reached"):
             await rig.ask("read", "database/creds/readonly")
     finally:
         server.start()
     assert given.data["username"] in server.users()
-    rig.advance(20)
-    await rig.keep()
+    rig.jobs.advance(20)
+    await rig.jobs.expire_leases()
     assert not server.users()
-    assert await rig.lease_records() == 0
+    assert await count_lease_records(rig) == 0
 
 
 async def test_roles_are_used_only_where_the_connection_allows_them(server: Postgres) -> None:
@@ -190,7 +191,7 @@ async def test_table_owner_is_disabled_and_other_expiring_users_are_dropped(
     rig = await started(server)
     creation = CREATION + 'GRANT CREATE ON SCHEMA public TO "{{name}}";'
     await rig.ask("update", "database/roles/maker", {**ROLE, "creation_statements": creation})
-    given = await rig.whole("read", "database/creds/maker")
+    given = await rig.respond("read", "database/creds/maker")
     name, password = given.data["username"], given.data["password"]
     server.sql("CREATE TABLE kept (n int)", user=name, password=password)
     own = 'DROP OWNED BY "{{name}}"; DROP ROLE "{{name}}"'
@@ -199,8 +200,8 @@ async def test_table_owner_is_disabled_and_other_expiring_users_are_dropped(
     for role in ("readonly", "own", "readonly", "torn", "own"):
         await rig.ask("read", f"database/creds/{role}")
     await rig.ask("update", "sys/leases/revoke-prefix/database")
-    await rig.keep()
-    assert rig.observer.revocations == {"revoked": 4, "failed": 2}
+    await rig.jobs.expire_leases()
+    assert rig.jobs.observer.revocations == {"revoked": 4, "failed": 2}
     assert {name.split("-")[2] for name in server.users()} == {"maker", "torn"}
     await rig.ask("delete", "database/roles/torn")
     await rig.ask("update", "database/roles/torn", ROLE)
@@ -208,8 +209,8 @@ async def test_table_owner_is_disabled_and_other_expiring_users_are_dropped(
     with pytest.raises(psycopg.OperationalError, match="not permitted to log in"):
         server.sql("SELECT 1", user=name, password=password)
     server.sql(f'ALTER TABLE kept OWNER TO "{ADMIN}"; DROP TABLE kept')
-    rig.advance(20)
-    await rig.keep()
+    rig.jobs.advance(20)
+    await rig.jobs.expire_leases()
     assert not server.users()
 
 
@@ -218,15 +219,15 @@ async def test_user_with_truncated_name_keeps_its_tables(server: Postgres) -> No
     await rig.ask("update", "database/config/postgresql", {"username_template": "v-{{random 90}}"})
     creation = CREATION + 'GRANT CREATE ON SCHEMA public TO "{{name}}";'
     await rig.ask("update", "database/roles/maker", {**ROLE, "creation_statements": creation})
-    given, _ = [await rig.whole("read", "database/creds/maker") for _ in range(2)]
+    given, _ = [await rig.respond("read", "database/creds/maker") for _ in range(2)]
     server.sql("CREATE TABLE kept (n int)", user=given.data["username"], password=given.data["password"])
     await rig.ask("update", "sys/leases/revoke-prefix/database")
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert server.sql("SELECT count(*) FROM kept") == [(0,)]
-    assert rig.observer.revocations == {"revoked": 1, "failed": 1}
+    assert rig.jobs.observer.revocations == {"revoked": 1, "failed": 1}
     server.sql(f'ALTER TABLE kept OWNER TO "{ADMIN}"; DROP TABLE kept')
-    rig.advance(20)
-    await rig.keep()
+    rig.jobs.advance(20)
+    await rig.jobs.expire_leases()
     assert not server.users()
 
 
@@ -245,11 +246,11 @@ async def test_non_superuser_admin_creates_and_drops_users(server: Postgres) -> 
     rig = await started(server)
     server.sql("CREATE ROLE maker CREATEROLE LOGIN PASSWORD 'first'; GRANT SELECT ON things TO maker WITH GRANT OPTION")
     await rig.ask("update", "database/config/postgresql", {"username": "maker", "password": "first"})
-    given = await rig.whole("read", "database/creds/readonly")
+    given = await rig.respond("read", "database/creds/readonly")
     name, password = given.data["username"], given.data["password"]
     assert server.sql("SELECT name FROM things", user=name, password=password) == [("one",)]
     await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert not server.users()
 
 
@@ -267,16 +268,16 @@ async def test_a_static_roles_password_is_rotated_on_time(server: Postgres) -> N
     first = await password()
     await rig.ask("update", "database/rotate-role/app")
     second = await password()
-    rig.advance(3500)
-    await rig.work()
+    rig.jobs.advance(3500)
+    await rig.jobs.run_periodic()
     assert await password() == second != first
-    rig.advance(110)
-    await rig.work()
+    rig.jobs.advance(110)
+    await rig.jobs.run_periodic()
     third = await password()
     assert third != second
     server.sql(f"ALTER ROLE app PASSWORD '{second}'")  # by a node that stood still
-    rig.advance(LATE_S + 20)
-    await rig.work()
+    rig.jobs.advance(LATE_S + 20)
+    await rig.jobs.run_periodic()
     assert await password() == third
     await rig.ask("delete", "database/static-roles/app")
     with pytest.raises(InvalidArgument):
@@ -297,18 +298,18 @@ async def test_rotation_reports_database_outage_and_waits(server: Postgres) -> N
     server.sql("CREATE ROLE app2 LOGIN PASSWORD 'first'")
     role = {"db_name": "postgresql", "username": "app2", "rotation_period": "1h"}
     await rig.ask("update", "database/static-roles/app2", role)
-    rig.advance(3700)
+    rig.jobs.advance(3700)
     server.stop()
     try:
-        await rig.work()
+        await rig.jobs.run_periodic()
         shown = await rig.ask("read", "database/static-roles/app2")
         assert shown["rotation_tries"] >= 1
         assert "cannot be reached" in shown["rotation_problem"]
         assert "app2" in (await rig.ask("list", "database/static-roles"))["key_info"]
     finally:
         server.start()
-    rig.advance(60)
-    await rig.work()
+    rig.jobs.advance(60)
+    await rig.jobs.run_periodic()
     found = await rig.ask("read", "database/static-creds/app2")
     assert server.sql("SELECT 1", user="app2", password=found["password"])
     assert "rotation_tries" not in await rig.ask("read", "database/static-roles/app2")
@@ -325,27 +326,26 @@ async def test_session_settings_do_not_leak_between_roles(server: Postgres) -> N
 
 async def test_concurrent_creations_respect_connection_limit(server: Postgres) -> None:
     rig = await started(server)
-    given = await asyncio.gather(*(rig.whole("read", "database/creds/readonly") for _ in range(20)))
+    given = await asyncio.gather(*(rig.respond("read", "database/creds/readonly") for _ in range(20)))
     assert {one.data["username"] for one in given} == server.users()
     await rig.ask("update", "sys/leases/revoke-prefix/database")
-    await rig.keep()
+    await rig.jobs.expire_leases()
     assert not server.users()
 
 
 async def test_alternating_and_single_user_rotation(server: Postgres) -> None:
-    rig = RotationRig(Connections())
-    await rig.start(type="postgresql", hosts=["127.0.0.1"], admin="admin")
-    await rig.ask("update", "rotators/own", {"type": "postgresql", "hosts": ["127.0.0.1"]})
+    rig = await rotation_node(Connections(), type="postgresql", hosts=["127.0.0.1"], admin="admin")
+    await rig.ask("update", "secret/rotators/own", {"type": "postgresql", "hosts": ["127.0.0.1"]})
     server.sql("CREATE ROLE turns LOGIN PASSWORD 'old'")
     where = {"host": "127.0.0.1", "port": server.port, "dbname": "postgres"}
-    await rig.ask("update", "data/admin", {"data": {"username": ADMIN, "password": PASSWORD, **where}})
-    await rig.ask("update", "data/app", {"data": {"username": "turns", "password": "old", **where}})
+    await rig.ask("update", "secret/data/admin", {"data": {"username": ADMIN, "password": PASSWORD, **where}})
+    await rig.ask("update", "secret/data/app", {"data": {"username": "turns", "password": "old", **where}})
     for name, rotator in (("turns_clone", "default"), ("turns", "default"), ("turns", "own")):
-        before = await rig.value()
-        await rig.ask("update", "rotation/app", {"rotator": rotator})
-        await rig.passes(LATE_S + 10)
-        after = await rig.value()
-        assert after["username"] == name, await rig.ask("read", "rotation/app")
+        before = await read_app_secret(rig)
+        await rig.ask("update", "secret/rotation/app", {"rotator": rotator})
+        await rig.jobs.run_periodic(after_s=LATE_S + 10)
+        after = await read_app_secret(rig)
+        assert after["username"] == name, await rig.ask("read", "secret/rotation/app")
         assert after["password"] != before["password"]
         assert server.sql("SELECT 1", user=name, password=after["password"])
         if before["username"] != name:

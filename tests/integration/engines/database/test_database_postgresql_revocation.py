@@ -11,11 +11,11 @@ from typing import Any
 
 import psycopg
 import pytest
-from support.database_rig import DatabaseRig
+from support.core_node import CoreNode
+from support.node.engines import engine_node, mount_engine, read_app_secret, rotation_node
 from support.postgres import CREATION, Postgres, postgres
-from support.rotation_rig import RotationRig
 
-from holdfast.engines.database import postgresql
+from holdfast.engines.database import DatabaseEngine, postgresql
 from holdfast.engines.database.drivers import Connections
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
@@ -38,27 +38,27 @@ def short_lock_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(postgresql, "_LOCK_TIMEOUT_S", 0.8)
 
 
-async def started(server: Postgres) -> DatabaseRig:
+async def started(server: Postgres) -> CoreNode:
     for name in server.users():  # from the previous test
         server.sql(f'DROP OWNED BY "{name}"; DROP ROLE "{name}"')
-    rig = DatabaseRig()
-    rig.node.time = int(time.time())  # PostgreSQL compares VALID UNTIL with the real clock
-    return await rig.start(db={**server.config, "username": "manager", "password": "manager"})
+    rig = engine_node(DatabaseEngine())
+    rig.time = int(time.time())  # PostgreSQL compares VALID UNTIL with the real clock
+    return await mount_engine(rig, {"config/db": {**server.config, "username": "manager", "password": "manager"}})
 
 
-async def issue(rig: DatabaseRig, **role: object) -> tuple[str, dict[str, Any]]:
+async def issue(rig: CoreNode, **role: object) -> tuple[str, dict[str, Any]]:
     """Return a new user's lease ID and login."""
     defaults = {"db_name": "db", "creation_statements": CREATION, "default_ttl": "1h"}
     await rig.ask("update", "database/roles/web", {**defaults, **role})
-    response = await rig.whole("read", "database/creds/web")
+    response = await rig.respond("read", "database/creds/web")
     return response.lease_id, {"user": response.data["username"], "password": response.data["password"]}
 
 
-async def revoke(rig: DatabaseRig, lease_id: str) -> None:
+async def revoke(rig: CoreNode, lease_id: str) -> None:
     await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
 
 
-async def configure(rig: DatabaseRig, **parameters: object) -> None:
+async def configure(rig: CoreNode, **parameters: object) -> None:
     await rig.ask("update", "database/config/db", parameters)
 
 
@@ -173,16 +173,15 @@ async def test_a_user_cannot_block_the_rotation_of_its_static_role(server: Postg
 
 
 async def test_a_user_cannot_block_the_rotation_of_its_kv_secret(server: Postgres) -> None:
-    rig = RotationRig(Connections())
-    await rig.start(type="postgresql", hosts=["127.0.0.1"])
+    rig = await rotation_node(Connections(), type="postgresql", hosts=["127.0.0.1"])
     server.sql("CREATE ROLE stored LOGIN PASSWORD 'old'")
     secret = {"username": "stored", "password": "old", "host": "127.0.0.1", "port": server.port, "dbname": "postgres"}
-    await rig.ask("update", "data/app", {"data": secret})
+    await rig.ask("update", "secret/data/app", {"data": secret})
     with closing(server.connect("stored", "old")) as blocker:
         blocker.execute(f"SELECT pg_advisory_lock(7453060912846211); {CHANGE_OWN_PASSWORD}".encode())
-        await rig.ask("update", "rotation/app")
-        await rig.passes()
-    assert (password := (await rig.value())["password"]) != "old"
+        await rig.ask("update", "secret/rotation/app")
+        await rig.jobs.run_periodic(after_s=10)
+    assert (password := (await read_app_secret(rig))["password"]) != "old"
     assert server.sql("SELECT 1", user="stored", password=password)
 
 
@@ -193,7 +192,7 @@ async def test_the_users_validity_follows_a_lowered_maximum_ttl(server: Postgres
     await rig.ask("update", "sys/leases/renew", {"lease_id": lease_id, "increment": "20h"})
     [(until,)] = server.sql(f"SELECT rolvaliduntil FROM pg_roles WHERE rolname = '{login['user']}'")
     assert isinstance(until, datetime)
-    assert 600 <= until.timestamp() - rig.node.time <= 610
+    assert 600 <= until.timestamp() - rig.time <= 610
 
 
 async def test_the_url_accepts_a_timeout_and_server_settings(server: Postgres) -> None:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from hypothesis import given
 from hypothesis import strategies as st
 from support.memory_store import MemoryStore
-from support.raft_rig import entries_of, members, put
+from support.raft_machine import entries_of, members, put
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.entries import Entry

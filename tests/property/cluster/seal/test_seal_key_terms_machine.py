@@ -11,7 +11,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from support.crashing_consensus import Crash, CrashingConsensus
 from support.examples import examples
 from support.local_consensus import Fault
-from support.seal_rig import initialized, manager_of, stream, unsealed
+from support.seal_managers import initialized, manager_of, stream, unsealed
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted
 from holdfast.cluster.runtime import Runtime

@@ -4,7 +4,7 @@ import dataclasses
 
 import msgspec
 import pytest
-from support.raft_rig import Alone, member, raises
+from support.raft_machine import Alone, member, raises
 
 from holdfast.cluster.raft.autopilot import Autopilot, AutopilotConfig, ServerView, validate_config
 from holdfast.cluster.raft.messages import Append, AppendReply, PreVote, PreVoteReply, Vote, VoteReply

@@ -1,7 +1,7 @@
 """What consensus leaves undone while there is no need for it, and what still comes in time."""
 
 import pytest
-from support.raft_rig import Alone, put
+from support.raft_machine import Alone, put
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Applied

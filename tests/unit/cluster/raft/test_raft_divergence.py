@@ -2,7 +2,7 @@
 
 import pytest
 from support.memory_store import MemoryStore
-from support.raft_rig import Alone, entries_of, put, raises
+from support.raft_machine import Alone, entries_of, put, raises
 
 from holdfast.cluster.raft.divergence import SAMPLES_KEPT, Comparison, FollowerComparison, StateMark
 from holdfast.cluster.raft.messages import Append, AppendReply

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 from support.memory_store import MemoryStore
-from support.raft_rig import Alone, entries_of, members, noop, put
+from support.raft_machine import Alone, entries_of, members, noop, put
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.entries import Entry, Position, encode_entry

@@ -1,7 +1,7 @@
 """The leader lease: what voters keep to, and when a leader reads without asking them."""
 
 import msgspec
-from support.raft_rig import Alone, put
+from support.raft_machine import Alone, put
 
 from holdfast.cluster.raft.divergence import StateMark
 from holdfast.cluster.raft.lease import CLOCK_ERROR, lease_s

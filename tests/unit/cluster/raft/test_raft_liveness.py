@@ -8,7 +8,7 @@ import pytest
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
 from support.raft_cluster import LoopCluster, LoopLinks, LoopNetwork, until
-from support.raft_rig import Alone, entries_of, member, members, noop, put
+from support.raft_machine import Alone, entries_of, member, members, noop, put
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import ConsensusStatus, Outcome, Role

@@ -12,7 +12,7 @@ import uvloop
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
 from support.raft_cluster import LoopCluster, LoopLinks, LoopNetwork, running, until
-from support.raft_rig import Alone, member, members, put
+from support.raft_machine import Alone, member, members, put
 
 from holdfast.cluster.raft.consensus import LARGE_RECORD_BYTES, Applied, Conflicted, Duplicate, Role
 from holdfast.cluster.raft.messages import TimeoutNow

@@ -1,7 +1,7 @@
 """Directed tests, one for each step of pysyncobj that is overridden for safety's sake."""
 
 import pytest
-from support.raft_rig import Alone, entries_of, member, members, noop, put, raises
+from support.raft_machine import Alone, entries_of, member, members, noop, put, raises
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.admission import admit

@@ -3,7 +3,7 @@ way counts, and only those."""
 
 from collections.abc import Sequence
 
-from support.raft_rig import Alone, put
+from support.raft_machine import Alone, put
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Applied

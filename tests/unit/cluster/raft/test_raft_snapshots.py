@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from support.memory_home import MemoryHome, MemoryReception
 from support.memory_store import MemoryStore
-from support.raft_rig import Alone, entries_of, member, noop, put, raises
+from support.raft_machine import Alone, entries_of, member, noop, put, raises
 
 from holdfast.cluster.raft import snapshot_receiver
 from holdfast.cluster.raft.entries import Position, position

@@ -6,7 +6,8 @@ from contextlib import asynccontextmanager
 from unittest import mock
 
 import pytest
-from support.two_clusters import ReplicatingCluster, clusters, follow, in_step, secret_key, until
+from support.clusters import clusters
+from support.clusters.replicating import ReplicatingCluster, follow, in_step, secret_key, until
 from support.virtual_time import virtual
 from unit.cluster.replication.test_replication_performance import local_key, write_there
 

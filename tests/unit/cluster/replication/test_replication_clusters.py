@@ -3,7 +3,8 @@
 import asyncio
 
 import pytest
-from support.two_clusters import clusters, copy, follow, in_step, role_of, secret_key, until
+from support.clusters import clusters
+from support.clusters.replicating import copy, follow, in_step, role_of, secret_key, until
 from support.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Conflicted, Duplicate

@@ -5,8 +5,8 @@ from contextlib import suppress
 
 import pytest
 from msgspec.structs import replace
-from support.keyed_clusters import keyed_clusters
-from support.two_clusters import clusters, copy
+from support.clusters import clusters
+from support.clusters.replicating import copy
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode, Role
@@ -92,7 +92,7 @@ async def test_a_secondary_token_admits_only_one_of_two_concurrent_clusters() ->
 @pytest.mark.parametrize("delay_s", [0, 0.0002, 0.0004])
 @virtual
 async def test_a_demotion_does_not_undo_a_concurrent_key_rotation(delay_s: float) -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await paris.follow(london)
         before = london.shared_keyring
         rotation = asyncio.create_task(london.rotate())

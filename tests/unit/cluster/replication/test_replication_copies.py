@@ -5,7 +5,8 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.two_clusters import clusters, copy, follow, in_step, secret_key, until
+from support.clusters import clusters
+from support.clusters.replicating import copy, follow, in_step, secret_key, until
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication import receiver as receiving

@@ -6,9 +6,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.keyed_clusters import KeyedCluster, keyed_clusters
+from support.clusters import clusters
+from support.clusters.keyed import KeyedCluster
+from support.clusters.network import World
+from support.clusters.replicating import until
 from support.snapshot_files import file_of
-from support.two_clusters import World, until
 from support.virtual_time import virtual
 
 from holdfast.cluster.drill import DRILL_KEY, in_drill
@@ -99,7 +101,7 @@ def record_callers(world: World) -> set[str]:
 @pytest.mark.parametrize("mode", Mode)
 @virtual
 async def test_only_a_revoked_secondary_is_promoted_into_a_drill(mode: Mode) -> None:
-    async with keyed_clusters("A", "B") as (a, b):
+    async with clusters("A", "B", keys=True) as (a, b):
         await b.follow(a, mode)
         assert await decisions(b) == [False, "rejected", "rejected", False]
         b.disconnect(a)
@@ -115,7 +117,7 @@ async def test_only_a_revoked_secondary_is_promoted_into_a_drill(mode: Mode) -> 
 
 @virtual
 async def test_a_late_notice_does_not_count_after_a_new_activation() -> None:
-    async with keyed_clusters("A", "B") as (a, b):
+    async with clusters("A", "B", keys=True) as (a, b):
         await b.follow(a)
         assert await revoke(a, "B") == ()
         assert b.parts["a"].revocations.is_revoked
@@ -131,7 +133,7 @@ async def test_a_late_notice_does_not_count_after_a_new_activation() -> None:
 
 @virtual
 async def test_a_promoted_drill_raises_the_level_and_announces_nothing_until_it_ends() -> None:
-    async with keyed_clusters("A", "B") as (a, b):
+    async with clusters("A", "B", keys=True) as (a, b):
         await set_level(a, FeatureLevel.V0_3)
         await b.follow(a)
         await revoke(a, "B")
@@ -152,7 +154,7 @@ async def test_a_promoted_drill_raises_the_level_and_announces_nothing_until_it_
 
 @virtual
 async def test_a_restored_primary_in_a_drill_is_not_fenced_and_serves_no_secondary(tmp_path: Path) -> None:
-    async with keyed_clusters("A", "B", "C") as (a, b, c):
+    async with clusters("A", "B", "C", keys=True) as (a, b, c):
         await set_level(a, FeatureLevel.V0_3)
         await b.follow(a)
         await a.parts["a"].transitions.stop_writes_after(10)
@@ -170,7 +172,7 @@ async def test_a_restored_primary_in_a_drill_is_not_fenced_and_serves_no_seconda
 
 @virtual
 async def test_a_restored_secondary_in_a_drill_does_not_report_to_the_primary(tmp_path: Path) -> None:
-    async with keyed_clusters("A", "B", "C") as (a, b, c):
+    async with clusters("A", "B", "C", keys=True) as (a, b, c):
         await b.follow(a)
         callers = record_callers(a.world)
         await restore(c, b, tmp_path, drill=True)
@@ -183,7 +185,7 @@ async def test_a_restored_secondary_in_a_drill_does_not_report_to_the_primary(tm
 
 @virtual
 async def test_further_restores_keep_the_drill_and_the_copy_id(tmp_path: Path) -> None:
-    async with keyed_clusters("A", "B", "C", "D") as (a, b, c, d):
+    async with clusters("A", "B", "C", "D", keys=True) as (a, b, c, d):
         await restore(a, a, tmp_path)
         await restore(b, a, tmp_path, drill=True)
         await restore(c, a, tmp_path)
@@ -202,7 +204,7 @@ async def test_further_restores_keep_the_drill_and_the_copy_id(tmp_path: Path) -
 
 @virtual
 async def test_a_cluster_that_may_have_older_nodes_rejects_a_restore_for_a_drill(tmp_path: Path) -> None:
-    async with keyed_clusters("A") as (a,):
+    async with clusters("A", keys=True) as (a,):
         await set_level(a, FeatureLevel.V0_3)
         with pytest.raises(FailedPrecondition, match="feature level 3"):
             await restore(a, a, tmp_path, drill=True)

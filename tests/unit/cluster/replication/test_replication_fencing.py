@@ -6,9 +6,10 @@ from unittest.mock import Mock
 
 import pytest
 from support.accounts import AccountsEngine, Outside
-from support.keyed_clusters import KeyedCluster, keyed_clusters
-from support.served_clusters import ServedCluster
-from support.two_clusters import clusters, copy, follow, until
+from support.clusters import clusters
+from support.clusters.keyed import KeyedCluster
+from support.clusters.replicating import copy, follow, until
+from support.clusters.served import ServedCluster
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication import fencing
@@ -54,7 +55,7 @@ async def write(cluster: KeyedCluster) -> None:
 @virtual
 async def test_periodic_work_ends_before_a_promotion_does() -> None:
     assert fencing.SIDE_EFFECT_S >= SIDE_EFFECT_S
-    async with keyed_clusters("london", "paris") as (london, paris):
+    async with clusters("london", "paris", keys=True) as (london, paris):
         engine = RotatingEngine(Outside())
         served = await ServedCluster(london, [engine]).bootstrap()
         await served.ask("update", "sys/mounts/db", {"type": engine.type})
@@ -80,7 +81,7 @@ async def test_periodic_work_ends_before_a_promotion_does() -> None:
 
 @virtual
 async def test_a_fenced_primary_neither_creates_nor_revokes_credentials() -> None:
-    async with keyed_clusters("london", "paris") as (london, paris):
+    async with clusters("london", "paris", keys=True) as (london, paris):
         outside = Outside()
         engine = AccountsEngine(outside)
         served = await ServedCluster(london, [engine]).bootstrap()
@@ -147,7 +148,7 @@ async def promote_one_of_two_secondaries(mode: Mode) -> None:
 
 @virtual
 async def test_the_setting_survives_failover_and_failback_and_the_promoted_cluster_accepts_writes() -> None:
-    async with keyed_clusters("london", "paris") as (old, new):
+    async with clusters("london", "paris", keys=True) as (old, new):
         await new.follow(old)
         await set_fence(old, new)
         for _ in range(2):
@@ -172,7 +173,7 @@ async def test_the_setting_survives_failover_and_failback_and_the_promoted_clust
 
 @virtual
 async def test_a_cluster_reports_to_its_next_primary_immediately_after_its_own_promotion() -> None:
-    async with keyed_clusters("london", "paris") as (london, paris):
+    async with clusters("london", "paris", keys=True) as (london, paris):
         await paris.follow(london)
         await set_fence(london, paris)
         await paris.promote()
@@ -187,7 +188,7 @@ async def test_a_cluster_reports_to_its_next_primary_immediately_after_its_own_p
 
 @virtual
 async def test_a_waiting_promotion_is_rejected_when_a_sibling_is_promoted_first() -> None:
-    async with keyed_clusters("london", "paris", "berlin") as (london, paris, berlin):
+    async with clusters("london", "paris", "berlin", keys=True) as (london, paris, berlin):
         for secondary in (paris, berlin):
             await secondary.follow(london)
         await set_fence(london, paris)
@@ -226,7 +227,7 @@ async def test_a_demoted_primary_with_a_long_setting_can_be_promoted_again() -> 
 
 @virtual
 async def test_the_key_rotation_policy_survives_failover_also_if_0_2_0_stored_it() -> None:
-    async with keyed_clusters("london", "paris") as (london, paris):
+    async with clusters("london", "paris", keys=True) as (london, paris):
         await paris.put(key_policy.PATH, encode_after_format(key_policy.KeyPolicy(interval_s=3600)))
         await paris.follow(london)
         await london.put(key_policy.PATH, encode_after_format(key_policy.KeyPolicy(interval_s=7200)))
@@ -264,7 +265,7 @@ async def test_a_primary_accepts_writes_from_the_revocation_of_its_last_secondar
 
 @virtual
 async def test_a_lost_old_primary_does_not_fence_the_promoted_cluster_after_its_other_secondary_is_revoked() -> None:
-    async with keyed_clusters("london", "paris", "berlin") as (london, paris, berlin):
+    async with clusters("london", "paris", "berlin", keys=True) as (london, paris, berlin):
         for secondary in (paris, berlin):
             await secondary.follow(london)
         await set_fence(london, paris)

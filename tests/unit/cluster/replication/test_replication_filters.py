@@ -8,10 +8,11 @@ from typing import Any
 
 import pytest
 import structlog
+from support.clusters import clusters
+from support.clusters.keyed import KeyedCluster
+from support.clusters.replicating import until
+from support.clusters.served import ServedCluster
 from support.core_node import settled
-from support.keyed_clusters import KeyedCluster, keyed_clusters
-from support.served_clusters import ServedCluster
-from support.two_clusters import until
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Filter, Mode
@@ -58,7 +59,7 @@ class Sites:
 
 @asynccontextmanager
 async def sites(*others: str) -> AsyncIterator[Sites]:
-    async with keyed_clusters("london", "rome", *others) as (first, second, *rest):
+    async with clusters("london", "rome", *others, keys=True) as (first, second, *rest):
         london, rome = await ServedCluster(first).bootstrap(), await ServedCluster(second).bootstrap()
         for namespace in ("a", "a/b", "c"):
             await london.ask("update", f"sys/namespaces/{namespace}")

@@ -6,11 +6,12 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
-from support.keyed_clusters import KeyedCluster, keyed_clusters
+from support.clusters import clusters
+from support.clusters.keyed import KeyedCluster
+from support.clusters.replicating import copy, in_step, until
 from support.keyed_restores import force_restore, restore, save
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
-from support.two_clusters import clusters, copy, in_step, until
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication import forks, timelines, unsent
@@ -97,7 +98,7 @@ async def follow_again(secondary: KeyedCluster, primary: KeyedCluster, mode: Mod
 async def test_secondary_stops_at_a_fork_and_its_promotion_retains_the_primarys_new_writes(
     prepare: Prepare, mode: Mode, tmp_path: Path
 ) -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await london.set_policy(reencrypt=False)  # a re-encrypted record counts as written
         await london.put("shared/old", b"0")
         await paris.follow(london, mode)
@@ -116,7 +117,7 @@ async def test_secondary_stops_at_a_fork_and_its_promotion_retains_the_primarys_
 async def test_update_primary_just_after_an_announcement_retains_the_rebuilt_primarys_writes(
     announcements: int, tmp_path: Path
 ) -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await paris.follow(london)
         lose = await rebuild(london, tmp_path)
         await asyncio.sleep(200)  # the revisions of a rebuilt cluster stay below these for a while
@@ -135,7 +136,7 @@ async def test_update_primary_just_after_an_announcement_retains_the_rebuilt_pri
 @pytest.mark.parametrize("noticed", [True, False])
 @virtual
 async def test_update_primary_retains_writes_that_primary_lost(prepare: Prepare, noticed: bool, tmp_path: Path) -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await paris.follow(london)
         await fork(london, paris, await prepare(london, tmp_path))
         if noticed:
@@ -149,7 +150,7 @@ async def test_update_primary_retains_writes_that_primary_lost(prepare: Prepare,
 @each_loss
 @virtual
 async def test_forked_primary_does_not_bring_back_a_revoked_sibling(prepare: Prepare, tmp_path: Path) -> None:
-    async with keyed_clusters("London", "Paris", "Oslo") as (london, paris, oslo):
+    async with clusters("London", "Paris", "Oslo", keys=True) as (london, paris, oslo):
         await paris.follow(london)
         await oslo.follow(london)
         lose = await prepare(london, tmp_path)
@@ -166,7 +167,7 @@ async def test_forked_primary_does_not_bring_back_a_revoked_sibling(prepare: Pre
 @each_loss
 @virtual
 async def test_demoting_and_promoting_the_primary_does_not_hide_a_fork(prepare: Prepare, tmp_path: Path) -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await paris.follow(london)
         await fork(london, paris, await prepare(london, tmp_path))
         await london.parts["a"].transitions.demote()
@@ -182,7 +183,7 @@ async def test_fork_is_found_without_timelines_and_outlasts_a_restart(
 ) -> None:
     """Release 0.3.0 writes no timeline."""
     monkeypatch.setattr(TimelineWriter, "step", lambda _writer: asyncio.sleep(0, 60.0))
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await paris.follow(london)
         lose = await prepare(london, tmp_path)
         await asyncio.sleep(200)
@@ -197,7 +198,7 @@ async def test_fork_is_found_without_timelines_and_outlasts_a_restart(
 @each_loss
 @virtual
 async def test_dr_secondary_of_a_performance_secondary_stops_at_its_fork(prepare: Prepare, tmp_path: Path) -> None:
-    async with keyed_clusters("London", "Rome", "Milan") as (london, rome, milan):
+    async with clusters("London", "Rome", "Milan", keys=True) as (london, rome, milan):
         await rome.follow(london, Mode.PERFORMANCE)
         await milan.follow(rome)
         lose = await prepare(rome, tmp_path)
@@ -215,7 +216,7 @@ async def test_dr_secondary_of_a_performance_secondary_stops_at_its_fork(prepare
 @pytest.mark.parametrize("force", [False, True])
 @virtual
 async def test_restore_on_a_live_primary_replicates(force: bool, tmp_path: Path) -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await paris.follow(london)
         file = await save(london)
         await london.restart()

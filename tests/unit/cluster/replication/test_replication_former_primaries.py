@@ -4,9 +4,10 @@ import asyncio
 from itertools import product
 
 import pytest
+from support.clusters import clusters
+from support.clusters.replicating import copy, in_step, until
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
-from support.two_clusters import clusters, copy, in_step, until
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode

@@ -1,7 +1,7 @@
 """The import state applies on a performance secondary, which cannot change it."""
 
 import pytest
-from support.connected_clusters import primary_and_secondary
+from support.clusters import primary_and_secondary
 from support.virtual_time import virtual
 
 from holdfast.core.imports.state import check_activated

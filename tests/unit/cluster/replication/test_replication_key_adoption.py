@@ -4,8 +4,9 @@ import asyncio
 import itertools
 
 import pytest
-from support.keyed_clusters import KeyedCluster, keyed_clusters
-from support.served_clusters import ServedCluster
+from support.clusters import clusters
+from support.clusters.keyed import KeyedCluster
+from support.clusters.served import ServedCluster
 from support.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Applied
@@ -38,7 +39,7 @@ async def replace_records(cluster: KeyedCluster, folder: str) -> int:
 )
 @virtual
 async def test_concurrent_writes_are_neither_undone_nor_left_under_the_old_keys(mode: Mode, folder: str) -> None:
-    async with keyed_clusters("london", "paris") as (london, paris):
+    async with clusters("london", "paris", keys=True) as (london, paris):
         last, _ = await asyncio.gather(replace_records(paris, folder), paris.follow(london, mode))
         assert last > 1
         await paris.decrypt_everything()
@@ -50,7 +51,7 @@ async def test_concurrent_writes_are_neither_undone_nor_left_under_the_old_keys(
 async def test_a_request_that_is_evaluated_again_during_the_first_copy_is_rejected_without_a_fatal_error(
     mode: Mode,
 ) -> None:
-    async with keyed_clusters("london", "paris") as (london, paris):
+    async with clusters("london", "paris", keys=True) as (london, paris):
         await ServedCluster(london).bootstrap()
         served = await ServedCluster(paris).bootstrap()
         paris.seal.on_change(lambda _: served.core.clear_caches())  # as a node does

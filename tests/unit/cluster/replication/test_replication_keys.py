@@ -3,8 +3,9 @@
 import asyncio
 
 import pytest
-from support.keyed_clusters import JOIN_PATH, KeyedCluster, keyed_clusters
-from support.two_clusters import until
+from support.clusters import clusters
+from support.clusters.keyed import JOIN_PATH, KeyedCluster
+from support.clusters.replicating import until
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication import unsent, wire
@@ -52,7 +53,7 @@ async def diverge(london: KeyedCluster, paris: KeyedCluster, rome: KeyedCluster)
 
 @virtual
 async def test_secondaries_that_were_sealed_or_offline_while_terms_were_dropped_decrypt_their_records() -> None:
-    async with keyed_clusters("London", "Paris", "Rome") as (london, paris, rome):
+    async with clusters("London", "Paris", "Rome", keys=True) as (london, paris, rome):
         await paris.follow(london)
         await rome.follow(london, Mode.PERFORMANCE)
         await rome.put("local/token", b"of Rome")
@@ -77,7 +78,7 @@ async def test_secondaries_that_were_sealed_or_offline_while_terms_were_dropped_
 
 @virtual
 async def test_a_secondary_re_encrypts_its_own_records_after_a_rotation_and_not_those_of_its_primary() -> None:
-    async with keyed_clusters("London", "Rome", "Milan") as (london, rome, milan):
+    async with clusters("London", "Rome", "Milan", keys=True) as (london, rome, milan):
         await london.set_policy(reencrypt=False)
         await rome.follow(london, Mode.PERFORMANCE)
         await milan.follow(rome)  # which makes Rome a primary as well
@@ -97,7 +98,7 @@ async def test_a_secondary_re_encrypts_its_own_records_after_a_rotation_and_not_
 
 @virtual
 async def test_a_record_decrypts_after_another_key_took_its_term_number() -> None:
-    async with keyed_clusters("London", "Paris", "Rome") as (london, paris, rome):
+    async with clusters("London", "Paris", "Rome", keys=True) as (london, paris, rome):
         await rome.set_policy(reencrypt=False)
         await diverge(london, paris, rome)
         await paris.put("shared/x", b"of Paris")
@@ -119,7 +120,7 @@ async def test_a_record_decrypts_after_another_key_took_its_term_number() -> Non
 
 @virtual
 async def test_a_copy_brings_the_retained_keys_that_the_records_of_a_performance_secondary_need() -> None:
-    async with keyed_clusters("London", "Rome", "Milan") as (london, rome, milan):
+    async with clusters("London", "Rome", "Milan", keys=True) as (london, rome, milan):
         await rome.follow(london, Mode.PERFORMANCE)
         await milan.follow(rome)
         milan.disconnect(rome)
@@ -147,7 +148,7 @@ async def test_a_copy_brings_the_retained_keys_that_the_records_of_a_performance
 
 @virtual
 async def test_rolling_back_a_copy_loses_neither_the_keys_before_it_nor_those_it_brought() -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await paris.follow(london)
         paris.disconnect(london)
         await london.drop_old_terms()
@@ -170,7 +171,7 @@ async def test_rolling_back_a_copy_loses_neither_the_keys_before_it_nor_those_it
 
 @virtual
 async def test_a_superseded_primary_decrypts_its_own_and_its_unsent_records() -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await paris.follow(london)
         paris.disconnect(london)
         await london.drop_old_terms()
@@ -194,7 +195,7 @@ async def test_a_superseded_primary_decrypts_its_own_and_its_unsent_records() ->
 
 @virtual
 async def test_a_re_encryption_from_before_a_failover_does_not_drop_terms_after_the_failback() -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await paris.set_policy(reencrypt=False)
         await paris.follow(london)
         paris.disconnect(london)
@@ -220,7 +221,7 @@ async def test_a_re_encryption_from_before_a_failover_does_not_drop_terms_after_
 
 @virtual
 async def test_secondary_reports_records_whose_key_was_lost_and_continues_receiving() -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await paris.put(key_policy.PATH, encode_after_format(key_policy.KeyPolicy(rate=100)))
         await paris.follow(london)
         await until(lambda: paris.keys.retirement.undecryptable == 0, "a first check")
@@ -238,7 +239,7 @@ async def test_secondary_reports_records_whose_key_was_lost_and_continues_receiv
 
 @virtual
 async def test_a_primary_drops_no_term_while_its_secondaries_may_run_the_previous_release() -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
 
         async def set_level(level: FeatureLevel) -> None:
             seal = london.raft.state.get(SEAL_KEY)

@@ -3,8 +3,8 @@
 import secrets
 
 import pytest
-from support.keyed_clusters import keyed_clusters
-from support.served_clusters import ServedCluster
+from support.clusters import clusters
+from support.clusters.served import ServedCluster
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
@@ -25,7 +25,7 @@ async def test_a_secondary_adds_the_10000th_mount_and_namespace() -> None:
         for number in range(9999)
     }
     namespaces = {f"ns{number}/": Namespace(id=f"{number:06}", uuid=f"{number:036}") for number in range(9999)}
-    async with keyed_clusters("london", "rome") as (first, second):
+    async with clusters("london", "rome", keys=True) as (first, second):
         london, rome = await ServedCluster(first).bootstrap(), await ServedCluster(second).bootstrap()
         for path, table in ((ROOT.shared(MOUNTS_NAME), MountTable(mounts)), (TABLE_PATH, Namespaces(namespaces))):
             txn = Transaction(london.consensus, london.open_barrier())

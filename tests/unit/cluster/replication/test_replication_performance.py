@@ -4,7 +4,8 @@ import asyncio
 
 import msgspec
 import pytest
-from support.two_clusters import ReplicatingCluster, clusters, copy, follow, in_step, secret_key, until
+from support.clusters import clusters
+from support.clusters.replicating import ReplicatingCluster, copy, follow, in_step, secret_key, until
 from support.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Duplicate, Outcome

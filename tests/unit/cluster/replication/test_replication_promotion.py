@@ -6,7 +6,8 @@ from functools import partial
 
 import msgspec
 import pytest
-from support.two_clusters import ReplicatingCluster, clusters, copy, follow, in_step, role_of, secret_key, until
+from support.clusters import clusters
+from support.clusters.replicating import ReplicatingCluster, copy, follow, in_step, role_of, secret_key, until
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication import deletions, epochs, undo, unsent

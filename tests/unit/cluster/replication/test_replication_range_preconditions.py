@@ -4,7 +4,8 @@ import asyncio
 from typing import Any
 
 import pytest
-from support.connected_clusters import ConnectedCluster, primary_and_secondary
+from support.clusters import primary_and_secondary
+from support.clusters.served import ServedCluster
 from support.folder_engine import FolderEngine
 from support.virtual_time import virtual
 
@@ -17,7 +18,7 @@ from holdfast.storage.batch import Batch
 from holdfast.storage.transaction import Transaction
 
 
-def before_next_write(primary: ConnectedCluster, *request: Any) -> list[Batch]:
+def before_next_write(primary: ServedCluster, *request: Any) -> list[Batch]:
     """Have the primary serve a request just before the secondary's next write. Return the batches that it receives."""
     handlers = primary.cluster.world.ends["A", "a"].handlers
     propose, received = handlers[wire.PROPOSE], list[Batch]()
@@ -33,7 +34,7 @@ def before_next_write(primary: ConnectedCluster, *request: Any) -> list[Batch]:
     return received
 
 
-async def listing(cluster: ConnectedCluster, folder: str) -> Transaction:
+async def listing(cluster: ServedCluster, folder: str) -> Transaction:
     """Return a transaction that lists a folder and writes a shared record."""
     txn = Transaction(cluster.consensus, cluster.open_barrier())
     txn.check_listings()

@@ -7,9 +7,10 @@ from typing import Any
 from unittest.mock import AsyncMock, patch
 
 import pytest
-from support.keyed_clusters import JOIN_PATH, KeyedCluster, keyed_clusters
-from support.served_clusters import ServedCluster
-from support.two_clusters import until
+from support.clusters import clusters
+from support.clusters.keyed import JOIN_PATH, KeyedCluster
+from support.clusters.replicating import until
+from support.clusters.served import ServedCluster
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
@@ -44,7 +45,7 @@ class Secondary:
 
 @asynccontextmanager
 async def replicating(mode: Mode = Mode.DR) -> AsyncIterator[tuple[ServedCluster, Secondary]]:
-    async with keyed_clusters("london", "paris") as (london, paris):
+    async with clusters("london", "paris", keys=True) as (london, paris):
         served = await ServedCluster(london).bootstrap()
         await served.enable_kv("kv", "payments")
         await served.ask("update", "secret/data/x", {"data": {"a": 1}})

@@ -4,9 +4,10 @@ import asyncio
 from typing import Any
 
 import pytest
-from support.connected_clusters import ConnectedCluster, primary_and_secondary
+from support.clusters import primary_and_secondary
+from support.clusters.served import ServedCluster
 from support.core_node import settled
-from support.lease_rig import Counts
+from support.node.jobs import Counts
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.removed_mounts import RemovedMounts
@@ -47,14 +48,14 @@ class UsersEngine:
         self.users -= 1
 
 
-def housekeeper(cluster: ConnectedCluster) -> Housekeeper:
+def housekeeper(cluster: ServedCluster) -> Housekeeper:
     replication = cluster.replication
     return cluster.housekeeper(
         secondary=lambda: replication.state_tracker.secondary, removed_mounts=RemovedMounts(replication)
     )
 
 
-async def revoke_due_leases(cluster: ConnectedCluster, engine: Engine) -> None:
+async def revoke_due_leases(cluster: ServedCluster, engine: Engine) -> None:
     manager = ExpirationManager(
         cluster.consensus,
         barrier=cluster.open_barrier,

@@ -5,10 +5,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.connected_clusters import primary_and_secondary
-from support.keyed_clusters import KeyedCluster, keyed_clusters
+from support.clusters import clusters, primary_and_secondary
+from support.clusters.keyed import KeyedCluster
+from support.clusters.replicating import copy, in_step, until
 from support.keyed_restores import force_restore, restore, save
-from support.two_clusters import clusters, copy, in_step, until
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication import receiver
@@ -43,7 +43,7 @@ def drop_terms_early(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @virtual
 async def test_a_forced_restore_undoes_no_revocation_and_no_filter(tmp_path: Path) -> None:
-    async with keyed_clusters("London", "Rome", "Oslo") as (london, rome, oslo):
+    async with clusters("London", "Rome", "Oslo", keys=True) as (london, rome, oslo):
         await rome.follow(london, Mode.PERFORMANCE)
         await oslo.follow(london, Mode.PERFORMANCE)
         transitions = london.parts["a"].transitions
@@ -69,7 +69,7 @@ async def test_a_forced_restore_undoes_no_revocation_and_no_filter(tmp_path: Pat
 
 @virtual
 async def test_a_forced_restore_invalidates_the_batch_tokens_of_a_secondary_that_joined_later(tmp_path: Path) -> None:
-    async with keyed_clusters("London", "Oslo") as (london, oslo):
+    async with clusters("London", "Oslo", keys=True) as (london, oslo):
         file = await save(london)
         await oslo.follow(london, Mode.PERFORMANCE)
         await revoke(london, "Oslo")
@@ -81,7 +81,7 @@ async def test_a_forced_restore_invalidates_the_batch_tokens_of_a_secondary_that
 
 @virtual
 async def test_a_fenced_primary_rejects_a_restore(tmp_path: Path) -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await paris.follow(london)
         file = await save(london)
         await london.parts["a"].transitions.stop_writes_after(10)
@@ -94,7 +94,7 @@ async def test_a_fenced_primary_rejects_a_restore(tmp_path: Path) -> None:
 
 @virtual
 async def test_a_restore_into_a_new_cluster_keeps_the_secondaries_of_the_snapshot(tmp_path: Path) -> None:
-    async with keyed_clusters("London", "Paris", "New") as (london, paris, new):
+    async with clusters("London", "Paris", "New", keys=True) as (london, paris, new):
         await paris.follow(london)
         await force_restore(new, await save(london), tmp_path)
         assert [entry.id for entry in state_of(new).secondaries] == ["Paris"]
@@ -103,7 +103,7 @@ async def test_a_restore_into_a_new_cluster_keeps_the_secondaries_of_the_snapsho
 
 @virtual
 async def test_at_feature_level_1_a_forced_restore_that_undoes_a_revocation_is_rejected(tmp_path: Path) -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await set_level(london, FeatureLevel.V0_2)
         await paris.follow(london)
         file = await save(london)
@@ -139,7 +139,7 @@ async def test_a_restored_primary_with_more_own_records_than_fit_in_a_batch_can_
 
 @virtual
 async def test_the_own_records_of_a_restored_secondary_keep_a_revision() -> None:
-    async with keyed_clusters("London", "Rome") as (london, rome):
+    async with clusters("London", "Rome", keys=True) as (london, rome):
         await rome.follow(london, Mode.PERFORMANCE)
         await rome.put("local/token", b"of Rome")
         await rome.restore(await rome.snapshot())
@@ -160,7 +160,7 @@ async def promote_at_level_1(london: KeyedCluster, paris: KeyedCluster) -> None:
 
 @virtual
 async def test_the_level_falls_only_when_a_copy_can_no_longer_be_rolled_back(monkeypatch: pytest.MonkeyPatch) -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await promote_at_level_1(london, paris)
         await paris.put("shared/x", b"of Paris")
         commit, levels = receiver.Receiver.commit, set()
@@ -177,7 +177,7 @@ async def test_the_level_falls_only_when_a_copy_can_no_longer_be_rolled_back(mon
 
 @virtual
 async def test_the_level_does_not_fall_while_the_keyring_link_needs_it() -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await promote_at_level_1(london, paris)
         await london.rotate_root_key()
         paris.reconnect(london)
@@ -204,7 +204,7 @@ async def test_a_secondary_above_the_level_of_its_primary_writes_no_shared_data(
 async def test_the_feed_continues_after_a_restore_that_conflicted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await paris.follow(london)
         commit = london.raft.restore
 

@@ -3,8 +3,9 @@
 import asyncio
 
 import pytest
-from support.keyed_clusters import KeyedCluster, keyed_clusters
-from support.two_clusters import until
+from support.clusters import clusters
+from support.clusters.keyed import KeyedCluster
+from support.clusters.replicating import until
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode, ReplicationState
@@ -28,7 +29,7 @@ async def revoke(primary: KeyedCluster, name: str) -> tuple[str, ...]:
 
 @virtual
 async def test_after_a_root_key_rotation_only_the_remaining_secondaries_can_open_the_keyring() -> None:
-    async with keyed_clusters("London", "Paris", "Rome", "Milan", "Oslo") as (london, paris, rome, milan, oslo):
+    async with clusters("London", "Paris", "Rome", "Milan", "Oslo", keys=True) as (london, paris, rome, milan, oslo):
         await paris.follow(london)
         await oslo.follow(london, Mode.PERFORMANCE)
         await rome.follow(london, Mode.PERFORMANCE)
@@ -64,7 +65,7 @@ async def test_after_a_root_key_rotation_only_the_remaining_secondaries_can_open
 
 @virtual
 async def test_a_later_secondary_is_promoted_rotates_the_root_key_again_and_the_old_primary_follows() -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await london.rotate_root_key()
         await paris.follow(london)
         await london.hears_from_secondaries()
@@ -84,7 +85,7 @@ async def test_a_later_secondary_is_promoted_rotates_the_root_key_again_and_the_
 
 @virtual
 async def test_a_cluster_rejects_a_keyring_that_it_cannot_open_until_it_is_given_a_new_token() -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await paris.follow(london)
         await london.hears_from_secondaries()
         paris.disconnect(london)
@@ -104,7 +105,7 @@ async def test_a_cluster_rejects_a_keyring_that_it_cannot_open_until_it_is_given
 
 @virtual
 async def test_the_root_key_is_not_rotated_where_that_would_lock_out_a_secondary_or_protect_nothing() -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await paris.follow(london)
         with pytest.raises(FailedPrecondition, match="Paris has not reported its public key"):
             await london.rotate_root_key()
@@ -120,7 +121,7 @@ async def test_the_root_key_is_not_rotated_where_that_would_lock_out_a_secondary
 
 @virtual
 async def test_the_first_primary_cannot_store_rotated_keys_under_its_original_root_key() -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         await paris.follow(london)
         await paris.promote()
         await london.catch_up(paris)
@@ -134,7 +135,7 @@ async def test_the_first_primary_cannot_store_rotated_keys_under_its_original_ro
 
 @virtual
 async def test_the_new_key_is_not_encrypted_to_a_cluster_that_a_disconnected_secondary_revoked() -> None:
-    async with keyed_clusters("London", "Rome", "Milan") as (london, rome, milan):
+    async with clusters("London", "Rome", "Milan", keys=True) as (london, rome, milan):
         await rome.follow(london, Mode.PERFORMANCE)
         await milan.follow(rome)
         await until(lambda: standing(london).secondaries[0].downstream, "London knows Milan")
@@ -153,7 +154,7 @@ async def test_the_new_key_is_not_encrypted_to_a_cluster_that_a_disconnected_sec
 
 @virtual
 async def test_at_feature_level_1_a_revocation_warns_and_writes_no_new_format() -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         seal = with_level(london.raft.state.values([SEAL_KEY])[0] or b"", FeatureLevel.V0_2)
         await london.raft.propose(Batch(puts=(Put(SEAL_KEY, seal),)), timeout_s=10)
         await paris.follow(london)

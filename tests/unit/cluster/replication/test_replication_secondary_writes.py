@@ -4,7 +4,8 @@ import asyncio
 from typing import Any
 
 import pytest
-from support.connected_clusters import ConnectedCluster, primary_and_secondary
+from support.clusters import primary_and_secondary
+from support.clusters.served import ServedCluster
 from support.core_node import request_id
 from support.virtual_time import virtual
 
@@ -16,7 +17,7 @@ from holdfast.proto.errors import NotFound, NotLeader, OutcomeUnknown, Unauthent
 SECRET = {"data": {"a": "1"}}
 
 
-def lose_next_response(primary: ConnectedCluster) -> None:
+def lose_next_response(primary: ServedCluster) -> None:
     """Have the primary commit the next write of the secondary, and cut the link before it responds."""
     handlers = primary.cluster.world.ends["A", "a"].handlers
     propose = handlers[wire.PROPOSE]
@@ -29,13 +30,13 @@ def lose_next_response(primary: ConnectedCluster) -> None:
     handlers[wire.PROPOSE] = cutting
 
 
-async def limited_token(secondary: ConnectedCluster, uses: int) -> str:
+async def limited_token(secondary: ServedCluster, uses: int) -> str:
     policy = 'path "secret/*" { capabilities = ["create", "read", "update", "delete"] }'
     await secondary.ask("update", "sys/policies/acl/writer", {"policy": policy})
     return await secondary.token_by("auth/token/create", {"policies": ["writer"], "num_uses": uses})
 
 
-async def single_use_login(primary: ConnectedCluster, secondary: ConnectedCluster) -> dict[str, Any]:
+async def single_use_login(primary: ServedCluster, secondary: ServedCluster) -> dict[str, Any]:
     await primary.ask("update", "sys/auth/approle", {"type": "approle"})
     await primary.ask("update", "auth/approle/role/app", {"secret_id_num_uses": 1})
     role_id = (await primary.ask("read", "auth/approle/role/app/role-id"))["role_id"]

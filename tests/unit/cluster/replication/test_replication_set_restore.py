@@ -3,9 +3,10 @@
 from pathlib import Path
 
 import pytest
-from support.keyed_clusters import JOIN_PATH, keyed_clusters
+from support.clusters import clusters
+from support.clusters.keyed import JOIN_PATH
+from support.clusters.replicating import until
 from support.keyed_restores import restore, save
-from support.two_clusters import until
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
@@ -20,7 +21,7 @@ def drop_terms_early(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize("case", ["plain", "forced", "keys dropped", "root key rotated", "saved by a secondary"])
 @virtual
 async def test_restore_after_a_failover_replaces_only_the_data(case: str, tmp_path: Path) -> None:
-    async with keyed_clusters("London", "Paris", "Oslo") as (london, paris, oslo):
+    async with clusters("London", "Paris", "Oslo", keys=True) as (london, paris, oslo):
         await london.put("shared/x", b"night")
         await paris.follow(london)
         await oslo.follow(london)
@@ -52,7 +53,7 @@ async def test_restore_after_a_failover_replaces_only_the_data(case: str, tmp_pa
 
 @virtual
 async def test_snapshot_of_a_performance_secondary_needs_force(tmp_path: Path) -> None:
-    async with keyed_clusters("London", "Rome") as (london, rome):
+    async with clusters("London", "Rome", keys=True) as (london, rome):
         await rome.follow(london, Mode.PERFORMANCE)
         for cluster, other in ((london, rome), (rome, london)):
             with pytest.raises(FailedPrecondition, match="performance secondary"):
@@ -61,7 +62,7 @@ async def test_snapshot_of_a_performance_secondary_needs_force(tmp_path: Path) -
 
 @virtual
 async def test_forced_restore_never_takes_the_identity_of_a_known_cluster(tmp_path: Path) -> None:
-    async with keyed_clusters("London", "Paris") as (london, paris):
+    async with clusters("London", "Paris", keys=True) as (london, paris):
         file = await save(paris)  # with the keys that it had before it became a secondary
         await paris.follow(london)
         with pytest.raises(FailedPrecondition, match="a second Paris"):

@@ -1,6 +1,7 @@
 """A watch that resumes in a replicating cluster reports what it missed, or tells its client to resynchronize."""
 
-from support.connected_clusters import ConnectedCluster, primary_and_secondary
+from support.clusters import primary_and_secondary
+from support.clusters.served import ServedCluster
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
@@ -8,7 +9,7 @@ from holdfast.core.watch import Changed, Established, Heartbeat, Resynchronize
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
 
 
-async def resume(cluster: ConnectedCluster, since: int) -> tuple[list[type], int]:
+async def resume(cluster: ServedCluster, since: int) -> tuple[list[type], int]:
     """Watch `secret/db` until the first heartbeat. Return the kinds of messages before it, and its position."""
     request = cluster.request("read", "secret/data/db", needs=VERSIONED_SECRETS)
     kinds: list[type] = []
@@ -21,7 +22,7 @@ async def resume(cluster: ConnectedCluster, since: int) -> tuple[list[type], int
     raise AssertionError("a watch ends with an error")
 
 
-async def write(cluster: ConnectedCluster, name: str = "db", times: int = 1) -> None:
+async def write(cluster: ServedCluster, name: str = "db", times: int = 1) -> None:
     for _ in range(times):
         await cluster.ask("update", f"secret/data/{name}", {"data": {"a": "1"}})
 

@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 from cryptography import x509
-from support.connected_clusters import ConnectedCluster, primary_and_secondary
+from support.clusters import primary_and_secondary
+from support.clusters.served import ServedCluster
 from support.virtual_time import virtual
 
 from holdfast.core.background.deferred_writes import DeferredWrites
@@ -13,17 +14,17 @@ from holdfast.engines.pki import PkiEngine
 from holdfast.proto.errors import PermissionDenied, Unavailable
 
 
-async def send_deferred(cluster: ConnectedCluster) -> None:
+async def send_deferred(cluster: ServedCluster) -> None:
     await DeferredWrites(cluster.consensus, barrier=cluster.open_barrier, can_write=lambda: True).turn()
 
 
-async def lose(primary: ConnectedCluster, secondary: ConnectedCluster) -> None:
+async def lose(primary: ServedCluster, secondary: ServedCluster) -> None:
     await secondary.catch_up(primary)
     secondary.disconnect(primary)
     await asyncio.sleep(2)
 
 
-async def approle(cluster: ConnectedCluster, name: str, **role: Any) -> dict[str, Any]:
+async def approle(cluster: ServedCluster, name: str, **role: Any) -> dict[str, Any]:
     await cluster.ask("update", f"auth/site/role/{name}", role)
     role_id = (await cluster.ask("read", f"auth/site/role/{name}/role-id"))["role_id"]
     secret_id = (await cluster.ask("update", f"auth/site/role/{name}/secret-id"))["secret_id"]

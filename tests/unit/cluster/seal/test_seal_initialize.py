@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 from support.local_consensus import Fault, LocalConsensus
-from support.seal_rig import bootstrap, initialized, manager_of, stream, unsealed
+from support.seal_managers import bootstrap, initialized, manager_of, stream, unsealed
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Duplicate, Role
 from holdfast.cluster.seal.initialize import commit, prepare, split_counts

@@ -5,7 +5,7 @@ import asyncio
 import msgspec
 import pytest
 from support.local_consensus import Fault, LocalConsensus
-from support.seal_rig import (
+from support.seal_managers import (
     BOOTSTRAP_PATH,
     BOOTSTRAP_VALUE,
     Clock,

@@ -6,7 +6,15 @@ import pickle
 
 import pytest
 from support.local_consensus import LocalConsensus
-from support.seal_rig import BOOTSTRAP_PATH, BOOTSTRAP_VALUE, initialized, manager_of, sealed_node, stream, unsealed
+from support.seal_managers import (
+    BOOTSTRAP_PATH,
+    BOOTSTRAP_VALUE,
+    initialized,
+    manager_of,
+    sealed_node,
+    stream,
+    unsealed,
+)
 
 from holdfast.cluster.raft.consensus import Applied, Role
 from holdfast.cluster.seal.records import KEYRING_KEY, SEAL_KEY, decode_config

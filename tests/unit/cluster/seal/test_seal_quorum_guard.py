@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 from support.local_consensus import LocalConsensus
-from support.seal_rig import Clock, initialized, manager_of, unsealed
+from support.seal_managers import Clock, initialized, manager_of, unsealed
 
 from holdfast.cluster.raft.consensus import Member
 from holdfast.cluster.runtime import Runtime

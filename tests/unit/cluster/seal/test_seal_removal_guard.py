@@ -1,7 +1,7 @@
 """A node that was removed drops its keys, and does not keep any that it is given afterwards."""
 
 from support.local_consensus import LocalConsensus
-from support.seal_rig import initialized, manager_of, unsealed
+from support.seal_managers import initialized, manager_of, unsealed
 
 from holdfast.cluster.raft.consensus import Member
 from holdfast.cluster.seal.quorum_guard import REASON, RemovalGuard

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from support.local_consensus import Fault, LocalConsensus
-from support.seal_rig import BOOTSTRAP_PATH, BOOTSTRAP_VALUE, manager_of, open_node, stream, unsealed
+from support.seal_managers import BOOTSTRAP_PATH, BOOTSTRAP_VALUE, manager_of, open_node, stream, unsealed
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted
 from holdfast.cluster.seal.records import KEYRING_KEY

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from support.front_end import Port, Switchboard
 from support.local_consensus import LocalConsensus
-from support.seal_rig import Clock, initialized, manager_of, stream, unsealed
+from support.seal_managers import Clock, initialized, manager_of, stream, unsealed
 
 from holdfast.cluster.raft.consensus import Member, Role
 from holdfast.cluster.runtime import Runtime

@@ -1,7 +1,7 @@
 """Collecting shares: every way a ceremony goes on, ends or is refused."""
 
 import pytest
-from support.seal_rig import stream
+from support.seal_managers import stream
 
 from holdfast.cluster.seal import shamir
 from holdfast.cluster.seal.shares import Share, rejected

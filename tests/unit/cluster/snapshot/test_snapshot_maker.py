@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
-from support.seal_rig import open_node
+from support.seal_managers import open_node
 
 from holdfast.cluster.raft.membership import Configuration
 from holdfast.cluster.raft.state_copy import CopiedState

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.audit_search_rig import AuditedNode, audited_node, rule
+from support.node.audit_search import AuditedNode, audited_node, rule
 
 from holdfast.core.access import draft_policy, path_access
 from holdfast.core.audit_search import scanner

@@ -12,10 +12,10 @@ from unittest import mock
 
 import msgspec
 import pytest
-from support.audit_search_rig import audited_node, rule
 from support.core_node import CoreNode, Recording
 from support.local_consensus import Fault
-from support.worker_rig import worker_rig
+from support.node.audit_search import audited_node, rule
+from support.node.workers import node_with_workers
 
 from holdfast.core.audit import AuditBroker, AuditEntry
 from holdfast.core.audit.entries import audit_caller
@@ -56,16 +56,16 @@ async def test_write_that_is_cancelled_at_any_step_has_its_true_outcome(process:
     device = Recording()
     broker = AuditBroker([device])
     with mock.patch("holdfast.core.audit.devices.AuditDevices.current", lambda _, txn: broker.current(txn)):
-        async with worker_rig() as rig:
-            sender = rig.node if process == "main" else rig.workers[0]
+        async with node_with_workers() as rig:
+            sender = rig if process == "main" else rig.workers[0]
             rig.workers[0].core.main.accepts_batches = process == "worker"
-            rig.node.consensus.commit_turns = 3
+            rig.consensus.commit_turns = 3
             await sender.ask("update", "secret/data/warm", VALUE)
             count = await cancel_at_every_step(lambda number: sender.ask("update", f"secret/data/{number}", VALUE))
             entries, stored = list(device.entries), []
             for number in range(count):
                 with contextlib.suppress(NotFound):
-                    await rig.node.ask("read", f"secret/data/{number}")
+                    await rig.ask("read", f"secret/data/{number}")
                     stored.append(number)
     assert 3 < len(stored) < count
     for number in range(count):

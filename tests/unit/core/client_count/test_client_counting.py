@@ -8,7 +8,7 @@ import pytest
 from support.client_count import CountingNode
 from support.core_node import CoreNode
 from support.feature_levels import set_level
-from support.worker_rig import worker_rig
+from support.node.workers import node_with_workers
 
 from holdfast.core.client_count import collector, export, store
 from holdfast.core.client_count.collector import ClientCollector
@@ -102,8 +102,8 @@ async def test_clients_wait_for_a_leader_up_to_a_limit(monkeypatch: pytest.Monke
 
 
 async def test_workers_count_a_shared_client_once() -> None:
-    async with worker_rig() as rig:
-        node = rig.node
+    async with node_with_workers() as rig:
+        node = rig
         await node.ask("update", "sys/policies/acl/reader", READER)
         await node.ask("update", "secret/data/a", {"data": {}})
         await node.ask("update", CONFIG, {"enabled": "enable"})

@@ -7,13 +7,15 @@ from typing import Any
 
 import pytest
 from support.core_node import CoreNode, Recording, settled
-from support.lease_rig import LeaseRig
+from support.node.engines import engine_node, restart_node
+from support.node.leases import issue_lease, live_credentials
 from support.stored_state import findings
 
 from holdfast.cluster.drill import DRILL_KEY
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Consistency, SideEffect
@@ -212,26 +214,26 @@ async def test_expired_tokens_are_not_swept_during_an_import() -> None:
 
 
 async def test_external_leases_are_revoked_only_after_activation() -> None:
-    rig = LeaseRig()
-    rig.engine.revokes_in_view = False  # type: ignore[attr-defined]
-    await empty(rig.node)
+    rig = engine_node(LeaseEngine())
+    rig.engines[0].revokes_in_view = False  # type: ignore[attr-defined]
+    await empty(rig)
     await rig.ask("update", "sys/import/begin", DIGEST)
     await rig.ask("update", "sys/mounts/lease", {"type": "leasing"})
     await rig.ask("update", "lease/config/r", {"ttl": "60s", "max_ttl": "1h"})
-    _, revoked = await rig.give(), {"lease_id": (await rig.give()).lease_id}
+    _, revoked = await issue_lease(rig), {"lease_id": (await issue_lease(rig)).lease_id}
     await rig.ask("update", "sys/import/finish", DIGEST)
     for path, data in (("renew", revoked), ("revoke", {**revoked, "sync": True})):
         with pytest.raises(FailedPrecondition, match="migrate activate"):
             await rig.ask("update", f"sys/leases/{path}", data)
     await rig.ask("update", "sys/leases/revoke", revoked)
-    rig.restart()
-    await rig.keep()
-    rig.advance(3600)
-    await rig.keep()
-    assert (len(await rig.live()), dict(rig.observer.revocations)) == (2, {})
+    rig = restart_node(rig)
+    await rig.jobs.expire_leases()
+    rig.jobs.advance(3600)
+    await rig.jobs.expire_leases()
+    assert (len(await live_credentials(rig)), dict(rig.jobs.observer.revocations)) == (2, {})
     await rig.ask("update", "sys/import/activate")
-    await rig.keep()
-    assert (await rig.live(), dict(rig.observer.revocations)) == (set(), {"revoked": 2})
+    await rig.jobs.expire_leases()
+    assert (await live_credentials(rig), dict(rig.jobs.observer.revocations)) == (set(), {"revoked": 2})
 
 
 MOUNT = {"type": "userpass", "uuid": "0a1b2c3d-0000-0000-0000-000000000001", "accessor": "auth_userpass_99887766"}
@@ -352,20 +354,20 @@ async def test_a_drill_holds_side_effects_and_periodic_tasks() -> None:
 
 
 async def test_a_drill_holds_the_revocation_of_external_leases() -> None:
-    rig = LeaseRig()
-    rig.engine.revokes_in_view = False  # type: ignore[attr-defined]
-    await rig.node.bootstrap()
+    rig = engine_node(LeaseEngine())
+    rig.engines[0].revokes_in_view = False  # type: ignore[attr-defined]
+    await rig.bootstrap()
     await rig.ask("update", "sys/mounts/lease", {"type": "leasing"})
     await rig.ask("update", "lease/config/r", {"ttl": "60s", "max_ttl": "1h"})
-    await rig.give()
-    await set_drill(rig.node, drill=True)
-    await rig.keep()
-    rig.advance(3600)
-    await rig.keep()
-    assert (len(await rig.live()), dict(rig.observer.revocations)) == (1, {})
-    await set_drill(rig.node, drill=False)
-    await rig.keep()
-    assert (await rig.live(), dict(rig.observer.revocations)) == (set(), {"revoked": 1})
+    await issue_lease(rig)
+    await set_drill(rig, drill=True)
+    await rig.jobs.expire_leases()
+    rig.jobs.advance(3600)
+    await rig.jobs.expire_leases()
+    assert (len(await live_credentials(rig)), dict(rig.jobs.observer.revocations)) == (1, {})
+    await set_drill(rig, drill=False)
+    await rig.jobs.expire_leases()
+    assert (await live_credentials(rig), dict(rig.jobs.observer.revocations)) == (set(), {"revoked": 1})
 
 
 async def test_a_drill_closes_the_import_paths() -> None:
@@ -378,20 +380,20 @@ async def test_a_drill_closes_the_import_paths() -> None:
 
 
 async def test_a_deactivated_cluster_revokes_no_external_lease_until_it_is_activated() -> None:
-    rig = LeaseRig()
-    rig.engine.revokes_in_view = False  # type: ignore[attr-defined]
-    await empty(rig.node)
+    rig = engine_node(LeaseEngine())
+    rig.engines[0].revokes_in_view = False  # type: ignore[attr-defined]
+    await empty(rig)
     await rig.ask("update", "sys/mounts/lease", {"type": "leasing"})
     await rig.ask("update", "lease/config/r", {"ttl": "60s", "max_ttl": "1h"})
-    lease = {"lease_id": (await rig.give()).lease_id}
+    lease = {"lease_id": (await issue_lease(rig)).lease_id}
     await rig.ask("update", "sys/import/deactivate")
     with pytest.raises(FailedPrecondition, match="deactivated"):
         await rig.ask("update", "sys/leases/renew", lease)
-    rig.restart()
-    await rig.keep()
-    rig.advance(3600)
-    await rig.keep()
-    assert len(await rig.live()) == 1
+    rig = restart_node(rig)
+    await rig.jobs.expire_leases()
+    rig.jobs.advance(3600)
+    await rig.jobs.expire_leases()
+    assert len(await live_credentials(rig)) == 1
     await rig.ask("update", "sys/import/activate")
-    await rig.keep()
-    assert (await rig.live(), await phase(rig.node)) == (set(), "none")
+    await rig.jobs.expire_leases()
+    assert (await live_credentials(rig), await phase(rig)) == (set(), "none")

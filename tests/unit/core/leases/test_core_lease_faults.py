@@ -5,7 +5,8 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.lease_rig import LeaseRig
+from support.core_node import CoreNode
+from support.node.leases import count_lease_records, issue_lease, lease_node, live_credentials
 
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.raft.consensus import Role
@@ -25,84 +26,84 @@ from holdfast.storage.transaction import Transaction
 HOUR = 3600
 
 
-async def logged_in(rig: LeaseRig, token_type: str = "service") -> str:
+async def logged_in(rig: CoreNode, token_type: str = "service") -> str:
     """A token of somebody who logged in, who may have credentials."""
     await rig.ask("update", "sys/policies/acl/web", {"policy": 'path "lease/*" { capabilities = ["read"] }'})
     await rig.ask("update", "sys/auth/userpass", {"type": "userpass"})
     user = {"password": "correct horse", "token_policies": "web", "token_ttl": "1h", "token_type": token_type}
     await rig.ask("update", "auth/userpass/users/alice", user)
-    answer = await rig.whole("update", "auth/userpass/login/alice", {"password": "correct horse"}, token="")
+    answer = await rig.respond("update", "auth/userpass/login/alice", {"password": "correct horse"}, token="")
     assert answer.auth is not None
     return str(answer.auth["client_token"])
 
 
 async def test_leases_of_login_tokens_last_their_ttl() -> None:
-    rig = await LeaseRig().start()
-    given = await rig.give(await logged_in(rig))
+    rig = await lease_node()
+    given = await issue_lease(rig, await logged_in(rig))
     assert given.lease_duration_s == 60
     await rig.ask("update", "sys/leases/tidy")
-    await rig.keep()
-    assert len(await rig.live()) == 1
-    renewed = await rig.whole("update", "sys/leases/renew", {"lease_id": given.lease_id, "increment": 60})
+    await rig.jobs.expire_leases()
+    assert len(await live_credentials(rig)) == 1
+    renewed = await rig.respond("update", "sys/leases/renew", {"lease_id": given.lease_id, "increment": 60})
     assert renewed.lease_duration_s == 60
 
 
 @pytest.mark.parametrize("token_type", ["service", "batch"])
 async def test_disabling_auth_method_revokes_leases_of_its_tokens(token_type: str) -> None:
-    rig = await LeaseRig().start()
-    kept = await rig.give()
-    given = await rig.give(await logged_in(rig, token_type))
+    rig = await lease_node()
+    kept = await issue_lease(rig)
+    given = await issue_lease(rig, await logged_in(rig, token_type))
     await rig.ask("delete", "sys/auth/userpass")
     with pytest.raises(FailedPrecondition, match="its token expired or was revoked"):
-        await rig.whole("update", "sys/leases/renew", {"lease_id": given.lease_id})
+        await rig.respond("update", "sys/leases/renew", {"lease_id": given.lease_id})
     for _ in range(10):
-        await rig.housekeeper.step()
-    await rig.keep()
+        await rig.jobs.housekeeper.step()
+    await rig.jobs.expire_leases()
     assert kept.data is not None
-    assert await rig.live() == {kept.data["number"]}
+    assert await live_credentials(rig) == {kept.data["number"]}
     await rig.ask("update", "sys/leases/revoke", {"lease_id": kept.lease_id})
-    await rig.keep()
-    assert await rig.lease_records() == 0
+    await rig.jobs.expire_leases()
+    assert await count_lease_records(rig) == 0
 
 
 @pytest.mark.parametrize("token_type", ["service", "batch"])
 async def test_leases_are_revoked_with_auth_method_removed_by_another_leader(token_type: str) -> None:
-    rig = await LeaseRig().start()
-    await rig.give(await logged_in(rig, token_type))
+    rig = await lease_node()
+    await issue_lease(rig, await logged_in(rig, token_type))
     await rig.ask("delete", "sys/auth/userpass")
-    while not rig.housekeeper._collector.dropped:
-        await rig.housekeeper.step()
-    rig.new_housekeeper()
+    while not rig.jobs.housekeeper._collector.dropped:
+        await rig.jobs.housekeeper.step()
+    rig.jobs.restart_housekeeper()
     for _ in range(10):
-        await rig.housekeeper.step()
-    await rig.keep()
-    assert await rig.live() == set()
+        await rig.jobs.housekeeper.step()
+    await rig.jobs.expire_leases()
+    assert await live_credentials(rig) == set()
 
 
 async def test_irrevocable_lease_does_not_block_auth_method_removal() -> None:
-    rig = await LeaseRig().start()
-    await rig.give(await logged_in(rig, "batch"))
+    rig = await lease_node()
+    await issue_lease(rig, await logged_in(rig, "batch"))
     await rig.ask("update", "lease/config/r", {"failures": 1})
     await rig.ask("delete", "sys/auth/userpass")
     for _ in range(10):
-        await rig.housekeeper.step()
-    await rig.keep()
-    assert rig.housekeeper._collector.dropped == 1
-    assert len(await rig.live()) == 1
+        await rig.jobs.housekeeper.step()
+    await rig.jobs.expire_leases()
+    assert rig.jobs.housekeeper._collector.dropped == 1
+    assert len(await live_credentials(rig)) == 1
 
 
 async def test_auth_method_removal_rescans_swept_tokens() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     await logged_in(rig)
     for _ in range(PAGE):
-        await rig.whole("update", "auth/token/create", {"policies": ["default"]})
+        await rig.respond("update", "auth/token/create", {"policies": ["default"]})
     for _ in range(10):
-        await rig.housekeeper.step()
-    rig.monotonic += SWEEP_S
-    await rig.housekeeper.step()  # a page of a sweep
+        await rig.jobs.housekeeper.step()
+    rig.jobs.monotonic += SWEEP_S
+    await rig.jobs.housekeeper.step()  # a page of a sweep
     await rig.ask("delete", "sys/auth/userpass")
     for _ in range(30):
-        await rig.housekeeper.step()
+        await rig.jobs.housekeeper.step()
     view = _txn(rig).view("local/token")
     entries = [await store.entry_at(view, name) for name in await view.list("id")]
     assert not [entry for entry in entries if entry is None or entry.mount]
@@ -116,24 +117,24 @@ async def test_expired_token_with_more_leases_than_one_batch_is_swept() -> None:
             private = {**answer.lease.private, "kept": "x" * 16_000}
             return msgspec.structs.replace(answer, lease=msgspec.structs.replace(answer.lease, private=private))
 
-    rig = await LeaseRig(Large()).start()
+    rig = await lease_node(Large())
     tokens = []
     for _ in range(5):
-        made = await rig.whole("update", "auth/token/create", {"policies": ["root"]})
+        made = await rig.respond("update", "auth/token/create", {"policies": ["root"]})
         assert made.auth is not None
         tokens.append(made.auth["client_token"])
         for _ in range(40):
-            await rig.give(tokens[-1])
+            await issue_lease(rig, tokens[-1])
     for token in tokens:
         await rig.ask("update", "auth/token/revoke", {"token": token})
-    await rig.keep()
-    assert await rig.live() == set()
-    assert await rig.lease_records() == 0
+    await rig.jobs.expire_leases()
+    assert await live_credentials(rig) == set()
+    assert await count_lease_records(rig) == 0
 
 
 async def test_expiry_during_scan_triggers_rescan(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(expiration_manager, "TICK_S", HOUR)  # only being woken counts
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     looked, again = 0, asyncio.Event()
 
     async def step() -> bool:
@@ -142,15 +143,15 @@ async def test_expiry_during_scan_triggers_rescan(monkeypatch: pytest.MonkeyPatc
         if looked == 2:
             again.set()
         else:
-            rig.keeper._wake.set()
+            rig.jobs.expiration._wake.set()
         return False
 
-    monkeypatch.setattr(rig.keeper, "step", step)
-    rig.keeper._wake.set()
+    monkeypatch.setattr(rig.jobs.expiration, "step", step)
+    rig.jobs.expiration._wake.set()
     loop = LeaderLoop(
         "leases",
-        rig.keeper.turn,
-        rest=rig.keeper.rest,
+        rig.jobs.expiration.turn,
+        rest=rig.jobs.expiration.rest,
         runtime=Runtime(on_fatal=pytest.fail),
         on_failure=pytest.fail,
     )
@@ -161,25 +162,25 @@ async def test_expiry_during_scan_triggers_rescan(monkeypatch: pytest.MonkeyPatc
 
 
 async def test_deposed_leader_starts_no_queued_revocation() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     for _ in range(60):
-        await rig.give()
-    rig.rate_per_s = 25
-    rig.new_keeper()
-    rig.advance(60)
-    await rig.keeper.step()  # begins to lead
-    rig.advance(60)
-    await rig.keeper.step()
-    await rig.keeper.wait_for_revocations()
-    assert rig.observer.revocations == {"revoked": 25}
-    rig.node.consensus.set_role(Role.FOLLOWER)
-    rig.monotonic += 1
-    rig.keeper._begin()
-    assert not rig.keeper._running
-    rig.node.consensus.set_role(Role.LEADER)
-    rig.keeper._begin()
-    assert rig.keeper._running
-    await rig.keeper.wait_for_revocations()
+        await issue_lease(rig)
+    rig.jobs.rate_per_s = 25
+    rig.jobs.restart_expiration()
+    rig.jobs.advance(60)
+    await rig.jobs.expiration.step()  # begins to lead
+    rig.jobs.advance(60)
+    await rig.jobs.expiration.step()
+    await rig.jobs.expiration.wait_for_revocations()
+    assert rig.jobs.observer.revocations == {"revoked": 25}
+    rig.consensus.set_role(Role.FOLLOWER)
+    rig.jobs.monotonic += 1
+    rig.jobs.expiration._begin()
+    assert not rig.jobs.expiration._running
+    rig.consensus.set_role(Role.LEADER)
+    rig.jobs.expiration._begin()
+    assert rig.jobs.expiration._running
+    await rig.jobs.expiration.wait_for_revocations()
 
 
 async def test_hanging_renewal_does_not_block_others() -> None:
@@ -189,75 +190,75 @@ async def test_hanging_renewal_does_not_block_others() -> None:
                 await asyncio.Event().wait()
             await super().renew(context, view)
 
-    rig = await LeaseRig(Hangs()).start()
+    rig = await lease_node(Hangs())
     await rig.ask("update", "lease/config/slow", {"ttl": "60s"})
-    slow, quick = await rig.give(role="slow"), await rig.give()
-    hanging = asyncio.create_task(rig.whole("update", "sys/leases/renew", {"lease_id": slow.lease_id}))
+    slow, quick = await issue_lease(rig, role="slow"), await issue_lease(rig)
+    hanging = asyncio.create_task(rig.respond("update", "sys/leases/renew", {"lease_id": slow.lease_id}))
     for _ in range(20):
         await asyncio.sleep(0)
     async with asyncio.timeout(10):
-        renewed = await rig.whole("update", "sys/leases/renew", {"lease_id": quick.lease_id})
+        renewed = await rig.respond("update", "sys/leases/renew", {"lease_id": quick.lease_id})
     assert renewed.lease_duration_s == 60
     hanging.cancel()
     await asyncio.wait({hanging})
 
 
 async def test_a_lease_of_a_leader_whose_clock_was_ahead_is_revoked_with_its_prefix() -> None:
-    rig = await LeaseRig().start()
-    rig.node.time += HOUR
-    await rig.give()
-    rig.node.time -= HOUR
+    rig = await lease_node()
+    rig.time += HOUR
+    await issue_lease(rig)
+    rig.time -= HOUR
     await rig.ask("update", "sys/leases/revoke-prefix/lease")
-    await rig.keep()
-    assert await rig.live() == set()
+    await rig.jobs.expire_leases()
+    assert await live_credentials(rig) == set()
 
 
 async def test_lease_issued_after_prefix_revocation_survives_despite_clock_skew() -> None:
-    rig = await LeaseRig().start(ttl="2h", max_ttl="4h")
-    before = await rig.give()
+    rig = await lease_node(ttl="2h", max_ttl="4h")
+    before = await issue_lease(rig)
     await rig.ask("update", "sys/leases/revoke-prefix/lease")
-    rig.node.time -= HOUR
-    after = await rig.give()
-    rig.node.time += HOUR
-    await rig.keep()
+    rig.time -= HOUR
+    after = await issue_lease(rig)
+    rig.time += HOUR
+    await rig.jobs.expire_leases()
     assert before.data is not None
     assert after.data is not None
-    assert await rig.live() == {after.data["number"]}
+    assert await live_credentials(rig) == {after.data["number"]}
 
 
 async def test_new_leader_finishes_revocations_of_leader_with_fast_clock() -> None:
-    rig = await LeaseRig().start()
-    given = await rig.give()
-    rig.node.time += HOUR
+    rig = await lease_node()
+    given = await issue_lease(rig)
+    rig.time += HOUR
     await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})
-    rig.node.time -= HOUR
-    rig.new_keeper()
-    await rig.keep()
-    assert await rig.live() == set()
+    rig.time -= HOUR
+    rig.jobs.restart_expiration()
+    await rig.jobs.expire_leases()
+    assert await live_credentials(rig) == set()
 
 
 async def test_namespace_token_sweep_is_not_starved() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     await rig.ask("update", "sys/namespaces/team")
-    made = await rig.whole("update", "auth/token/create", {"policies": ["default"]}, namespace="team")
+    made = await rig.respond("update", "auth/token/create", {"policies": ["default"]}, namespace="team")
     assert made.auth is not None
     token = made.auth["client_token"]
     await rig.ask("update", "cubbyhole/kept", {"a": 1}, namespace="team", token=token)
     await rig.ask("update", "auth/token/revoke", {"token": token}, namespace="team")
     for _ in range(20):
         for _ in range(2):
-            busy = await rig.whole("update", "auth/token/create", {"policies": ["default"]})
+            busy = await rig.respond("update", "auth/token/create", {"policies": ["default"]})
             assert busy.auth is not None
             await rig.ask("update", "auth/token/revoke", {"token": busy.auth["client_token"]})
-        await rig.keeper.step()
+        await rig.jobs.expiration.step()
     table = await _scope(rig, "team/")
     assert not list(await _txn(rig).list(f"local/ns/{table.uuid}/token/ended"))
 
 
 async def test_locked_namespace_rejects_unwrap_from_outside() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     await rig.ask("update", "sys/namespaces/team")
-    wrapped = await rig.whole("update", "sys/wrapping/wrap", {"a": "b"}, namespace="team", wrap_ttl_s=60)
+    wrapped = await rig.respond("update", "sys/wrapping/wrap", {"a": "b"}, namespace="team", wrap_ttl_s=60)
     assert wrapped.wrap_info is not None
     token = wrapped.wrap_info["token"]
     await rig.ask("update", "sys/namespaces/api-lock/lock/team")
@@ -267,14 +268,14 @@ async def test_locked_namespace_rejects_unwrap_from_outside() -> None:
 
 
 async def test_lease_in_locked_namespace_is_not_renewed_from_parent() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     await rig.ask("update", "sys/namespaces/team")
     await rig.ask("update", "sys/mounts/lease", {"type": "leasing"}, namespace="team")
     await rig.ask("update", "lease/config/r", {"ttl": "60s"}, namespace="team")
-    given = await rig.whole("read", "lease/creds/r", namespace="team")
+    given = await rig.respond("read", "lease/creds/r", namespace="team")
     await rig.ask("update", "sys/namespaces/api-lock/lock/team")
     with pytest.raises(NamespaceLocked):
-        await rig.whole("update", "sys/leases/renew", {"lease_id": f"team/{given.lease_id}"})
+        await rig.respond("update", "sys/leases/renew", {"lease_id": f"team/{given.lease_id}"})
 
 
 async def test_revocation_backs_off_while_proposals_fail() -> None:
@@ -286,55 +287,55 @@ async def test_revocation_backs_off_while_proposals_fail() -> None:
             await super().revoke(context, view)
 
     engine = Counts()
-    rig = await LeaseRig(engine).start()
-    given = await rig.give()
+    rig = await lease_node(engine)
+    given = await issue_lease(rig)
     await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})
-    propose = rig.node.consensus.propose
+    propose = rig.consensus.propose
 
     async def refuse(*args: Any, **kwargs: Any) -> Any:
         if engine.asked:
             raise Overloaded("too much")
         return await propose(*args, **kwargs)
 
-    rig.node.consensus.propose = refuse  # type: ignore[method-assign]
+    rig.consensus.propose = refuse  # type: ignore[method-assign]
     for _ in range(50):
-        await rig.keeper.step()
-        await rig.keeper.wait_for_revocations()
+        await rig.jobs.expiration.step()
+        await rig.jobs.expiration.wait_for_revocations()
     assert engine.asked == 1
-    rig.node.consensus.propose = propose  # type: ignore[method-assign]
-    rig.advance(5)
-    await rig.keep()
-    assert await rig.live() == set()
+    rig.consensus.propose = propose  # type: ignore[method-assign]
+    rig.jobs.advance(5)
+    await rig.jobs.expire_leases()
+    assert await live_credentials(rig) == set()
 
 
 async def test_slow_leader_does_not_trigger_outage_grace() -> None:
-    rig = await LeaseRig().start()
-    propose = rig.node.consensus.propose
+    rig = await lease_node()
+    propose = rig.consensus.propose
 
     async def slow(*args: Any, **kwargs: Any) -> Any:
-        rig.monotonic += 6
-        rig.node.time += 6
+        rig.jobs.monotonic += 6
+        rig.time += 6
         return await propose(*args, **kwargs)
 
-    await rig.give()
-    rig.new_keeper()
+    await issue_lease(rig)
+    rig.jobs.restart_expiration()
     for _ in range(20):
-        made = await rig.whole("update", "auth/token/create", {"policies": ["default"]})
+        made = await rig.respond("update", "auth/token/create", {"policies": ["default"]})
         assert made.auth is not None
         await rig.ask("update", "auth/token/revoke", {"token": made.auth["client_token"]})
-        rig.node.consensus.propose = slow  # type: ignore[method-assign]
-        await rig.keeper.step()
-        rig.node.consensus.propose = propose  # type: ignore[method-assign]
-    await rig.keeper.wait_for_revocations()
-    await rig.keep()
-    assert await rig.live() == set()
+        rig.consensus.propose = slow  # type: ignore[method-assign]
+        await rig.jobs.expiration.step()
+        rig.consensus.propose = propose  # type: ignore[method-assign]
+    await rig.jobs.expiration.wait_for_revocations()
+    await rig.jobs.expire_leases()
+    assert await live_credentials(rig) == set()
 
 
-async def _scope(rig: LeaseRig, path: str) -> Scope:
+async def _scope(rig: CoreNode, path: str) -> Scope:
     scope = (await stored_namespaces(_txn(rig))).scope(path)
     assert scope is not None
     return scope
 
 
-def _txn(rig: LeaseRig) -> Transaction:
-    return Transaction(rig.node.consensus, rig.node.barrier)
+def _txn(rig: CoreNode) -> Transaction:
+    return Transaction(rig.consensus, rig.barrier)

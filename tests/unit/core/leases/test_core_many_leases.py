@@ -13,10 +13,11 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.database_rig import DatabaseRig
+from support.core_node import CoreNode
 from support.database_samples import FakeDriver
-from support.lease_rig import LeaseRig
 from support.local_consensus import LocalConsensus
+from support.node.engines import database_node
+from support.node.leases import count_lease_records, issue_lease, lease_node
 
 from holdfast.common import json_codec
 from holdfast.core.background import throttle as making_way
@@ -49,19 +50,19 @@ def count_reads(consensus: LocalConsensus) -> Counter[str]:
     return counts
 
 
-async def add_like(rig: LeaseRig, lease_id: str, count: int) -> None:
+async def add_like(rig: CoreNode, lease_id: str, count: int) -> None:
     """Store as many leases as there is one, each for something of its own."""
-    txn = Transaction(rig.node.consensus, rig.node.barrier)
+    txn = Transaction(rig.consensus, rig.barrier)
     entry = await store.load(txn.view(LEASES_PREFIX), lease_id)
     assert entry is not None
     named = json_codec.loads(entry.private)["username"]
     for first in range(0, count, 100):
-        txn = Transaction(rig.node.consensus, rig.node.barrier)
+        txn = Transaction(rig.consensus, rig.barrier)
         for number in range(first, first + 100):
             private = entry.private.replace(named.encode(), b"%d" % number)
             one = msgspec.structs.replace(entry, id=f"database/creds/r/{number}", private=private)
             store.add(txn.view(LEASES_PREFIX), one)
-        await rig.node.consensus.propose(txn.batch(), timeout_s=1)
+        await rig.consensus.propose(txn.batch(), timeout_s=1)
 
 
 @pytest.fixture
@@ -82,19 +83,19 @@ async def test_mass_expiry_is_rate_limited_and_yields_to_requests(
     config = {"plugin_name": "fake", "connection_url": "db", "username": "admin", "allowed_roles": "*"}
     driver, consensus = FakeDriver(), LocalConsensus()
     consensus._names = disk  # whose lists pass over what was removed
-    rig = await DatabaseRig(Connections({"fake": driver}), consensus).start(db=config)
+    rig = await database_node(Connections({"fake": driver}), consensus, db=config)
     role = {"db_name": "db", "creation_statements": "make {{name}} {{password}}", "default_ttl": "60s"}
     await rig.ask("update", "database/roles/r", role)
-    given = await rig.node.core.handle(rig.node.request("read", "database/creds/r"))
+    given = await rig.core.handle(rig.request("read", "database/creds/r"))
     await add_like(rig, given.lease_id, count)
     driver.users |= {str(number): "password" for number in range(count)}
-    rig.rate_per_s = RATE_PER_S
-    rig.new_keeper()
-    rig.advance(120)
-    await rig.keeper.step()  # begins to lead
-    rig.advance(GRACE_S)
-    began_s = rig.monotonic
-    reads, longest, watching, requests = count_reads(rig.node.consensus), 0, True, asyncio.Condition()
+    rig.jobs.rate_per_s = RATE_PER_S
+    rig.jobs.restart_expiration()
+    rig.jobs.advance(120)
+    await rig.jobs.expiration.step()  # begins to lead
+    rig.jobs.advance(GRACE_S)
+    began_s = rig.jobs.monotonic
+    reads, longest, watching, requests = count_reads(rig.consensus), 0, True, asyncio.Condition()
     held, references = 0, sys.getrefcount(store.LeaseEntry)  # each instance refers to its class
 
     async def rest(_: float) -> None:
@@ -116,35 +117,35 @@ async def test_mass_expiry_is_rate_limited_and_yields_to_requests(
     monkeypatch.setattr(making_way, "asyncio", SimpleNamespace(sleep=rest))
     asker = asyncio.create_task(ask())
     for _ in range(30):
-        rig.advance(BEGIN_S)
-        await rig.keeper.step()
-        await rig.keeper.wait_for_revocations()
+        rig.jobs.advance(BEGIN_S)
+        await rig.jobs.expiration.step()
+        await rig.jobs.expiration.wait_for_revocations()
     watching = False
     await asker
-    assert rig.observer.revocations["revoked"] >= 250
+    assert rig.jobs.observer.revocations["revoked"] >= 250
     assert 0 < longest <= 30
     assert reads["longest"] <= 100
     counted = count / 25  # that they are counted takes some lists, too
-    assert reads["lists"] < rig.observer.revocations["revoked"] + counted, "each passes over what was removed"
+    assert reads["lists"] < rig.jobs.observer.revocations["revoked"] + counted, "each passes over what was removed"
     assert 0 < held <= 100
     monkeypatch.setattr(making_way, "REST_S", 0)
     monkeypatch.setattr(making_way, "asyncio", asyncio)
     while len(driver.users) > 2:
-        rig.advance(BEGIN_S)
-        await rig.keeper.step()
-        await rig.keeper.wait_for_revocations()
-        assert rig.monotonic < began_s + 2 * count / RATE_PER_S + 60
-    assert rig.monotonic > began_s + count / RATE_PER_S - 1
-    assert await rig.lease_records() == 0
-    assert rig.observer.revocations == {"revoked": count + 1}
+        rig.jobs.advance(BEGIN_S)
+        await rig.jobs.expiration.step()
+        await rig.jobs.expiration.wait_for_revocations()
+        assert rig.jobs.monotonic < began_s + 2 * count / RATE_PER_S + 60
+    assert rig.jobs.monotonic > began_s + count / RATE_PER_S - 1
+    assert await count_lease_records(rig) == 0
+    assert rig.jobs.observer.revocations == {"revoked": count + 1}
 
 
 async def test_all_leases_below_a_path_are_listed_page_by_page() -> None:
-    rig = await LeaseRig().start()
-    given = {answer.lease_id.rpartition("/")[2] for answer in [await rig.give() for _ in range(25)]}
+    rig = await lease_node()
+    given = {answer.lease_id.rpartition("/")[2] for answer in [await issue_lease(rig) for _ in range(25)]}
     found, after = list[str](), ""
     for expected in (10, 10, 5):
-        page = await rig.whole("list", "sys/leases/lookup/lease/creds/r", {"limit": 10, "after": after})
+        page = await rig.respond("list", "sys/leases/lookup/lease/creds/r", {"limit": 10, "after": after})
         assert page.data is not None
         assert len(page.data["keys"]) == expected
         found += page.data["keys"]
@@ -157,23 +158,23 @@ async def test_expiry_scan_cost_is_independent_of_live_leases() -> None:
     """Counted in reads, on leases that end at many moments of a day; none is due."""
 
     async def reads_of_a_look(leases: int) -> Counter[str]:
-        rig = await LeaseRig().start()
-        txn = Transaction(rig.node.consensus, rig.node.barrier)
-        given = await rig.give()
+        rig = await lease_node()
+        txn = Transaction(rig.consensus, rig.barrier)
+        given = await issue_lease(rig)
         entry = await store.load(txn.view(LEASES_PREFIX), given.lease_id)
         assert entry is not None
         store.remove(txn.view(LEASES_PREFIX), entry)
-        await rig.node.consensus.propose(txn.batch(), timeout_s=1)
+        await rig.consensus.propose(txn.batch(), timeout_s=1)
         for first in range(0, leases, 100):
-            txn = Transaction(rig.node.consensus, rig.node.barrier)
+            txn = Transaction(rig.consensus, rig.barrier)
             for number in range(first, first + 100):
                 # The same moments for the first hundred and for all others, so that the tree of times is the same.
                 due = entry.expires + timedelta(seconds=number % 100 * 600)
                 one = msgspec.structs.replace(entry, id=f"lease/creds/r/{number}", ttl_s=600, due=due)
                 store.add(txn.view(LEASES_PREFIX), one)
-            await rig.node.consensus.propose(txn.batch(), timeout_s=1)
-        reads = count_reads(rig.node.consensus)
-        assert not await rig.keeper.step()
+            await rig.consensus.propose(txn.batch(), timeout_s=1)
+        reads = count_reads(rig.consensus)
+        assert not await rig.jobs.expiration.step()
         return reads
 
     few, many = await reads_of_a_look(100), await reads_of_a_look(5000)
@@ -182,9 +183,9 @@ async def test_expiry_scan_cost_is_independent_of_live_leases() -> None:
 
 
 async def test_lease_count_reads_small_pages() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     for _ in range(120):
-        await rig.give()
-    reads = count_reads(rig.node.consensus)
+        await issue_lease(rig)
+    reads = count_reads(rig.consensus)
     assert (await rig.ask("read", "sys/leases/count", {"type": "all"}))["lease_count"] == 120
     assert 0 < reads["longest"] <= 50

@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 import pytest
 from support.core_node import CoreNode
-from support.lease_rig import LeaseRig
+from support.node.leases import issue_lease, lease_node, live_credentials
 
 from holdfast.auth.userpass import UserpassMethod
 from holdfast.core.leases.times import SLOT_S
@@ -33,36 +33,36 @@ async def made(node: CoreNode, token: str, path: str = "create", **data: Any) ->
     return auth
 
 
-async def lending() -> LeaseRig:
-    rig = await LeaseRig().start()
-    await with_people(rig.node)
+async def lending() -> CoreNode:
+    rig = await lease_node()
+    await with_people(rig)
     return rig
 
 
 async def test_leases_of_login_token_and_children_are_renewable_and_revoked_with_it() -> None:
     rig = await lending()
-    token = (await login(rig.node))["client_token"]
-    child = (await made(rig.node, token))["client_token"]
-    batch = (await made(rig.node, token, type="batch"))["client_token"]
-    given = [await rig.give(who) for who in (token, child, batch)]
-    await rig.keep()
-    assert len(await rig.live()) == 3
-    rig.advance(30)
+    token = (await login(rig))["client_token"]
+    child = (await made(rig, token))["client_token"]
+    batch = (await made(rig, token, type="batch"))["client_token"]
+    given = [await issue_lease(rig, who) for who in (token, child, batch)]
+    await rig.jobs.expire_leases()
+    assert len(await live_credentials(rig)) == 3
+    rig.jobs.advance(30)
     for one in given:
-        renewed = await rig.whole("update", "sys/leases/renew", {"lease_id": one.lease_id, "increment": "20m"})
+        renewed = await rig.respond("update", "sys/leases/renew", {"lease_id": one.lease_id, "increment": "20m"})
         assert renewed.lease_duration_s == 1200
-    await rig.keep()
-    assert len(await rig.live()) == 3
+    await rig.jobs.expire_leases()
+    assert len(await live_credentials(rig)) == 3
     await rig.ask("update", "auth/token/revoke", {"token": token})
-    await rig.keep()
-    rig.advance(20 * 60 + SLOT_S)
-    await rig.keep()
-    assert await rig.live() == set()
+    await rig.jobs.expire_leases()
+    rig.jobs.advance(20 * 60 + SLOT_S)
+    await rig.jobs.expire_leases()
+    assert await live_credentials(rig) == set()
 
 
 async def test_the_leases_of_an_auth_methods_tokens_are_not_renewed_once_it_is_disabled() -> None:
     rig = await lending()
-    given = await rig.give((await login(rig.node))["client_token"])
+    given = await issue_lease(rig, (await login(rig))["client_token"])
     await rig.ask("delete", "sys/auth/userpass")
     with pytest.raises(FailedPrecondition, match="has ended"):
         await rig.ask("update", "sys/leases/renew", {"lease_id": given.lease_id})

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from support.core_node import CoreNode, Recording, request_id, settled
-from support.lease_rig import LeaseRig
+from support.node.leases import count_lease_records, lease_node
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.background import garbage_collection
@@ -309,7 +309,7 @@ async def test_namespace_deletion_removes_all_its_data(
 
 async def test_namespace_deletion_revokes_leases_first_including_disabled_mounts() -> None:
     engine = LeaseEngine()
-    rig = await LeaseRig(engine).start()
+    rig = await lease_node(engine)
     taken: list[str] = []
     revoke = engine.revoke
 
@@ -327,12 +327,12 @@ async def test_namespace_deletion_revokes_leases_first_including_disabled_mounts
     await rig.ask("delete", "sys/mounts/disabled", namespace="a")
     await rig.ask("delete", "sys/namespaces/a")
     for _ in range(20):
-        await rig.housekeeper.step()
-        await rig.housekeeper.step()
-        await rig.keep()
+        await rig.jobs.housekeeper.step()
+        await rig.jobs.housekeeper.step()
+        await rig.jobs.expire_leases()
     assert len(taken) == 2
-    assert await rig.lease_records() == 0
-    assert not (await table_of(rig.node)).dropping
+    assert await count_lease_records(rig) == 0
+    assert not (await table_of(rig)).dropping
 
 
 async def test_namespace_mount_data_and_expired_tokens_are_cleaned_up() -> None:

@@ -4,7 +4,7 @@ import asyncio
 from typing import Any
 
 import pytest
-from support.pki_node import crl, pki
+from support.node.pki import crl, pki
 
 from holdfast.core.plugin import StorageView
 from holdfast.engines.pki import revocation

@@ -13,7 +13,7 @@ from support.client_certificates import Authority
 from support.core_node import CoreNode
 from support.issuer import Issuer
 from support.leader_and_follower import Pair
-from support.worker_rig import worker_rig
+from support.node.workers import node_with_workers
 
 from holdfast.auth.cert import CertMethod
 from holdfast.auth.jwt import JwtMethod
@@ -50,8 +50,8 @@ async def site_at(process: str) -> AsyncIterator[Site]:
         pair = await Pair(methods=methods).start()
         yield Site(pair.leader, pair.follower.core.handle, lambda: pair.forwarded)
         return
-    async with worker_rig(methods=methods()) as rig:
-        yield Site(rig.node, rig.workers[0].core.handle, lambda: [each.path for each in rig.handed_over])
+    async with node_with_workers(methods=methods()) as rig:
+        yield Site(rig, rig.workers[0].core.handle, lambda: [each.path for each in rig.handed_over])
 
 
 @pytest.fixture(scope="module")

@@ -7,8 +7,8 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 from support.accounts import AccountsEngine, Outside
-from support.core_node import request_id
-from support.lease_rig import LeaseRig
+from support.core_node import CoreNode, request_id
+from support.node.leases import count_lease_records, issue_lease, lease_node
 from support.virtual_time import virtual
 
 from holdfast.core.leases.times import SLOT_S
@@ -18,30 +18,30 @@ from holdfast.core.plugin.side_effects import LATE_S, NothingDone
 from holdfast.proto.errors import FailedPrecondition, Overloaded, Unavailable
 
 
-def lives(test: Callable[[LeaseRig, Outside], Awaitable[None]]) -> None:
+def lives(test: Callable[[CoreNode, Outside], Awaitable[None]]) -> None:
     async def main() -> None:
         outside = Outside()
-        await test(await LeaseRig(AccountsEngine(outside)).start(), outside)
+        await test(await lease_node(AccountsEngine(outside)), outside)
 
     asyncio.run(main())
 
 
 def test_response_has_lease_terms_and_side_effect_is_recorded() -> None:
-    async def test(rig: LeaseRig, outside: Outside) -> None:
-        given = await rig.give()
+    async def test(rig: CoreNode, outside: Outside) -> None:
+        given = await issue_lease(rig)
         assert given.lease_duration_s == 60
         assert outside.accounts == {given.data["number"]}
         found = await rig.ask("update", "sys/leases/lookup", {"lease_id": given.lease_id})
         assert found["ttl"] == 60
-        renewed = await rig.whole("update", "sys/leases/renew", {"lease_id": given.lease_id, "increment": 600})
+        renewed = await rig.respond("update", "sys/leases/renew", {"lease_id": given.lease_id, "increment": 600})
         assert renewed.lease_duration_s == 600
 
     lives(test)
 
 
 def test_retry_returns_credential_of_first_attempt() -> None:
-    async def test(rig: LeaseRig, outside: Outside) -> None:
-        first, again = [await rig.give(request_id=request_id(7)) for _ in range(2)]
+    async def test(rig: CoreNode, outside: Outside) -> None:
+        first, again = [await issue_lease(rig, request_id=request_id(7)) for _ in range(2)]
         assert first.data == again.data
         assert outside.accounts == {first.data["number"]}
 
@@ -49,32 +49,32 @@ def test_retry_returns_credential_of_first_attempt() -> None:
 
 
 def test_unapplied_side_effect_leaves_no_lease() -> None:
-    async def test(rig: LeaseRig, outside: Outside) -> None:
+    async def test(rig: CoreNode, outside: Outside) -> None:
         outside.befalls = "refused"
         with pytest.raises(FailedPrecondition, match="nobody is there"):
-            await rig.give()
-        assert await rig.lease_records() == 0
+            await issue_lease(rig)
+        assert await count_lease_records(rig) == 0
 
     lives(test)
 
 
 def test_slow_or_failing_backend_is_logged(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def test(rig: LeaseRig, outside: Outside) -> None:
+    async def test(rig: CoreNode, outside: Outside) -> None:
         with capture_logs() as logs:
-            await rig.give()
+            await issue_lease(rig)
             assert logs == []
             make = outside.make
 
             def slowly(name: str) -> None:
-                rig.advance(side_effects.SLOW_S + 0.5)
+                rig.jobs.advance(side_effects.SLOW_S + 0.5)
                 make(name)
 
             monkeypatch.setattr(outside, "make", slowly)
-            await rig.give()
+            await issue_lease(rig)
             for _ in range(3):
                 outside.befalls = "failed"
                 with pytest.raises(Unavailable):
-                    await rig.give()
+                    await issue_lease(rig)
         told = [(line["event"], line["cause"], line["took_s"]) for line in logs]
         assert told == [("act_slow", "leasing", 1.5), ("act_failed", "leasing ConnectionResetError", 1.5)]
 
@@ -82,19 +82,19 @@ def test_slow_or_failing_backend_is_logged(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 def test_failed_side_effect_is_rolled_back_immediately_and_after_deadline() -> None:
-    async def test(rig: LeaseRig, outside: Outside) -> None:
+    async def test(rig: CoreNode, outside: Outside) -> None:
         outside.befalls = "failed"
         with pytest.raises(Unavailable, match="ConnectionResetError") as failed:
-            await rig.give()
+            await issue_lease(rig)
         assert "s3cr3t" not in str(failed.value)
         assert outside.accounts
-        await rig.keep()
+        await rig.jobs.expire_leases()
         assert not outside.accounts
-        assert await rig.lease_records()
-        rig.advance(LATE_S + SLOT_S)
-        await rig.keep()
-        assert await rig.lease_records() == 0
-        assert rig.observer.revocations == {"revoked": 2}
+        assert await count_lease_records(rig)
+        rig.jobs.advance(LATE_S + SLOT_S)
+        await rig.jobs.expire_leases()
+        assert await count_lease_records(rig) == 0
+        assert rig.jobs.observer.revocations == {"revoked": 2}
 
     lives(test)
 
@@ -108,8 +108,8 @@ async def test_hanging_side_effect_times_out_without_blocking_event_loop() -> No
 
             return Response(data={}, act=SideEffect(do=do))
 
-    rig = await LeaseRig(Hanging(Outside())).start()
-    hanging = asyncio.create_task(rig.give())
+    rig = await lease_node(Hanging(Outside()))
+    hanging = asyncio.create_task(issue_lease(rig))
     await rig.ask("read", "sys/mounts")
     with pytest.raises(Unavailable, match="timed out"):
         await hanging
@@ -118,10 +118,10 @@ async def test_hanging_side_effect_times_out_without_blocking_event_loop() -> No
 def test_excess_side_effects_are_rejected_before_intent_is_stored(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(side_effects, "SIDE_EFFECTS_MAX_MOUNT", 0)
 
-    async def test(rig: LeaseRig, outside: Outside) -> None:
+    async def test(rig: CoreNode, outside: Outside) -> None:
         with pytest.raises(Overloaded):
-            await rig.give()
-        assert await rig.lease_records() == 0
+            await issue_lease(rig)
+        assert await count_lease_records(rig) == 0
 
     lives(test)
 
@@ -134,10 +134,10 @@ async def test_mount_disabled_during_side_effect_returns_no_credential() -> None
 
             return Response(data={}, act=SideEffect(do=do))
 
-    rigs: list[LeaseRig] = []
-    rigs.append(await LeaseRig(Disabling(Outside())).start())
+    rigs: list[CoreNode] = []
+    rigs.append(await lease_node(Disabling(Outside())))
     with pytest.raises(FailedPrecondition, match="disabled or changed"):
-        await rigs[0].give()
+        await issue_lease(rigs[0])
 
 
 async def test_credential_created_during_revocation_is_revoked_even_with_sync() -> None:
@@ -152,15 +152,15 @@ async def test_credential_created_during_revocation_is_revoked_even_with_sync() 
 
             return msgspec.structs.replace(response, act=msgspec.structs.replace(response.act, do=do))
 
-    outside, rigs = Outside(), list[LeaseRig]()
-    rigs.append(await LeaseRig(Revoked(outside)).start())
+    outside, rigs = Outside(), list[CoreNode]()
+    rigs.append(await lease_node(Revoked(outside)))
     with pytest.raises(Unavailable, match="lease expired"):
-        await rigs[0].give()
+        await issue_lease(rigs[0])
     assert outside.accounts
-    rigs[0].advance(LATE_S + SLOT_S)
-    await rigs[0].keep()
+    rigs[0].jobs.advance(LATE_S + SLOT_S)
+    await rigs[0].jobs.expire_leases()
     assert not outside.accounts
-    assert await rigs[0].lease_records() == 0
+    assert await count_lease_records(rigs[0]) == 0
 
 
 class Numbering(AccountsEngine):
@@ -178,13 +178,13 @@ class Numbering(AccountsEngine):
 
 
 async def test_side_effect_result_is_included_in_wrapped_response() -> None:
-    rig = await LeaseRig(Numbering(Outside())).start()
-    given = await rig.give()
+    rig = await lease_node(Numbering(Outside()))
+    given = await issue_lease(rig)
     assert given.data["key"] == "chosen outside"
     assert given.data.keys() > {"key", "number"}
-    wrapped = await rig.give(wrap_ttl_s=60)
+    wrapped = await issue_lease(rig, wrap_ttl_s=60)
     assert wrapped.data is None
-    kept = await rig.whole("update", "sys/wrapping/unwrap", token=wrapped.wrap_info["token"])
+    kept = await rig.respond("update", "sys/wrapping/unwrap", token=wrapped.wrap_info["token"])
     assert kept.data.keys() == given.data.keys()
     assert kept.lease_duration_s == 60
 
@@ -203,11 +203,11 @@ async def test_retry_during_side_effect_gets_first_response() -> None:
 
             return msgspec.structs.replace(response, act=msgspec.structs.replace(response.act, do=do))
 
-    rig = await LeaseRig(Slow(Outside())).start()
-    first = asyncio.create_task(rig.give(request_id=request_id(8)))
+    rig = await lease_node(Slow(Outside()))
+    first = asyncio.create_task(issue_lease(rig, request_id=request_id(8)))
     await begun.wait()
     first.cancel()  # as when a client stops waiting for a node
-    again = asyncio.create_task(rig.give(request_id=request_id(8)))
+    again = asyncio.create_task(issue_lease(rig, request_id=request_id(8)))
     for _ in range(100):
         await asyncio.sleep(0)
     goes_on.set()
@@ -227,11 +227,11 @@ async def test_retry_reports_unresponsive_backend() -> None:
 
             return Response(data={}, act=SideEffect(do=do))
 
-    rig = await LeaseRig(Away(Outside())).start()
-    first = asyncio.create_task(rig.give(request_id=request_id(8)))
+    rig = await lease_node(Away(Outside()))
+    first = asyncio.create_task(issue_lease(rig, request_id=request_id(8)))
     await begun.wait()
     first.cancel()  # its client had less patience than the engine
-    again = asyncio.create_task(rig.give(request_id=request_id(8)))
+    again = asyncio.create_task(issue_lease(rig, request_id=request_id(8)))
     for _ in range(100):
         await asyncio.sleep(0)
     gives_up.set()

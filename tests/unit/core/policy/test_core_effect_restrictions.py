@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from support.core_node import CoreNode
-from support.pki_node import pki
+from support.node.pki import pki
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.mounts.scope import ROOT

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 from support.core_node import CoreNode
-from support.lease_rig import LeaseRig
 from support.local_consensus import Fault
+from support.node.leases import issue_lease, lease_node, live_credentials
 from support.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Role
@@ -24,13 +24,13 @@ from holdfast.proto.errors import (
 )
 
 
-async def quota(rig: LeaseRig, name: str, most: int, path: str = "", **more: Any) -> None:
+async def quota(rig: CoreNode, name: str, most: int, path: str = "", **more: Any) -> None:
     await rig.ask("update", f"sys/quotas/lease-count/{name}", {"path": path, "max_leases": most}, **more)
 
 
-async def ask_at_once(rig: LeaseRig, count: int, **more: Any) -> tuple[list[Response], list[Overloaded]]:
+async def ask_at_once(rig: CoreNode, count: int, **more: Any) -> tuple[list[Response], list[Overloaded]]:
     """Those given, and the refusals, of so many requests at once."""
-    answers = await asyncio.gather(*(rig.give(**more) for _ in range(count)), return_exceptions=True)
+    answers = await asyncio.gather(*(issue_lease(rig, **more) for _ in range(count)), return_exceptions=True)
     given = [answer for answer in answers if isinstance(answer, Response)]
     refused = [answer for answer in answers if isinstance(answer, Overloaded)]
     assert len(given) + len(refused) == count, answers
@@ -38,52 +38,52 @@ async def ask_at_once(rig: LeaseRig, count: int, **more: Any) -> tuple[list[Resp
 
 
 async def test_concurrent_requests_respect_lease_quota() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     await quota(rig, "all", 10)
     given, refused = await ask_at_once(rig, 60)
-    assert (len(given), len(refused), len(await rig.live())) == (10, 50, 10)
+    assert (len(given), len(refused), len(await live_credentials(rig))) == (10, 50, 10)
     assert all(0 < refusal.retry_after_ms <= PAUSE_S * 1000 for refusal in refused)
     assert "lease/" not in refused[0].message
-    assert rig.node.lease_refusals == [("all", "root")] * 50
+    assert rig.lease_refusals == [("all", "root")] * 50
 
 
 async def test_lowered_quota_keeps_existing_leases_and_rejects_new_ones() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     given, _ = await ask_at_once(rig, 5)
     await quota(rig, "all", 3)
     assert len((await ask_at_once(rig, 4))[1]) == 4
-    assert len(await rig.live()) == 5
-    renewed = await rig.whole("update", "sys/leases/renew", {"lease_id": given[0].lease_id})
+    assert len(await live_credentials(rig)) == 5
+    renewed = await rig.respond("update", "sys/leases/renew", {"lease_id": given[0].lease_id})
     assert renewed.lease_duration_s == 60
     await quota(rig, "all", 7)
     assert len((await ask_at_once(rig, 4))[0]) == 2
 
 
 async def test_expired_lease_frees_quota_by_retry_time() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     await quota(rig, "all", 4)
     given, refused = await ask_at_once(rig, 5)
     for lease in given[:2]:
         await rig.ask("update", "sys/leases/revoke", {"lease_id": lease.lease_id, "sync": True})
     assert len((await ask_at_once(rig, 1))[1]) == 1  # not counted again yet
-    rig.advance(refused[0].retry_after_ms / 1000)
+    rig.jobs.advance(refused[0].retry_after_ms / 1000)
     assert len((await ask_at_once(rig, 5))[0]) == 2
-    rig.advance(60 + SLOT_S)
-    await rig.keep()
+    rig.jobs.advance(60 + SLOT_S)
+    await rig.jobs.expire_leases()
     assert len((await ask_at_once(rig, 9))[0]) == 4
 
 
 async def test_rejected_lease_creates_no_secret_and_blocks_no_other_request() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     await quota(rig, "all", 1)
     await ask_at_once(rig, 3)
-    assert len(await rig.live()) == 1
+    assert len(await live_credentials(rig)) == 1
     await rig.ask("update", "secret/data/a", {"data": {"n": 1}})
     assert (await rig.ask("read", "secret/data/a"))["data"] == {"n": 1}
 
 
 async def test_most_specific_quota_and_ancestor_quotas_apply() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     await rig.ask("update", "lease/config/s", {"ttl": "60s"})
     await quota(rig, "all", 2)
     await quota(rig, "mount", 3, "lease/")
@@ -103,42 +103,42 @@ async def test_most_specific_quota_and_ancestor_quotas_apply() -> None:
 
 
 async def test_new_leader_counts_existing_leases() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     await quota(rig, "all", 6)
     assert len((await ask_at_once(rig, 2))[0]) == 2
-    rig.node.consensus.set_role(Role.FOLLOWER, leader_id="node-2")
-    elsewhere = rig.node.consensus.restarted()
+    rig.consensus.set_role(Role.FOLLOWER, leader_id="node-2")
+    elsewhere = rig.consensus.restarted()
     elsewhere.set_role(Role.LEADER)
-    elsewhere.attach(rig.node.consensus)
-    other = CoreNode(elsewhere, keyring=rig.node.barrier.keyring, engines=[rig.engine])
+    elsewhere.attach(rig.consensus)
+    other = CoreNode(elsewhere, keyring=rig.barrier.keyring, engines=[rig.engines[0]])
     for _ in range(3):
-        await other.core.handle(other.request("read", "lease/creds/r", token=rig.node.token))
-    rig.node.consensus.set_role(Role.LEADER)
+        await other.core.handle(other.request("read", "lease/creds/r", token=rig.token))
+    rig.consensus.set_role(Role.LEADER)
     assert len((await ask_at_once(rig, 9))[0]) == 1
 
 
 async def test_lease_with_unknown_outcome_counts_against_quota() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     await quota(rig, "all", 3)
-    await rig.give()
-    rig.node.consensus.fail_next(Fault.LOST_PROPOSAL, Fault.LOST_REPLY)
+    await issue_lease(rig)
+    rig.consensus.fail_next(Fault.LOST_PROPOSAL, Fault.LOST_REPLY)
     for _ in range(2):
         with pytest.raises(OutcomeUnknown):
-            await rig.give()
-    rig.advance(PAUSE_S)
-    proposed = len(rig.node.consensus.proposed)
+            await issue_lease(rig)
+    rig.jobs.advance(PAUSE_S)
+    proposed = len(rig.consensus.proposed)
     assert len((await ask_at_once(rig, 2))[1]) == 1  # one was lost: there is room for one
-    assert len(await rig.live()) == 3
-    assert len(rig.node.consensus.proposed) == proposed + 2  # a write came after all before it, and the lease
+    assert len(await live_credentials(rig)) == 3
+    assert len(rig.consensus.proposed) == proposed + 2  # a write came after all before it, and the lease
 
 
 async def test_failed_request_consumes_no_quota() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     await quota(rig, "all", 2)
     for _ in range(5):
-        rig.node.consensus.fail_next(Fault.OVERLOADED)
+        rig.consensus.fail_next(Fault.OVERLOADED)
         with pytest.raises(Overloaded, match="queue"):
-            await rig.give()
+            await issue_lease(rig)
     assert len((await ask_at_once(rig, 3))[0]) == 2
 
 
@@ -146,18 +146,18 @@ async def test_many_leases_are_counted_a_page_at_a_time_and_others_are_served_me
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(leases, "PAGE", 20)
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     many = 50
     await ask_at_once(rig, many)
     await quota(rig, "all", many)
     pages: list[int] = []
-    scan = rig.node.consensus.scan
+    scan = rig.consensus.scan
 
     async def watched(after: bytes, limit: int) -> Any:
         pages.append(limit)
         return await scan(after, limit)
 
-    rig.node.consensus.scan = watched
+    rig.consensus.scan = watched
     asking = asyncio.create_task(ask_at_once(rig, 1))
     served = 0
     while not asking.done():
@@ -170,18 +170,18 @@ async def test_many_leases_are_counted_a_page_at_a_time_and_others_are_served_me
 
 
 async def test_cancelled_caller_does_not_cancel_shared_count() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     await quota(rig, "all", 2)
     counts, going = asyncio.Event(), asyncio.Event()
-    scan = rig.node.consensus.scan
+    scan = rig.consensus.scan
 
     async def held(after: bytes, limit: int) -> Any:
         counts.set()
         await going.wait()
         return await scan(after, limit)
 
-    rig.node.consensus.scan = held
-    first, second = asyncio.create_task(rig.give()), asyncio.create_task(rig.give())
+    rig.consensus.scan = held
+    first, second = asyncio.create_task(issue_lease(rig)), asyncio.create_task(issue_lease(rig))
     await counts.wait()
     first.cancel()
     await asyncio.wait({first})
@@ -191,7 +191,7 @@ async def test_cancelled_caller_does_not_cancel_shared_count() -> None:
 
 
 async def test_quotas_are_read_listed_replaced_and_removed() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     await quota(rig, "q", 7, "lease/")
     shown = {"name": "q", "type": "lease-count", "path": "lease/", "max_leases": 7, "counter": 0}
     assert await rig.ask("read", "sys/quotas/lease-count/q") == shown
@@ -218,7 +218,7 @@ async def test_quotas_are_read_listed_replaced_and_removed() -> None:
     ],
 )
 async def test_invalid_quota_is_rejected_and_changes_nothing(members: dict[str, Any], field: str) -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     with pytest.raises(InvalidArgument) as refused:
         await rig.ask("update", "sys/quotas/lease-count/q", members)
     assert refused.value.field == field
@@ -228,18 +228,18 @@ async def test_invalid_quota_is_rejected_and_changes_nothing(members: dict[str, 
 
 @virtual
 async def test_leader_deposed_during_count_defers_to_next_leader() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     await quota(rig, "all", 1)
-    await rig.give()
-    rig.advance(PAUSE_S)
-    scan = rig.node.consensus.scan
+    await issue_lease(rig)
+    rig.jobs.advance(PAUSE_S)
+    scan = rig.consensus.scan
 
     async def deposed(after: bytes, limit: int) -> Any:
-        rig.node.consensus.set_role(Role.FOLLOWER, leader_id="node-2")
+        rig.consensus.set_role(Role.FOLLOWER, leader_id="node-2")
         return await scan(after, limit)
 
-    rig.node.consensus.scan = deposed
+    rig.consensus.scan = deposed
     with pytest.raises(Unavailable):
-        await rig.give(timeout_s=0.2)
-    assert rig.node.forwarder.forwarded[0][0] == "node-2"
-    assert not rig.node.lease_refusals
+        await issue_lease(rig, timeout_s=0.2)
+    assert rig.forwarder.forwarded[0][0] == "node-2"
+    assert not rig.lease_refusals

@@ -10,7 +10,7 @@ import pytest
 from support.core_node import CoreNode, request_id
 from support.feature_levels import set_level
 from support.local_consensus import Fault
-from support.worker_rig import worker_rig
+from support.node.workers import node_with_workers
 
 from holdfast.core.leases import token_prefix_revocation, token_prefix_scan
 from holdfast.core.leases.store import LEASES_PREFIX
@@ -168,8 +168,8 @@ async def test_creation_that_was_evaluated_before_the_revocation_gets_a_valid_to
 
 
 async def test_revocation_is_one_small_write_that_workers_with_warm_caches_obey() -> None:
-    async with worker_rig() as rig:
-        node = await with_roles(rig.node)
+    async with node_with_workers() as rig:
+        node = await with_roles(rig)
         await node.ask("update", "secret/data/a", {"data": {"a": 1}})
         tokens = [await create(node, "a") for _ in range(10)]
         tokens.append(await create(node, "child", token=tokens[0]))

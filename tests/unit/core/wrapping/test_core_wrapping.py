@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 from support.core_node import CoreNode
-from support.lease_rig import LeaseRig
 from support.local_consensus import LocalConsensus
+from support.node.leases import lease_node, live_credentials
 
 from holdfast.core.logins.lockout import NAMELESS_OF_MOUNT_MAX
 from holdfast.core.pipeline.call import Limits
@@ -21,18 +21,18 @@ from holdfast.proto.errors import (
 )
 
 
-async def started() -> LeaseRig:
-    rig = await LeaseRig().start()
+async def started() -> CoreNode:
+    rig = await lease_node()
     await rig.ask("update", "secret/data/x", {"data": {"a": 1}})
     return rig
 
 
-async def token_of(rig: LeaseRig, **terms: Any) -> str:
-    return await rig.node.token_by("auth/token/create", terms)
+async def token_of(rig: CoreNode, **terms: Any) -> str:
+    return await rig.token_by("auth/token/create", terms)
 
 
-async def wrapped(rig: LeaseRig, ttl_s: int = 60, path: str = "secret/data/x", **more: Any) -> tuple[str, Response]:
-    answer = await rig.whole("read", path, wrap_ttl_s=ttl_s, **more)
+async def wrapped(rig: CoreNode, ttl_s: int = 60, path: str = "secret/data/x", **more: Any) -> tuple[str, Response]:
+    answer = await rig.respond("read", path, wrap_ttl_s=ttl_s, **more)
     assert answer.data is None
     assert answer.wrap_info is not None
     return str(answer.wrap_info["token"]), answer
@@ -81,14 +81,14 @@ async def test_a_wrapping_token_does_nothing_else_and_is_used_up_by_the_attempt(
 
 async def test_expired_wrapped_response_is_deleted() -> None:
     rig = await started()
-    before = len(rig.node.consensus.records)
+    before = len(rig.consensus.records)
     token, _ = await wrapped(rig)
-    rig.advance(60)
+    rig.jobs.advance(60)
     with pytest.raises(InvalidArgument):
         await rig.ask("update", "sys/wrapping/unwrap", {"token": token})
     await rig.ask("update", "auth/token/tidy")
-    await rig.keep()
-    assert len(rig.node.consensus.records) == before
+    await rig.jobs.expire_leases()
+    assert len(rig.consensus.records) == before
 
 
 class Slow(LocalConsensus):
@@ -137,7 +137,7 @@ async def test_lookup_and_rewrap_do_not_reveal_response() -> None:
     token, _ = await wrapped(rig)
     shown = await rig.ask("update", "sys/wrapping/lookup", {"token": token})
     assert shown.keys() == {"creation_path", "creation_time", "creation_ttl"}
-    again = await rig.whole("update", "sys/wrapping/rewrap", {"token": token})
+    again = await rig.respond("update", "sys/wrapping/rewrap", {"token": token})
     assert again.data is None
     assert again.wrap_info is not None
     assert again.wrap_info["creation_path"] == "secret/data/x"
@@ -150,32 +150,32 @@ async def test_lookup_and_rewrap_do_not_reveal_response() -> None:
 async def test_unauthenticated_lookup_stores_nothing() -> None:
     rig = await started()
     token, _ = await wrapped(rig)
-    kept = dict(rig.node.consensus.records)
+    kept = dict(rig.consensus.records)
     with pytest.raises(InvalidArgument) as refusal:
-        await rig.whole("update", "sys/wrapping/lookup", {"token": token}, token="", wrap_ttl_s=60)
+        await rig.respond("update", "sys/wrapping/lookup", {"token": token}, token="", wrap_ttl_s=60)
     assert refusal.value.field == "wrap_ttl"
-    assert rig.node.consensus.records == kept
+    assert rig.consensus.records == kept
 
 
 async def test_a_new_token_and_a_lease_are_wrapped_whole() -> None:
     rig = await started()
-    answer = await rig.whole("update", "auth/token/create", {"policies": ["default"]}, wrap_ttl_s=60)
+    answer = await rig.respond("update", "auth/token/create", {"policies": ["default"]}, wrap_ttl_s=60)
     assert answer.auth is None
     assert answer.wrap_info is not None
-    had = await rig.whole("update", "sys/wrapping/unwrap", token=answer.wrap_info["token"])
+    had = await rig.respond("update", "sys/wrapping/unwrap", token=answer.wrap_info["token"])
     assert had.auth is not None
     assert had.auth["accessor"] == answer.wrap_info["wrapped_accessor"]
     token, answer = await wrapped(rig, path="lease/creds/r")
     assert answer.lease_id == ""
-    had = await rig.whole("update", "sys/wrapping/unwrap", token=token)
+    had = await rig.respond("update", "sys/wrapping/unwrap", token=token)
     assert had.lease_id.startswith("lease/creds/r/")
     assert had.data is not None
-    assert await rig.live() == {had.data["number"]}
+    assert await live_credentials(rig) == {had.data["number"]}
 
 
 async def test_wrap_stores_input_and_requires_ttl() -> None:
     rig = await started()
-    answer = await rig.whole("update", "sys/wrapping/wrap", {"a": "b"}, wrap_ttl_s=10)
+    answer = await rig.respond("update", "sys/wrapping/wrap", {"a": "b"}, wrap_ttl_s=10)
     assert answer.wrap_info is not None
     assert await rig.ask("update", "sys/wrapping/unwrap", token=answer.wrap_info["token"]) == {"a": "b"}
     with pytest.raises(InvalidArgument, match="wrap TTL is required"):
@@ -198,7 +198,7 @@ async def test_policy_enforces_min_and_max_wrapping_ttl() -> None:
 
 async def test_empty_response_and_error_are_not_wrapped() -> None:
     rig = await started()
-    answer = await rig.whole("delete", "secret/metadata/x", wrap_ttl_s=60)
+    answer = await rig.respond("delete", "secret/metadata/x", wrap_ttl_s=60)
     assert (answer.data, answer.wrap_info) == (None, None)
     with pytest.raises(NotFound):
         await rig.ask("read", "secret/data/none", wrap_ttl_s=60)
@@ -213,21 +213,21 @@ async def test_the_policy_of_wrapping_tokens_can_be_read_and_not_changed() -> No
 
 
 async def test_cubbyhole_is_private_and_deleted_with_token() -> None:
-    rig = await LeaseRig().start()
+    rig = await lease_node()
     await token_of(rig)  # its first child gives the root token one more record
-    before = len(rig.node.consensus.records)
+    before = len(rig.consensus.records)
     one, other = await token_of(rig), await token_of(rig)
     await rig.ask("update", "auth/token/create", token=one)
     await rig.ask("update", "cubbyhole/a/b", {"x": 1}, token=one)
     assert await rig.ask("read", "cubbyhole/a/b", token=one) == {"x": 1}
     assert await rig.ask("list", "cubbyhole", token=one) == {"keys": ["a/"]}
-    for token in (other, rig.node.token):
+    for token in (other, rig.token):
         with pytest.raises(NotFound):
             await rig.ask("read", "cubbyhole/a/b", token=token)
     await rig.ask("update", "auth/token/revoke", {"token": one})
     await rig.ask("update", "auth/token/revoke", {"token": other})
-    await rig.keep()
-    assert len(rig.node.consensus.records) == before
+    await rig.jobs.expire_leases()
+    assert len(rig.consensus.records) == before
 
 
 async def test_every_token_can_use_cubbyhole_and_unwrap() -> None:

@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 from botocore.exceptions import ClientError
+from support.core_node import CoreNode
 from support.feature_levels import set_level
-from support.mounted_rig import MountedRig
+from support.node.engines import mounted_node
 
 from holdfast.core.plugin import FeatureLevel
 from holdfast.engines.aws import AwsEngine, client
@@ -55,19 +56,19 @@ def aws(monkeypatch: pytest.MonkeyPatch) -> ScriptedAws:
     return scripted
 
 
-async def started() -> MountedRig:
-    return await MountedRig(AwsEngine()).begin(WRITTEN)
+async def started() -> CoreNode:
+    return await mounted_node(AwsEngine(), WRITTEN)
 
 
-async def create_and_revoke(rig: MountedRig) -> None:
-    lease_id = (await rig.whole("read", "aws/creds/user")).lease_id
+async def create_and_revoke(rig: CoreNode) -> None:
+    lease_id = (await rig.respond("read", "aws/creds/user")).lease_id
     await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
 
 
 async def test_the_mount_limits_sts_credentials_and_the_caller_does_not_name_a_federated_user(aws: ScriptedAws) -> None:
     rig = await started()
     await rig.ask("update", "sys/mounts/aws/tune", {"max_lease_ttl": "1h"})
-    response = await rig.whole("update", "aws/sts/guest", {"ttl": "12h", "role_session_name": "chosen"})
+    response = await rig.respond("update", "aws/sts/guest", {"ttl": "12h", "role_session_name": "chosen"})
     [call] = aws.calls["get_federation_token"]
     assert call.DurationSeconds == response.lease_duration_s == response.data["ttl"] == 3600
     assert (call.Name[:6], call.region) == ("vault-", "eu-west-1")
@@ -88,10 +89,10 @@ async def test_a_user_that_has_not_propagated_is_deleted_later(
 ) -> None:
     """An older leader could not process the index entry, so a mixed cluster does not write it."""
     rig, aws.errors["delete_user"] = await started(), ["NoSuchEntity"] * 2
-    await set_level(rig.node, level)
+    await set_level(rig, level)
     await create_and_revoke(rig)
-    rig.advance(620)
-    await rig.work()
+    rig.jobs.advance(620)
+    await rig.jobs.run_periodic()
     assert len(aws.calls["delete_user"]) == deleted
 
 
@@ -106,8 +107,8 @@ async def test_the_previous_root_key_is_used_while_the_new_key_propagates(aws: S
     rig = await started()
     await rig.ask("update", "aws/config/rotate-root")
     await rig.ask("read", "aws/creds/user")
-    rig.advance(30)
-    await rig.work()
+    rig.jobs.advance(30)
+    await rig.jobs.run_periodic()
     await rig.ask("read", "aws/creds/user")
     assert [call.key_id for call in aws.calls["create_user"]] == ["first", "second"]
     assert [(call.key_id, call.AccessKeyId) for call in aws.calls["delete_access_key"]] == [("second", "first")]
@@ -116,14 +117,14 @@ async def test_the_previous_root_key_is_used_while_the_new_key_propagates(aws: S
 @pytest.mark.usefixtures("aws")
 async def test_a_renewal_checks_the_role_and_the_lease_configuration_again() -> None:
     rig = await started()
-    renewal = {"lease_id": (await rig.whole("read", "aws/creds/user")).lease_id, "increment": "2h"}
+    renewal = {"lease_id": (await rig.respond("read", "aws/creds/user")).lease_id, "increment": "2h"}
     await rig.ask("update", "aws/config/lease", {"lease": "5m", "lease_max": "10m"})
-    assert 590 < (await rig.whole("update", "sys/leases/renew", renewal)).lease_duration_s <= 600
+    assert 590 < (await rig.respond("update", "sys/leases/renew", renewal)).lease_duration_s <= 600
     await rig.ask("delete", "aws/roles/user")
     with pytest.raises(FailedPrecondition, match="role has been deleted"):
         await rig.ask("update", "sys/leases/renew", renewal)
     await rig.ask("update", "sys/config/vault-mode", {"enabled": True})
-    assert (await rig.whole("update", "sys/leases/renew", renewal)).lease_duration_s > 0
+    assert (await rig.respond("update", "sys/leases/renew", renewal)).lease_duration_s > 0
 
 
 @pytest.mark.parametrize("enabled", [False, True])
@@ -131,13 +132,13 @@ async def test_a_role_written_with_arn_has_one_path_only_in_vault_mode(aws: Scri
     rig = await started()
     await rig.ask("update", "sys/config/vault-mode", {"enabled": enabled})
     await rig.ask("update", "aws/roles/old", {"arn": "arn:aws:iam::123456789012:role/a"})
-    await rig.whole("read", "aws/sts/old")
+    await rig.respond("read", "aws/sts/old")
     with pytest.raises(InvalidArgument, match="only at sts/") if enabled else contextlib.nullcontext():
-        await rig.whole("read", "aws/creds/old")
+        await rig.respond("read", "aws/creds/old")
     assert len(aws.calls["assume_role"]) == (1 if enabled else 2)
 
 
-async def retrying(max_retries: int = -1, *, vault_mode: bool = True) -> MountedRig:
+async def retrying(max_retries: int = -1, *, vault_mode: bool = True) -> CoreNode:
     rig = await started()
     await rig.ask("update", "sys/config/vault-mode", {"enabled": vault_mode})
     await rig.ask("update", "aws/config/root", {"max_retries": max_retries})

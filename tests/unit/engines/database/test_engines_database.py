@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 
 import msgspec
 import pytest
-from support.database_rig import DatabaseRig
 from support.database_samples import FakeDriver
+from support.node.engines import database_node
 
 from holdfast.core.plugin.conformance.trial import Randomness
 from holdfast.core.plugin.helpers.credentials import schedule, usernames
@@ -124,7 +124,7 @@ async def test_connection_write_after_lost_response_retains_pending_password() -
         "plugin_name": "fake", "connection_url": "fake://{{username}}:{{password}}@db", "username": "admin",
         "password": "s3cr3t-first", "allowed_roles": "*",
     }  # fmt: skip
-    rig = await DatabaseRig(Connections({"fake": driver})).start(db={**config, "verify_connection": False})
+    rig = await database_node(Connections({"fake": driver}), db={**config, "verify_connection": False})
     driver.answers = False
     with pytest.raises(Unavailable):
         await rig.ask("update", "database/rotate-root/db")
@@ -138,8 +138,8 @@ async def test_connection_write_after_lost_response_retains_pending_password() -
 
 async def test_no_two_static_roles_change_the_password_of_one_user() -> None:
     config = {"plugin_name": "fake", "connection_url": "db", "username": "admin", "password": "s3cr3t"}
-    rig = await DatabaseRig(Connections({"fake": FakeDriver()})).start(
-        db={**config, "allowed_roles": "*"}, other={**config, "allowed_roles": "*"}
+    rig = await database_node(
+        Connections({"fake": FakeDriver()}), db={**config, "allowed_roles": "*"}, other={**config, "allowed_roles": "*"}
     )
     role = {"db_name": "db", "username": "app", "rotation_period": "1h"}
     await rig.ask("update", "database/static-roles/first", role)

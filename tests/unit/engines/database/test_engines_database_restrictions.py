@@ -6,9 +6,9 @@ import json
 from typing import Any
 
 import pytest
-from support.database_rig import DatabaseRig
+from support.core_node import CoreNode
 from support.database_samples import FakeDriver
-from support.mounted_rig import MountedRig
+from support.node.engines import database_node, mounted_node
 from support.rabbitmq_samples import FakeBroker
 
 from holdfast.core.plugin.side_effects import Deadline
@@ -24,25 +24,26 @@ CONFIG = {"plugin_name": "fake", "connection_url": "fake://db", "allowed_roles":
 STATIC = {"db_name": "db", "username": "app", "rotation_period": "1h"}
 
 
-async def database(driver: FakeDriver | None = None) -> DatabaseRig:
-    rig = await DatabaseRig(Connections({"fake": driver or FakeDriver()})).start(db=CONFIG)
+async def database(driver: FakeDriver | None = None) -> CoreNode:
+    rig = await database_node(Connections({"fake": driver or FakeDriver()}), db=CONFIG)
     role = {"db_name": "db", "creation_statements": "make {{name}} {{password}}", "default_ttl": "1h", "max_ttl": "24h"}
     await rig.ask("update", "database/roles/web", role)
     return rig
 
 
-async def rabbitmq() -> MountedRig:
-    return await MountedRig(RabbitmqEngine(FakeBroker())).begin(
+async def rabbitmq() -> CoreNode:
+    return await mounted_node(
+        RabbitmqEngine(FakeBroker()),
         {
             "config/connection": {"connection_uri": "https://127.0.0.1:1", "username": "engine", "password": "x"},
             "config/lease": {"ttl": "1h", "max_ttl": "24h"},
             "roles/web": {"tags": "management"},
-        }
+        },
     )
 
 
-async def renew(rig: MountedRig, lease_id: str, **parameters: Any) -> int:
-    return (await rig.whole("update", "sys/leases/renew", {"lease_id": lease_id, **parameters})).lease_duration_s
+async def renew(rig: CoreNode, lease_id: str, **parameters: Any) -> int:
+    return (await rig.respond("update", "sys/leases/renew", {"lease_id": lease_id, **parameters})).lease_duration_s
 
 
 @pytest.mark.parametrize(
@@ -51,23 +52,23 @@ async def renew(rig: MountedRig, lease_id: str, **parameters: Any) -> int:
 )
 async def test_renewal_obeys_lowered_ttls_and_a_deleted_role(start: Any, path: str, ttl: str) -> None:
     rig = await start()
-    old = (await rig.whole("read", f"{rig.engine.type}/creds/web")).lease_id
-    rig.advance(700)
-    recent = (await rig.whole("read", f"{rig.engine.type}/creds/web")).lease_id
+    old = (await rig.respond("read", f"{rig.engines[0].type}/creds/web")).lease_id
+    rig.jobs.advance(700)
+    recent = (await rig.respond("read", f"{rig.engines[0].type}/creds/web")).lease_id
     assert await renew(rig, recent, increment="20h") == 20 * 3600
     await rig.ask("update", path, {ttl: "5m", "max_ttl": "10m"})
     assert await renew(rig, recent) == 300
     assert await renew(rig, recent, increment="20h") == 600
     with pytest.raises(FailedPrecondition, match="older than the maximum TTL"):
         await renew(rig, old)
-    await rig.ask("delete", f"{rig.engine.type}/roles/web")
+    await rig.ask("delete", f"{rig.engines[0].type}/roles/web")
     with pytest.raises(FailedPrecondition, match="role no longer exists"):
         await renew(rig, recent)
 
 
 async def test_a_role_that_is_no_longer_allowed_is_renewed_only_in_vault_mode() -> None:
     rig = await database()
-    lease_id = (await rig.whole("read", "database/creds/web")).lease_id
+    lease_id = (await rig.respond("read", "database/creds/web")).lease_id
     await rig.ask("update", "database/config/db", {"allowed_roles": "other"})
     with pytest.raises(FailedPrecondition, match="no longer allows its role"):
         await renew(rig, lease_id)
@@ -84,16 +85,16 @@ async def test_a_static_role_that_is_no_longer_allowed_is_not_served_or_rotated_
     for operation, path in (("read", "static-creds"), ("update", "rotate-role")):
         with pytest.raises(FailedPrecondition, match="does not allow this role"):
             await rig.ask(operation, f"database/{path}/app")
-    rig.advance(3700)
-    await rig.work()
+    rig.jobs.advance(3700)
+    await rig.jobs.run_periodic()
     assert driver.users["app"] == password
     findings = (await rig.ask("read", "sys/diagnostics"))["findings"]
     problems = {finding["path"]: finding["problem"] for finding in findings}
     assert "does not allow the role" in problems["database/static-roles/app"]
     assert "not verified" in problems["database/config/db"]
     await rig.ask("update", "database/config/db", {"allowed_roles": "*"})
-    rig.advance(700)
-    await rig.work()
+    rig.jobs.advance(700)
+    await rig.jobs.run_periodic()
     assert (await rig.ask("read", "database/static-creds/app"))["password"] == driver.users["app"] != password
 
 
@@ -135,7 +136,7 @@ async def test_blocked_statements_leave_a_connection_for_revocation(monkeypatch:
 )
 async def test_a_connection_that_does_not_verify_its_server_is_reported(plugin: str, url: str, verified: bool) -> None:
     config = {"plugin_name": f"{plugin}-database-plugin", "connection_url": url, "verify_connection": False}
-    rig = await DatabaseRig().start(db=config)
+    rig = await database_node(db=config)
     paths = [finding["path"] for finding in (await rig.ask("read", "sys/diagnostics"))["findings"]]
     assert ("database/config/db" not in paths) == verified
 
@@ -150,7 +151,7 @@ async def test_an_empty_json_array_selects_the_default_rotation_statement() -> N
 @pytest.mark.parametrize("parameter", [{"tls_server_name": "db"}, {"password_authentication": "scram-sha-256"}])
 async def test_parameters_that_older_nodes_would_ignore_need_the_feature_level(parameter: dict[str, str]) -> None:
     rig = await database()
-    await rig.node.consensus.propose(Batch(puts=(Put(SEAL_KEY, with_level(b"\x01", FeatureLevel.V0_2)),)), timeout_s=1)
+    await rig.consensus.propose(Batch(puts=(Put(SEAL_KEY, with_level(b"\x01", FeatureLevel.V0_2)),)), timeout_s=1)
     with pytest.raises(FailedPrecondition, match="needs feature level"):
         await rig.ask("update", "database/config/db", parameter)
 
@@ -200,7 +201,7 @@ async def test_long_revocation_statements_outlive_their_role() -> None:
 
     rig = await database(Recording())
     await rig.ask("update", "database/roles/web", {"revocation_statements": statements})
-    lease_id = (await rig.whole("read", "database/creds/web")).lease_id
+    lease_id = (await rig.respond("read", "database/creds/web")).lease_id
     await rig.ask("delete", "database/roles/web")
     await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
     assert revoked == statements

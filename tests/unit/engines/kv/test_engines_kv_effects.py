@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 from support.core_node import CoreNode
-from support.rotation_rig import RotationRig
+from support.node.engines import rotation_node
 
 from holdfast.proto.errors import PermissionDenied
 
@@ -86,13 +86,12 @@ async def test_resource_policy_denies_by_request_effect(
 
 
 async def test_a_rotation_does_not_copy_a_disabled_version() -> None:
-    rig = RotationRig()
-    await rig.start()
-    await rig.ask("update", "data/app", {"data": {"password": "old", "api_key": "withdrawn"}, "enabled": False})
-    await rig.ask("update", "rotation/app")
-    await rig.passes()
-    assert "disabled" in (await rig.ask("read", "rotation/app"))["problem"]
-    assert len((await rig.ask("read", "metadata/app"))["versions"]) == 1
+    rig = await rotation_node()
+    await rig.ask("update", "secret/data/app", {"data": {"password": "old", "api_key": "withdrawn"}, "enabled": False})
+    await rig.ask("update", "secret/rotation/app")
+    await rig.jobs.run_periodic(after_s=10)
+    assert "disabled" in (await rig.ask("read", "secret/rotation/app"))["problem"]
+    assert len((await rig.ask("read", "secret/metadata/app"))["versions"]) == 1
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from unittest import mock
 
 import pytest
 from support.core_node import settled
-from support.kv_rig import KvRig, rule
+from support.node.kv import KvNode, rule
 
 from holdfast.engines.kv.restore import erasures
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated
@@ -19,22 +19,22 @@ from holdfast.storage.transaction import Transaction
 SUDO = rule("sys/kv/restore", '"update", "sudo"') + rule("sys/mounts/*") + rule("secret/*") + rule("plain/*")
 
 
-async def restore(rig: KvRig, path: str, at: str, token: str = "", **parameters: Any) -> dict[str, dict[str, Any]]:
+async def restore(rig: KvNode, path: str, at: str, token: str = "", **parameters: Any) -> dict[str, dict[str, Any]]:
     """Return the results by path."""
-    more = {"namespace": parameters.pop("namespace", ""), "token": token or rig.node.token}
+    more = {"namespace": parameters.pop("namespace", ""), "token": token or rig.token}
     results = await rig.pages("restore", {"path": path, "at": at, **parameters}, **more)
     assert len({result["path"] for result in results}) == len(results)
     return {result["path"]: result for result in results}
 
 
-async def outcomes(rig: KvRig, path: str, at: str, token: str = "", **parameters: Any) -> dict[str, str]:
+async def outcomes(rig: KvNode, path: str, at: str, token: str = "", **parameters: Any) -> dict[str, str]:
     """Return the action, or the reason of the failure, by the secret's path in its mount."""
     results = await restore(rig, path, at, token, **parameters)
     return {path.partition("/")[2]: result["reason"] or result["action"] for path, result in results.items()}
 
 
 async def test_a_folder_is_previewed_restored_with_new_versions_and_the_restore_is_undone() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     for name in ("changed", "same", "deleted", "recoverable", "revived", "reverted"):
         await rig.put(f"secret/app/{name}", "old")
     await rig.ask("delete", "secret/data/app/revived")
@@ -44,9 +44,9 @@ async def test_a_folder_is_previewed_restored_with_new_versions_and_the_restore_
     await rig.put("secret/app/reverted", "old")
     await rig.ask("delete", "secret/data/app/deleted")
     await rig.ask("delete", "secret/metadata/app/recoverable", {"recovery_window": "1h"})
-    before_restore, records = rig.now(), dict(rig.node.consensus.records)
+    before_restore, records = rig.now(), dict(rig.consensus.records)
     preview = await restore(rig, "secret/app/", at, preview=True, limit=2)
-    assert rig.node.consensus.records == records
+    assert rig.consensus.records == records
     assert await restore(rig, "secret/app/", at, limit=2) == preview
     assert preview["secret/app/changed"] | {"from_version": 1, "new_version": 3} == preview["secret/app/changed"]
     values = {name: await rig.value(f"secret/{name}") for name in await rig.names("secret")}
@@ -62,14 +62,14 @@ async def test_a_folder_is_previewed_restored_with_new_versions_and_the_restore_
 
 
 async def test_keep_newer_leaves_secrets_that_were_created_later() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     at = rig.now()
     await rig.put("secret/a", "new")
     assert await outcomes(rig, "secret/", at, keep_newer=True) == {"a": "unchanged"}
 
 
 async def test_a_value_keeps_its_bytes_form_and_attributes_and_gets_todays_key() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.write("transit/keys/k")
     await rig.write("secret/data/text", {"text": '{ "a": 1.10 }', "content_type": "application/json"})
     await rig.write("secret/data/bytes", {"binary": "/wA="})
@@ -81,11 +81,11 @@ async def test_a_value_keeps_its_bytes_form_and_attributes_and_gets_todays_key()
     assert (text["text"], text["metadata"]["content_type"]) == ('{ "a": 1.10 }', "application/json")
     assert (await rig.ask("read", "secret/data/bytes"))["data"] == {"value_base64": "/wA="}
     with pytest.raises(PermissionDenied):
-        await rig.ask("read", "secret/data/text", token=await rig.token(rule("secret/*")))
+        await rig.ask("read", "secret/data/text", token=await rig.create_token(rule("secret/*")))
 
 
 async def test_pruning_needs_confirmation() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.write("secret/config", {"max_versions": 2})
     await rig.put("secret/a", "1")
     at = rig.now()
@@ -97,7 +97,7 @@ async def test_pruning_needs_confirmation() -> None:
 
 
 async def test_check_and_set_is_required_where_it_is_today_and_limits_the_restore() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     for name in "ab":
         await rig.put(f"secret/{name}", "1")
     at = rig.now()
@@ -125,18 +125,18 @@ async def test_check_and_set_is_required_where_it_is_today_and_limits_the_restor
     ],
 )
 async def test_a_restore_obeys_todays_policies(restriction: str) -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
     at = rig.now()
     await rig.ask("delete", "secret/data/a")
-    assert await outcomes(rig, "secret/", at, await rig.token(rule("secret/*"), restriction)) == {
+    assert await outcomes(rig, "secret/", at, await rig.create_token(rule("secret/*"), restriction)) == {
         "a": "PERMISSION_DENIED"
     }
-    assert await outcomes(rig, "secret/", at, await rig.token(rule("secret/*"))) == {"a": "write"}
+    assert await outcomes(rig, "secret/", at, await rig.create_token(rule("secret/*"))) == {"a": "write"}
 
 
 async def test_secrets_unrecoverable_from_history_are_reported() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.write("secret/metadata/pruned", {"max_versions": 1})
     names = ("pruned", "destroyed", "disabled", "recreated", "tagged", "pending")
     for name in names:
@@ -164,28 +164,28 @@ async def test_secrets_unrecoverable_from_history_are_reported() -> None:
 
 
 async def test_a_page_does_not_depend_on_the_secrets_that_it_leaves_alone() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     for name in ("a", "busy"):
         await rig.put(f"secret/{name}", "1")
     at = rig.now()
     await rig.put("secret/a", "2")
     assert await outcomes(rig, "secret/", at) == {"a": "write", "busy": "unchanged"}
-    depends_on = {precondition.key for precondition in rig.node.consensus.proposed[-1].preconditions}
+    depends_on = {precondition.key for precondition in rig.consensus.proposed[-1].preconditions}
     folder = f"shared/mount/{(await rig.ask('read', 'sys/mounts/secret'))['uuid']}/meta"
-    assert [rig.node.barrier.physical(f"{folder}/{name}") in depends_on for name in ("a", "busy")] == [True, False]
+    assert [rig.barrier.physical(f"{folder}/{name}") in depends_on for name in ("a", "busy")] == [True, False]
 
 
 async def test_a_future_time_is_rejected() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     with pytest.raises(InvalidArgument, match="future"):
-        await restore(rig, "secret/", (datetime.fromtimestamp(rig.node.time, UTC) + timedelta(hours=1)).isoformat())
+        await restore(rig, "secret/", (datetime.fromtimestamp(rig.time, UTC) + timedelta(hours=1)).isoformat())
 
 
 # Snapshots
 
 
 async def test_a_pruned_version_comes_from_a_snapshot_with_sudo() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.write("secret/config", {"max_versions": 2})
     await rig.put("secret/a", "0")
     earlier = rig.snapshot()
@@ -194,7 +194,7 @@ async def test_a_pruned_version_comes_from_a_snapshot_with_sudo() -> None:
     await rig.put("secret/a", "2")
     later = rig.snapshot()
     await rig.put("secret/a", "3", "4")
-    plain, sudo = await rig.token(rule("secret/*"), rule("sys/kv/restore")), await rig.token(SUDO)
+    plain, sudo = await rig.create_token(rule("secret/*"), rule("sys/kv/restore")), await rig.create_token(SUDO)
     assert await outcomes(rig, "secret/a", at, plain) == {"a": "HISTORY_GONE"}
     assert await outcomes(rig, "secret/a", at, sudo, snapshot="none") == {"a": "HISTORY_GONE"}
     with pytest.raises(PermissionDenied, match="sudo"):
@@ -208,7 +208,7 @@ async def test_a_pruned_version_comes_from_a_snapshot_with_sudo() -> None:
 
 @pytest.mark.parametrize("collected", [False, True])
 async def test_a_disabled_mount_is_restored_with_its_restrictions_but_no_token(collected: bool) -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     for name in ("a", "sub/b", "destroyed", "purged"):
         await rig.put(f"secret/{name}", "obsolete", name)
     await rig.write("secret/metadata/a", {"max_versions": 4, "custom_metadata": {"owner": "ops"}})
@@ -217,14 +217,14 @@ async def test_a_disabled_mount_is_restored_with_its_restrictions_but_no_token(c
     await rig.write("secret/resource-policy/a", policy)
     await rig.write("secret/config", {"cas_required": True})
     await rig.write("sys/mounts/secret/tune", {"max_lease_ttl": "2h"})
-    sudo, revoked, at = await rig.token(SUDO), await rig.token(rule("secret/*")), rig.now()
+    sudo, revoked, at = await rig.create_token(SUDO), await rig.create_token(rule("secret/*")), rig.now()
     rig.snapshot()
     await rig.write("secret/destroy/a", {"versions": [1]})
     await rig.write("secret/destroy/destroyed", {"versions": [2]})
     await rig.ask("delete", "secret/metadata/purged")
     await rig.ask("delete", "sys/mounts/secret")
     if collected:
-        await settled(rig.node.housekeeper())
+        await settled(rig.housekeeper())
     with pytest.raises(NotFound, match="needs sudo"):
         await restore(rig, "secret/", at, revoked)
     await rig.write("auth/token/revoke", {"token": revoked})
@@ -243,7 +243,7 @@ async def test_a_disabled_mount_is_restored_with_its_restrictions_but_no_token(c
 
 
 async def test_destroyed_and_purged_values_need_a_root_token_and_the_flag() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.write("secret/config", {"max_versions": 2})
     names = ("destroyed", "destroyed-then-pruned", "purged", "recreated", "moved")
     for name in names:
@@ -258,8 +258,8 @@ async def test_destroyed_and_purged_values_need_a_root_token_and_the_flag() -> N
     await rig.write("sys/kv/move", {"source": "secret/moved", "destination": "other/"})
     for name in ("recreated", "moved"):
         await rig.put(f"secret/{name}", "new")
-    sudo = await rig.token(SUDO)
-    for token in (sudo, rig.node.token):
+    sudo = await rig.create_token(SUDO)
+    for token in (sudo, rig.token):
         assert await outcomes(rig, "secret/", at, token, prune=True) == dict.fromkeys(names, "DESTROYED")
     with pytest.raises(PermissionDenied, match="root token"):
         await restore(rig, "secret/", at, sudo, recover_destroyed=True)
@@ -268,7 +268,7 @@ async def test_destroyed_and_purged_values_need_a_root_token_and_the_flag() -> N
 
 
 async def test_a_value_that_was_restored_and_then_destroyed_stays_destroyed() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     for name in ("leaked", "other"):
         await rig.put(f"secret/{name}", "1")
     at, first = rig.now(), rig.snapshot()
@@ -279,12 +279,12 @@ async def test_a_value_that_was_restored_and_then_destroyed_stays_destroyed() ->
     await restore(rig, "secret/", later, snapshot=second)
     await rig.write("secret/destroy/leaked", {"versions": [1]})
     await rig.ask("delete", "sys/mounts/secret")
-    await settled(rig.node.housekeeper())
+    await settled(rig.housekeeper())
     assert await outcomes(rig, "secret/", at, snapshot=first) == {"leaked": "DESTROYED", "other": "write"}
 
 
 async def test_the_history_of_a_moved_secret_is_not_taken_for_that_of_its_new_path() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     for name in ("production", "staging"):
         await rig.put(f"secret/{name}", name)
     at = rig.now()
@@ -305,7 +305,7 @@ async def test_the_history_of_a_moved_secret_is_not_taken_for_that_of_its_new_pa
 
 
 async def test_a_secret_that_an_older_release_replaced_is_not_taken_for_a_new_one() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.put("secret/a", "old")
     at = rig.now()
     rig.snapshot(min(FeatureLevel))
@@ -319,7 +319,7 @@ async def test_a_secret_that_an_older_release_replaced_is_not_taken_for_a_new_on
 
 
 async def test_a_secret_that_was_overwritten_before_versioning_was_enabled_comes_from_a_snapshot() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.write("plain/a", {"v": "old"})
     at = rig.now()
     rig.snapshot()
@@ -332,7 +332,7 @@ async def test_a_secret_that_was_overwritten_before_versioning_was_enabled_comes
 
 @pytest.mark.parametrize("cause", ["older release", "full log", "another cluster"])
 async def test_a_value_counts_as_destroyed_if_the_log_cannot_tell(cause: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.write("secret/config", {"max_versions": 1})
     await rig.put("secret/a", "1")
     at = rig.now()
@@ -347,7 +347,7 @@ async def test_a_value_counts_as_destroyed_if_the_log_cannot_tell(cause: str, mo
 
 
 async def test_a_snapshot_gives_no_access_to_a_moved_mount_or_an_earlier_namespace() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.write("sys/namespaces/team")
     await rig.write("sys/mounts/secret", {"type": "kv"}, namespace="team")
     for namespace in ("", "team"):
@@ -355,7 +355,7 @@ async def test_a_snapshot_gives_no_access_to_a_moved_mount_or_an_earlier_namespa
     at = rig.now()
     rig.snapshot()
     await rig.ask("delete", "sys/mounts/secret", namespace="team")
-    tenant = await rig.token(SUDO, namespace="team")
+    tenant = await rig.create_token(SUDO, namespace="team")
     await restore(rig, "secret/", at, tenant, namespace="team")
     assert await rig.value("secret/a", namespace="team") == "team"
     await rig.ask("delete", "sys/namespaces/team")
@@ -369,7 +369,7 @@ async def test_a_snapshot_gives_no_access_to_a_moved_mount_or_an_earlier_namespa
 
 
 async def test_a_snapshot_reveals_no_names_or_values_that_todays_policies_hide() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     for name in ("closed/hidden", "denied", "guarded"):
         await rig.put(f"secret/{name}", "1")
     statement = {"Effect": "Deny", "Principal": "*", "Action": "secretsmanager:GetSecretValue"}
@@ -377,14 +377,16 @@ async def test_a_snapshot_reveals_no_names_or_values_that_todays_policies_hide()
     at = rig.now()
     rig.snapshot()
     await rig.ask("delete", "sys/mounts/secret")
-    token = await rig.token(SUDO, rule("secret/metadata/closed/*", '"deny"'), rule("secret/data/denied", '"create"'))
+    token = await rig.create_token(
+        SUDO, rule("secret/metadata/closed/*", '"deny"'), rule("secret/data/denied", '"create"')
+    )
     assert await outcomes(rig, "secret/", at, token) == dict.fromkeys(
         ("closed/", "denied", "guarded"), "PERMISSION_DENIED"
     )
 
 
 async def test_kv_version_1_is_restored_from_a_snapshot_and_overwriting_needs_confirmation() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     for name in ("changed", "same", "deleted"):
         await rig.write(f"plain/{name}", {"v": "old"})
     at = rig.now()
@@ -399,25 +401,25 @@ async def test_kv_version_1_is_restored_from_a_snapshot_and_overwriting_needs_co
 
 
 async def test_a_folder_restore_warns_about_secrets_that_it_cannot_find() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     rig.snapshot()
     request = {"path": "secret/", "at": rig.now()}
 
     async def warnings(token: str) -> str:
-        response = await rig.node.core.handle(rig.node.request("update", "sys/kv/restore", request, token=token))
+        response = await rig.core.handle(rig.request("update", "sys/kv/restore", request, token=token))
         return " ".join(response.warnings)
 
-    assert "need sudo" in await warnings(await rig.token(rule("secret/*")))
-    assert "created later" in await warnings(rig.node.token)
+    assert "need sudo" in await warnings(await rig.create_token(rule("secret/*")))
+    assert "created later" in await warnings(rig.token)
     rig.snapshot()
-    assert not await warnings(rig.node.token)
+    assert not await warnings(rig.token)
 
 
 async def test_a_damaged_snapshot_fails_the_secret_and_not_the_node() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
     mount = (await rig.ask("read", "sys/mounts/secret"))["uuid"]
-    txn = Transaction(rig.node.consensus, rig.node.barrier)
+    txn = Transaction(rig.consensus, rig.barrier)
     (secret_id,) = await txn.list(f"shared/mount/{mount}/versions")
     at = rig.now()
     rig.snapshot(without=txn.physical(f"shared/mount/{mount}/versions/{secret_id}1"))
@@ -427,15 +429,15 @@ async def test_a_damaged_snapshot_fails_the_secret_and_not_the_node() -> None:
 
 @pytest.mark.parametrize("at", ["90m", "90 minutes ago"])
 async def test_a_relative_time_is_the_same_on_every_page(at: str) -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     for name in "abc":
         await rig.put(f"secret/{name}", "old")
-    rig.node.time += 90 * 60
+    rig.time += 90 * 60
     pages = [await rig.write("sys/kv/restore", {"path": "secret/", "at": at, "limit": 1})]
-    rig.node.time += 600
+    rig.time += 600
     pages.append(await rig.write("sys/kv/restore", {"path": "secret/", "at": at, "after": pages[0]["next"]}))
     assert [len(page["results"]) for page in pages] == [1, 2]
-    assert {datetime.fromisoformat(page["at"]).timestamp() for page in pages} == {rig.node.time - 601 - 90 * 60}
+    assert {datetime.fromisoformat(page["at"]).timestamp() for page in pages} == {rig.time - 601 - 90 * 60}
     with pytest.raises(InvalidArgument, match="at has no time zone"):
         await rig.write("sys/kv/restore", {"path": "secret/", "at": "2026-03-22 14:05"})
 
@@ -452,7 +454,7 @@ async def test_a_relative_time_is_the_same_on_every_page(at: str) -> None:
 async def test_pruning_does_not_make_a_withdrawn_version_restorable(
     writer: str, withdrawal: tuple[str, dict[str, Any]], expected: str
 ) -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.write("secret/config", {"max_versions": 2})
     await rig.put("secret/a", "old")
     at = rig.now()
@@ -461,17 +463,17 @@ async def test_pruning_does_not_make_a_withdrawn_version_restorable(
     for number in (2, 3):
         version = {"version": number, "data": {"v": "new"}}
         await rig.write(f"secret/{writer}/a", {"versions": [version]} if writer == "import" else {"data": {"v": "new"}})
-    assert await outcomes(rig, "secret/a", at, await rig.token(SUDO), prune=True) == {"a": expected}
+    assert await outcomes(rig, "secret/a", at, await rig.create_token(SUDO), prune=True) == {"a": expected}
 
 
 async def test_a_pruned_version_that_expired_on_schedule_is_restorable_with_undelete() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.write("secret/config", {"max_versions": 1, "delete_version_after": "1h"})
     await rig.put("secret/a", "old")
     at = rig.now()
     rig.snapshot()
-    rig.node.time += 7200
+    rig.time += 7200
     await rig.put("secret/a", "new")
-    token = await rig.token(SUDO, rule("secret/undelete/*", '"deny"'))
+    token = await rig.create_token(SUDO, rule("secret/undelete/*", '"deny"'))
     assert await outcomes(rig, "secret/a", at, token, prune=True) == {"a": "PERMISSION_DENIED"}
-    assert await outcomes(rig, "secret/a", at, await rig.token(SUDO), prune=True) == {"a": "write"}
+    assert await outcomes(rig, "secret/a", at, await rig.create_token(SUDO), prune=True) == {"a": "write"}

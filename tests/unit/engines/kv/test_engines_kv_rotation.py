@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
-from support.rotation_rig import RotationRig
+from support.node.engines import read_app_secret, rotation_node
 
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.engines.kv.versions import arn_suffix
@@ -37,75 +37,71 @@ class FakeDatabases:
 
 
 async def test_old_value_stays_current_until_rotation_finishes() -> None:
-    rig = RotationRig()
-    await rig.start()
-    await rig.ask("update", "data/app", {"text": '{"username": "a", "password": "old"}'})
-    begun = await rig.ask("update", "rotation/app", {"after_days": 30})
+    rig = await rotation_node()
+    await rig.ask("update", "secret/data/app", {"text": '{"username": "a", "password": "old"}'})
+    begun = await rig.ask("update", "secret/rotation/app", {"after_days": 30})
     assert (begun["step"], begun["next_rotation"][:10]) == ("createSecret", "2027-02-14")
-    described = await rig.ask("read", "metadata/app", {"details": True})
+    described = await rig.ask("read", "secret/metadata/app", {"details": True})
     assert described["stages"]["AWSPENDING"] == begun["version_id"]
-    assert await rig.value() == {"username": "a", "password": "old"}
+    assert await read_app_secret(rig) == {"username": "a", "password": "old"}
     with pytest.raises(FailedPrecondition):
-        await rig.ask("update", "rotation/app")
-    await rig.passes()
-    new = await rig.value()
+        await rig.ask("update", "secret/rotation/app")
+    await rig.jobs.run_periodic(after_s=10)
+    new = await read_app_secret(rig)
     assert new["username"] == "a"
     assert len(new["password"]) == 32
-    assert (await rig.ask("read", "metadata/app"))["versions"]["2"]["created_by"]["operation"] == "rotate"
-    assert await rig.value(stage="AWSPREVIOUS") == {"username": "a", "password": "old"}
-    shown = await rig.ask("read", "rotation/app")
+    assert (await rig.ask("read", "secret/metadata/app"))["versions"]["2"]["created_by"]["operation"] == "rotate"
+    assert await read_app_secret(rig, stage="AWSPREVIOUS") == {"username": "a", "password": "old"}
+    shown = await rig.ask("read", "secret/rotation/app")
     assert (shown["step"], shown["next_rotation"][:10]) == ("", "2027-02-14")
-    assert "AWSPENDING" not in (await rig.ask("read", "metadata/app", {"details": True}))["stages"]
+    assert "AWSPENDING" not in (await rig.ask("read", "secret/metadata/app", {"details": True}))["stages"]
 
-    await rig.passes(29 * DAY_S)
-    assert await rig.value() == new
-    await rig.passes(DAY_S)
-    await rig.passes()
-    assert await rig.value() != new
+    await rig.jobs.run_periodic(after_s=29 * DAY_S)
+    assert await read_app_secret(rig) == new
+    await rig.jobs.run_periodic(after_s=DAY_S)
+    await rig.jobs.run_periodic(after_s=10)
+    assert await read_app_secret(rig) != new
 
 
 async def test_failed_step_is_reported_and_retried() -> None:
     databases = FakeDatabases(app="old")
-    rig = RotationRig(databases)
-    await rig.start(type="postgresql", hosts=["db.example"])
-    await rig.ask("update", "data/app", {"data": {"username": "app", "password": "old", "host": "db.example"}})
+    rig = await rotation_node(databases, type="postgresql", hosts=["db.example"])
+    await rig.ask("update", "secret/data/app", {"data": {"username": "app", "password": "old", "host": "db.example"}})
     databases.away = True
-    await rig.ask("update", "rotation/app")
-    await rig.passes()
-    shown = await rig.ask("read", "rotation/app")
+    await rig.ask("update", "secret/rotation/app")
+    await rig.jobs.run_periodic(after_s=10)
+    shown = await rig.ask("read", "secret/rotation/app")
     assert (shown["step"], shown["tries"], shown["problem"]) == ("setSecret", 1, "the database cannot be reached")
-    assert (await rig.value())["password"] == databases.users["app"] == "old"
+    assert (await read_app_secret(rig))["password"] == databases.users["app"] == "old"
     databases.away = False
-    await rig.passes(30)
-    assert (await rig.value())["password"] == databases.users["app"] != "old"
+    await rig.jobs.run_periodic(after_s=30)
+    assert (await read_app_secret(rig))["password"] == databases.users["app"] != "old"
     assert set(databases.urls) == {"postgresql://{{username}}:{{password}}@db.example:5432/"}
 
 
 async def test_rotation_resumes_after_password_was_set_but_not_stored() -> None:
     databases = FakeDatabases(app="old")
-    rig = RotationRig(databases)
-    await rig.start(type="postgresql", hosts=["*"])
-    await rig.ask("update", "data/app", {"data": {"username": "app", "password": "old", "host": "db"}})
+    rig = await rotation_node(databases, type="postgresql", hosts=["*"])
+    await rig.ask("update", "secret/data/app", {"data": {"username": "app", "password": "old", "host": "db"}})
     databases.away = True
-    begun = await rig.ask("update", "rotation/app")
-    await rig.passes()
-    pending = await rig.value(version_id=begun["version_id"])
+    begun = await rig.ask("update", "secret/rotation/app")
+    await rig.jobs.run_periodic(after_s=10)
+    pending = await read_app_secret(rig, version_id=begun["version_id"])
     databases.users["app"], databases.away = pending["password"], False
-    await rig.passes(30)
-    assert await rig.value() == pending
+    await rig.jobs.run_periodic(after_s=30)
+    assert await read_app_secret(rig) == pending
 
 
 async def test_alternating_users_keep_previous_value_valid() -> None:
     databases = FakeDatabases(app="old", root="master")
-    rig = RotationRig(databases)
-    await rig.start(type="postgresql", hosts=["db"], admin="admin")
-    await rig.ask("update", "data/admin", {"data": {"username": "root", "password": "master", "host": "db"}})
-    await rig.ask("update", "data/app", {"data": {"username": "app", "password": "old", "host": "db"}})
+    rig = await rotation_node(databases, type="postgresql", hosts=["db"], admin="admin")
+    await rig.ask("update", "secret/data/admin", {"data": {"username": "root", "password": "master", "host": "db"}})
+    await rig.ask("update", "secret/data/app", {"data": {"username": "app", "password": "old", "host": "db"}})
     for name in ("app_clone", "app"):
-        before = await rig.value()
-        await rig.ask("update", "rotation/app")
-        await rig.passes(70)
-        after = await rig.value()
+        before = await read_app_secret(rig)
+        await rig.ask("update", "secret/rotation/app")
+        await rig.jobs.run_periodic(after_s=70)
+        after = await read_app_secret(rig)
         assert after["username"] == name
         assert databases.users[name] == after["password"]
         assert databases.users[before["username"]] == before["password"]
@@ -125,12 +121,11 @@ async def test_alternating_users_keep_previous_value_valid() -> None:
 )
 async def test_rotation_contacts_only_rotator_hosts(value: dict[str, Any], problem: str) -> None:
     databases = FakeDatabases(app="old")
-    rig = RotationRig(databases)
-    await rig.start(type="postgresql", hosts=["db"])
-    await rig.ask("update", "data/app", {"data": value})
-    await rig.ask("update", "rotation/app")
-    await rig.passes()
-    assert problem in (await rig.ask("read", "rotation/app"))["problem"]
+    rig = await rotation_node(databases, type="postgresql", hosts=["db"])
+    await rig.ask("update", "secret/data/app", {"data": value})
+    await rig.ask("update", "secret/rotation/app")
+    await rig.jobs.run_periodic(after_s=10)
+    assert problem in (await rig.ask("read", "secret/rotation/app"))["problem"]
     assert not databases.urls
 
 
@@ -145,50 +140,46 @@ async def test_rotation_contacts_only_rotator_hosts(value: dict[str, Any], probl
 )
 async def test_secret_writer_cannot_misuse_admin_credentials(current: str, pending: dict[str, Any]) -> None:
     databases = FakeDatabases(app="old", root="master", other="theirs")
-    rig = RotationRig(databases)
-    await rig.start(type="postgresql", hosts=["db"], admin="admin")
-    await rig.ask("update", "data/admin", {"data": {"username": "root", "password": "master", "host": "db"}})
-    await rig.ask("update", "data/app", {"data": {"username": current, "password": "old", "host": "db"}})
-    begun = await rig.ask("update", "rotation/app")
+    rig = await rotation_node(databases, type="postgresql", hosts=["db"], admin="admin")
+    await rig.ask("update", "secret/data/admin", {"data": {"username": "root", "password": "master", "host": "db"}})
+    await rig.ask("update", "secret/data/app", {"data": {"username": current, "password": "old", "host": "db"}})
+    begun = await rig.ask("update", "secret/rotation/app")
     written = {"data": {**pending, "host": "db"}, "version_id": begun["version_id"], "stages": ["AWSPENDING"]}
-    await rig.ask("update", "data/app", written)
-    await rig.passes(70)
-    assert "pending version" in (await rig.ask("read", "rotation/app"))["problem"]
+    await rig.ask("update", "secret/data/app", written)
+    await rig.jobs.run_periodic(after_s=70)
+    assert "pending version" in (await rig.ask("read", "secret/rotation/app"))["problem"]
     assert not databases.urls
 
 
 async def test_rotated_value_is_encrypted_with_transit_key() -> None:
-    rig = RotationRig()
-    await rig.start()
-    await rig.ask("update", "data/app", {"text": "old"})
-    await rig.ask("update", "metadata/app", {"key": "transit/k"})
-    await rig.ask("update", "rotation/app")
-    await rig.passes()
-    assert "transit key" in (await rig.ask("read", "rotation/app"))["problem"]
-    assert await rig.value() == {"value": "old"}
+    rig = await rotation_node()
+    await rig.ask("update", "secret/data/app", {"text": "old"})
+    await rig.ask("update", "secret/metadata/app", {"key": "transit/k"})
+    await rig.ask("update", "secret/rotation/app")
+    await rig.jobs.run_periodic(after_s=10)
+    assert "transit key" in (await rig.ask("read", "secret/rotation/app"))["problem"]
+    assert await read_app_secret(rig) == {"value": "old"}
 
 
 async def test_rotator_receives_no_other_secret() -> None:
-    rig = RotationRig()
-    await rig.start()
-    await rig.ask("update", "data/app", {"text": "old"})
+    rig = await rotation_node()
+    await rig.ask("update", "secret/data/app", {"text": "old"})
     arn = "arn:aws:secretsmanager:us-west-2:000000000000:secret:"
     for name in ("other", f"{arn}other-abcdef", f"{arn}app-abcdef"):
         with pytest.raises(InvalidArgument, match="known_as"):
-            await rig.ask("update", "rotation/app", {"known_as": name})
-    secret_id = (await rig.ask("read", "metadata/app", {"details": True}))["id"]
-    await rig.ask("update", "rotation/app", {"known_as": f"{arn}app-{arn_suffix(secret_id)}"})
+            await rig.ask("update", "secret/rotation/app", {"known_as": name})
+    secret_id = (await rig.ask("read", "secret/metadata/app", {"details": True}))["id"]
+    await rig.ask("update", "secret/rotation/app", {"known_as": f"{arn}app-{arn_suffix(secret_id)}"})
 
 
 async def test_cloning_user_requires_its_password() -> None:
     databases = FakeDatabases(other="theirs", root="master")
-    rig = RotationRig(databases)
-    await rig.start(type="postgresql", hosts=["db"], admin="admin")
-    await rig.ask("update", "data/admin", {"data": {"username": "root", "password": "master", "host": "db"}})
-    await rig.ask("update", "data/app", {"data": {"username": "other", "password": "guessed", "host": "db"}})
-    await rig.ask("update", "rotation/app")
-    await rig.passes(70)
-    assert "refuses" in (await rig.ask("read", "rotation/app"))["problem"]
+    rig = await rotation_node(databases, type="postgresql", hosts=["db"], admin="admin")
+    await rig.ask("update", "secret/data/admin", {"data": {"username": "root", "password": "master", "host": "db"}})
+    await rig.ask("update", "secret/data/app", {"data": {"username": "other", "password": "guessed", "host": "db"}})
+    await rig.ask("update", "secret/rotation/app")
+    await rig.jobs.run_periodic(after_s=70)
+    assert "refuses" in (await rig.ask("read", "secret/rotation/app"))["problem"]
     assert databases.users == {"other": "theirs", "root": "master"}
 
 
@@ -202,41 +193,44 @@ async def test_cloning_user_requires_its_password() -> None:
 )
 async def test_a_password_is_verified_on_the_administrators_server(location: dict[str, Any], rotates: bool) -> None:
     databases = FakeDatabases(app="old", root="master")
-    rig = RotationRig(databases)
-    await rig.start(type="postgresql", hosts=["db-*"], admin="admin")
-    await rig.ask("update", "data/admin", {"data": {"username": "root", "password": "master", "host": "db-prod"}})
-    await rig.ask("update", "data/app", {"data": {"username": "app", "password": "old", **location}})
-    await rig.ask("update", "rotation/app")
-    await rig.passes(70)
+    rig = await rotation_node(databases, type="postgresql", hosts=["db-*"], admin="admin")
+    await rig.ask(
+        "update", "secret/data/admin", {"data": {"username": "root", "password": "master", "host": "db-prod"}}
+    )
+    await rig.ask("update", "secret/data/app", {"data": {"username": "app", "password": "old", **location}})
+    await rig.ask("update", "secret/rotation/app")
+    await rig.jobs.run_periodic(after_s=70)
     assert ("app_clone" in databases.users) is rotates
-    assert ("differs from the administrator's" in (await rig.ask("read", "rotation/app"))["problem"]) is not rotates
+    assert (
+        "differs from the administrator's" in (await rig.ask("read", "secret/rotation/app"))["problem"]
+    ) is not rotates
 
 
 async def test_a_pending_value_cannot_send_the_current_password_to_another_server() -> None:
     databases = FakeDatabases(app="old")
-    rig = RotationRig(databases)
-    await rig.start(type="postgresql", hosts=["db-*"])
-    await rig.ask("update", "data/app", {"data": {"username": "app", "password": "old", "host": "db-prod"}})
-    begun = await rig.ask("update", "rotation/app")
+    rig = await rotation_node(databases, type="postgresql", hosts=["db-*"])
+    await rig.ask("update", "secret/data/app", {"data": {"username": "app", "password": "old", "host": "db-prod"}})
+    begun = await rig.ask("update", "secret/rotation/app")
     pending = {"username": "app", "password": "chosen", "host": "db-test"}
-    await rig.ask("update", "data/app", {"data": pending, "version_id": begun["version_id"], "stages": ["AWSPENDING"]})
-    await rig.passes(70)
-    assert "host or port differs" in (await rig.ask("read", "rotation/app"))["problem"]
+    await rig.ask(
+        "update", "secret/data/app", {"data": pending, "version_id": begun["version_id"], "stages": ["AWSPENDING"]}
+    )
+    await rig.jobs.run_periodic(after_s=70)
+    assert "host or port differs" in (await rig.ask("read", "secret/rotation/app"))["problem"]
     assert not databases.urls
 
 
 async def test_a_cancelled_rotation_begins_again_once_nothing_is_pending() -> None:
     databases = FakeDatabases()
-    rig = RotationRig(databases)
-    await rig.start(type="postgresql", hosts=["db"])
-    await rig.ask("update", "data/app", {"data": {"username": "app", "password": "old", "host": "db"}})
-    begun = await rig.ask("update", "rotation/app")
-    await rig.passes()
-    assert (await rig.ask("delete", "rotation/app"))["version_id"] == begun["version_id"]
+    rig = await rotation_node(databases, type="postgresql", hosts=["db"])
+    await rig.ask("update", "secret/data/app", {"data": {"username": "app", "password": "old", "host": "db"}})
+    begun = await rig.ask("update", "secret/rotation/app")
+    await rig.jobs.run_periodic(after_s=10)
+    assert (await rig.ask("delete", "secret/rotation/app"))["version_id"] == begun["version_id"]
     with pytest.raises(FailedPrecondition):
-        await rig.ask("update", "rotation/app")
-    await rig.ask("update", "stages/app", {"stage": "AWSPENDING", "remove_from": begun["version_id"]})
-    await rig.ask("update", "rotation/app")
+        await rig.ask("update", "secret/rotation/app")
+    await rig.ask("update", "secret/stages/app", {"stage": "AWSPENDING", "remove_from": begun["version_id"]})
+    await rig.ask("update", "secret/rotation/app")
 
 
 @pytest.mark.parametrize(
@@ -250,17 +244,15 @@ async def test_a_cancelled_rotation_begins_again_once_nothing_is_pending() -> No
     ],
 )
 async def test_schedule_expressions_match_aws(schedule: str, next_one: str) -> None:
-    rig = RotationRig()
-    await rig.start()
-    await rig.ask("update", "data/app", {"text": "a"})
-    await rig.ask("update", "rotation/app", {"schedule": schedule, "immediately": False})
-    assert (await rig.ask("read", "rotation/app"))["next_rotation"][:16] == next_one
+    rig = await rotation_node()
+    await rig.ask("update", "secret/data/app", {"text": "a"})
+    await rig.ask("update", "secret/rotation/app", {"schedule": schedule, "immediately": False})
+    assert (await rig.ask("read", "secret/rotation/app"))["next_rotation"][:16] == next_one
 
 
 @pytest.mark.parametrize("schedule", ["rate(3 hours)", "cron(0 8 * * *)", "daily", "cron(0 8 ? * 9 *)"])
 async def test_invalid_schedule_is_rejected(schedule: str) -> None:
-    rig = RotationRig()
-    await rig.start()
-    await rig.ask("update", "data/app", {"text": "a"})
+    rig = await rotation_node()
+    await rig.ask("update", "secret/data/app", {"text": "a"})
     with pytest.raises(InvalidArgument):
-        await rig.ask("update", "rotation/app", {"schedule": schedule})
+        await rig.ask("update", "secret/rotation/app", {"schedule": schedule})

@@ -6,28 +6,28 @@ import json
 from typing import Any
 
 import pytest
-from support.kv_rig import KvRig, rule
+from support.node.kv import KvNode, rule
 
 from holdfast.engines.kv.listing import search
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
 
 
-async def search_pages(rig: KvRig, path: str, words: str, token: str = "", **parameters: Any) -> list[dict[str, Any]]:
+async def search_pages(rig: KvNode, path: str, words: str, token: str = "", **parameters: Any) -> list[dict[str, Any]]:
     pages: list[dict[str, Any]] = []
     while not pages or pages[-1]["next"]:
         assert len(pages) < 200
         data = {"search": words, "after": pages[-1]["next"] if pages else "", **parameters}
-        pages.append(await rig.ask("list", path, data, token=token or rig.node.token))
+        pages.append(await rig.ask("list", path, data, token=token or rig.token))
     return pages
 
 
-async def found(rig: KvRig, path: str, words: str, token: str = "", **parameters: Any) -> list[str]:
+async def found(rig: KvNode, path: str, words: str, token: str = "", **parameters: Any) -> list[str]:
     pages = await search_pages(rig, path, words, token, **parameters)
     return sorted(match["path"] for page in pages for match in page["matches"])
 
 
 async def test_all_words_must_occur_in_the_path_or_the_custom_metadata() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     for name in ("shop/DB", "shop/cache", "blog/db"):
         await rig.put(f"secret/{name}", "postgres")
     await rig.write("secret/metadata/shop/cache", {"custom_metadata": {"Owner": "db-team"}})
@@ -42,7 +42,7 @@ async def test_all_words_must_occur_in_the_path_or_the_custom_metadata() -> None
 
 
 async def test_kv_version_1_searches_names() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.write("plain/a/db", {"k": "v"})
     assert await found(rig, "plain", "db") == ["a/db"]
     assert await found(rig, "plain", "db", search_in="metadata") == []
@@ -51,7 +51,7 @@ async def test_kv_version_1_searches_names() -> None:
 @pytest.mark.parametrize("parameters", [{"limit": 1}, {"limit": 1000}])
 async def test_pages_are_bounded_and_find_each_secret_once(parameters: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(search, "WORK_MAX", 25)
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     names = [f"{first}{second}{third}" for first in "xy" for second in ("", "/x", "/z") for third in ("", "/x")]
     for name in set(names):
         await rig.write(f"secret/metadata/{name}", {"custom_metadata": {"k": "z"}})
@@ -62,7 +62,7 @@ async def test_pages_are_bounded_and_find_each_secret_once(parameters: Any, monk
 
 async def test_common_metadata_is_found_before_all_names_are_scanned(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(search, "WORK_MAX", 8)
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     for number in range(30):
         await rig.write(f"secret/metadata/{number}", {"custom_metadata": {"owner": "ops"}})
     pages = await search_pages(rig, "secret/metadata", "ops")
@@ -72,10 +72,10 @@ async def test_common_metadata_is_found_before_all_names_are_scanned(monkeypatch
 
 async def test_neither_matches_nor_cursors_reveal_names_in_unlistable_folders(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(search, "WORK_MAX", 1)
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     for name in ("open/db", "closed", "closed/db-hidden", "closed/deeper/db-hidden", "open/closed/db-hidden"):
         await rig.put(f"secret/{name}", "v")
-    token = await rig.token(
+    token = await rig.create_token(
         rule("secret/*"), rule("secret/metadata/closed/", '"deny"'), rule("secret/metadata/open/closed/*", '"read"')
     )
     pages = await search_pages(rig, "secret/metadata", "db", token)
@@ -90,12 +90,12 @@ async def test_neither_matches_nor_cursors_reveal_names_in_unlistable_folders(mo
 
 
 async def test_metadata_is_matched_and_shown_only_where_the_caller_may_read_it() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     for name in ("db-open", "db-denied", "db-guarded"):
         await rig.write(f"secret/metadata/{name}", {"custom_metadata": {"owner": "ops"}})
     statement = {"Effect": "Deny", "Principal": "*", "Action": "secretsmanager:DescribeSecret"}
     await rig.write("secret/resource-policy/db-guarded", {"policy": json.dumps({"Statement": statement})})
-    token = await rig.token(rule("secret/metadata/*"), rule("secret/metadata/db-denied", '"update"'))
+    token = await rig.create_token(rule("secret/metadata/*"), rule("secret/metadata/db-denied", '"update"'))
     assert await found(rig, "secret/metadata", "ops", token) == ["db-open"]
     (page,) = await search_pages(rig, "secret/metadata", "db", token)
     assert {match["path"]: match["custom_metadata"] for match in page["matches"]} == {
@@ -107,6 +107,6 @@ async def test_metadata_is_matched_and_shown_only_where_the_caller_may_read_it()
 
 @pytest.mark.parametrize("data", [{"search": " "}, {"search": "a", "after": "name"}, {"search": "a", "after": "2:a"}])
 async def test_invalid_words_and_cursors_are_rejected(data: dict[str, str]) -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     with pytest.raises(InvalidArgument):
         await rig.ask("list", "secret/metadata", data)

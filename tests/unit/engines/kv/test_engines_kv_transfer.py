@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from support.core_node import request_id
-from support.kv_rig import ALL, KvRig, rule
+from support.node.kv import ALL, KvNode, rule
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.quotas.limiter import RateLimiter
@@ -29,7 +29,7 @@ EVERYTHING = rule("secret/*") + rule("other/*")
 APPROVAL = 'control_group = { factor "ops" { identity { group_names = ["ops"]\n approvals = 1 } } }'
 
 
-async def move(rig: KvRig, source: str, destination: str, verb: str = "move", **more: Any) -> dict[str, Any]:
+async def move(rig: KvNode, source: str, destination: str, verb: str = "move", **more: Any) -> dict[str, Any]:
     page = await rig.write(f"sys/kv/{verb}", {"source": source, "destination": destination}, **more)
     return dict(page["results"][0])
 
@@ -41,7 +41,7 @@ def denial(action: str) -> dict[str, str]:
 
 @pytest.mark.parametrize("mount", ["secret", "other"])
 async def test_a_move_keeps_history_attributes_and_restrictions(mount: str) -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.write("transit/keys/k")
     await rig.put("secret/a", "destroyed", "deleted")
     await rig.write("secret/data/a", {"text": "off", "enabled": False, "content_type": "text/plain", "tags": {"t": ""}})
@@ -66,7 +66,7 @@ async def test_a_move_keeps_history_attributes_and_restrictions(mount: str) -> N
 
 @pytest.mark.parametrize("mount", ["secret", "other"])
 async def test_a_moved_secret_keeps_rotating_and_a_copy_does_not(mount: str) -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.write("secret/data/a", {"data": {"password": "old"}})
     await rig.write("secret/rotators/default", {"type": "password"})
     await rig.write("secret/rotation/a", {"after_days": 1, "immediately": False})
@@ -76,9 +76,9 @@ async def test_a_moved_secret_keeps_rotating_and_a_copy_does_not(mount: str) -> 
             await move(rig, "secret/a", "other/b")
         await rig.write("other/rotators/default", {"type": "password"})
     await move(rig, "secret/a", f"{mount}/b")
-    work = rig.node.periodic_work(KvEngine())
+    work = rig.periodic_work(KvEngine())
     for seconds in (2 * 86_400, *[20] * 6):
-        rig.node.time += seconds
+        rig.time += seconds
         for _ in range(20):
             await work.step()
     assert (await rig.ask("read", f"{mount}/data/b"))["data"]["password"] != "old"
@@ -89,7 +89,7 @@ async def test_a_moved_secret_keeps_rotating_and_a_copy_does_not(mount: str) -> 
 
 
 async def test_restrictions_of_the_source_mount_go_with_the_secret() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
     await rig.write("secret/config", {"cas_required": True, "max_versions": 3, "delete_version_after": "1h"})
     await move(rig, "secret/a", "other/")
@@ -98,9 +98,9 @@ async def test_restrictions_of_the_source_mount_go_with_the_secret() -> None:
 
 
 async def test_reading_deleting_and_creating_are_the_only_rights_needed() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1", "2")
-    token = await rig.token(
+    token = await rig.create_token(
         rule("secret/data/a", '"read"'), rule("secret/metadata/a", '"read", "delete"'), rule("other/data/b", '"create"')
     )
     assert (await move(rig, "secret/a", "other/b", token=token))["status"] == "moved"
@@ -129,21 +129,21 @@ async def test_reading_deleting_and_creating_are_the_only_rights_needed() -> Non
     ],
 )
 async def test_a_move_cannot_get_around_a_policy_rule(restriction: str) -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1", "2", "3")
     await rig.write("secret/delete/a", {"versions": [1]})
     await rig.write("secret/attributes/a", {"version": 2, "enabled": False})
     await rig.write("secret/metadata/a", {"max_versions": 5})
     await rig.write("secret/resource-policy/a", denial("TagResource"))
     with pytest.raises(PermissionDenied):
-        await move(rig, "secret/a", "other/b", token=await rig.token(EVERYTHING, restriction))
+        await move(rig, "secret/a", "other/b", token=await rig.create_token(EVERYTHING, restriction))
     assert (await rig.names("secret"), await rig.names("other")) == (["a"], [])
-    await move(rig, "secret/a", "other/b", token=await rig.token(EVERYTHING))
+    await move(rig, "secret/a", "other/b", token=await rig.create_token(EVERYTHING))
 
 
 @pytest.mark.parametrize("path", ["secret/a", "secret/data/a", "other/b", "other/data/"])
 async def test_a_move_cannot_get_around_a_network_rule(path: str) -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
     await rig.write(
         "sys/network-rules/rule/r", {"path": path, "cidrs": ["192.0.2.0/24"], "mode": "enforced"}, remote_address=CLIENT
@@ -155,18 +155,18 @@ async def test_a_move_cannot_get_around_a_network_rule(path: str) -> None:
 
 @pytest.mark.parametrize("action", ["GetSecretValue", "DescribeSecret", "DeleteSecret"])
 async def test_a_move_cannot_get_around_a_resource_policy(action: str) -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
     await rig.write("secret/resource-policy/a", denial(action))
     with pytest.raises(PermissionDenied, match="resource policy"):
-        await move(rig, "secret/a", "secret/b", token=await rig.token(EVERYTHING))
+        await move(rig, "secret/a", "secret/b", token=await rig.create_token(EVERYTHING))
 
 
 async def test_a_move_cannot_get_around_a_recovery_window_or_purge_protection() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
     await rig.write("secret/config", {"recovery_window": "1h"})
-    token = await rig.token(rule("secret/data/*"), rule("secret/metadata/*"))
+    token = await rig.create_token(rule("secret/data/*"), rule("secret/metadata/*"))
     with pytest.raises(PermissionDenied, match="purge/<path>"):
         await move(rig, "secret/a", "secret/b", token=token)
     await rig.write("secret/config", {"purge_protection": True})
@@ -183,7 +183,7 @@ async def test_a_move_cannot_get_around_a_recovery_window_or_purge_protection() 
 @pytest.mark.parametrize("verb", ["copy", "move"])
 async def test_a_rate_limit_counts_each_secret_once(verb: str, quota_path: str) -> None:
     now = [0.0]
-    rig = await KvRig(rate_limiter=RateLimiter(runtime=Runtime(monotonic=lambda: now[0]))).start()
+    rig = await KvNode(rate_limiter=RateLimiter(runtime=Runtime(monotonic=lambda: now[0]))).bootstrap()
     for name in "abcde":
         await rig.put(f"secret/app/{name}", "1", "2", "3")
     await rig.write("sys/quotas/rate-limit/q", {"path": quota_path, "rate": 2, "interval": "1h"})
@@ -203,7 +203,7 @@ async def test_secrets_do_not_leave_a_local_or_filtered_mount() -> None:
     def reject(_source: str, _destination: str) -> None:
         raise FailedPrecondition("a replication filter")
 
-    rig = await KvRig(reject).start()
+    rig = await KvNode(reject).bootstrap()
     await rig.write("sys/mounts/here", {"type": "kv", "local": True})
     for mount, reason in (("here", "local mount"), ("secret", "replication filter")):
         await rig.put(f"{mount}/a", "1")
@@ -213,11 +213,11 @@ async def test_secrets_do_not_leave_a_local_or_filtered_mount() -> None:
 
 
 async def test_mounts_that_the_token_cannot_use_look_like_missing_ones() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
     await rig.write("sys/namespaces/team")
     await rig.write("sys/mounts/kv", {"type": "kv"}, namespace="team")
-    token, messages = await rig.token(rule("secret/*"), rule("team/*"), rule("transit/*")), set()
+    token, messages = await rig.create_token(rule("secret/*"), rule("team/*"), rule("transit/*")), set()
     for destination in ("other/a", "missing/a", "team/kv/a", "transit/keys/a"):
         with pytest.raises(NotFound) as raised:
             await move(rig, "secret/a", destination, token=token)
@@ -230,17 +230,17 @@ async def test_mounts_that_the_token_cannot_use_look_like_missing_ones() -> None
 
 @pytest.mark.parametrize("verb", ["move", "copy"])
 async def test_a_folder_reports_failures_and_resumes(verb: str) -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     for name in ("a", "a/b", "c/d/e", "taken", "denied", "closed/x"):
         await rig.put(f"secret/app/{name}", name)
     await rig.put("other/new/taken", "first")
-    token = await rig.token(
+    token = await rig.create_token(
         EVERYTHING, rule("secret/data/app/denied", '"deny"'), rule("secret/metadata/app/closed/*", '"read"')
     )
     request = {"source": "secret/app/", "destination": "other/new/", "limit": 2}
-    records = dict(rig.node.consensus.records)
+    records = dict(rig.consensus.records)
     preview = await rig.pages(verb, {**request, "preview": True}, token=token)
-    assert rig.node.consensus.records == records
+    assert rig.consensus.records == records
     results = await rig.pages(verb, request, token=token)
     assert results == preview
     assert {result["source"]: result["reason"] for result in results if result["status"] == "failed"} == {
@@ -257,29 +257,29 @@ async def test_a_folder_reports_failures_and_resumes(verb: str) -> None:
 
 
 async def test_a_copy_does_not_reveal_an_identical_secret_at_a_denied_path() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
     await move(rig, "secret/a", "other/closed/a", "copy")
-    outsider = await rig.token(rule("secret/*"), rule("other/data/open/*"))
+    outsider = await rig.create_token(rule("secret/*"), rule("other/data/open/*"))
     with pytest.raises(PermissionDenied):
         await move(rig, "secret/a", "other/closed/a", "copy", token=outsider)
-    creator = await rig.token(rule("secret/*"), rule("other/data/*", '"create"'))
+    creator = await rig.create_token(rule("secret/*"), rule("other/data/*", '"create"'))
     assert (await move(rig, "secret/a", "other/closed/a", "copy", token=creator))["status"] == "unchanged"
 
 
 async def test_a_write_during_a_move_is_not_lost() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
-    rig.node.before_write(lambda: rig.put("secret/a", "2"))
+    rig.before_write(lambda: rig.put("secret/a", "2"))
     await move(rig, "secret/a", "other/a")
     assert await rig.value("other/a") == "2"
-    rig.node.before_write(lambda: rig.put("secret/b", "theirs"))
+    rig.before_write(lambda: rig.put("secret/b", "theirs"))
     with pytest.raises(AlreadyExists):
         await move(rig, "other/a", "secret/b")
 
 
 async def test_a_retry_that_overlaps_its_first_attempt_gets_the_same_response() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1", "2", "3")
     imported = {"secrets": [{"path": str(n), "versions": [{"version": 1, "data": {}}]} for n in range(100, 0, -1)]}
     requests = ("sys/kv/move", {"source": "secret/a", "destination": "other/a"}), ("other/import", imported)
@@ -292,7 +292,7 @@ async def test_a_retry_that_overlaps_its_first_attempt_gets_the_same_response() 
 
 
 async def test_large_secrets_get_pages_of_their_own_and_one_that_is_too_large_stays() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     for name, versions in (("a", 2), ("b", 2), ("c", 3)):
         await rig.put(f"secret/old/{name}", *["x" * 800_000] * versions)
     results = await rig.pages("move", {"source": "secret/old/", "destination": "other/"})
@@ -303,7 +303,7 @@ async def test_large_secrets_get_pages_of_their_own_and_one_that_is_too_large_st
 
 
 async def test_a_secret_that_would_fill_a_batch_is_moved_after_the_advice_of_its_error() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.put("secret/a", *["x" * 698_000] * 3)  # its records alone fit
     with pytest.raises(InvalidArgument, match=r"1\.9 MiB.*kv destroy"):
         await move(rig, "secret/a", "other/a")
@@ -313,7 +313,7 @@ async def test_a_secret_that_would_fill_a_batch_is_moved_after_the_advice_of_its
 
 
 async def test_a_folder_cannot_be_moved_into_itself() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     for name in ("a/b/x", "a/b/b/y"):
         await rig.put(f"secret/{name}", "1")
     with pytest.raises(InvalidArgument, match="inside the source"):
@@ -323,7 +323,7 @@ async def test_a_folder_cannot_be_moved_into_itself() -> None:
 
 
 async def test_kv_version_1_secrets_move_to_either_version_but_history_is_never_dropped() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.write("plain/a", {"v": "1"})
     await move(rig, "plain/a", "plain/b")
     await move(rig, "plain/b", "secret/c")
@@ -335,7 +335,7 @@ async def test_kv_version_1_secrets_move_to_either_version_but_history_is_never_
 
 
 async def test_a_backup_from_before_a_move_shares_no_data_with_the_moved_secret() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
     backup = await rig.ask("read", "secret/backup/a")
     await move(rig, "secret/a", "secret/b")
@@ -345,10 +345,10 @@ async def test_a_backup_from_before_a_move_shares_no_data_with_the_moved_secret(
 
 
 async def test_the_audit_log_has_both_paths_and_the_denials_but_no_previewed_writes() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     for name in ("a", "denied"):
         await rig.put(f"secret/app/{name}", "hunter2")
-    token = await rig.token(EVERYTHING, rule("other/data/denied", '"deny"'))
+    token = await rig.create_token(EVERYTHING, rule("other/data/denied", '"deny"'))
 
     async def audited(**parameters: bool) -> set[tuple[str, str, str]]:
         rig.audit.entries.clear()
@@ -369,7 +369,7 @@ async def test_the_audit_log_has_both_paths_and_the_denials_but_no_previewed_wri
 
 
 async def test_a_control_group_on_the_move_itself_runs_it_with_the_requesters_rights() -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
     await rig.write("sys/auth/userpass")
     await rig.write("sys/policies/acl/mover", {"policy": EVERYTHING + rule("sys/kv/move", ALL, APPROVAL)})
@@ -377,12 +377,10 @@ async def test_a_control_group_on_the_move_itself_runs_it_with_the_requesters_ri
     logins = {}
     for name in ("mover", "approver"):
         await rig.write(f"auth/userpass/users/{name}", {"password": "correct horse", "policies": [name]})
-        logins[name] = await rig.node.auth(f"auth/userpass/login/{name}", {"password": "correct horse"})
+        logins[name] = await rig.auth(f"auth/userpass/login/{name}", {"password": "correct horse"})
     await rig.write("identity/group", {"name": "ops", "member_entity_ids": [logins["approver"]["entity_id"]]})
     data = {"source": "secret/a", "destination": "other/a"}
-    held = await rig.node.core.handle(
-        rig.node.request("update", "sys/kv/move", data, token=logins["mover"]["client_token"])
-    )
+    held = await rig.core.handle(rig.request("update", "sys/kv/move", data, token=logins["mover"]["client_token"]))
     assert held.wrap_info is not None
     assert await rig.names("other") == []
     approval = {"accessor": held.wrap_info["accessor"]}
@@ -404,9 +402,9 @@ async def test_a_control_group_on_the_move_itself_runs_it_with_the_requesters_ri
     ],
 )
 async def test_why_denied_agrees_with_admission_about_paths_that_need_no_grant(rules: str, reason: str) -> None:
-    rig = await KvRig().start()
+    rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
-    token, data = await rig.token(rule("secret/*"), rules), {"source": "secret/a", "destination": "secret/b"}
+    token, data = await rig.create_token(rule("secret/*"), rules), {"source": "secret/a", "destination": "secret/b"}
     question = {"path": "sys/kv/copy", "operation": "update", "policies": ["policy-1"], "parameters": data}
     explanation = await rig.write("sys/why-denied", question)
     assert (explanation["reason"], "needs no grant" in explanation["detail"]) == (reason, reason == "allowed")

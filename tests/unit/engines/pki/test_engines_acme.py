@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, load_der_priv
 from support.acme_client import BASE, AcmeClient, Refused, b64, der
 from support.client_count import CountingNode
 from support.core_node import CoreNode
-from support.pki_node import pki, work
+from support.node.pki import pki, work
 
 from holdfast.engines.pki.acme import challenges
 from holdfast.engines.pki.acme.problems import Problem

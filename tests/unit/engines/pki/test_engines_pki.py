@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from support.core_node import CoreNode
-from support.pki_node import WEB, crl, issued, parsed, pki, work
+from support.node.pki import WEB, crl, issued, parsed, pki, work
 from support.pki_samples import request
 
 from holdfast.engines.pki import revocation as revoking

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from support.core_node import CoreNode
-from support.pki_node import WEB, crl, issued, parsed, pki
+from support.node.pki import WEB, crl, issued, parsed, pki
 
 from holdfast.common import insecure
 from holdfast.engines.pki.name_constraints import extension_of

@@ -4,7 +4,7 @@ from collections import Counter
 from typing import Any
 
 import pytest
-from support.pki_node import WEB, issued, pki
+from support.node.pki import WEB, issued, pki
 
 from holdfast.core.background.worker_pool import WorkerPool
 from holdfast.engines.pki import keys

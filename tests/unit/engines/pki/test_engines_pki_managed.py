@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from cryptography import x509
 from support.core_node import CoreNode
-from support.pki_node import WEB, pki, work
+from support.node.pki import WEB, pki, work
 
 from holdfast.engines.pki.managed import store
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied

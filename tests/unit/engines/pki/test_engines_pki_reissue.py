@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.name import _ASN1Type
 from support.core_node import CoreNode
-from support.pki_node import parsed, pki
+from support.node.pki import parsed, pki
 
 from holdfast.engines.pki import keys, x509_builder
 from holdfast.engines.pki.managed import policy_issuance

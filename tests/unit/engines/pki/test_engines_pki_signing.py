@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from support.core_node import CoreNode
 from support.feature_levels import set_level
-from support.pki_node import WEB, crl, issued, parsed, pki
+from support.node.pki import WEB, crl, issued, parsed, pki
 from support.pki_samples import SHA1_CSR, authority
 
 from holdfast.engines.pki import encoding

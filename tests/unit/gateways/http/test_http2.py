@@ -11,7 +11,7 @@ from google.protobuf.empty_pb2 import Empty
 from hypothesis import given
 from hypothesis import strategies as st
 from support.gateway import Meter
-from support.http_rig import (
+from support.http_wire import (
     CONTINUATION,
     DATA,
     END_HEADERS,

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from support.client_certificates import Authority, Held
 from support.gateway import Meter
-from support.http_rig import connect, echo
+from support.http_wire import connect, echo
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.request import Request, Response

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from support.command import Ended, holdfastd
-from support.raft_rig import entries_of, put
+from support.raft_machine import entries_of, put
 from support.snapshot_files import file_of
 
 from holdfast.cluster.raft import membership, restore

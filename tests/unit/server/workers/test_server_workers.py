@@ -12,8 +12,8 @@ import pytest
 from structlog.testing import capture_logs
 from support.core_node import request_id
 from support.local_consensus import Fault
+from support.node.workers import NodeWithWorkers, node_with_workers
 from support.virtual_time import virtual
-from support.worker_rig import WorkerRig, worker_rig
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.client.cli.audit_chain import Chains
@@ -70,12 +70,12 @@ async def turns(count: int = 50) -> None:
         await asyncio.sleep(0)
 
 
-def paths(rig: WorkerRig) -> list[str]:
+def paths(rig: NodeWithWorkers) -> list[str]:
     return [request.path for request in rig.handed_over]
 
 
 async def test_workers_read_and_write_secrets_without_the_request_path_of_the_main_process() -> None:
-    async with worker_rig() as rig:
+    async with node_with_workers() as rig:
         first, second = rig.workers
         await first.ask("update", SECRET, value(1))
         assert [await read(second) for _ in range(3)] == [1] * 3
@@ -86,10 +86,10 @@ async def test_workers_read_and_write_secrets_without_the_request_path_of_the_ma
 
 async def test_reads_that_wait_for_their_records_stay_in_one_batch(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("holdfast.core.reads.batch.RECORDS_WAIT_S", 600)
-    async with worker_rig() as rig:
+    async with node_with_workers() as rig:
         worker = rig.workers[0]
         for number in range(9):
-            await rig.node.ask("update", f"{SECRET}{number}", value(number))
+            await rig.ask("update", f"{SECRET}{number}", value(number))
         await read(worker, f"{SECRET}8")  # caches the decision for the folder
         with patch.object(ReadPath, "_read_alone") as read_alone:
             assert await asyncio.gather(*(read(worker, f"{SECRET}{number}") for number in range(8))) == [*range(8)]
@@ -100,8 +100,8 @@ async def test_a_batched_read_whose_secret_is_replaced_between_its_records_is_ev
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("holdfast.core.reads.batch.RECORDS_WAIT_S", 600)
-    async with worker_rig() as rig:
-        worker, node, call = rig.workers[0], rig.node, rig.workers[0].link.call
+    async with node_with_workers() as rig:
+        worker, node, call = rig.workers[0], rig, rig.workers[0].link.call
         await node.ask("update", "secret/config", {"max_versions": 1})
         for path in (SECRET, f"{SECRET}2"):
             await node.ask("update", path, value(1))
@@ -119,13 +119,13 @@ async def test_a_batched_read_whose_secret_is_replaced_between_its_records_is_ev
 
 @pytest.mark.parametrize("consistency", list(Consistency))
 async def test_a_read_waits_for_changes_that_are_on_their_way_to_the_worker(consistency: Consistency) -> None:
-    async with worker_rig() as rig:
+    async with node_with_workers() as rig:
         worker = rig.workers[0]
         await worker.ask("update", SECRET, value(1))
         for _ in range(3):  # until the response is cached
             await read(worker)
         worker.inbound.pause_reading()
-        await rig.node.ask("update", SECRET, value(2))
+        await rig.ask("update", SECRET, value(2))
         reading = asyncio.create_task(read(worker, consistency=consistency))
         await turns()
         assert not reading.done()
@@ -134,8 +134,8 @@ async def test_a_read_waits_for_changes_that_are_on_their_way_to_the_worker(cons
 
 
 async def test_a_read_does_not_share_a_barrier_that_was_sent_before_it_arrived() -> None:
-    async with worker_rig() as rig:
-        worker, consensus = rig.workers[0], rig.node.consensus
+    async with node_with_workers() as rig:
+        worker, consensus = rig.workers[0], rig.consensus
         await worker.ask("update", SECRET, value(1))
         barriers: list[asyncio.Event] = []
 
@@ -165,8 +165,8 @@ async def test_a_worker_serves_no_cached_read_while_its_node_may_not() -> None:
         await asyncio.sleep(timeout_s)
         raise NoLeader("no leader is known")
 
-    async with worker_rig() as rig:
-        worker, node = rig.workers[0], rig.node
+    async with node_with_workers() as rig:
+        worker, node = rig.workers[0], rig
         await worker.ask("update", SECRET, value(1))
         await read(worker)
         node.consensus.set_role(Role.CANDIDATE)
@@ -187,8 +187,8 @@ async def test_a_worker_serves_no_cached_read_while_its_node_may_not() -> None:
 
 
 async def test_a_restore_empties_the_caches_of_the_workers() -> None:
-    async with worker_rig() as rig:
-        worker, node = rig.workers[0], rig.node
+    async with node_with_workers() as rig:
+        worker, node = rig.workers[0], rig
         await worker.ask("update", SECRET, value("saved"))
         saved = dict(node.consensus.records)
         await worker.ask("update", SECRET, value("newer"))
@@ -199,7 +199,7 @@ async def test_a_restore_empties_the_caches_of_the_workers() -> None:
 
 
 async def test_a_sealed_worker_has_no_keys() -> None:
-    async with worker_rig() as rig:
+    async with node_with_workers() as rig:
         worker = rig.workers[0]
         await worker.ask("update", SECRET, value(1))
         barrier = worker.core.main.barrier()
@@ -211,8 +211,8 @@ async def test_a_sealed_worker_has_no_keys() -> None:
 
 
 async def test_a_write_conflicts_with_a_revocation_that_the_worker_has_not_heard_of() -> None:
-    async with worker_rig() as rig:
-        worker, node = rig.workers[0], rig.node
+    async with node_with_workers() as rig:
+        worker, node = rig.workers[0], rig
         token = await node.token_by("auth/token/create")
         for _ in range(2):  # the token and the decision are cached
             await worker.ask("update", SECRET, value(1), token=token)
@@ -223,34 +223,34 @@ async def test_a_write_conflicts_with_a_revocation_that_the_worker_has_not_heard
 
 
 async def test_contended_writes_queue_in_the_main_process_and_none_fails() -> None:
-    async with worker_rig() as rig:
-        writes = [asker.ask("update", SECRET, value(1)) for asker in [*rig.workers, rig.node] * 30]
+    async with node_with_workers() as rig:
+        writes = [asker.ask("update", SECRET, value(1)) for asker in [*rig.workers, rig] * 30]
         assert sorted(written["version"] for written in await asyncio.gather(*writes)) == list(range(1, 91))
 
 
 async def test_a_worker_does_not_overtake_a_write_that_holds_the_lock_of_the_object() -> None:
-    async with worker_rig() as rig:
+    async with node_with_workers() as rig:
         overtaking: list[asyncio.Task] = []
 
         async def write_in_worker() -> None:
             overtaking.append(asyncio.create_task(rig.workers[0].ask("update", SECRET, value("second"))))
             await turns(500)
 
-        rig.node.before_write(write_in_worker)
-        assert (await rig.node.ask("update", SECRET, value("first")))["version"] == 1
+        rig.before_write(write_in_worker)
+        assert (await rig.ask("update", SECRET, value("first")))["version"] == 1
         assert (await overtaking[0])["version"] == 2
 
 
 @pytest.mark.parametrize("fault", [Fault.LOST_REPLY, Fault.LOST_PROPOSAL, Fault.NOT_LEADER])
 async def test_a_write_is_applied_once_across_a_leader_change(fault: Fault) -> None:
-    async with worker_rig() as rig:
-        rig.node.consensus.fail_next(fault)
+    async with node_with_workers() as rig:
+        rig.consensus.fail_next(fault)
         assert (await rig.workers[0].ask("update", SECRET, value(1), node_retries=True))["version"] == 1
-        assert (await rig.node.ask("read", "secret/metadata/db"))["current_version"] == 1
+        assert (await rig.ask("read", "secret/metadata/db"))["current_version"] == 1
 
 
 async def test_a_retry_at_another_worker_gets_the_first_response() -> None:
-    async with worker_rig() as rig:
+    async with node_with_workers() as rig:
         first, second = rig.workers
         written = await first.ask("update", SECRET, value(1), request_id=request_id(1))
         for age_ms in (0, 5):
@@ -259,24 +259,24 @@ async def test_a_retry_at_another_worker_gets_the_first_response() -> None:
 
 
 async def test_a_batch_that_waited_past_its_deadline_is_not_proposed() -> None:
-    async with worker_rig() as rig:
+    async with node_with_workers() as rig:
         with pytest.raises(Unavailable, match="deadline passed"):
             await rig.workers[0].link.call("submit", b"", elapsed_s() - 1, False)
-        assert not rig.node.consensus.proposed
+        assert not rig.consensus.proposed
 
 
 async def test_a_worker_stores_nothing_when_the_disk_is_full() -> None:
     def full() -> None:
         raise NoSpace("the disk is full")
 
-    async with worker_rig(check_disk_space=full) as rig:
+    async with node_with_workers(check_disk_space=full) as rig:
         with pytest.raises(NoSpace):
             await rig.workers[0].ask("update", SECRET, value(1))
 
 
 async def test_a_worker_follows_a_key_rotation_and_its_encryptions_are_counted() -> None:
-    async with worker_rig() as rig:
-        worker, node = rig.workers[0], rig.node
+    async with node_with_workers() as rig:
+        worker, node = rig.workers[0], rig
         await worker.ask("update", SECRET, value(1))
         revision = node.consensus.apply(Batch(puts=(Put(b"\x00keyring", b"rotated"),))).revision
         node.barrier.adopt(node.barrier.keyring.rotated(secrets.token_bytes), Precondition(b"\x00keyring", revision))
@@ -291,7 +291,7 @@ async def test_a_worker_follows_a_key_rotation_and_its_encryptions_are_counted()
 
 
 async def test_a_route_that_is_not_listed_is_served_by_the_main_process() -> None:
-    async with worker_rig() as rig:
+    async with node_with_workers() as rig:
         worker = rig.workers[0]
         await worker.ask("update", SECRET, value(1))
         await worker.ask("update", "sys/auth/approle", {"type": "approle"})
@@ -320,8 +320,8 @@ def test_every_listed_route_exists_and_needs_no_single_authority() -> None:
 
 
 async def test_a_certificate_is_issued_by_a_worker_unless_it_has_a_lease() -> None:
-    async with worker_rig(engines=[PkiEngine()]) as rig:
-        worker, node = rig.workers[0], rig.node
+    async with node_with_workers(engines=[PkiEngine()]) as rig:
+        worker, node = rig.workers[0], rig
         await node.ask("update", "sys/mounts/pki", {"type": "pki"})
         await node.ask("update", "pki/root/generate/internal", {"common_name": "CA", "key_type": "ec", "ttl": "9h"})
         for role, leased in (("plain", False), ("leased", True)):
@@ -333,8 +333,8 @@ async def test_a_certificate_is_issued_by_a_worker_unless_it_has_a_lease() -> No
 
 
 async def test_use_limits_and_mfa_are_left_to_the_main_process() -> None:
-    async with worker_rig() as rig:
-        worker, node = rig.workers[0], rig.node
+    async with node_with_workers() as rig:
+        worker, node = rig.workers[0], rig
         await node.ask("update", SECRET, value(1))
         assert await read(worker, token=await node.token_by("auth/token/create", {"num_uses": 2})) == 1
         policy = 'path "secret/*" { capabilities = ["read"] mfa_methods = ["phone"] }'
@@ -345,32 +345,32 @@ async def test_use_limits_and_mfa_are_left_to_the_main_process() -> None:
 
 
 async def test_a_rate_limit_counts_each_request_once_for_the_whole_node() -> None:
-    async with worker_rig() as rig:
+    async with node_with_workers() as rig:
         first, second = rig.workers
-        await rig.node.ask("update", SECRET, value(1))
-        await rig.node.ask("update", "sys/quotas/rate-limit/q", {"rate": 4, "interval": "1h"})
+        await rig.ask("update", SECRET, value(1))
+        await rig.ask("update", "sys/quotas/rate-limit/q", {"rate": 4, "interval": "1h"})
         await read(first)
         await read(second)
         await first.ask("read", "secret/config")  # handed over
-        await read(rig.node)
-        for asker in (first, second, rig.node):
+        await read(rig)
+        for asker in (first, second, rig):
             with pytest.raises(Overloaded):
                 await read(asker)
 
 
 async def test_the_network_rule_report_counts_the_denials_of_all_workers() -> None:
     inside, outside = {"remote_address": "10.0.0.1:1"}, {"remote_address": "192.0.2.1:1"}
-    async with worker_rig() as rig:
-        await rig.node.ask("update", SECRET, value(1))
-        await rig.node.ask("update", "sys/network-rules/rule/r", {"path": "secret/", "cidrs": ["10.0.0.0/8"]}, **inside)
+    async with node_with_workers() as rig:
+        await rig.ask("update", SECRET, value(1))
+        await rig.ask("update", "sys/network-rules/rule/r", {"path": "secret/", "cidrs": ["10.0.0.0/8"]}, **inside)
         for worker in rig.workers:
             assert await read(worker, **inside) == await read(worker, **outside) == 1  # the rule is only staged
-        report = await rig.node.ask("read", "sys/network-rules/report", **inside)
+        report = await rig.ask("read", "sys/network-rules/report", **inside)
         assert '"count": 2' in json.dumps(report)
 
 
-async def enable_audit(rig: WorkerRig, file_path: object) -> None:
-    await rig.node.ask("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(file_path)}})
+async def enable_audit(rig: NodeWithWorkers, file_path: object) -> None:
+    await rig.ask("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(file_path)}})
 
 
 def verify(*files: Path) -> Chains:
@@ -383,12 +383,12 @@ def verify(*files: Path) -> Chains:
 
 async def test_a_missing_or_truncated_worker_chain_is_detected(tmp_path: Path) -> None:
     main, first, second = (tmp_path / f"audit{name}.log" for name in ("", ".worker-1", ".worker-2"))
-    async with worker_rig() as rig:
+    async with node_with_workers() as rig:
         await enable_audit(rig, main)
         for worker in rig.workers:
             await worker.ask("update", SECRET, value(1))
-        await rig.node.ask("delete", "sys/audit/file")  # the workers end their chains without another request
-        await rig.node.ask("read", "sys/audit")
+        await rig.ask("delete", "sys/audit/file")  # the workers end their chains without another request
+        await rig.ask("read", "sys/audit")
         await rig.audit.close()
     complete = verify(main, first, second)
     assert (complete.problems, list(complete.worker_chains.values())) == ([], [3, 3])
@@ -398,8 +398,8 @@ async def test_a_missing_or_truncated_worker_chain_is_detected(tmp_path: Path) -
 
 
 async def test_a_worker_serves_nothing_until_the_node_has_recorded_its_chain(tmp_path: Path) -> None:
-    async with worker_rig() as rig:
-        await rig.node.ask("update", SECRET, value(1))
+    async with node_with_workers() as rig:
+        await rig.ask("update", SECRET, value(1))
         await enable_audit(rig, tmp_path / "audit.log")
         (tmp_path / "audit.log").unlink()
         (tmp_path / "audit.log").mkdir()
@@ -410,8 +410,8 @@ async def test_a_worker_serves_nothing_until_the_node_has_recorded_its_chain(tmp
 async def test_a_worker_that_cannot_create_its_audit_file_uses_the_file_of_the_node(tmp_path: Path) -> None:
     main = tmp_path / "audit.log"
     (tmp_path / "audit.worker-1.log").mkdir()  # like a read-only directory, but also for root
-    async with worker_rig() as rig:
-        await rig.node.ask("update", SECRET, value(1))
+    async with node_with_workers() as rig:
+        await rig.ask("update", SECRET, value(1))
         await enable_audit(rig, main)
         assert await read(rig.workers[0]) == 1
         entries = [json.loads(line) for line in main.read_text().splitlines()]
@@ -420,7 +420,7 @@ async def test_a_worker_that_cannot_create_its_audit_file_uses_the_file_of_the_n
 
 
 async def test_only_the_main_process_writes_audit_entries_to_standard_output(capfd) -> None:
-    async with worker_rig() as rig:
+    async with node_with_workers() as rig:
         await enable_audit(rig, "stdout")
         capfd.readouterr()
         for worker in rig.workers:
@@ -430,7 +430,7 @@ async def test_only_the_main_process_writes_audit_entries_to_standard_output(cap
     assert len({chain["id"] for chain in chains}) == 1
 
 
-def start_supervisor(rig: WorkerRig, tmp_path: Path) -> Supervisor:
+def start_supervisor(rig: NodeWithWorkers, tmp_path: Path) -> Supervisor:
     tls = TlsFiles(cert_file="unused", key_file="unused", ca_file="unused")
     config = NodeConfig(
         node_id="node",
@@ -446,14 +446,14 @@ def start_supervisor(rig: WorkerRig, tmp_path: Path) -> Supervisor:
 
 @pytest.mark.parametrize("is_performance", [False, True])
 async def test_the_workers_of_a_secondary_evaluate_writes_only_if_it_serves_requests(is_performance: bool) -> None:
-    async with worker_rig() as rig:
-        rig.node.set_role(ClusterRole(check_serving=lambda: None, primary=AsyncMock() if is_performance else None))
+    async with node_with_workers() as rig:
+        rig.set_role(ClusterRole(check_serving=lambda: None, primary=AsyncMock() if is_performance else None))
         assert rig.create_parts().hints(is_monitored=False).accepts_batches is is_performance
 
 
 async def test_a_worker_of_another_version_is_killed_before_it_gets_keys(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr("holdfast.__version__", "0.0.1")  # the package was upgraded after this process had started
-    async with worker_rig() as rig, asyncio.timeout(60):
+    async with node_with_workers() as rig, asyncio.timeout(60):
         supervisor = start_supervisor(rig, tmp_path)
         with capture_logs() as logs:
             supervisor.unsealed()
@@ -512,20 +512,20 @@ def test_metrics_are_summed_and_keep_the_counts_of_exited_workers() -> None:
 
 
 async def test_the_listings_in_the_batch_of_a_worker_are_checked() -> None:
-    async with worker_rig() as rig:
+    async with node_with_workers() as rig:
         main = rig.workers[0].core.main
         txn = Transaction(rig.workers[0].core._consensus, main.barrier())
         txn.check_listings()
         await txn.list("shared/folder")
         txn.put("shared/folder/a", b"")
-        submission = Submission(txn.batch(), "", True, 1, 10, rig.node.time + 10)
-        payload = sign(submission, main.barrier(), rig.node.consensus.node_id)
+        submission = Submission(txn.batch(), "", True, 1, 10, rig.time + 10)
+        payload = sign(submission, main.barrier(), rig.consensus.node_id)
         assert isinstance(await main.submit(payload, 10, is_retried=False), Applied)
         assert isinstance(await main.submit(payload, 10, is_retried=False), Conflicted)
 
 
 async def test_a_worker_hands_over_the_creation_of_a_name_that_must_be_unique() -> None:
-    async with worker_rig() as rig:
+    async with node_with_workers() as rig:
         for number in range(2):
             await rig.workers[0].ask("update", SECRET, value(number), unique_name=True)
         assert [request.unique_name for request in rig.handed_over] == [True]
@@ -534,8 +534,8 @@ async def test_a_worker_hands_over_the_creation_of_a_name_that_must_be_unique() 
 
 
 async def test_logins_renewals_and_token_creation_run_in_a_worker() -> None:
-    async with worker_rig() as rig:
-        worker, node = rig.workers[0], rig.node
+    async with node_with_workers() as rig:
+        worker, node = rig.workers[0], rig
         await node.ask("update", "sys/auth/approle", {"type": "approle"})
         await node.ask("update", "auth/approle/role/app", {"token_ttl": "1h"})
         login = await node.ask("read", "auth/approle/role/app/role-id")
@@ -553,8 +553,8 @@ async def test_the_role_quota_of_an_auth_method_that_workers_lack_applies_to_the
     class PluginMethod(ApproleMethod):
         type = "plugin"
 
-    async with worker_rig(methods=[PluginMethod()]) as rig:
-        worker, node = rig.workers[0], rig.node
+    async with node_with_workers(methods=[PluginMethod()]) as rig:
+        worker, node = rig.workers[0], rig
         await node.ask("update", "sys/auth/plugin", {"type": "plugin"})
         await node.ask("update", "auth/plugin/role/app", {})
         login = await node.ask("read", "auth/plugin/role/app/role-id")

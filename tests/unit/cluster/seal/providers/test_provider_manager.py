@@ -10,7 +10,7 @@ import pytest
 from structlog.testing import capture_logs
 from support.local_consensus import LocalConsensus
 from support.providers import Vaults, entries, eventually, spec
-from support.seal_rig import Clock, initialized, manager_of, stream, unsealed
+from support.seal_managers import Clock, initialized, manager_of, stream, unsealed
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.providers.contract import Health, ProviderError

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from support.providers import KEY, binding_of
-from support.seal_rig import stream
+from support.seal_managers import stream
 
 from holdfast.cluster.seal.providers import envelope, records
 from holdfast.cluster.seal.providers.contract import Binding, Health, ProviderError

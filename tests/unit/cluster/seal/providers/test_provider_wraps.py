@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 from support.local_consensus import LocalConsensus
 from support.providers import Vaults, entries, spec
-from support.seal_rig import Clock, initialized, manager_of, stream, unsealed
+from support.seal_managers import Clock, initialized, manager_of, stream, unsealed
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.providers import envelope, records

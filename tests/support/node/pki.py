@@ -5,7 +5,6 @@ from typing import Any
 from cryptography import x509
 from support.core_node import CoreNode
 
-from holdfast.core.background.periodic import PeriodicWork
 from holdfast.engines.pki import PkiEngine
 
 WEB = {"allowed_domains": "example.com", "allow_subdomains": True, "key_type": "ec"}
@@ -32,9 +31,7 @@ async def issued(node: CoreNode, name: str = "a.example.com", **data: Any) -> x5
 async def work(node: CoreNode) -> None:
     """What the engine does by itself, to its end."""
     engine = PkiEngine()
-    periodic = PeriodicWork(
-        node.consensus, engines={"pki": engine}, methods={}, barrier=node.open_barrier, runtime=node.runtime
-    )
+    periodic = node.periodic_work(engine)
     await periodic.step()  # a mount's first period begins
     for _ in range(20):
         node.time += engine.period_s

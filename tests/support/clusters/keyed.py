@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from functools import partial
+from typing import Any
 
 import msgspec
-import structlog
-from support.seal_rig import bootstrap
-from support.two_clusters import ReplicatingCluster, World, until
+from support.clusters.replicating import ReplicatingCluster, follow, until
+from support.seal_managers import bootstrap
 
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
-from holdfast.cluster.replication import timelines
 from holdfast.cluster.replication.downstream import check_dr_secondaries_current
 from holdfast.cluster.replication.key_adoption import key_adoption_batch
 from holdfast.cluster.replication.records import Mode
@@ -103,11 +100,12 @@ class KeyedCluster(ReplicatingCluster):
 
     async def follow(self, primary: KeyedCluster, mode: Mode = Mode.DR) -> None:
         """Become a secondary, with the primary's keys, and wait for the first copy."""
-        giving, taking = await primary.leading(), await self.leading()
-        await giving.transitions.enable_primary(mode)
-        secret = await giving.transitions.invite(self.name, ttl_s=60, mode=mode)
-        admitted = await giving.transitions.admit(secret, b"", taking.site(), mode)
-        keys = partial(
+        await follow(self, primary, mode)
+        await self.seal.refresh()
+        await self.catch_up(primary)
+
+    def key_adoption(self, primary: KeyedCluster, mode: Mode) -> Any:
+        return partial(
             key_adoption_batch,
             self.raft,
             self.seal,
@@ -119,12 +117,6 @@ class KeyedCluster(ReplicatingCluster):
             mode=mode,
             random_bytes=self.runtime("a").random_bytes,
         )
-        standing = giving.state_tracker.current
-        assert standing is not None
-        site, timeline = giving.site(), timelines.own(primary.raft.state)
-        await taking.transitions.follow(site, standing.epochs, admitted.id, keys, mode, standing.upstream, timeline)
-        await self.seal.refresh()
-        await self.catch_up(primary)
 
     async def catch_up(self, primary: KeyedCluster) -> None:
         """Wait until this cluster has a complete state with everything that the primary has now."""
@@ -141,12 +133,6 @@ class KeyedCluster(ReplicatingCluster):
 
     async def promote(self, mode: Mode = Mode.DR, *, force: bool = False) -> None:
         await (await self.leading()).transitions.promote(mode, force=force)
-
-    def disconnect(self, *others: KeyedCluster) -> None:
-        self.world.cut |= {frozenset((self.name, other.name)) for other in others}
-
-    def reconnect(self, *others: KeyedCluster) -> None:
-        self.world.cut -= {frozenset((self.name, other.name)) for other in others}
 
     @property
     def shared_keyring(self) -> bytes:
@@ -229,20 +215,3 @@ class KeyedCluster(ReplicatingCluster):
         await self.seal.refresh()
         for key, stored in self.raft.state.stored_after(CLEAR_NAMES_END):
             self.seal.barrier.decrypt(key, stored[8:])
-
-
-@asynccontextmanager
-async def keyed_clusters(*names: str) -> AsyncIterator[list[KeyedCluster]]:
-    """Unsealed clusters, none of which replicates yet. No node may meet a fatal error, and no leader's job may fail."""
-    world = World()
-    made = [KeyedCluster(name, world, "a") for name in names]
-    try:
-        with structlog.testing.capture_logs() as logged:
-            for cluster in made:
-                await cluster.found()
-            yield made
-        assert not any(cluster.fatal or cluster.failed for cluster in made), [(c.fatal, c.failed) for c in made]
-        assert not [entry for entry in logged if entry["event"] == "replication_state_differs"]
-    finally:
-        for cluster in made:
-            await cluster.stop()

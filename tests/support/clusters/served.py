@@ -3,17 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, Self
 
+from support.clusters.keyed import KeyedCluster
+from support.clusters.replicating import until
 from support.core_node import CoreNode
-from support.keyed_clusters import KeyedCluster
-from support.kv_rig import SavedSnapshots
+from support.node.kv import SavedSnapshots
 
 from holdfast.cluster.raft.consensus import Outcome
+from holdfast.core import tokens
+from holdfast.core.mounts.scope import ROOT
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import Engine
+from holdfast.core.watch import Watches
 from holdfast.engines.kv.sys_paths import kv_mounts
+from holdfast.engines.kv.watch_events import WatchedSecrets
+from holdfast.server.replication.connections import clear_caches_after_restores, route_writes, watch_positions
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.telemetry.instrumented_consensus import InstrumentedConsensus
 from holdfast.server.telemetry.metrics import Metrics
@@ -70,3 +77,43 @@ class ServedCluster(CoreNode):
             path = f"{namespace}/sys/mounts/{name}".lstrip("/")
             await self.ask("update", path, {"type": "kv", "options": {"version": "2"}})
             await self.ask("update", f"{mount}/data/x", {"data": {"a": 1}})
+
+    def connect(self) -> None:
+        """Route writes through replication and start watches, as a node does. The caller stops `watches`."""
+        self.watches = Watches(
+            self.consensus,
+            access=self.core.access,
+            subject=WatchedSecrets(),
+            barrier=self.open_barrier,
+            runtime=self.cluster.runtime("a"),
+            watches_max=10,
+            position_at=watch_positions(self.replication, self.cluster.raft),
+        )
+        self.replication.folder_queues = self.core.write_queues
+        clear_caches_after_restores(self.cluster.raft, self.core)
+        self.replication._on_change = self._on_state_changed
+        self._on_state_changed()
+        self.watches.start()
+
+    def _on_state_changed(self) -> None:
+        self.set_role(replace(self.role, primary=route_writes(self.replication, self.consensus)))
+        self.watches.disturbed()
+
+    async def create_root_token(self, *, bootstrap: bool) -> None:
+        txn = Transaction(self.cluster.raft, self.open_barrier())
+        if bootstrap:
+            self.token = await self.core.bootstrap(txn)
+        else:
+            tokens.create_salt(txn.view(tokens.tokens_prefix(ROOT)), self.runtime.random_bytes)
+            self.token = await self.core.create_root_token(txn)
+        await self.cluster.raft.propose(txn.batch(), timeout_s=10)
+
+    async def catch_up(self, primary: ServedCluster) -> None:
+        await self.cluster.catch_up(primary.cluster)
+        await until(lambda: self.replication.shared_writes.reachable, "the feed works")
+
+    def disconnect(self, other: ServedCluster) -> None:
+        self.cluster.disconnect(other.cluster)
+
+    def reconnect(self, other: ServedCluster) -> None:
+        self.cluster.reconnect(other.cluster)

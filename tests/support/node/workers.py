@@ -26,7 +26,7 @@ from holdfast.server.workers.service import NodeParts, WorkerService
 from holdfast.server.workers.worker_core import WorkerCore
 
 
-class RigWorker:
+class Worker:
     """One worker. `inbound` is the transport on which it receives: pausing it delays the main process's messages."""
 
     core: WorkerCore
@@ -42,7 +42,7 @@ class RigWorker:
         return (await self.core.handle(self._node.request(operation, path, data, **more))).data
 
 
-class WorkerRig:
+class NodeWithWorkers(CoreNode):
     """A node with two workers. handed_over: the requests that its main process has served for them."""
 
     def __init__(self, audit: AuditSettings | None = None, protected: tuple[str, ...] = (), **settings: Any) -> None:
@@ -50,7 +50,7 @@ class WorkerRig:
         self._device_settings = device_settings(audit or AuditSettings(), "node", protected)
         self.audit = AuditDevices(**self._device_settings, node_id="node", runtime=runtime)
         self._limiter = RateLimiter(runtime=Runtime(monotonic=lambda: 0.0))
-        self.node = CoreNode(
+        super().__init__(
             audit=self.audit,
             system=audit_mounts(self.audit),
             rate_limiter=self._limiter,
@@ -58,22 +58,22 @@ class WorkerRig:
             **settings,
         )
         self.handed_over: list[Request] = []
-        self.workers: list[RigWorker] = []
+        self.workers: list[Worker] = []
 
     async def add_worker(self) -> None:
         """Connect another worker."""
-        node, worker, loop = self.node, RigWorker(self.node), asyncio.get_running_loop()
-        ours, worker.link = (Link(on_closed=lambda: None, on_fatal=node.runtime.on_fatal) for _ in range(2))
+        worker, loop = Worker(self), asyncio.get_running_loop()
+        ours, worker.link = (Link(on_closed=lambda: None, on_fatal=self.runtime.on_fatal) for _ in range(2))
         near, far = socket.socketpair()
         await loop.create_unix_connection(lambda: ours, sock=near)
         worker.inbound, _ = await loop.create_unix_connection(lambda: worker.link, sock=far)
         worker.core = WorkerCore(
             worker.link,
-            node_id=node.consensus.node_id,
+            node_id=self.consensus.node_id,
             worker=len(self.workers) + 1,
             engines=worker_engines(hsm=False),
             metrics=Metrics(version="0"),
-            runtime=node.runtime,
+            runtime=self.runtime,
             audit=self._device_settings,
             on_audit_outage=lambda: None,
             settings=Settings(),
@@ -86,30 +86,30 @@ class WorkerRig:
     def create_parts(self) -> NodeParts:
         """Return the components of the main process that workers use."""
         return NodeParts(
-            core=self.node.core,
+            core=self.core,
             app=AsyncMock(),
             leader_address=lambda: "",
             handle=self._handle,
             hand_over=self._hand_over,
-            consensus=self.node.consensus,
+            consensus=self.consensus,
             read=self._read,
-            barrier=self.node.open_barrier,
+            barrier=self.open_barrier,
             rate_limiter=self._limiter,
             audit=self.audit,
-            send_clients=self.node.client_recorder.receive,
-            role=lambda: self.node.role,
+            send_clients=self.client_recorder.receive,
+            role=lambda: self.role,
         )
 
     async def _handle(self, request: Request) -> Response:
         self.handed_over.append(request)
-        return await self.node.core.handle(request)
+        return await self.core.handle(request)
 
     async def _hand_over(self, request: Request) -> Response:
         self.handed_over.append(request)
-        return await self.node.core.handle_for_worker(request)
+        return await self.core.handle_for_worker(request)
 
     def _read(self, key: bytes) -> Any:
-        return self.node.consensus.records.get(key)
+        return self.consensus.records.get(key)
 
     async def close(self) -> None:
         """Stop the workers, then close the node's audit devices."""
@@ -127,13 +127,13 @@ class WorkerRig:
 
 
 @contextlib.asynccontextmanager
-async def worker_rig(**settings: Any) -> AsyncIterator[WorkerRig]:
+async def node_with_workers(**settings: Any) -> AsyncIterator[NodeWithWorkers]:
     """Yield an initialized node with two workers. settings: for CoreNode."""
-    rig = WorkerRig(**settings)
-    await rig.node.bootstrap()
-    await rig.add_worker()
-    await rig.add_worker()
+    node = NodeWithWorkers(**settings)
+    await node.bootstrap()
+    await node.add_worker()
+    await node.add_worker()
     try:
-        yield rig
+        yield node
     finally:
-        await rig.close()
+        await node.close()

@@ -5,13 +5,12 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import random
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import Callable
+from typing import Any
 
-import structlog
+from support.clusters.network import End, World
 from support.raft_cluster import LoopCluster
 
-from holdfast.cluster.peer.calls import Handler
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.raft.restore import Restoration, fill
@@ -20,7 +19,7 @@ from holdfast.cluster.replication.records import Mode, Role
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.records import KEYRING_KEY, SEAL_KEY, SealConfig, encode_config
-from holdfast.proto.errors import Fatal, HoldfastError, OutcomeUnknown, Unavailable
+from holdfast.proto.errors import Fatal, HoldfastError, Unavailable
 from holdfast.storage.batch import Batch, Precondition, Put, RequestRecord
 from holdfast.storage.keys import frame
 
@@ -30,70 +29,6 @@ DEADLINE_S = 300.0
 def secret_key(name: str) -> bytes:
     """The key of a record that is replicated."""
     return b"s" + frame(name.encode().ljust(17, b"."))
-
-
-class World:
-    """The links between clusters. cut: pairs between which nothing passes. loss: which part of the calls is lost, and
-    of the answers."""
-
-    def __init__(self, seed: int = 0) -> None:
-        self.random = random.Random(seed)
-        self.ends: dict[tuple[str, str], End] = {}
-        self.cut: set[frozenset[str]] = set()
-        self.loss = 0.0
-
-    async def carry(self, caller: End, authority: str, node_id: str, name: str, payload: bytes) -> bytes:
-        await asyncio.sleep(self.random.uniform(0.001, 0.01))
-        called = self.ends.get((authority, node_id))
-        lost = self.random.random() < self.loss or frozenset((caller.authority, authority)) in self.cut
-        if called is None or lost or caller.authority not in called.trusted:
-            raise Unavailable("cannot be reached")
-        answer = await called.handlers[name](caller.node_id, payload)
-        await asyncio.sleep(self.random.uniform(0.001, 0.01))
-        if self.random.random() < self.loss or frozenset((caller.authority, authority)) in self.cut:
-            raise OutcomeUnknown("the answer was lost")
-        return answer
-
-
-class End:
-    """OtherClusters of one node. A cluster's authority is its name."""
-
-    def __init__(self, world: World, authority: str, node_id: str) -> None:
-        self.world, self.authority, self.node_id = world, authority, node_id
-        self.trusted: set[str] = set()
-        self.handlers: dict[str, Handler] = {}
-
-    def trust(self, authorities: str) -> None:
-        self.trusted = set(authorities.split())
-
-    def serve_remote(self, name: str, handler: Handler) -> None:
-        self.handlers[name] = handler
-
-    def remote(self, authorities: str, nodes: Mapping[str, str]) -> Way:
-        return Way(self, authorities, nodes)
-
-
-class Way:
-    """OtherCluster."""
-
-    def __init__(self, end: End, authority: str, nodes: Mapping[str, str]) -> None:
-        self._end, self._authority, self._nodes = end, authority, nodes
-        self._calls: set[asyncio.Task[bytes]] = set()
-
-    @property
-    def nodes(self) -> Sequence[str]:
-        return tuple(self._nodes)
-
-    async def call(self, node_id: str, name: str, payload: bytes, *, timeout_s: float) -> bytes:
-        carried = self._end.world.carry(self._end, self._authority, node_id, name, payload)
-        try:
-            async with asyncio.timeout(timeout_s):
-                return await carried
-        except TimeoutError:
-            raise OutcomeUnknown("no answer in time") from None
-
-    async def close(self) -> None:
-        """Nothing is kept open."""
 
 
 class ReplicatingCluster(LoopCluster):
@@ -157,6 +92,16 @@ class ReplicatingCluster(LoopCluster):
         keys = Batch(puts=(Put(SEAL_KEY, encode_config(config)), Put(KEYRING_KEY, b"\x01 the keys")))
         assert isinstance(await (await self.leader()).propose(keys, timeout_s=10), Applied)
 
+    def disconnect(self, *others: ReplicatingCluster) -> None:
+        self.world.cut |= {frozenset((self.name, other.name)) for other in others}
+
+    def reconnect(self, *others: ReplicatingCluster) -> None:
+        self.world.cut -= {frozenset((self.name, other.name)) for other in others}
+
+    def key_adoption(self, primary: Any, mode: Mode) -> Any:
+        """Return the callback with which a new secondary adopts its primary's keys. Placeholder keys need none."""
+        return None
+
     async def leading(self) -> Replication:
         """The part of the node that leads."""
         leader = await self.leader()
@@ -218,7 +163,7 @@ async def until(condition: Callable[[], object], what: str) -> None:
 
 
 async def follow(secondary: ReplicatingCluster, primary: ReplicatingCluster, mode: Mode = Mode.DR) -> None:
-    """Make one cluster a secondary of the other, as the operators' commands do, but for the keys."""
+    """Make one cluster a secondary of the other, as the operators' commands do."""
     giving = (await primary.leading()).transitions
     await giving.enable_primary(mode)
     secret = await giving.invite(secondary.name, ttl_s=60, mode=mode)
@@ -229,7 +174,8 @@ async def follow(secondary: ReplicatingCluster, primary: ReplicatingCluster, mod
     assert standing is not None
     site, upstream = of_primary.site(), standing.upstream
     timeline = timelines.own(of_primary.receiver.state)
-    await taking.transitions.follow(site, standing.epochs, admitted.id, None, mode, upstream, timeline)
+    keys = secondary.key_adoption(primary, mode)
+    await taking.transitions.follow(site, standing.epochs, admitted.id, keys, mode, upstream, timeline)
 
 
 async def in_step(secondary: ReplicatingCluster, primary: ReplicatingCluster) -> None:
@@ -253,24 +199,6 @@ async def copy(secondary: ReplicatingCluster, primary: ReplicatingCluster, mode:
     """Make one cluster a secondary of the other, and wait until it is what the other is."""
     await follow(secondary, primary, mode)
     await in_step(secondary, primary)
-
-
-@asynccontextmanager
-async def clusters(*names: str, seed: int = 0, nodes: str = "a") -> AsyncIterator[list[ReplicatingCluster]]:
-    """Clusters with keys, none of which replicates yet. No node may meet a fatal error, and no state may have to be
-    repaired: what finds differences would hide the mistakes that make them."""
-    world = World(seed)
-    made = [ReplicatingCluster(name, world, nodes) for name in names]
-    try:
-        with structlog.testing.capture_logs() as logged:
-            for cluster in made:
-                await cluster.found()
-            yield made
-        assert not any(cluster.fatal for cluster in made), [cluster.fatal for cluster in made]
-        assert not [entry for entry in logged if entry["event"] == "replication_state_differs"]
-    finally:
-        for cluster in made:
-            await cluster.stop()
 
 
 def role_of(part: Replication) -> Role | None:

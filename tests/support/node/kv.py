@@ -71,7 +71,7 @@ class SavedSnapshots:
         return None if self.loading >= 0 else self.saved[name][1]()
 
 
-class KvRig:
+class KvNode(CoreNode):
     """Has the KV version 2 mounts secret/ and other/, the version 1 mount plain/, and transit/.
 
     Every request advances the clock by a second.
@@ -80,7 +80,7 @@ class KvRig:
     def __init__(self, check_replication: CheckReplication = lambda *_: None, **options: Any) -> None:
         self.snapshots = SavedSnapshots()
         self.audit = Recording()
-        self.node = CoreNode(
+        super().__init__(
             engines=[TransitEngine()],
             audit=AuditBroker([self.audit]),
             system=kv_mounts(self.snapshots, check_replication),
@@ -88,16 +88,16 @@ class KvRig:
         )
         self._policies = 0
 
-    async def start(self) -> Self:
-        await self.node.bootstrap()
+    async def bootstrap(self) -> Self:
+        await super().bootstrap()
         await self.write("sys/mounts/other", {"type": "kv"})
         await self.write("sys/mounts/plain", {"type": "kv", "options": {"version": "1"}})
         await self.write("sys/mounts/transit")
         return self
 
     async def ask(self, operation: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Any:
-        self.node.time += 1
-        return await self.node.ask(operation, path, data, **more)
+        self.time += 1
+        return await super().ask(operation, path, data, **more)
 
     async def write(self, path: str, data: dict[str, Any] | None = None, **more: Any) -> Any:
         return await self.ask("update", path, data, **more)
@@ -118,12 +118,12 @@ class KvRig:
         """Return the sorted paths of all secrets in a version 2 mount."""
         return sorted((await self.ask("list", f"{mount}/metadata", {"recursive": True, "filtered": True}))["keys"])
 
-    async def token(self, *rules: str, **more: Any) -> str:
+    async def create_token(self, *rules: str, **more: Any) -> str:
         """Return a token that has only these rules."""
         self._policies += 1
         name = f"policy-{self._policies}"
         await self.write(f"sys/policies/acl/{name}", {"policy": "".join(rules)}, **more)
-        return await self.node.token_by("auth/token/create", {"policies": [name], "no_default_policy": True}, **more)
+        return await self.token_by("auth/token/create", {"policies": [name], "no_default_policy": True}, **more)
 
     async def pages(self, verb: str, data: dict[str, Any], **more: Any) -> list[dict[str, Any]]:
         """Send a request to sys/kv/<verb> until it is complete, and return the results of all pages."""
@@ -137,9 +137,9 @@ class KvRig:
 
     def now(self) -> str:
         """Return a time after all requests so far and before the next."""
-        return datetime.fromtimestamp(self.node.time + 0.5, UTC).isoformat()
+        return datetime.fromtimestamp(self.time + 0.5, UTC).isoformat()
 
     def snapshot(self, level: FeatureLevel = NEWEST_LEVEL, *, without: bytes = b"", is_foreign: bool = False) -> str:
         """Save a scheduled snapshot, and return its name. without: the key of a record to leave out."""
-        records = sorted((key, record.value) for key, record in self.node.consensus.records.items() if key != without)
-        return self.snapshots.save(self.node, records, level, is_foreign=is_foreign)
+        records = sorted((key, record.value) for key, record in self.consensus.records.items() if key != without)
+        return self.snapshots.save(self, records, level, is_foreign=is_foreign)

@@ -1,0 +1,1 @@
+"""Helpers that set up a CoreNode for one feature."""
