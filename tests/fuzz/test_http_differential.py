@@ -118,7 +118,7 @@ def parse_with_h2(data: bytes) -> Requests:
 @pytest.mark.parametrize(
     ("generate", "parse_with_reference"), [(generate_http1, parse_with_h11), (generate_http2, parse_with_h2)]
 )
-async def test_the_server_and_the_reference_see_the_same_requests(
+async def test_http_parser_matches_reference_parser(
     request: pytest.FixtureRequest,
     generate: Callable[[Random], bytes],
     parse_with_reference: Callable[[bytes], Requests],

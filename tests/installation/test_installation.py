@@ -109,9 +109,7 @@ def wheels(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Path]:
     return {wheel.name.split("-")[0].replace("_", "-"): wheel for wheel in folder.glob("*.whl")}
 
 
-def test_a_wheel_with_the_server_parts_runs_a_node_and_the_client_alone_uses_it(
-    wheels: dict[str, Path], tmp_path: Path
-) -> None:
+def test_server_wheel_runs_node_and_client_only_install_connects(wheels: dict[str, Path], tmp_path: Path) -> None:
     whole = Environment(tmp_path / "whole")
     whole.install("run", wheels["holdfast-secrets"], "server")
     client = Environment(tmp_path / "client")
@@ -151,7 +149,7 @@ def test_a_wheel_with_the_server_parts_runs_a_node_and_the_client_alone_uses_it(
 
 @pytest.mark.exhaustive
 @pytest.mark.requires("git")
-def test_a_client_at_the_lower_bounds_uses_a_node_and_both_install_from_git(tmp_path: Path) -> None:
+def test_client_works_with_minimum_dependency_versions_and_git_installs_work(tmp_path: Path) -> None:
     """What is committed, since that is what Git gives."""
     whole = Environment(tmp_path / "whole")
     whole.install("run", f"holdfast-secrets @ git+file://localhost{ROOT}", "server")

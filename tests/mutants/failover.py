@@ -27,7 +27,7 @@ MUTANTS = (
         (
             (
                 "tests/integration/cluster/replication/test_promotion.py::"
-                "test_a_performance_secondary_whose_first_copy_cannot_end_is_operated_with_an_operation_token"
+                "test_operation_token_works_on_performance_secondary_with_stalled_initial_sync"
             ),
         ),
     ),

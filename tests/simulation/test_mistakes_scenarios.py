@@ -62,7 +62,7 @@ def test_secondary_promoted_before_first_report_notifies_former_primary(joins_by
     run(scenario)
 
 
-def test_demoted_primary_that_enables_dr_and_is_promoted_tells_the_former_primary() -> None:
+def test_demoted_primary_that_enables_dr_and_is_promoted_notifies_former_primary() -> None:
     async def scenario(world: MistakesWorld) -> None:
         london, paris, _ = world.clusters
         await replicate(world, paris, london)

@@ -26,7 +26,7 @@ def test_a_reverted_fix_matches_the_source(name: str) -> None:
 
 
 @pytest.mark.slow
-def test_a_seed_takes_the_same_steps_in_another_process() -> None:
+def test_seed_is_deterministic_across_processes() -> None:
     environment = os.environ | {"PYTHONPATH": str(SIMULATE.parents[1]), "PYTHONHASHSEED": "1"}
     command = [sys.executable, SIMULATE, "--scenario", "mistakes", "3:3"]
     replay = subprocess.run(command, env=environment, capture_output=True, check=True)

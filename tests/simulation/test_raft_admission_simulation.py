@@ -111,7 +111,7 @@ def test_a_voter_whose_every_peer_was_replaced_votes_for_a_candidate_it_does_not
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_node_that_was_removed_while_it_was_down_does_not_disturb(seed: int) -> None:
+def test_node_removed_while_offline_does_not_disrupt_cluster(seed: int) -> None:
     """It campaigns for ever; the members keep leader and term."""
     world = replaced_while_away(seed)
     leader = world.leader()

@@ -58,7 +58,7 @@ class Writer:
 
 @pytest.mark.parametrize("copied", ["a", "abc"])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_cluster_serves_while_copies_of_its_machines_reach_it(seed: int, copied: str) -> None:
+def test_cluster_stays_available_with_cloned_nodes(seed: int, copied: str) -> None:
     world = World(seed, initial="abc", pool="abc", limits=SMALL)
     assert world.run(5.0, until=lambda: (found := world.leader()) is not None and found.machine.ready)
     writer = Writer(world)

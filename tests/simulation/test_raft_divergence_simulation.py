@@ -77,7 +77,7 @@ class Scene:
 
 
 @pytest.mark.parametrize("leads", [True, False])
-def test_a_replica_whose_altered_records_are_written_over_is_found_by_comparison(leads: bool) -> None:
+def test_digest_comparison_detects_divergence_after_records_are_overwritten(leads: bool) -> None:
     for seed in SEEDS:
         scene = Scene(seed)
         victim = scene.victim(leads=leads)

@@ -37,7 +37,7 @@ def test_scenario_mismatch_is_reported_and_can_be_rewritten(tmp_path: Path) -> N
     play(script, rewrite=False)
 
 
-def test_an_expectation_holds_in_a_rewrite_too(tmp_path: Path) -> None:
+def test_expectations_are_checked_in_rewrite_mode(tmp_path: Path) -> None:
     script = tmp_path / "scene.txt"
     script.write_text("# A scene.\nnodes a b c\nexpect a role=leader\n")
     with pytest.raises(AssertionError, match="a has role=follower"):

@@ -18,7 +18,7 @@ def test_a_seed_violates_no_invariant(seed: int) -> None:
 
 
 @pytest.mark.slow
-def test_a_seed_takes_the_same_steps_in_another_process() -> None:
+def test_seed_is_deterministic_across_processes() -> None:
     environment = os.environ | {"PYTHONPATH": str(SIMULATE.parents[1]), "PYTHONHASHSEED": "1"}
     replay = subprocess.run([sys.executable, SIMULATE, "3:3"], env=environment, capture_output=True, check=True)
     assert replay.stdout.decode().startswith("\n".join(run_seed(3).trace))

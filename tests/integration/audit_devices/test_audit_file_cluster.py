@@ -63,7 +63,7 @@ def test_every_request_is_audited_without_plaintext_values(running: Running, log
     assert running.token not in "".join(file.read_text() for file in logs.glob("*/audit*.log"))
 
 
-def test_sealing_and_unsealing_are_events_of_the_node(running: Running, logs: Path) -> None:
+def test_seal_and_unseal_are_audited_as_node_events(running: Running, logs: Path) -> None:
     node = next(node for node in running.cluster.nodes if node is not running.cluster.wait_serving())
     with running.client(node.api_address) as client:
         client.kv.put("audited/sealed", {"n": 1})

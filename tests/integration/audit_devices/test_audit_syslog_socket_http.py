@@ -36,7 +36,7 @@ def work(running: Running, name: str) -> None:
 
 
 @pytest.mark.parametrize("kind", ["unix", "udp", "tcp"])
-def test_a_syslog_daemon_holds_the_chain_of_every_node(
+def test_syslog_receives_hash_chain_of_every_node(
     running: Running, daemon: Rsyslog, holdfast: Holdfast, kind: str
 ) -> None:
     address = f"unix://{daemon.socket}" if kind == "unix" else f"{kind}://127.0.0.1:{daemon.port}"
@@ -59,7 +59,7 @@ def test_a_syslog_daemon_holds_the_chain_of_every_node(
     assert {name.split("/")[0] for name in shown["chains"]} == {node.node_id for node in running.cluster.nodes}
 
 
-def test_a_long_entry_does_not_cost_rsyslog_the_ones_after_it(
+def test_oversized_entry_does_not_make_rsyslog_drop_later_entries(
     running: Running, daemon: Rsyslog, holdfast: Holdfast
 ) -> None:
     holdfast("audit", "enable", "-path=long", "syslog", f"address=tcp://127.0.0.1:{daemon.port}")
@@ -102,7 +102,9 @@ def test_syslog_outage_blocks_requests_until_recovery(running: Running, daemon: 
         eventually(lambda: client.logical.delete("sys/audit/alone") is not False, "the device is disabled")
 
 
-def test_a_socket_and_an_http_receiver_hold_whole_chains(running: Running, holdfast: Holdfast, tmp_path: Path) -> None:
+def test_socket_and_http_devices_deliver_complete_hash_chains(
+    running: Running, holdfast: Holdfast, tmp_path: Path
+) -> None:
     taken = {"socket": bytearray(), "http": bytearray()}
 
     class Lines(socketserver.StreamRequestHandler):

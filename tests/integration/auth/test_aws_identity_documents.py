@@ -34,7 +34,7 @@ def shown(signed: bytes) -> dict[str, str]:
     [(NEWER, ()), (NEWER, ("-noattr",)), (NEWER, ("-md", "sha256")), (None, ("-md", "sha1"))],
     ids=["rsa2048", "without attributes", "sha256", "pkcs7"],
 )
-def test_a_signed_message_is_read(key: rsa.RSAPrivateKey | None, how: tuple[str, ...]) -> None:
+def test_pkcs7_identity_document_is_verified(key: rsa.RSAPrivateKey | None, how: tuple[str, ...]) -> None:
     signed = message(key or older(), text_of("i-1"), *how)
     assert verify_document(shown(signed), pems()).instance_id == "i-1"
     with pytest.raises(LoginRejected, match="verifies the identity document"):
@@ -46,6 +46,6 @@ def test_a_signed_message_is_read(key: rsa.RSAPrivateKey | None, how: tuple[str,
             verify_document(shown(signed[:end]), pems())
 
 
-def test_sha1_counts_for_the_older_keys_only() -> None:
+def test_sha1_signature_is_rejected_for_newer_keys() -> None:
     with pytest.raises(LoginRejected, match="verifies the identity document"):
         verify_document(shown(message(NEWER, text_of("i-1"), "-md", "sha1")), pems())

@@ -146,7 +146,7 @@ async def renew(node: CoreNode, found: dict[str, Any]) -> None:
     await node.core.handle(node.request("update", "auth/token/renew-self", token=found["client_token"]))
 
 
-async def test_a_principal_logs_in_with_a_request_that_it_has_signed(amazon: Amazon) -> None:
+async def test_iam_login_with_signed_request(amazon: Amazon) -> None:
     node = await node_with(amazon)
     await bind(node, bound_iam_principal_arn=f"arn:aws:iam::{ACCOUNT}:user/people/ada")
     found = await login(node, signed(amazon.keys["ada"]))
@@ -258,7 +258,7 @@ async def test_only_get_caller_identity_for_this_server_is_forwarded(amazon: Ama
 
 
 @pytest.mark.slow  # moto takes seconds to know EC2
-async def test_an_instance_logs_in_with_its_document_and_a_nonce(amazon: Amazon, machine: Machine) -> None:
+async def test_ec2_login_with_identity_document_and_nonce(amazon: Amazon, machine: Machine) -> None:
     node, aws = await node_with(amazon), Vouching()
     await bind(node, auth_type="ec2", bound_account_id=ACCOUNT, bound_region=REGION, bound_ami_id=machine.image)
     mine = aws.document(machine.id, imageId=machine.image)

@@ -76,7 +76,7 @@ def test_vault_clients_log_in_with_certificates(running: Running, holdfast: Hold
     assert "web" in printed.stdout
 
 
-def test_with_a_port_for_certificates_the_main_port_requests_none(tmp_path: Path) -> None:
+def test_main_port_requests_no_client_certificate_when_certificate_port_is_set(tmp_path: Path) -> None:
     [port] = free_ports(1)
 
     def two_ports(cluster: LocalCluster) -> None:

@@ -68,7 +68,7 @@ async def test_service_account_token_is_verified_with_public_keys(kubernetes: Ku
     assert known["display_name"] == "jwt-system:serviceaccount:default:web"
 
 
-async def test_a_node_in_a_pod_needs_only_the_host(
+async def test_in_cluster_config_requires_only_kubernetes_host(
     kubernetes: KubeServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "ca.crt").write_text(kubernetes.ca_pem)

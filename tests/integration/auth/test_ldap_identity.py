@@ -101,7 +101,7 @@ def rig(directory: Slapd, manager: ldap3.Connection) -> Rig:
     return Rig(directory, manager)
 
 
-async def test_every_name_gives_the_same_entity_groups_and_user_entry(rig: Rig) -> None:
+async def test_all_usernames_of_account_resolve_to_same_entity_groups_and_user_entry(rig: Rig) -> None:
     await rig.start()
     rig.manager.add(f"cn=ops,{rig.base}", "device", {"description": "ada"})
     await rig.configure(groupdn=rig.base, groupfilter="(description={{.Username}})")
@@ -113,7 +113,7 @@ async def test_every_name_gives_the_same_entity_groups_and_user_entry(rig: Rig) 
     await rig.node.auth("auth/token/renew-self", token=by_mail["client_token"])
 
 
-async def test_failed_logins_count_for_the_account(rig: Rig) -> None:
+async def test_lockout_counts_failed_logins_per_account(rig: Rig) -> None:
     await rig.start()
     for name in itertools.islice(itertools.cycle(("ada", "ada@example.com")), THRESHOLD):
         with pytest.raises(Unauthenticated):
@@ -225,7 +225,7 @@ async def test_kerberos_principals_of_one_entry_are_one_entity(rig: Rig, monkeyp
     assert first["entity_id"] == second["entity_id"]
 
 
-async def test_the_alias_is_vaults_in_lower_case(rig: Rig) -> None:
+async def test_alias_name_is_lowercase_vault_alias_name(rig: Rig) -> None:
     await rig.start()
     with vault_server() as vault:
         vault.client.sys.enable_auth_method("ldap")

@@ -48,7 +48,7 @@ async def login(node: CoreNode, name: str, password: str | None = None) -> dict[
     return answer.auth
 
 
-async def test_groups_and_users_give_policies(directory: Slapd) -> None:
+async def test_group_and_user_mappings_grant_policies(directory: Slapd) -> None:
     node = await node_with(searching(directory))
     ada, bob = await login(node, "Ada"), await login(node, "bob")
     assert ada["policies"] == ["default", "root-shell", "staff", "web"]
@@ -103,7 +103,7 @@ async def test_bind_password_is_not_sent_to_another_server(directory: Slapd) -> 
             await node.ask("update", "auth/ldap/config", {**config, **change})
 
 
-async def test_rejection_of_another_kind_looks_like_a_wrong_password(directory: Slapd) -> None:
+async def test_other_bind_errors_look_like_wrong_password(directory: Slapd) -> None:
     """This directory takes no names in the form of Active Directory, and says so."""
     node = await node_with(searching(directory, binddn="", bindpass="", upndomain="example.com"))
     with pytest.raises(Unauthenticated, match="invalid username or password"):
@@ -305,7 +305,7 @@ async def test_rotate_root_never_loses_the_bind_password(tmp_path: Path, monkeyp
         {"case_sensitive_names": True, "binddn": ""},
     ],
 )
-async def test_unwise_settings_are_diagnosed_or_forbidden(
+async def test_insecure_settings_are_diagnosed_or_forbidden(
     directory: Slapd, monkeypatch: pytest.MonkeyPatch, settings: dict[str, Any]
 ) -> None:
     node, name = await node_with(searching(directory, **settings)), next(iter(settings))

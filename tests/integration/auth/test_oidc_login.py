@@ -169,7 +169,7 @@ async def test_device_flow_login(provider: str) -> None:
 
 
 @pytest.mark.parametrize("mode", ["client", "device"])
-def test_the_command_waits_for_the_browser(provider: str, running: Running, tmp_path: Path, mode: str) -> None:
+def test_cli_login_waits_for_browser_callback(provider: str, running: Running, tmp_path: Path, mode: str) -> None:
     (port,) = free_ports(1)
     with running.client() as client:
         client.logical.write(f"sys/auth/{mode}", {"type": "oidc"})

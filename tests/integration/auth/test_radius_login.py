@@ -67,6 +67,6 @@ async def test_wrong_shared_secret_is_distinct_error_and_hidden(port: int) -> No
         await node.ask("update", "auth/radius/config", {"host": "127.0.0.2"})
 
 
-async def test_the_name_that_the_server_returns_is_the_alias(port: int) -> None:
+async def test_alias_is_username_returned_by_server(port: int) -> None:
     node = await node_with(port)
     assert (await login(node, "ada@example.com"))["entity_id"] == (await login(node, "ada"))["entity_id"]

@@ -48,9 +48,7 @@ def test_vault_login_commands_work(running: Running, tmp_path: Path) -> None:
     assert "log in again" in holdfast("token", "lookup", code=2, HOLDFAST_TOKEN="")
 
 
-def test_a_machine_logs_in_by_approle_at_every_node_and_uses_are_exact_over_all_of_them(
-    running: Running, tmp_path: Path
-) -> None:
+def test_approle_login_and_use_limit_work_across_nodes(running: Running, tmp_path: Path) -> None:
     holdfast = Holdfast(running, tmp_path)
     holdfast("auth", "enable", "approle")
     holdfast("write", "auth/approle/role/ci", "token_policies=default", "secret_id_num_uses=5", "token_ttl=10m")
@@ -124,7 +122,7 @@ def test_batch_token_works_on_every_node_and_is_revoked_with_parent(running: Run
             client.logical.read("auth/token/lookup-self")
 
 
-def test_no_log_and_no_audit_line_holds_a_password_or_a_token(running: Running, tmp_path: Path) -> None:
+def test_logs_and_audit_entries_contain_no_password_or_token(running: Running, tmp_path: Path) -> None:
     holdfast = Holdfast(running, tmp_path)
     holdfast("audit", "enable", "file", f"file_path={tmp_path}/audit-{{node_id}}.log")
     holdfast("auth", "enable", "-path=audited", "userpass")

@@ -107,7 +107,7 @@ def test_a_replay_is_measured_and_decides_every_request_as_logged() -> None:
     assert all(result[name] > 0 for name in ("seconds", "command_cpu_s", "command_peak_mib", "node_cpu_s"))
 
 
-def test_reads_are_measured_in_a_storm_of_logins() -> None:
+def test_reads_are_measured_during_login_storm() -> None:
     few = ["--rounds=1", "--seconds=1", "--warm-up=0.1", "--nodes=1"]
     table = bench("run", "calm", "login-storm", *few)
     assert "| calm | holdfast |" in table

@@ -150,7 +150,7 @@ def test_clock_drift_changes_clock_rate(world: World) -> None:
     injection.heal()
 
 
-def test_a_cluster_on_lying_disks_loses_acknowledged_writes_at_a_power_loss(world: World, tmp_path) -> None:
+def test_disks_that_ignore_fsync_lose_acknowledged_writes_on_power_loss(world: World, tmp_path) -> None:
     """What the harness's checkers must notice; and that the model of a power loss takes back what was acknowledged."""
     with loopback_world(tmp_path, 1, prepare_disks) as alone:
         put(alone, "kept", 1)

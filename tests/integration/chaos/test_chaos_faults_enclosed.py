@@ -91,7 +91,7 @@ print("done")
 """
 
 
-def test_faults_on_disks_clocks_names_and_services_work_in_the_enclosure(tmp_path: Path) -> None:
+def test_disk_clock_dns_and_service_faults_work_in_sandbox(tmp_path: Path) -> None:
     done = subprocess.run(
         sandbox.command([sys.executable, "-c", SCRIPT, str(tmp_path)]),
         env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)},

@@ -68,7 +68,7 @@ def test_node_survives_memory_pressure(world: World) -> None:
     eventually(lambda: caught_up(world, victim), "the node serves")
 
 
-def test_new_unseal_keys_open_a_node_that_starts_again(world: World) -> None:
+def test_restarted_node_unseals_with_new_keys_after_rekey(world: World) -> None:
     before = list(world.cluster.shares)
     rekey().inject(world)
     assert set(before).isdisjoint(world.cluster.shares)
@@ -79,7 +79,7 @@ def test_new_unseal_keys_open_a_node_that_starts_again(world: World) -> None:
     eventually(lambda: caught_up(world, victim), "the node serves with the new shares")
 
 
-def test_a_node_that_was_left_behind_is_sent_a_snapshot(world: World) -> None:
+def test_lagging_node_receives_snapshot(world: World) -> None:
     injection = leave_behind().inject(world)
     (victim,) = injection.targets
     assert injection.details["writes"] > 100
@@ -89,7 +89,7 @@ def test_a_node_that_was_left_behind_is_sent_a_snapshot(world: World) -> None:
 
 
 @pytest.mark.parametrize("where", ["log", "data"])
-def test_a_node_with_flipped_bits_serves_nothing_wrong(world: World, where: str) -> None:
+def test_node_with_flipped_bits_serves_no_corrupt_data(world: World, where: str) -> None:
     for n in range(20):
         put(world, f"bits/{n}", n)
     injection = flipped_bits("follower", where, bits=8).inject(world)
@@ -130,7 +130,7 @@ def test_dns_fault_skips_node_without_own_hosts_file(world: World) -> None:
         lying_names("one").inject(world)
 
 
-def test_a_member_is_replaced_by_another_that_votes(world: World) -> None:
+def test_replacement_member_becomes_voter(world: World) -> None:
     """The last test: the cluster is another one afterwards."""
     put(world, "members", 1)
     injection = replace_member("follower").inject(world)

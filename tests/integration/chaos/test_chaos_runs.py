@@ -137,7 +137,7 @@ while True:
 
 @NETWORK
 @pytest.mark.slow
-def test_a_run_passes_and_leaves_its_report_and_nothing_secret(tmp_path: Path) -> None:
+def test_passing_run_writes_report_without_secrets(tmp_path: Path) -> None:
     argv = [*CHAOS, "run", "kill-leader", "--seed", "7", "--minutes", "0.15", "--out", str(tmp_path)]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=200, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -184,7 +184,7 @@ def test_sigkill_of_harness_leaves_no_resources(host: str, tmp_path: Path) -> No
 @NETWORK
 @pytest.mark.slow
 @pytest.mark.exhaustive
-def test_a_run_that_is_terminated_heals_everything_and_has_failed(tmp_path: Path) -> None:
+def test_terminated_run_heals_all_faults_and_fails(tmp_path: Path) -> None:
     argv = [*CHAOS, "run", "kill-leader", "--seed", "5", "--out", str(tmp_path)]
     process = subprocess.Popen(argv, stdout=subprocess.PIPE, text=True)
     assert process.stdout is not None
@@ -212,7 +212,7 @@ def test_scenario_with_unmet_requirements_does_not_pass(tmp_path: Path) -> None:
     assert "is not installed" in made["problems"][0]
 
 
-def test_upgrade_from_nothing_is_not_run_and_one_from_the_same_installation_is_rejected(tmp_path: Path) -> None:
+def test_upgrade_scenario_requires_a_different_installation(tmp_path: Path) -> None:
     argv = [*CHAOS, "run", "rolling-upgrade", "--seed", "1", "--out", str(tmp_path)]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 1, done.stdout + done.stderr

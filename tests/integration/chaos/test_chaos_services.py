@@ -50,7 +50,7 @@ def restart(world: World) -> None:
     world.cluster.start("node-1")
 
 
-def test_a_node_unseals_itself_with_the_provider_and_not_without(world: World) -> None:
+def test_auto_unseal_requires_reachable_provider(world: World) -> None:
     restart(world)
     eventually(lambda: not sealed(world), "the provider unseals the node")
     for fault in (PROVIDER.gone(), PROVIDER.hanging(), PROVIDER.failing()):
@@ -62,7 +62,7 @@ def test_a_node_unseals_itself_with_the_provider_and_not_without(world: World) -
         eventually(lambda: not sealed(world), f"the node is unsealed once this is over: {fault.name}")
 
 
-def test_requests_fail_while_no_audit_device_takes_their_entries(world: World) -> None:
+def test_requests_fail_while_all_audit_devices_are_down(world: World) -> None:
     eventually(lambda: not sealed(world), "the node serves")
     for fault in (RECEIVER.gone(), RECEIVER.hanging(), RECEIVER.failing()):
         injection = fault.inject(world)

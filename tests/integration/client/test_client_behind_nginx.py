@@ -143,7 +143,7 @@ def test_the_certificate_is_verified_and_a_failing_proxy_is_skipped(site: Site) 
         assert client.kv.put("failover", {"a": 1}).version == 1
 
 
-def test_the_command_and_the_agent_work(site: Site, tmp_path: Path) -> None:
+def test_cli_and_agent_work_behind_proxy(site: Site, tmp_path: Path) -> None:
     environment = {"VAULT_ADDR": site.url("plain"), "VAULT_TOKEN": site.running.token}
     (tmp_path / "agent.hcl").write_text(
         f'template {{ contents = "{{{{ (secret `secret/cli`).Data.data.a }}}}" destination = "{tmp_path}/out" }}'

@@ -17,7 +17,7 @@ def example(name: str) -> str:
     return found[1]
 
 
-def test_the_examples_run(running: Running) -> None:
+def test_documented_python_examples_run(running: Running) -> None:
     with running.client() as client:
         environment = {
             **os.environ,

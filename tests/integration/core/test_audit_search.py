@@ -21,7 +21,7 @@ SECRET = "secret/data/billing/db"
 
 
 @pytest.mark.slow
-def test_a_search_covers_every_node_and_names_those_that_it_cannot(tmp_path: Path) -> None:
+def test_audit_search_covers_all_nodes_and_reports_unreachable_ones(tmp_path: Path) -> None:
     def prepare(cluster: LocalCluster) -> None:
         configured(workers=1)(cluster)
         patient(cluster.nodes)  # a read that is retried after an election would be audited twice
@@ -69,7 +69,7 @@ def test_a_search_covers_every_node_and_names_those_that_it_cannot(tmp_path: Pat
 
 
 @pytest.mark.slow
-def test_during_an_upgrade_old_entries_are_found_and_old_nodes_are_named(tmp_path: Path) -> None:
+def test_audit_search_during_upgrade_finds_old_entries_and_reports_old_nodes(tmp_path: Path) -> None:
     with running_cluster(2, lambda cluster: [install(node, "0.2.0") for node in cluster.nodes]) as running:
         holdfast, (upgraded, old) = Holdfast(running), running.cluster.nodes
         holdfast(f"audit enable file file_path={tmp_path}/{{node_id}}.log")

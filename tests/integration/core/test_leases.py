@@ -97,9 +97,7 @@ def kill_and_bring_back(running: Running, watch: LeaderWatch, number: int) -> fl
 
 @pytest.mark.slow
 @pytest.mark.timeout(600 + COUNT // GIVEN_PER_S_MIN * 2)
-def test_no_lease_is_lost_or_outlives_its_time_while_nodes_are_killed(
-    running: Running, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_leases_survive_node_kills_and_expire_on_time(running: Running, capsys: pytest.CaptureFixture[str]) -> None:
     deadline_s = 240 + COUNT / GIVEN_PER_S_MIN
     with running.client(*running.cluster.addresses, timeout_s=60) as client, LeaderWatch(running) as watch:
         client.logical.write("sys/mounts/lease", {"type": "leasing"})
@@ -165,7 +163,7 @@ def test_no_lease_is_lost_or_outlives_its_time_while_nodes_are_killed(
     assert seen.over_s <= 0, f"a lease outlived its time by {seen.over_s:.1f} s more than the bound"
 
 
-def test_leases_are_looked_up_renewed_and_revoked_by_the_command(holdfast: Holdfast) -> None:
+def test_cli_looks_up_renews_and_revokes_leases(holdfast: Holdfast) -> None:
     holdfast("secrets", "enable", "-path=cli", "leasing")
     holdfast("write", "cli/config/web", "ttl=1h", "max_ttl=2h")
     given = holdfast.json("read", "cli/creds/web")
@@ -211,7 +209,7 @@ def test_cli_wraps_and_unwraps_response_once(holdfast: Holdfast) -> None:
     assert "wrapping_token" in holdfast("kv", "get", "-wrap-ttl=60s", "secret/wrapped")
 
 
-def test_every_node_unwraps_and_gives_leases(running: Running) -> None:
+def test_every_node_unwraps_responses_and_issues_leases(running: Running) -> None:
     with running.client(*running.cluster.addresses) as client:
         client.logical.write("sys/mounts/every", {"type": "leasing"})
         client.logical.write("every/config/r", {"ttl": "1h"})

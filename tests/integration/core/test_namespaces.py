@@ -42,7 +42,7 @@ def test_namespaces_isolate_two_teams(running: Running, tmp_path: Path) -> None:
             assert (client.kv.get("db", mount="kv").data or {})["password"] == str(number)
 
 
-def test_a_locked_namespace_serves_nothing_on_any_node_and_a_deleted_one_is_gone(running: Running) -> None:
+def test_namespace_lock_and_deletion_apply_on_every_node(running: Running) -> None:
     root = Holdfast(running)
     root("namespace", "create", "green")
     root("secrets", "enable", "-namespace=green", "-version=2", "kv")

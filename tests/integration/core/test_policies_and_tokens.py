@@ -41,7 +41,7 @@ def test_least_privilege_policy_for_application(running: Running, tmp_path: Path
     app("kv", "get", "secret/web/db", code=2)
 
 
-def test_a_revoked_tree_is_accepted_by_no_node_once_the_revocation_is_acknowledged(running: Running) -> None:
+def test_acknowledged_token_tree_revocation_applies_on_every_node(running: Running) -> None:
     with running.client() as client:
         made = client.logical.write("auth/token/create", {"policies": ["root"]}).auth
         assert made is not None
@@ -61,7 +61,7 @@ def test_a_revoked_tree_is_accepted_by_no_node_once_the_revocation_is_acknowledg
                 revoked.kv.get("web/db")
 
 
-def test_a_token_with_uses_is_used_exactly_as_often_over_all_nodes(running: Running) -> None:
+def test_token_use_limit_is_exact_across_nodes(running: Running) -> None:
     with running.client() as client:
         client.kv.put("counted", {"a": 1})
 
@@ -95,7 +95,7 @@ def kill_leader(running: Running) -> frozenset[bytes]:
 
 
 @pytest.mark.slow
-def test_an_engine_is_enabled_moved_and_disabled_while_leaders_are_killed_and_leaves_nothing(running: Running) -> None:
+def test_mount_remount_and_unmount_survive_leader_kills_without_orphaned_data(running: Running) -> None:
     root = Holdfast(running)
     before = kill_leader(running)
     root("secrets", "enable", "-path=team/web", "kv-v2")

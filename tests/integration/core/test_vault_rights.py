@@ -26,7 +26,7 @@ NOT_COMPARED = {
 @pytest.mark.parametrize(
     "scope", ["sample", *(pytest.param(scope, marks=pytest.mark.exhaustive) for scope in ("all", "exhaustive"))]
 )
-def test_every_path_needs_the_same_capabilities(scope: str) -> None:
+def test_required_capabilities_match_vault_on_every_path(scope: str) -> None:
     needs = sweep(scope)
     assert len(needs) > (100 if scope == "sample" else 800)
     assert needs["GET sys/storage/raft/snapshot"] == [["read"], ["read"]]
@@ -85,7 +85,7 @@ class Holder:
 
 
 @pytest.mark.parametrize("count", [15, pytest.param(1500, marks=[pytest.mark.slow, pytest.mark.exhaustive])])
-def test_random_policies_grant_the_same(servers: Servers, count: int) -> None:
+def test_random_policies_grant_same_access_as_vault(servers: Servers, count: int) -> None:
     rng = random.Random(count)
     with servers.compare("rights"):
         ours, vault = Holder(servers.all[0]), Holder(servers.all[1])

@@ -57,7 +57,7 @@ def listening(client: Client, *paths: str, **more) -> Iterator[Listener]:
     assert listener.ends() is None
 
 
-def test_every_node_reports_a_change(running: Running) -> None:
+def test_watch_reports_change_on_every_node(running: Running) -> None:
     clients = [running.client(node.api_address) for node in running.cluster.nodes]
     with (
         listening(clients[0], "every/x") as one,
@@ -118,7 +118,7 @@ def test_a_sealed_node_ends_its_watches_and_another_one_serves_them(running: Run
     running.cluster.wait_serving()
 
 
-def test_a_revoked_token_gets_nothing_more(running: Running) -> None:
+def test_watch_stops_after_token_revocation(running: Running) -> None:
     root = running.client()
     root.logical.write("sys/policies/acl/watcher", {"policy": 'path "secret/data/mine" { capabilities = ["read"] }'})
     made = root.logical.write("auth/token/create", {"policies": ["watcher"], "no_default_policy": True})

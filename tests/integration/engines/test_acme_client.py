@@ -72,7 +72,7 @@ def lego(client: hvac.Client, running: Running, names: DnsServer, tmp_path: Path
 
 
 @pytest.mark.requires("root")
-def test_an_external_account_gets_a_certificate_by_http_and_revokes_it(lego: Lego, client: hvac.Client) -> None:
+def test_eab_account_issues_certificate_by_http_challenge_and_revokes_it(lego: Lego, client: hvac.Client) -> None:
     # Port 80, as RFC 8555 has it, of an address on loopback that nobody else uses.
     address = "127." + ".".join(str(1 + secrets.randbelow(250)) for _ in range(3))
     lego.names.records["www.example.com", "A"] = [address]

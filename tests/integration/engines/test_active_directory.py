@@ -132,7 +132,7 @@ async def test_a_library_finds_accounts_by_principal_name(domain: Domain) -> Non
         ({"groupfilter": "(sAMAccountName={{.Username}})", "groupattr": "memberOf"}, ["default", "inner"]),
     ],
 )
-async def test_groups_give_policies(domain: Domain, settings: dict[str, Any], policies: list[str]) -> None:
+async def test_group_mappings_grant_policies(domain: Domain, settings: dict[str, Any], policies: list[str]) -> None:
     node, inner = await domain.method(groupdn=USERS, **settings), domain.add_group()
     for group, policy in ((inner, "inner"), (domain.add_group(inner), "outer"), ("Domain Users", "primary")):
         await node.ask("update", f"auth/ldap/groups/{group}", {"policies": policy})

@@ -39,7 +39,7 @@ async def started(cloud: GoogleCloud, **written: dict[str, Any]) -> CoreNode:
     return await mounted_node(GcpEngine(), {"config": cloud.config(), **written})
 
 
-async def test_a_roleset_has_an_account_that_gives_tokens_and_is_removed(cloud: GoogleCloud) -> None:
+async def test_roleset_creates_service_account_issues_tokens_and_is_deleted(cloud: GoogleCloud) -> None:
     cloud.slow_to_know = 2
     before = cloud.everything()
     rig = await started(cloud)

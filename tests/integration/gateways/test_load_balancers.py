@@ -215,7 +215,7 @@ def test_grpc_passes_through_haproxy_and_a_unix_socket_serves_it_too(site: Site)
     assert sorted(entry["remote_address"] for entry in reads) == ["", LOOPBACK]
 
 
-def test_a_client_certificate_is_judged_at_login_on_a_connection_that_is_older_than_the_role(site: Site) -> None:
+def test_certificate_login_works_on_connection_older_than_role(site: Site) -> None:
     authority, folder = Authority(), site.folder
     (folder / "ca.pem").write_text(authority.pem + authority.held.key_pem)
     (folder / "key.pem").write_text(key := authority.issue().key_pem)

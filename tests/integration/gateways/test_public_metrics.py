@@ -10,7 +10,7 @@ from holdfast.client.local import LocalCluster, free_ports
 
 
 @pytest.mark.parametrize("workers", [0, pytest.param(1, marks=pytest.mark.slow)])
-def test_only_that_listener_serves_metrics_without_a_token(workers: int) -> None:
+def test_unauthenticated_metrics_access_is_per_listener(workers: int) -> None:
     (port,) = free_ports(1)
 
     def add_listener(cluster: LocalCluster) -> None:

@@ -92,7 +92,7 @@ def dry_run(api: KubeServer, manifest: dict[str, Any]) -> str:
     return ""
 
 
-def test_the_chart_has_the_version_of_the_product() -> None:
+def test_chart_version_matches_product_version() -> None:
     assert yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"] == holdfast.__version__
 
 

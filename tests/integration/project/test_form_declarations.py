@@ -176,7 +176,7 @@ def test_writes_of_items_declare_what_their_help_says(paths: Json) -> None:
 
 
 @pytest.mark.parametrize("part", ["sys", "sys/audit", "sys/auth", "sys/policies", "sys/quotas", "sys/rekey"])
-def test_a_part_of_sys_is_described_completely(node: Node, paths: Json, part: str) -> None:
+def test_openapi_mount_filter_returns_all_paths_of_sys_subtree(node: Node, paths: Json, part: str) -> None:
     expected = {path for path in paths if f"{path}/".startswith(f"/{part}/")}
     assert expected
     assert node.read(f"{OPENAPI}?mount={part}")["paths"].keys() == expected

@@ -222,9 +222,7 @@ asyncio.run(main())
 
 @pytest.mark.slow
 @pytest.mark.parametrize("release", RELEASES)
-def test_the_client_and_the_command_of_a_release_work_with_todays_nodes(
-    running: Running, release: str, tmp_path: Path
-) -> None:
+def test_released_client_and_cli_work_with_current_nodes(running: Running, release: str, tmp_path: Path) -> None:
     source = source_path(release)
     addresses = ",".join(node.api_address for node in running.cluster.nodes)
     old = Command(

@@ -44,7 +44,7 @@ def expiry(served: Running) -> dict[str, float]:
     return {line.split('"')[1]: float(line.split()[1]) for line in lines if line.startswith(name + "{")}
 
 
-def test_a_renewed_certificate_is_shown_on_every_port_without_a_restart(served: Running) -> None:
+def test_renewed_certificate_is_served_on_every_port_without_restart(served: Running) -> None:
     node, certs = served.cluster.nodes[0], served.cluster.certs_dir
     ports = (node.api_port, node.cluster_port, node.metrics_port)
     (first,) = {shown(served, port) for port in ports}

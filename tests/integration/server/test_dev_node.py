@@ -45,7 +45,7 @@ def first_response(url: str) -> requests.Response:
     return eventually(attempt, "the port opens", deadline_s=120)[0]
 
 
-def test_the_chosen_token_works_from_the_first_response_on_with_and_without_tls(tmp_path: Path) -> None:
+def test_dev_root_token_works_immediately_with_and_without_tls(tmp_path: Path) -> None:
     address = f"127.0.0.1:{free_ports(1)[0]}"
     with dev_node(tmp_path, "-dev", VAULT_DEV_ROOT_TOKEN_ID="chosen", VAULT_DEV_LISTEN_ADDRESS=address):
         assert first_response(f"http://{address}/v1/auth/token/lookup-self").status_code == 200

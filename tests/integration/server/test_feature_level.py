@@ -79,9 +79,7 @@ def save_snapshot(running: Running, file: Path) -> Path:
     return file
 
 
-def test_a_release_opens_an_upgraded_folder_until_the_level_is_raised(
-    old: Running, release: str, tmp_path: Path
-) -> None:
+def test_downgrade_works_until_feature_level_is_raised(old: Running, release: str, tmp_path: Path) -> None:
     node = old.cluster.nodes[0]
     if SUPPORTED_LEVELS[release] == 1:
         assert "upgrade every node first" in Holdfast(old)("operator feature-level status", code=2)

@@ -47,9 +47,7 @@ def other_cluster_shares(tmp_path: Path) -> list[str]:
         return list(other.shares)
 
 
-def test_shares_that_are_wrong_are_reported_at_once_and_the_right_ones_still_unseal(
-    running: Running, tmp_path: Path
-) -> None:
+def test_invalid_key_shares_are_rejected_and_valid_shares_still_unseal(running: Running, tmp_path: Path) -> None:
     node = running.cluster.nodes[2]
     foreign = other_cluster_shares(tmp_path)
     first, second, third, *_ = running.shares
@@ -133,7 +131,7 @@ def test_maximum_size_secret_round_trips(running: Running) -> None:
             assert client.kv.get("largest").data == data
 
 
-def test_certificate_of_another_authority_is_rejected_by_clients_and_by_peers(running: Running, tmp_path: Path) -> None:
+def test_certificate_from_foreign_ca_is_rejected_by_clients_and_peers(running: Running, tmp_path: Path) -> None:
     foreign = LocalCluster(tmp_path, [])
     daemon = [*daemon_command(), "certs"]
     subprocess.run([*daemon, "create-ca", str(foreign.certs_dir)], check=True, capture_output=True)
@@ -180,7 +178,7 @@ def test_unauthenticated_client_on_peer_port_is_rejected(running: Running, greet
         assert_closed_by_peer(node.cluster_port, anonymous, greeting)
 
 
-def test_certificate_of_the_cluster_that_names_no_member_is_rejected(running: Running) -> None:
+def test_peer_certificate_of_non_member_is_rejected(running: Running) -> None:
     certs = running.cluster.certs_dir
     if not (certs / "stranger.crt").exists():
         subprocess.run(

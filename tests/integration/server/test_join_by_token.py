@@ -76,7 +76,7 @@ class Machine:
         )  # fmt: skip
 
 
-def test_a_fourth_node_joins_with_the_token_alone_and_gets_the_data(signing: Running, tmp_path: Path) -> None:
+def test_node_joins_with_join_token_and_replicates_data(signing: Running, tmp_path: Path) -> None:
     with signing.client() as client:
         client.kv.put("team/db", {"password": "correct horse"})
     token = create(signing, "-ttl=10m", "-node-id=node-4")
@@ -109,7 +109,7 @@ def test_a_fourth_node_joins_with_the_token_alone_and_gets_the_data(signing: Run
         machine.node.stop()
 
 
-def test_a_certificate_in_a_members_name_or_for_its_host_is_never_issued(signing: Running, tmp_path: Path) -> None:
+def test_join_never_issues_certificate_for_existing_member_name_or_host(signing: Running, tmp_path: Path) -> None:
     token = create(signing)
     for node_id in ("node-1", "node-2"):
         refused = Machine(signing, node_id, tmp_path).join(token)
@@ -125,7 +125,7 @@ def test_a_certificate_in_a_members_name_or_for_its_host_is_never_issued(signing
     assert (elsewhere.code, "does not allow a certificate for 127.0.0.1" in elsewhere.err) == (1, True)
 
 
-def test_expired_a_revoked_and_a_mangled_token_are_rejected_by_name(signing: Running, tmp_path: Path) -> None:
+def test_expired_revoked_and_malformed_join_tokens_are_rejected_with_reason(signing: Running, tmp_path: Path) -> None:
     machine = Machine(signing, "node-9", tmp_path)
     made = holdfast(signing, "operator raft join-token create -ttl=1s -format=json").json
     end = datetime.fromisoformat(made["data"]["expire_time"])

@@ -133,7 +133,7 @@ def test_no_secret_on_the_wire_between_nodes(watched: Watched) -> None:
     assert_absent(watched.running, {"the capture of the peer ports": capture})
 
 
-def test_the_search_would_find_a_secret(watched: Watched, tmp_path: Path) -> None:
+def test_plaintext_scan_detects_planted_secret(watched: Watched, tmp_path: Path) -> None:
     """Proves the search itself: each secret, written to a file in each form, is found."""
     for what, needles in secrets_of(watched.running).items():
         for needle in needles:

@@ -132,7 +132,7 @@ def served(cluster: LocalCluster) -> Iterator[Served]:
         yield it
 
 
-def test_a_secret_is_put_and_got_over_tls(served: Served) -> None:
+def test_kv_put_and_get_over_tls(served: Served) -> None:
     data = json.dumps({"password": MARKERS[0], "big": 2**100}).encode()
     put = served.kv.Put(kv_pb2.PutRequest(path=f"{MARKERS[1]}/db", data=data), metadata=served.metadata)
     assert put.metadata.version == 1
@@ -140,7 +140,7 @@ def test_a_secret_is_put_and_got_over_tls(served: Served) -> None:
     assert json.loads(got.data) == json.loads(data)
 
 
-def test_wrong_input_is_rejected_by_field(served: Served) -> None:
+def test_invalid_input_error_names_field(served: Served) -> None:
     def put(**fields: Any) -> tuple[str, str]:
         return refused(lambda: served.kv.Put(kv_pb2.PutRequest(**fields), metadata=served.metadata))
 
@@ -176,7 +176,7 @@ def test_seal_is_reported_everywhere_until_unseal(served: Served) -> None:
     assert json.loads(got.data)["big"] == 2**100
 
 
-def test_health_knows_every_service_and_reflection_lists_them(served: Served) -> None:
+def test_grpc_health_and_reflection_cover_every_service(served: Served) -> None:
     names = {f"holdfast.v1.{name}" for name in SERVICES}
     for name in names:
         eventually(lambda name=name: served.health(name) == health_pb2.HealthCheckResponse.SERVING)
@@ -189,7 +189,7 @@ def test_health_knows_every_service_and_reflection_lists_them(served: Served) ->
     assert names <= {service.name for service in answer.list_services_response.service}
 
 
-def test_metrics_count_without_naming_anything_secret(served: Served) -> None:
+def test_metrics_count_requests_without_exposing_secrets(served: Served) -> None:
     status, body = served.http("/metrics")
     assert status == 200
     assert 'holdfast_requests_total{method="KvService/Put",outcome="OK"}' in body
@@ -198,7 +198,7 @@ def test_metrics_count_without_naming_anything_secret(served: Served) -> None:
     assert not any(marker in body for marker in MARKERS)
 
 
-def test_ports_speak_no_plaintext_and_the_wrong_ca_is_rejected(served: Served, tmp_path: Path) -> None:
+def test_listeners_reject_plaintext_and_wrong_ca(served: Served, tmp_path: Path) -> None:
     with grpc.insecure_channel(served.node.api_address) as channel, pytest.raises(grpc.RpcError) as caught:
         sys_pb2_grpc.SysServiceStub(channel).Health(sys_pb2.HealthRequest(), timeout=DEADLINE_S)
     assert caught.value.code() is grpc.StatusCode.UNAVAILABLE
@@ -224,7 +224,7 @@ def test_second_process_on_the_same_data_is_rejected(served: Served) -> None:
 
 
 @pytest.mark.parametrize("section", ["api", "metrics"])
-def test_a_port_that_is_taken_is_named(served: Served, tmp_path: Path, section: str) -> None:
+def test_port_in_use_is_reported(served: Served, tmp_path: Path, section: str) -> None:
     config = yaml.safe_load(served.node.config_file.read_text())
     ports = free_ports(3)
     config["data_dir"] = str(tmp_path / "data")
@@ -259,7 +259,7 @@ def test_exit_code_is_0_on_sigterm_and_70_on_corruption(served: Served) -> None:
     assert (last["level"], last["reason"]) == ("critical", "CORRUPTION")
 
 
-def test_a_node_whose_data_folder_is_replaced_stops_and_leaves_the_new_one_alone() -> None:
+def test_node_stops_without_modifying_replaced_data_directory() -> None:
     with started_cluster(1) as cluster:
         node = cluster.nodes[0]
         shutil.rmtree(node.data_dir)

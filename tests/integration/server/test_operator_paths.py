@@ -55,7 +55,7 @@ def test_a_follower_reports_the_cluster_as_vault_does(running: Running) -> None:
     eventually_passes(reported, "a follower reports the leader that there is")
 
 
-def test_keys_are_rotated_and_their_policy_is_set_by_path(running: Running) -> None:
+def test_key_rotation_and_rotation_config_over_http(running: Running) -> None:
     with running.client(follower(running)) as client:
         before = read(client, "key-status")["term"]
         assert write(client, "rotate")["term"] == before + 1

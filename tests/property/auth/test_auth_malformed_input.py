@@ -38,7 +38,7 @@ def encoded(data: bytes) -> str:
     st.binary() | st.just(b"Action=GetCallerIdentity"),
     JSON | st.text(),
 )
-def test_signed_request_is_rejected_or_read(url: str, body: bytes, headers: Any) -> None:
+def test_signed_request_is_parsed_or_rejected(url: str, body: bytes, headers: Any) -> None:
     data = {
         "iam_http_request_method": "POST",
         "iam_request_url": encoded(url.encode(errors="replace")),
@@ -62,7 +62,7 @@ def test_document_with_a_wrong_signature_is_rejected(text: bytes, signature: str
 
 @given(JSON | st.binary() | st.fixed_dictionaries(dict.fromkeys(FIELDS, st.text() | JSON)))
 @example(dict.fromkeys(FIELDS, "text"))
-def test_signed_document_is_read_if_it_has_every_field_and_rejected_otherwise(content: Any) -> None:
+def test_identity_document_requires_every_field(content: Any) -> None:
     text = content if isinstance(content, bytes) else json.dumps(content).encode()
     signature = SIGNER.sign(text, padding.PKCS1v15(), hashes.SHA256())
     data = {"pkcs7": "", "identity": encoded(text), "signature": encoded(signature)}
@@ -83,13 +83,13 @@ PARTS = st.recursive(
 
 
 @given(PARTS | st.binary())
-def test_signed_message_is_rejected_or_read(message: bytes) -> None:
+def test_pkcs7_message_is_parsed_or_rejected(message: bytes) -> None:
     with contextlib.suppress(ValueError):
         signed_message.read(message)
 
 
 @given(st.binary() | st.binary().map(lambda rest: b"\x05\x02" + rest))
-def test_keytab_is_rejected_or_read(keytab: bytes) -> None:
+def test_keytab_is_parsed_or_rejected(keytab: bytes) -> None:
     with contextlib.suppress(InvalidArgument):
         principals_in(keytab)
 
@@ -101,7 +101,7 @@ def test_crl_is_parsed_or_rejected(given_: bytes) -> None:
 
 
 @given(st.integers(0, 2000), st.integers(0, 255))
-def test_damaged_certificate_is_rejected_or_read(place: int, byte: int) -> None:
+def test_corrupt_certificate_is_parsed_or_rejected(place: int, byte: int) -> None:
     der = bytearray(base64.b64decode("".join(bindings.pem_of(CERTIFICATE).splitlines()[1:-1])))
     der[place % len(der)] = byte
     pem = f"-----BEGIN CERTIFICATE-----\n{encoded(bytes(der))}\n-----END CERTIFICATE-----\n"

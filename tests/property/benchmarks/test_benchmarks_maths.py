@@ -13,14 +13,14 @@ NANOSECONDS = st.integers(min_value=0, max_value=10**13)
 
 
 @given(NANOSECONDS)
-def test_a_bucket_is_at_most_0_8_percent_above_each_of_its_values(value: int) -> None:
+def test_histogram_bucket_error_is_at_most_0_8_percent(value: int) -> None:
     highest = highest_in(bucket_of(value))
     assert value <= highest <= value * 1.008
     assert bucket_of(highest) == bucket_of(value) != bucket_of(highest + 1)
 
 
 @given(st.lists(NANOSECONDS, min_size=1), st.integers(min_value=0, max_value=1000))
-def test_a_percentile_is_that_of_the_sorted_values_within_the_precision(values: list[int], thousandths: int) -> None:
+def test_percentile_matches_sorted_values_within_precision(values: list[int], thousandths: int) -> None:
     exact = sorted(values)[max(0, -(-thousandths * len(values) // 1000) - 1)]
     assert exact <= Histogram.of(values).percentile_ns(thousandths / 1000) <= exact * 1.008
 
@@ -33,7 +33,7 @@ def test_merged_histograms_equal_single_histogram(left: list[int], right: list[i
 
 
 @given(st.integers(), st.floats(min_value=1, max_value=1000), st.floats(min_value=0.01, max_value=5))
-def test_requests_are_due_in_order_and_within_the_time(seed: int, per_second: float, seconds: float) -> None:
+def test_request_schedule_is_ordered_and_within_duration(seed: int, per_second: float, seconds: float) -> None:
     due = list(due_times_ns(per_second, seconds, Random(seed).random))
     assert all(earlier <= later for earlier, later in pairwise(due))
     assert all(0 <= at <= seconds * 1e9 for at in due)

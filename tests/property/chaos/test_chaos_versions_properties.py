@@ -72,7 +72,7 @@ def _searched(writes: Sequence[Step], operations: list[Operation]) -> bool:
 
 @settings(max_examples=examples(400))
 @given(histories())
-def test_both_checks_give_one_verdict(steps: list[Step]) -> None:
+def test_version_checker_agrees_with_linearizability_search(steps: list[Step]) -> None:
     small = [step for step in steps if step.kind is not OperationKind.READ][:3]
     chosen = [step for step in steps if step.kind is OperationKind.READ or step in small]
     assert (refute(chosen) is None) == searched(chosen)

@@ -23,7 +23,7 @@ def test_positional_arguments_are_unchanged(words: list[str]) -> None:
 
 
 @given(st.lists(st.text(max_size=8), max_size=8))
-def test_nothing_after_a_double_dash_is_touched(words: list[str]) -> None:
+def test_arguments_after_double_dash_are_unchanged(words: list[str]) -> None:
     assert normalize(["--", *words], WORDS) == ["--", *words]
 
 
@@ -34,7 +34,7 @@ def test_single_and_double_dash_flags_are_equivalent(dash: str, name: str, value
 
 
 @given(dashes, st.sampled_from(["true", "T", "1", "TRUE"]), positionals)
-def test_a_switch_may_be_given_its_value(dash: str, true: str, after: str) -> None:
+def test_boolean_flag_accepts_explicit_value(dash: str, true: str, after: str) -> None:
     assert normalize([f"{dash}yes={true}", after], WORDS) == ["--yes", after]
     assert normalize([f"{dash}yes=false", after], WORDS) == [after]
     assert normalize([f"{dash}cas-required=false", after], WORDS) == ["--no-cas-required", after]
@@ -53,7 +53,7 @@ def test_short_flags_stay_short(number: int) -> None:
     assert normalize([f"-n{number}"], WORDS) == [f"-n{number}"]
 
 
-def test_the_vocabulary_of_the_command_holds_every_flag() -> None:
+def test_cli_vocabulary_contains_every_flag() -> None:
     known = Vocabulary.of(cli)
     assert {"address", "ca-cert", "format", "field", "mount", "versions", "cas", "n", "t", "key-shares"} <= known.valued
     assert {"yes", "reset", "dev", "help", "h"} <= set(known.switches)

@@ -27,14 +27,14 @@ def test_json_round_trips(text: str) -> None:
 
 
 @given(JSON)
-def test_indented_json_is_that_of_python_with_the_numbers_as_they_were(text: str) -> None:
+def test_indented_json_matches_stdlib_and_preserves_numbers(text: str) -> None:
     shown = to_json(json_codec.loads(text))
     assert json.loads(shown) == json.loads(text)
     assert shown.count("\n") == json.dumps(json.loads(text), indent=2).count("\n")
 
 
 @given(TEXTS | NUMBERS | st.sampled_from(["17e3", "0o17", "1_000", "yes", "N", "2024-01-02", "12:30", "~"]))
-def test_text_stays_text_in_yaml(text: str) -> None:
+def test_yaml_output_preserves_string_type(text: str) -> None:
     assert yaml.safe_load(to_yaml({"a": text}) + "\n") == {"a": text}
 
 

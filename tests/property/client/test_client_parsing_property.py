@@ -31,7 +31,7 @@ def test_json_objects_survive_the_round_trip_exactly(members: dict[str, Any]) ->
 
 
 @given(st.dictionaries(keys, texts))
-def test_key_value_arguments_give_back_every_value(members: dict[str, str]) -> None:
+def test_key_value_arguments_round_trip(members: dict[str, str]) -> None:
     arguments = [
         f"{key}={chr(92)}{value}" if value.startswith(("@", "-")) else f"{key}={value}"
         for key, value in members.items()
@@ -42,12 +42,12 @@ def test_key_value_arguments_give_back_every_value(members: dict[str, str]) -> N
 
 
 @given(st.dictionaries(keys, values, max_size=5))
-def test_a_whole_object_from_standard_input_is_taken_as_it_is(members: dict[str, Any]) -> None:
+def test_json_object_from_stdin_is_unchanged(members: dict[str, Any]) -> None:
     assert parse_data(["-"], read_input=lambda _key: json.dumps(members)).fields == members
 
 
 @given(st.text(max_size=30))
-def test_a_wrong_argument_is_a_clear_error_and_is_not_repeated(text: str) -> None:
+def test_invalid_argument_is_rejected_without_being_echoed(text: str) -> None:
     secret = "hunter2" + text.replace("=", "")
     with pytest.raises(LocalError) as raised:
         parse_data([secret], read_input=no_input)
@@ -55,19 +55,19 @@ def test_a_wrong_argument_is_a_clear_error_and_is_not_repeated(text: str) -> Non
 
 
 @given(st.integers(0, 10**10))
-def test_durations_are_read_back_as_they_are_written(milliseconds: int) -> None:
+def test_durations_round_trip(milliseconds: int) -> None:
     duration = timedelta(milliseconds=milliseconds)
     assert parse_duration(format_duration(duration), field="x") == duration
 
 
 @given(st.text(max_size=10))
-def test_any_text_is_a_duration_or_a_clear_error(text: str) -> None:
+def test_duration_is_parsed_or_rejected(text: str) -> None:
     with contextlib.suppress(LocalError):
         assert parse_duration(text, field="x") >= timedelta(0)
 
 
 @given(st.lists(st.tuples(texts, texts), max_size=5))
-def test_stored_data_cannot_act_on_the_terminal(rows: list[tuple[str, str]]) -> None:
+def test_output_escapes_terminal_control_characters(rows: list[tuple[str, str]]) -> None:
     shown = table(["Key", "Value"], rows)
     assert all(character.isprintable() or character in "\n\t" for character in shown)
     assert plain("\x1b[31m") == "\\x1b[31m"

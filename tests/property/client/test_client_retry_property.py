@@ -49,7 +49,7 @@ def outcome(calls: RetrySession, now: float, failure: Failure) -> tuple[float, H
 
 
 @given(policies, st.integers(1, 3), effects, st.floats(0.1, 100), st.randoms(use_true_random=False), st.data())
-def test_a_call_ends_within_its_deadline_and_its_number_of_retries(
+def test_call_respects_deadline_and_retry_limit(
     policy: RetryPolicy, addresses: int, effect: Effect, timeout_s: float, rng: random.Random, data: st.DataObject
 ) -> None:
     now, attempts, waits = 0.0, 0, 0
@@ -146,7 +146,7 @@ def test_sealed_node_is_skipped_and_sealed_cluster_fails_fast() -> None:
         calls.failed(0.0, sealed)
 
 
-def test_a_silent_node_is_left_soon_and_a_slow_cluster_is_given_more_time() -> None:
+def test_attempt_timeout_skips_unresponsive_node_and_grows_for_slow_cluster() -> None:
     calls = session(RetryPolicy(attempt_timeout_s=1.0), 2, Effect.READ, 30.0)
     silent = Failure(errors.Unavailable("silent"), may_have_applied=True, timed_out=True)
     timeouts = []

@@ -36,7 +36,7 @@ PIECES = st.lists(
 
 @settings(max_examples=examples(150), deadline=None)
 @given(secret=SECRETS, file=st.sampled_from(sorted(FORMATS)))
-def test_a_secret_in_any_format_is_found_whole(secret: str, file: str) -> None:
+def test_scan_finds_complete_secret_in_any_format(secret: str, file: str) -> None:
     if file in (".env", "a.properties"):
         secret += "})],;"  # which ends a value elsewhere
     assume(can_be_secret("password", secret))
@@ -56,14 +56,14 @@ def test_any_text_can_be_scanned(text: str, file: str) -> None:
 
 @settings(max_examples=examples(100), deadline=None)
 @given(text=st.text(st.characters(min_codepoint=32, max_codepoint=0x2FFF), min_size=1))
-def test_text_is_read_back_from_every_encoding_with_a_mark(text: str) -> None:
+def test_text_with_byte_order_mark_is_decoded(text: str) -> None:
     for encoding in ("utf-8-sig", "utf-16", "utf-32"):
         assert text_of(text.encode(encoding)) == text
 
 
 @settings(max_examples=examples(200), deadline=None)
 @given(content=st.binary(max_size=300))
-def test_any_bytes_are_text_or_none(content: bytes) -> None:
+def test_decoding_arbitrary_bytes_never_raises(content: bytes) -> None:
     text_of(content)
 
 

@@ -65,7 +65,7 @@ def test_an_edited_plaintext_is_translated_reported_or_rejected(data: st.DataObj
 
 
 @given(st.lists(st.binary(max_size=300), max_size=8), st.integers(1, 400))
-def test_records_are_split_alike_for_every_chunk_size(records: list[bytes], size: int) -> None:
+def test_record_splitting_is_independent_of_chunk_size(records: list[bytes], size: int) -> None:
     stream = b"".join(encode_varint(len(record)) + record for record in records)
     chunks = (stream[offset : offset + size] for offset in range(0, len(stream), size))
     assert list(_split_records(chunks, 300)) == records
@@ -83,20 +83,20 @@ def test_message_round_trips(integer: int, text: str, blobs: list[bytes], number
 
 
 @given(st.binary(max_size=40), st.sampled_from(["integer", "string", "strings", "messages", "string_map", "time"]))
-def test_any_bytes_are_a_message_or_a_malformed_record(data: bytes, method: str) -> None:
+def test_arbitrary_bytes_decode_or_raise_malformed_record(data: bytes, method: str) -> None:
     for content in (data, encode_message({1: data})):
         with contextlib.suppress(MalformedRecord):
             getattr(Message(content), method)(1)
 
 
 @given(st.sampled_from([b"G", b"G\x1f\x8b\x08\0", b"S", b"S\xff\x06\0\0sNaPpY"]), st.binary(max_size=60))
-def test_any_bytes_decompress_or_are_a_malformed_record(start: bytes, data: bytes) -> None:
+def test_arbitrary_bytes_decompress_or_raise_malformed_record(start: bytes, data: bytes) -> None:
     with contextlib.suppress(MalformedRecord):
         decompress(start + data)
 
 
 @given(st.sampled_from(["", "{", '{"keys":', "Unseal Key 1: "]), st.text())
-def test_any_text_is_a_list_of_keys_or_a_snapshot_error(start: str, text: str) -> None:
+def test_key_list_is_parsed_or_raises_snapshot_error(start: str, text: str) -> None:
     with contextlib.suppress(SnapshotError):
         assert all(len(key) in (32, 33) for key in parse_keys(start + text, "the text"))
 
@@ -105,7 +105,7 @@ def test_any_text_is_a_list_of_keys_or_a_snapshot_error(start: str, text: str) -
     st.lists(st.binary(min_size=32, max_size=32), min_size=2, max_size=4),
     st.lists(st.integers(1, 255), min_size=4, max_size=6, unique=True),
 )
-def test_enough_shares_of_any_polynomial_give_its_key(coefficients: list[bytes], coordinates: list[int]) -> None:
+def test_threshold_of_shamir_shares_recovers_key(coefficients: list[bytes], coordinates: list[int]) -> None:
     polynomials = list(zip(*coefficients, strict=True))
     shares = [bytes([*(evaluate(polynomial, x) for polynomial in polynomials), x]) for x in coordinates]
     assert combine_shares(shares) == coefficients[0]

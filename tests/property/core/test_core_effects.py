@@ -246,7 +246,7 @@ def test_a_restriction_on_the_canonical_route_holds_on_every_route_of_the_effect
 
 
 @pytest.mark.parametrize("way", SECOND_WAYS, ids=str)
-async def test_a_second_route_is_closed_by_a_denial_and_open_without_one(way: Way) -> None:
+async def test_equivalent_route_is_denied_only_with_deny_rule(way: Way) -> None:
     world = await World.create(way.mount)
     data = await world.parameters(way)
     assert await world.is_denied(way, await world.token(_rule("*") + _rule(way.canonical_path(), '["deny"]')), data)

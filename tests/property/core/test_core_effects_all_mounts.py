@@ -98,7 +98,7 @@ def _cases(mounts: list[Any]) -> Iterator[Case]:
                         yield _case(mount.path, spec, one)
 
 
-async def test_a_denial_holds_on_every_second_route_and_a_narrow_grant_is_enough() -> None:
+async def test_denial_applies_to_every_equivalent_route_and_narrow_grant_suffices() -> None:
     plugins = [plugin for plugin in load(()) if plugin.type not in ("kv", "transit", "pki")]
     node = await CoreNode(
         engines=[plugin.engine for plugin in plugins if plugin.kind == "secret"],

@@ -71,7 +71,7 @@ def test_path_is_split_into_clean_segments_or_rejected(path: str, operation: Ope
     st.booleans(),
     st.lists(st.sampled_from("abc"), max_size=5),
 )
-def test_patterns_match_as_a_naive_matcher_does(parts: list[str], rest: bool, path: list[str]) -> None:
+def test_path_patterns_match_reference_matcher(parts: list[str], rest: bool, path: list[str]) -> None:
     if (not parts and not rest) or len({p for p in parts if "{" in p}) != sum("{" in p for p in parts):
         return
     found = Pattern.compile("/".join([*parts, *(["{rest...}"] if rest else [])])).match(path, Operation.READ)
@@ -101,7 +101,7 @@ def test_parameter_parsers_accept_or_reject_without_crashing(value: Any, form: t
 
 @settings(deadline=None)
 @given(OBJECTS, OBJECTS)
-def test_a_merge_patch_has_the_properties_that_rfc_7396_gives_it(target: dict[str, Any], patch: dict[str, Any]) -> None:
+def test_merge_patch_follows_rfc_7396(target: dict[str, Any], patch: dict[str, Any]) -> None:
     before = json.dumps([target, patch])
     merged = merge_patch(target, patch)
     assert json.dumps([target, patch]) == before
@@ -115,7 +115,7 @@ def test_a_merge_patch_has_the_properties_that_rfc_7396_gives_it(target: dict[st
 
 @settings(deadline=None)
 @given(OBJECTS, st.integers(0, 4))
-def test_subkeys_hold_names_only(document: dict[str, Any], depth: int) -> None:
+def test_subkeys_omit_values(document: dict[str, Any], depth: int) -> None:
     def leaves(value: Any, level: int) -> int:
         if not isinstance(value, dict):
             assert value is None

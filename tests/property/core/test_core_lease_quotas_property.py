@@ -119,7 +119,7 @@ class TalliesMachine(RuleBasedStateMachine):
             assert living + to_come <= most + self.before_the_quota
 
 
-TestTallies = TalliesMachine.TestCase
+TestLeaseQuotaCounts = TalliesMachine.TestCase
 
 segments = st.lists(st.sampled_from(["a", "ab", "b"]), max_size=3).map("/".join)
 

@@ -111,7 +111,7 @@ def as_json(listed: list[dict[str, Any]]) -> str:
         max_size=8,
     ),
 )
-def test_compiled_and_naive_policies_decide_alike(
+def test_compiled_acl_matches_reference_model(
     named: list[tuple[str, dict[str, Any]]], requests: list[tuple[str, Operation, dict[str, Any], bool, int | None]]
 ) -> None:
     texts = {name: [rule for of, rule in named if of == name] for name in ("p", "q", "r")}
@@ -233,7 +233,7 @@ def templated(draw: st.DrawFn) -> dict[str, Any]:
     subjects(),
     st.lists(st.tuples(PATHS, st.sampled_from(list(Operation))), min_size=1, max_size=8),
 )
-def test_templates_are_filled_as_the_naive_ones_are(
+def test_policy_templates_match_reference_model(
     named: list[tuple[str, dict[str, Any]]],
     who: tuple[Subject, dict[str, str]],
     requests: list[tuple[str, Operation]],
@@ -259,7 +259,7 @@ def test_templates_are_filled_as_the_naive_ones_are(
 
 
 @given(st.lists(DIRECTIVE | st.sampled_from(["a", "+", "/", "a/"]), min_size=1, max_size=5), subjects())
-def test_a_value_brings_neither_wildcard_nor_segment_into_a_pattern(
+def test_template_value_cannot_inject_wildcard_or_path_segment(
     parts: list[str], who: tuple[Subject, dict[str, str]]
 ) -> None:
     template = parse("".join(parts))

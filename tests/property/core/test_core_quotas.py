@@ -59,7 +59,7 @@ def _copied(bucket):
 
 
 @given(st.lists(st.lists(st.sampled_from("abc"), min_size=1, max_size=3, unique=True), max_size=60))
-def test_a_request_takes_of_all_its_buckets_or_of_none(requests: list[list[str]]) -> None:
+def test_request_consumes_from_all_buckets_or_none(requests: list[list[str]]) -> None:
     given_out = {"a": 3.0, "b": 5.0, "c": 8.0}
     buckets, left = Buckets(), dict(given_out)
     for keys in requests:
@@ -75,9 +75,7 @@ def test_a_request_takes_of_all_its_buckets_or_of_none(requests: list[list[str]]
 
 
 @given(st.integers(1, 30), st.integers(0, 400), st.integers(1, 3))
-def test_memory_is_bounded_and_no_client_gets_more_for_the_number_of_others(
-    kept: int, strangers: int, rate: int
-) -> None:
+def test_rate_limiter_memory_is_bounded_and_limit_holds_with_many_clients(kept: int, strangers: int, rate: int) -> None:
     buckets = Buckets(kept)
     limit = Limit(float(rate), 60.0)
     let_in = sum(buckets.take([("victim", limit)], 1.0) is None for _ in range(rate + 2))

@@ -136,7 +136,7 @@ class World:
 
 @settings(max_examples=examples(10), deadline=None, phases=[Phase.reuse, Phase.generate])  # seeds do not shrink
 @given(st.integers(0, 2**32), st.sampled_from([BUDGET_BYTES, BUDGET_BYTES, 100_000]))
-def test_a_read_is_the_same_as_without_a_cache(seed: int, budget_bytes: int) -> None:
+def test_read_with_shared_decision_cache_equals_uncached(seed: int, budget_bytes: int) -> None:
     async def main() -> None:
         world = World(Random(seed), budget_bytes)
         await world.populate()

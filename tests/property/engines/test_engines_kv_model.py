@@ -273,4 +273,4 @@ class KvMachine(RuleBasedStateMachine):
 KvMachine.TestCase.settings = settings(
     max_examples=examples(60), stateful_step_count=25, deadline=None, suppress_health_check=list(HealthCheck)
 )
-TestKvDoesWhatADictWould = KvMachine.TestCase
+TestKvMatchesModel = KvMachine.TestCase

@@ -225,4 +225,4 @@ def refused(call: Any, *errors: type[HoldfastError]) -> None:
 ViewsMachine.TestCase.settings = settings(
     max_examples=examples(8), stateful_step_count=20, deadline=None, suppress_health_check=list(HealthCheck)
 )
-TestThreeProtocolsSeeOneSecret = ViewsMachine.TestCase
+TestKvProtocolsAreConsistent = ViewsMachine.TestCase

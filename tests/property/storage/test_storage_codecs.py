@@ -55,7 +55,7 @@ def siv_by_the_rfc(key: bytes, associated: bytes, plaintext: bytes) -> bytes:
     return iv + encryptor.update(plaintext) + encryptor.finalize()
 
 
-def test_the_second_version_gives_the_vector_of_rfc_5297_a_1() -> None:
+def test_reference_siv_matches_rfc_5297_test_vector() -> None:
     key = bytes.fromhex("fffefdfcfbfaf9f8f7f6f5f4f3f2f1f0f0f1f2f3f4f5f6f7f8f9fafbfcfdfeff")
     associated = bytes.fromhex("101112131415161718191a1b1c1d1e1f2021222324252627")
     expected = bytes.fromhex("85632d07c6e8f37f950acd320a2ecc9340c02b9690c4dc04daef7f6afe5c")
@@ -73,7 +73,7 @@ def test_name_encryption_matches_rfc_and_round_trips(key: bytes, parent: bytes, 
 
 @settings(deadline=None, max_examples=examples(200))
 @given(names=st.lists(NAMES, min_size=1, max_size=6))
-def test_a_path_can_be_read_back_from_its_key(names: list[str]) -> None:
+def test_path_round_trips_through_storage_key(names: list[str]) -> None:
     key = BARRIER.physical("local/" + "/".join(names))
     found, offset = [], 1
     while offset < len(key):

@@ -33,7 +33,7 @@ async def pages(transaction: Transaction, folder: str, limit: int) -> list[list[
 
 @settings(deadline=None, max_examples=examples(200))
 @given(paths=st.sets(PATHS, max_size=25), gone=st.sets(PATHS, max_size=5), limit=st.integers(1, 6), data=st.data())
-def test_pages_hold_each_name_once_and_a_pair_together(
+def test_pagination_lists_each_name_once_and_keeps_key_with_its_folder(
     paths: set[str], gone: set[str], limit: int, data: st.DataObject
 ) -> None:
     reader, barrier = StoreReader(MemoryStore()), Barrier(Keyring.generate(os.urandom), os.urandom)

@@ -236,7 +236,7 @@ EXPECTED: dict[Callable[[Agent], Any], Any] = {
 
 @pytest.mark.parametrize("scenario", EXPECTED)
 @pytest.mark.parametrize("product", ["holdfast", pytest.param("vault", marks=pytest.mark.exhaustive)])
-def test_a_setting_has_the_effect_that_it_has_in_vault_agent(
+def test_settings_behave_as_in_vault_agent(
     cluster: Running, product: str, scenario: Callable[[Agent], Any], tmp_path: Path
 ) -> None:
     command = HOLDFAST if product == "holdfast" else vault_command()

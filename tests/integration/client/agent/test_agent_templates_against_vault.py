@@ -131,7 +131,7 @@ def run_agent(command: str, running: Running, home: Path, templates: list[str]) 
     return {str(path.relative_to(home / "out")): (oct(path.stat().st_mode), path.read_bytes()) for path in written}
 
 
-def test_both_agents_write_the_same_bytes(running: Running, tmp_path: Path) -> None:
+def test_rendered_templates_match_vault_agent(running: Running, tmp_path: Path) -> None:
     expected = run_agent(vault_command(), running, tmp_path / "vault", TEMPLATES)
     actual = run_agent(HOLDFAST, running, tmp_path / "holdfast", TEMPLATES)
     assert len(expected) == len(TEMPLATES) + 2
@@ -144,7 +144,7 @@ def test_both_agents_write_the_same_bytes(running: Running, tmp_path: Path) -> N
     assert not differences, "\n\n".join(differences)
 
 
-def test_every_function_is_compared() -> None:
+def test_every_template_function_is_compared() -> None:
     assert FUNCTIONS.keys() - set(re.findall(r"\w+", " ".join(TEMPLATES))) == set()
 
 

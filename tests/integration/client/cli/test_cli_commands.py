@@ -92,7 +92,7 @@ def test_raft_membership_and_join_commands(running: Running, typed: Typed) -> No
     assert len(typed("holdfast operator raft list-peers").out.splitlines()) == len(peers.splitlines())
 
 
-def test_kv_on_a_mount_without_versions(running: Running, typed: Typed) -> None:
+def test_kv_commands_on_v1_mount(running: Running, typed: Typed) -> None:
     typed("holdfast secrets enable -path=team/plain -version=1 -max-lease-ttl=24h kv")
     typed("holdfast kv put team/plain/a/b x=1 y=2")
     assert typed("holdfast read -field=x team/plain/a/b").out == "1", "it is not wrapped in data/"
@@ -137,7 +137,7 @@ def test_token_arguments_match_vault_cli(typed: Typed) -> None:
     assert typed("holdfast print token", token=made).out.strip() == made
 
 
-def test_patching_needs_no_capability_of_its_own(typed: Typed) -> None:
+def test_kv_patch_works_without_patch_capability(typed: Typed) -> None:
     typed(
         "holdfast policy write writer -", stdin='path "secret/data/*" { capabilities = ["read", "create", "update"] }'
     )

@@ -45,7 +45,7 @@ def test_members_command_lists_nodes(holdfast: Command) -> None:
     assert holdfast("operator members").out.splitlines()[0] == holdfast("operator raft list-peers").out.splitlines()[0]
 
 
-def test_the_hash_of_a_leaked_token_is_found_however_it_is_piped(holdfast: Command, tmp_path: Path) -> None:
+def test_audit_hash_of_piped_token_matches_log(holdfast: Command, tmp_path: Path) -> None:
     holdfast("audit enable -path=on-call file", f"file_path={tmp_path}/audit-{{node_id}}.log")
     try:
         token = holdfast("token create -policy=default -field=token").out

@@ -58,7 +58,7 @@ def test_destructive_commands_do_not_prompt_in_scripts(holdfast: Command) -> Non
     assert "gone/" not in holdfast("secrets list").out
 
 
-def test_the_tokens_of_a_user_are_revoked_by_the_path_of_the_login(holdfast: Command) -> None:
+def test_tokens_are_revoked_by_login_path(holdfast: Command) -> None:
     holdfast("auth enable userpass")
     holdfast("write auth/userpass/users/amy password=-", stdin="long enough")
     token = holdfast("login -method=userpass -token-only username=amy password=-", stdin="long enough").out
@@ -156,7 +156,7 @@ def test_kv_default_mount_path_and_path_hints_match_vault(holdfast: Command) -> 
     holdfast("read one/foo", code=2)
 
 
-def test_metadata_is_patched_by_the_capability_patch_or_by_reading_and_writing(holdfast: Command) -> None:
+def test_metadata_patch_uses_patch_capability_or_read_and_write(holdfast: Command) -> None:
     holdfast("kv put secret/m a=1")
     holdfast("kv metadata put -custom-metadata=a=1 -custom-metadata=b=2 secret/m")
     rule = 'path "secret/metadata/m" {{ capabilities = [{}] }}'
@@ -200,7 +200,7 @@ def test_tls_skip_verify_disables_verification(holdfast: Command) -> None:
     holdfast("kv get -tls-skip-verify=false secret/t", VAULT_CACERT="", VAULT_SKIP_VERIFY="true", code=2)
 
 
-def test_a_node_shows_its_health_by_path_without_a_token(running: Running, holdfast: Command) -> None:
+def test_read_sys_health_needs_no_token(running: Running, holdfast: Command) -> None:
     assert holdfast("read -format=json sys/health", VAULT_TOKEN="").json["data"]["sealed"] is False
 
     def leads() -> bool:
@@ -210,7 +210,7 @@ def test_a_node_shows_its_health_by_path_without_a_token(running: Running, holdf
     eventually(leads, "the leader is no standby")
 
 
-def test_the_variables_of_openbao_are_read_too(holdfast: Command, running: Running, address: str) -> None:
+def test_openbao_environment_variables_are_supported(holdfast: Command, running: Running, address: str) -> None:
     bao = {"BAO_ADDR": f"https://{address}", "BAO_CACERT": str(running.cluster.ca_file), "BAO_TOKEN": running.token}
     assert "root" in holdfast("token lookup", VAULT_ADDR="", VAULT_CACERT="", VAULT_TOKEN="", **bao).out
     holdfast("token lookup", VAULT_TOKEN="wrong", **bao, code=2)

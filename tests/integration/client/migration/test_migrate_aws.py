@@ -31,7 +31,7 @@ def aws(server: MotoServer, monkeypatch: pytest.MonkeyPatch) -> Any:
     return client
 
 
-def test_secrets_arrive_with_versions_stages_and_notes(holdfast: Holdfast, server: MotoServer, aws: Any) -> None:
+def test_secrets_are_copied_with_versions_stages_and_notes(holdfast: Holdfast, server: MotoServer, aws: Any) -> None:
     aws.create_secret(
         Name="/prod/db",
         SecretString='{"username": "admin", "port": 5432, "ratio": 3.10}',
@@ -124,7 +124,7 @@ def test_changes_visible_to_aws_clients_are_reported(holdfast: Holdfast, aws: An
     assert "the IDs of versions 1 are new" in holdfast("migrate aws -to=secret/earlier -overwrite")
 
 
-def test_all_pages_are_read_and_a_prefix_selects(holdfast: Holdfast, aws: Any) -> None:
+def test_listing_is_paginated_and_filtered_by_prefix(holdfast: Holdfast, aws: Any) -> None:
     for number in range(120):
         aws.create_secret(Name=f"{'many' if number % 2 else 'other'}-{number}", SecretString="x")
     counted = holdfast.json("migrate aws -prefix=many- -exclude='many-1*' -to=fresh/kv -text-field=password")["counts"]
@@ -133,7 +133,7 @@ def test_all_pages_are_read_and_a_prefix_selects(holdfast: Holdfast, aws: Any) -
     assert holdfast("kv get -field=password fresh/kv/many-33") == "x"
 
 
-def test_names_that_become_one_path_are_reported(holdfast: Holdfast, aws: Any) -> None:
+def test_path_collisions_are_reported(holdfast: Holdfast, aws: Any) -> None:
     aws.create_secret(Name="a/b", SecretString="1")
     aws.create_secret(Name="/a//b", SecretString="2")
     report = holdfast("migrate aws -to=secret/one")
@@ -141,7 +141,7 @@ def test_names_that_become_one_path_are_reported(holdfast: Holdfast, aws: Any) -
     assert holdfast("kv get -field=value secret/one/a/b") == "1"
 
 
-def test_missing_settings_are_named(holdfast: Holdfast, aws: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_settings_are_reported(holdfast: Holdfast, aws: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("AWS_REGION")
     assert "region" in holdfast("migrate aws", code=1)
     assert "profile" in holdfast("migrate aws -profile=nobody", code=1)

@@ -26,7 +26,7 @@ def vault(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[KeyVault]
         yield running
 
 
-def test_secrets_arrive_with_versions_tags_and_times(holdfast: Holdfast, vault: KeyVault) -> None:
+def test_secrets_are_copied_with_versions_tags_and_timestamps(holdfast: Holdfast, vault: KeyVault) -> None:
     vault.put("db", '{"username": "admin"}', 1_600_000_000)
     vault.put("db", "disabled", 1_600_000_100, enabled=False)
     dates = {"nbf": 1_600_000_000, "exp": 1_900_000_000}

@@ -12,7 +12,7 @@ from holdfast.client.migration.vault import VaultSource
 SECRETS = 200
 
 
-def test_a_migration_outlives_the_leader_of_its_target() -> None:
+def test_migration_survives_target_leader_failover() -> None:
     with vault_server() as vault, running_cluster() as running:
         for number in range(SECRETS):
             for version in range(2):

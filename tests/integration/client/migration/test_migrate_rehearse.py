@@ -255,7 +255,7 @@ def test_node_adopts_the_ttls_and_requires_its_client_certificate(vault: Estate,
 
 
 @pytest.mark.exhaustive
-def test_import_that_stops_cannot_be_accepted() -> None:
+def test_aborted_import_cannot_be_accepted() -> None:
     source = SnapshotWriter()
     source.put("sys/policy-egp/hours", {"Raw": "main = rule { true }"})
     with open_generated(source) as barrier, throwaway_node(find_holdfastd(), None) as node:
@@ -278,7 +278,7 @@ def test_transit_seal_comes_from_the_configuration(tmp_path: Path) -> None:
 
 @pytest.mark.exhaustive
 @pytest.mark.parametrize(("config", "message"), [("vault.hcl", "unseal key"), ("missing.hcl", "cannot be read")])
-def test_error_leaves_nothing_behind(vault: Estate, tmp_path: Path, config: str, message: str) -> None:
+def test_rehearsal_cleans_up_after_error(vault: Estate, tmp_path: Path, config: str, message: str) -> None:
     result = rehearse(tmp_path, "", f"-config={vault.config.with_name(config)}", vault.clean)
     assert (result.ended.code, result.left_behind) == (1, [])
     assert message in result.ended.err
@@ -286,7 +286,7 @@ def test_error_leaves_nothing_behind(vault: Estate, tmp_path: Path, config: str,
 
 @pytest.mark.exhaustive
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGKILL])
-def test_signal_leaves_nothing_behind(vault: Estate, tmp_path: Path, number: signal.Signals) -> None:
+def test_rehearsal_cleans_up_after_signal(vault: Estate, tmp_path: Path, number: signal.Signals) -> None:
     temporary = tmp_path / "tmp"
     temporary.mkdir()
     (tmp_path / "keys").write_text(vault.keys)

@@ -217,7 +217,7 @@ def test_hashed_values_and_later_changes_are_unknown(estate: Estate) -> None:
     assert unknown == {("token-painter", "hashed_value"): 1, ("token-former", "changed"): 1}
 
 
-def test_unused_mounts_and_roles_are_named(estate: Estate) -> None:
+def test_unused_mounts_and_roles_are_reported(estate: Estate) -> None:
     report = estate.replay(code=3)
     assert report["uncovered_mounts"] == ["database/", "unused/"]
     assert report["uncovered_roles"] == ["auth/approle/role/idle", "transit/keys/idle"]
@@ -295,7 +295,7 @@ def test_unsupported_routes_are_reported(estate: Estate, tmp_path: Path) -> None
     assert _differences(estate.replay(log, code=4)) == {("unsupported", "legacy", cause) for cause in causes}
 
 
-def test_requests_in_namespaces_are_decided_there(estate: Estate, tmp_path: Path) -> None:
+def test_requests_are_authorized_in_their_namespace(estate: Estate, tmp_path: Path) -> None:
     estate.cluster.write("sys/namespaces/team")
     estate.cluster.write("team/sys/mounts/own", type="kv")
     estate.cluster.write("team/sys/policies/acl/reader", policy=_rule("own/a", ["read"]))
@@ -348,14 +348,14 @@ def test_an_inconclusive_log_does_not_pass(
     assert defect in difference.problem
 
 
-def test_applications_with_batch_tokens_are_named(estate: Estate) -> None:
+def test_applications_with_batch_tokens_are_reported(estate: Estate) -> None:
     named = estate.replay(code=3)["batch_applications"]
     assert "jwt ci" in named
     assert "approle daemon" not in named
     assert [difference.subject for difference in estate.rehearse(estate.logs[0])] == named
 
 
-def test_another_mount_or_rule_is_another_difference(estate: Estate, tmp_path: Path) -> None:
+def test_differences_are_distinct_per_mount_and_rule(estate: Estate, tmp_path: Path) -> None:
     requests = [{"path": path} for path in ("v1/a", "unused/a", "kv/data/a", "kv/data/b")]
     log = _write_log(tmp_path / "audit.log", *requests, token_policies=["monitor"])
     rules = _rule("kv/data/a", ["deny"]) + _rule("kv/data/b", ["deny"])

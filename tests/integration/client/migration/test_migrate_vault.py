@@ -77,7 +77,7 @@ def creation_time(metadata: dict[str, Any]) -> datetime:
     return datetime.fromisoformat(metadata["created_time"])
 
 
-def test_a_whole_store_arrives_with_its_history(moving: Holdfast, vault: VaultServer, tmp_path: Path) -> None:
+def test_all_secrets_are_copied_with_version_history(moving: Holdfast, vault: VaultServer, tmp_path: Path) -> None:
     kv, sys_ = vault.client.secrets.kv.v2, vault.client.sys
     for number in range(1, 7):
         kv.create_or_update_secret("web/db", {"n": number, "price": 3.10, "ä": ["x", None]})
@@ -308,7 +308,9 @@ def test_unknown_setting_fails_a_role_even_if_it_was_copied_before(running: Runn
             target.comparing().document(restricted)
 
 
-def test_a_rule_never_grants_more_in_the_target(running: Running, moving: Holdfast, empty_vault: VaultServer) -> None:
+def test_copied_policy_never_grants_more_than_source(
+    running: Running, moving: Holdfast, empty_vault: VaultServer
+) -> None:
     vault = empty_vault
     vault.client.delete("sys/mounts/secret")
     put(vault, "sys/mounts/secret", type="kv", local=True)  # version 1; a new cluster has version 2 at this path
@@ -511,7 +513,7 @@ def test_concurrent_source_change_is_detected(running: Running, vault: VaultServ
     assert sorted(entry.name for entry in report.unverified) == ["secret/busy/a", "secret/busy/c"]
 
 
-def test_a_token_for_one_folder_is_enough(moving: Holdfast, vault: VaultServer) -> None:
+def test_source_token_scoped_to_one_folder_suffices(moving: Holdfast, vault: VaultServer) -> None:
     vault.client.secrets.kv.v2.create_or_update_secret("mine/a", {"n": 1})
     rules = 'path "secret/metadata/mine*" { capabilities = ["read", "list"] }\n'
     rules += 'path "secret/data/mine/*" { capabilities = ["read"] }'
@@ -525,7 +527,7 @@ def test_a_token_for_one_folder_is_enough(moving: Holdfast, vault: VaultServer) 
     assert "folder secret/: failed: the token may not list it" in refused
 
 
-def test_a_token_for_one_mount_of_the_target_is_enough(moving: Holdfast, vault: VaultServer) -> None:
+def test_target_token_scoped_to_one_mount_suffices(moving: Holdfast, vault: VaultServer) -> None:
     vault.client.secrets.kv.v2.create_or_update_secret("theirs/a", {"n": 1})
     moving("secrets enable -path=theirs/kv kv")
     [policy] = re.findall(r"```hcl\n(.*?)```", PAGE.read_text(), re.DOTALL)

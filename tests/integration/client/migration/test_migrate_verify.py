@@ -108,7 +108,7 @@ def test_verification_fails_only_on_differences_that_are_not_accepted(migration:
         assert migration.holdfast.run(line).code == code
 
 
-def test_lost_altered_and_extra_objects_in_the_cluster_are_named(migration: Migration) -> None:
+def test_missing_altered_and_extra_objects_are_reported(migration: Migration) -> None:
     cluster, tokens, before = migration.cluster, migration.tokens, migration.verify()
     cluster.write("transit/keys/lost/config", deletion_allowed=True)
     entity_ids = {name: cluster.read(f"identity/entity/name/{name}")["id"] for name in NAMES}
@@ -149,7 +149,7 @@ def test_lost_altered_and_extra_objects_in_the_cluster_are_named(migration: Migr
     assert migration.verify() - before == expected
 
 
-def test_writes_to_vault_after_the_snapshot_are_named(migration: Migration) -> None:
+def test_vault_writes_after_snapshot_are_reported(migration: Migration) -> None:
     vault, token, before = migration.vault, migration.tokens["unchanged"], migration.verify()
     vault.write("v1/unchanged", value="late")
     vault.write("v2/data/late", data={"value": "late"})

@@ -25,7 +25,7 @@ def removes_the_dead(client: Client) -> AutopilotConfiguration:
     return eventually(change, "a leader that stays takes the configuration")
 
 
-def test_every_member_is_healthy_and_one_may_fail(running: Running) -> None:
+def test_healthy_cluster_reports_failure_tolerance_of_one(running: Running) -> None:
     with running.client() as client:
 
         def settled() -> AutopilotState | None:
@@ -38,7 +38,7 @@ def test_every_member_is_healthy_and_one_may_fail(running: Running) -> None:
     assert all(server.last_term > 0 for server in state.servers)
 
 
-def test_a_configuration_is_checked_and_survives_a_change_of_the_leader(running: Running) -> None:
+def test_autopilot_config_is_validated_and_survives_leader_change(running: Running) -> None:
     with running.client() as client:
         assert client.raft.autopilot_config().server_stabilization_time == timedelta(seconds=10)
         with pytest.raises(errors.InvalidArgument):

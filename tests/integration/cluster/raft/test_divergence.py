@@ -49,7 +49,7 @@ def test_all_replicas_show_the_same_digests_and_are_compared(running: Running) -
         assert not state(running, node).differing
 
 
-def test_node_whose_record_was_altered_stops_and_the_others_continue(running: Running) -> None:
+def test_diverged_node_stops_and_others_continue(running: Running) -> None:
     leader = running.cluster.wait_serving()
     victim = next(node for node in running.cluster.nodes if node is not leader)
     victim.stop()

@@ -52,7 +52,7 @@ def test_a_fourth_node_joins_after_the_log_was_trimmed(running: Running) -> None
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_a_receiver_killed_in_the_middle_is_served_again_and_nothing_is_lost(running: Running) -> None:
+def test_snapshot_install_recovers_from_receiver_kill_without_data_loss(running: Running) -> None:
     away = away_until_trimmed(running, "second", writes=3200, size=6000)
     [writer] = running.writers("meanwhile", nodes=[node for node in running.cluster.nodes if node is not away])
     installed = len(events(away, "snapshot_installed"))

@@ -125,7 +125,7 @@ def test_a_sealed_node_replicates_and_keeps_the_quorum(running: Running) -> None
         assert client.kv.get("written-with-a-sealed-voter").data == {"a": 1}
 
 
-def test_a_leader_that_is_sealed_hands_over_to_an_unsealed_node(running: Running) -> None:
+def test_sealed_leader_transfers_leadership_to_unsealed_node(running: Running) -> None:
     leader = running.cluster.wait_serving()
     with running.client(leader.api_address) as client:
         client.sys.seal()
@@ -192,7 +192,7 @@ def test_logs_are_json_lines(running: Running) -> None:
             assert {"level", "event", "timestamp"} <= set(entry), line
 
 
-def test_results_are_values(running: Running) -> None:
+def test_kv_results_compare_by_value_and_hide_data_in_repr(running: Running) -> None:
     with running.client() as client:
         first, second = client.kv.get("shared"), client.kv.get("shared")
     assert dataclasses.asdict(first) == dataclasses.asdict(second)

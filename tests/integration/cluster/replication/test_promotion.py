@@ -74,7 +74,7 @@ def test_filtered_data_survives_a_promotion_whichever_side_is_upgraded_first(upg
         assert read(rome, "payments/data/card")["data"] == {"number": "the only copy"}
 
 
-def test_a_performance_secondary_whose_first_copy_cannot_end_is_operated_with_an_operation_token() -> None:
+def test_operation_token_works_on_performance_secondary_with_stalled_initial_sync() -> None:
     def unreachable(local: LocalCluster) -> None:
         local.nodes[0].dialled_cluster = f"127.0.0.1:{free_ports(1)[0]}"
         local._configure(local.nodes[0], founding=True)

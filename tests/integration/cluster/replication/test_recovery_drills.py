@@ -102,7 +102,7 @@ def received(receiver: socket.socket) -> bytes:
         return data
 
 
-def test_a_restore_drill_leaves_production_alone_until_it_is_ended(tmp_path: Path, receiver: socket.socket) -> None:
+def test_restore_drill_does_not_affect_production_until_ended(tmp_path: Path, receiver: socket.socket) -> None:
     target = tmp_path / "snapshots"
     saving = configured(snapshots={"target": str(target), "interval": "10s", "keep": 1})
     with ExitStack() as stack:
@@ -189,7 +189,7 @@ def test_a_restore_warns_without_drill_and_begins_one_over_http(tmp_path: Path) 
         assert read(london, "sys/drill") == {"drill": True, "origin": "restore"}
 
 
-def test_drills_beside_release_0_3_0(tmp_path: Path) -> None:
+def test_drills_interoperate_with_release_0_3_0(tmp_path: Path) -> None:
     with running_cluster(1, lambda local: install(local.nodes[0], "0.3.0")) as london, running_cluster(1) as paris:
         follow(paris, london)
         with london.client() as client:

@@ -148,7 +148,7 @@ def test_dr_secondary_replaces_performance_secondary(both: tuple[Running, Runnin
             there.logical.delete(f"sys/{path}")
 
 
-def test_a_secondary_is_promoted_by_the_commands_of_the_page_and_the_old_primary_follows(
+def test_documented_failover_promotes_secondary_and_old_primary_rejoins(
     both: tuple[Running, Running], paste: Callable[[str], str]
 ) -> None:
     london, paris = both

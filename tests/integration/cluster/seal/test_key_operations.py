@@ -41,9 +41,7 @@ def kill_leader(running: Running) -> LocalNode:
 
 
 @pytest.mark.slow
-def test_a_rekey_survives_its_leaders_and_the_new_shares_unseal_everything(
-    running: Running, writers: list[Writer]
-) -> None:
+def test_rekey_survives_leader_changes_and_new_shares_unseal_all_nodes(running: Running, writers: list[Writer]) -> None:
     old = running.shares
     with running.client(timeout_s=60) as client:
         began = client.keys.rekey_init(shares=4, threshold=2)

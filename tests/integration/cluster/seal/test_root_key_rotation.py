@@ -135,7 +135,7 @@ def test_the_new_keys_recover_a_cluster_whose_leader_died_before_the_handover(tm
             assert eventually(lambda: returned.kv.get("before"), "the old leader serves").data == {"a": "1"}
 
 
-def test_an_unseal_provider_opens_the_rotated_root_key(tmp_path: Path) -> None:
+def test_auto_unseal_works_after_root_key_rotation(tmp_path: Path) -> None:
     identity = tmp_path / "identity"
     identity.touch(mode=0o600)
     identity.write_text(f"{pyrage.x25519.Identity.generate()}\n")

@@ -37,7 +37,7 @@ def vault(running: Running, tmp_path_factory: pytest.TempPathFactory) -> tuple[A
 
 
 @pytest.mark.slow
-def test_a_wrap_opens_after_the_key_was_rotated_and_not_when_it_was_changed(vault) -> None:
+def test_unwrap_survives_key_rotation_and_rejects_tampering(vault) -> None:
     azure, credentials = vault
     one = ByProcess("azurekeyvault", {"vault": azure.url, "key": "seal"}, credentials)
     blob = one.wrap(KEY, BINDING)
@@ -56,7 +56,7 @@ def test_a_data_key_of_vaults_seal_is_unwrapped_in_both_of_its_encodings(vault) 
 
 
 @pytest.mark.slow
-def test_a_restarted_node_is_unsealed_by_the_vault(vault) -> None:
+def test_restarted_node_auto_unseals_with_azure_key_vault(vault) -> None:
     azure, credentials = vault
     entry = {"type": "azurekeyvault", **{name: getattr(credentials, name) for name in credentials.__struct_fields__}}
 

@@ -73,7 +73,7 @@ def await_contact(running: Running, nodes: Sequence[LocalNode]) -> None:
 
 
 @pytest.mark.slow
-def test_of_five_nodes_split_three_to_two_the_two_seal_and_the_three_never_notice() -> None:
+def test_partitioned_minority_seals_and_majority_keeps_serving() -> None:
     seal = {"quorum_loss_grace": f"{GRACE_S}s", "on_quorum_return": "manual"}
     with partitionable_cluster(5, seal) as (running, partition):
         put_kept(running)
@@ -97,7 +97,7 @@ def test_of_five_nodes_split_three_to_two_the_two_seal_and_the_three_never_notic
         assert assert_nothing_lost(running, [writer]) > 0
 
 
-def test_a_leader_that_is_cut_off_seals_too_and_so_does_every_node_when_all_are() -> None:
+def test_isolated_leader_seals_and_full_partition_seals_every_node() -> None:
     with partitionable_cluster(3, {"quorum_loss_grace": GRACE_S}) as (running, partition):
         put_kept(running)
         leader = running.cluster.wait_serving()
@@ -140,7 +140,7 @@ class Reader(threading.Thread):
 
 
 @pytest.mark.slow
-def test_a_node_that_slept_longer_than_the_grace_serves_no_stale_read_after_waking() -> None:
+def test_node_paused_beyond_grace_period_serves_no_stale_read() -> None:
     with running_cluster(3, prepare=configured(seal={"quorum_loss_grace": GRACE_S})) as running:
         put_kept(running)
         await_serving(running, running.cluster.nodes)  # a stale read finds it, too
@@ -231,7 +231,7 @@ def test_manual_unseal_reaches_every_connected_node() -> None:
         assert missing.reason
 
 
-def test_one_ceremony_opens_a_cluster_of_which_every_node_was_restarted() -> None:
+def test_single_unseal_ceremony_unseals_cluster_after_full_restart() -> None:
     with running_cluster(3, lambda cluster: patient(cluster.nodes)) as running:  # a ceremony skips unreachable nodes
         put_kept(running)
         running.kill_and_start()
@@ -243,7 +243,7 @@ def test_one_ceremony_opens_a_cluster_of_which_every_node_was_restarted() -> Non
         await_serving(running, running.cluster.nodes)
 
 
-def test_a_single_node_is_always_in_contact() -> None:
+def test_single_node_never_seals_on_quorum_loss() -> None:
     with running_cluster(1, prepare=configured(seal={"quorum_loss_grace": 1})) as running:
         put_kept(running)
         time.sleep(3)

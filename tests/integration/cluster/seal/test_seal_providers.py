@@ -272,7 +272,7 @@ def test_unauthenticated_client_sees_only_provider_health(tmp_path: Path) -> Non
 
 
 @pytest.mark.slow
-def test_a_cluster_is_unsealed_by_the_transit_engine_of_another_one(tmp_path: Path) -> None:
+def test_auto_unseal_with_transit_engine_of_another_cluster(tmp_path: Path) -> None:
     rule = 'path "transit/{}/unseal" {{ capabilities = ["update"] }}'
     with running_cluster(3) as keeper:
         with keeper.client() as client:

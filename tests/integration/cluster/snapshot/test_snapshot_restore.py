@@ -212,7 +212,7 @@ def test_writes_that_begin_after_a_restore_under_load_are_never_lost(running: Ru
 
 @pytest.mark.timeout(600)
 @pytest.mark.slow
-def test_a_snapshot_of_another_cluster_needs_force_and_brings_its_own_shares(running: Running, tmp_path: Path) -> None:
+def test_foreign_snapshot_requires_force_and_its_own_key_shares(running: Running, tmp_path: Path) -> None:
     file = tmp_path / "foreign.hfsnap"
     with running_cluster(1) as other:
         fill(other, 11)

@@ -56,7 +56,7 @@ def test_a_file_is_not_overwritten_unless_forced(running: Running, tmp_path: Pat
     assert inspect(path).metadata.cluster_name == "local"
 
 
-def test_damage_is_reported_with_exit_code_1(running: Running, tmp_path: Path) -> None:
+def test_corrupt_snapshot_is_reported_with_exit_code_1(running: Running, tmp_path: Path) -> None:
     path = tmp_path / "good.hfsnap"
     with running.client() as client:
         client.snapshots.save(path)

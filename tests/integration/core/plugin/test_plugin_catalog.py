@@ -41,7 +41,7 @@ def entry(directory):
     return {"command": "true", "sha256": plugins.install(directory, "true", "true")}
 
 
-def test_responses_equal_those_of_vault(running, entry, tmp_path):
+def test_catalog_responses_match_vault(running, entry, tmp_path):
     path, pin = f"{CATALOG}/secret/same", "sys/plugins/pins/secret/same"
     cases = [
         ("PUT", path, {**entry, "args": ["-x", "-x"], "env": ["A=b"]}),
@@ -120,7 +120,7 @@ def test_audit_device_cannot_write_into_the_plugin_directory(running, directory)
     assert not (directory / "new").exists()
 
 
-def test_commands(running, entry, tmp_path):
+def test_plugin_cli_commands(running, entry, tmp_path):
     def run(*arguments):
         environment = {"HOLDFAST_ADDR": running.cluster.addresses[0], "HOLDFAST_TOKEN": running.token}
         environment["HOLDFAST_CACERT"] = str(running.cluster.ca_file)

@@ -226,7 +226,7 @@ def reference(installed):
 
 
 @pytest.mark.parametrize("use", [observe, observe_replies, observe_logins, observe_bodies, observe_enterprise_calls])
-def test_responses_equal_those_of_vault(running, reference, use):
+def test_plugin_mount_responses_match_vault(running, reference, use):
     plugins.assert_same(use(follower_of(running)), use(reference))
 
 

@@ -27,7 +27,7 @@ ROLE = r"""write database/roles/readonly \
 """
 
 
-def test_a_database_is_set_up_and_gives_users(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cli_configures_database_and_issues_credentials(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     address = (
         f"127.77.{os.getpid() % 250}.{os.getpid() // 250 % 250 + 1}"  # of this run alone, so that its port is free
     )

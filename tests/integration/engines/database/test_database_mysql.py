@@ -75,7 +75,7 @@ async def test_dynamic_user_lifecycle(server: MysqlServer) -> None:
         ),
     ],
 )
-async def test_wrong_connection_is_rejected_with_its_reason(
+async def test_invalid_connection_config_is_rejected_with_reason(
     server: MysqlServer, change: dict[str, str], message: str
 ) -> None:
     rig = await started(server)

@@ -99,7 +99,7 @@ async def test_dynamic_user_lifecycle(server: Postgres) -> None:
         ({"username_template": "{{ nonesuch }}"}, 'function "nonesuch" is not supported'),
     ],
 )
-async def test_wrong_connection_is_rejected_with_its_reason_and_nothing_changes(
+async def test_invalid_connection_config_is_rejected_with_reason_and_not_stored(
     server: Postgres, change: dict[str, str], message: str
 ) -> None:
     rig = await started(server)
@@ -110,7 +110,7 @@ async def test_wrong_connection_is_rejected_with_its_reason_and_nothing_changes(
     assert await rig.ask("read", "database/config/postgresql") == before
 
 
-async def test_a_password_is_never_shown_again(server: Postgres) -> None:
+async def test_connection_password_is_never_returned(server: Postgres) -> None:
     rig = await started(server)
     whole = server.url.replace("{{username}}", ADMIN).replace("{{password}}", PASSWORD)
     await rig.ask("update", "database/config/postgresql", {"connection_url": whole})
@@ -162,7 +162,7 @@ async def test_a_revocation_waits_for_a_database_that_is_down(server: Postgres) 
     assert await count_lease_records(rig) == 0
 
 
-async def test_roles_are_used_only_where_the_connection_allows_them(server: Postgres) -> None:
+async def test_connection_enforces_allowed_roles(server: Postgres) -> None:
     rig = await started(server)
     await rig.ask("update", "database/config/postgresql", {"allowed_roles": "readwrite,app-*"})
     with pytest.raises(FailedPrecondition, match="does not allow this role"):

@@ -40,7 +40,7 @@ def code(call: Callable[..., Any], **members: Any) -> str:
     return str(refused.value.response["Error"]["Code"])
 
 
-def test_a_secret_is_written_read_and_the_same_by_vaults_api(aws: Any, running: Running) -> None:
+def test_secret_round_trips_and_is_readable_through_vault_api(aws: Any, running: Running) -> None:
     made = aws.create_secret(Name="myapp/db", SecretString='{"username": "admin"}', Description="the database")
     assert made["ARN"].startswith("arn:aws:secretsmanager:us-west-2:000000000000:secret:myapp/db-")
     read = aws.get_secret_value(SecretId="myapp/db")
@@ -56,7 +56,7 @@ def test_a_secret_is_written_read_and_the_same_by_vaults_api(aws: Any, running: 
     assert sorted(described["VersionIdsToStages"].values()) == [["AWSCURRENT"], ["AWSPREVIOUS"]]
 
 
-def test_requests_that_are_sent_again_take_effect_once(aws: Any) -> None:
+def test_retried_requests_are_idempotent(aws: Any) -> None:
     first = aws.create_secret(Name="once", SecretString="a", ClientRequestToken=TOKEN)
     assert first["VersionId"] == TOKEN
     assert aws.create_secret(Name="once", SecretString="a", ClientRequestToken=TOKEN)["ARN"] == first["ARN"]
@@ -66,7 +66,7 @@ def test_requests_that_are_sent_again_take_effect_once(aws: Any) -> None:
     assert code(aws.put_secret_value, SecretId="nowhere", SecretString="b") == "ResourceNotFoundException"
 
 
-def test_stages_move_as_in_the_docs(aws: Any) -> None:
+def test_version_stages_move_as_documented(aws: Any) -> None:
     now = aws.create_secret(Name="staged", SecretBinary=b"\0\xff")["VersionId"]
     later = aws.put_secret_value(SecretId="staged", SecretString="next", VersionStages=["AWSPENDING"])
     assert later["VersionStages"] == ["AWSPENDING"]
@@ -104,7 +104,7 @@ def test_deleted_secret_is_restored_or_purged(aws: Any) -> None:
     assert code(aws.put_secret_value, SecretId=made["ARN"], SecretString="b") == "ResourceNotFoundException"
 
 
-def test_lists_are_filtered_in_order_and_in_pages(aws: Any) -> None:
+def test_list_secrets_filters_sorts_and_paginates(aws: Any) -> None:
     for number in range(5):
         name, tags = f"/list/{number}", [{"Key": "number", "Value": str(number)}]
         aws.create_secret(Name=name, SecretString=str(number), Description=f"The Number {number}", Tags=tags)
@@ -133,7 +133,7 @@ def test_lists_are_filtered_in_order_and_in_pages(aws: Any) -> None:
     assert [one["Name"] for one in chosen["SecretValues"]] == ["/list/3"]
 
 
-def test_secrets_are_rotated_by_a_function_and_by_the_nodes(aws: Any, running: Running) -> None:
+def test_rotation_by_function_and_built_in_rotator(aws: Any, running: Running) -> None:
     aws.create_secret(Name="by/function", SecretString="old")
     aws.create_secret(Name="by/itself", SecretString='{"username": "admin", "password": "old"}')
     assert code(aws.rotate_secret, SecretId="by/itself") == "InvalidRequestException"
@@ -258,7 +258,7 @@ def test_aws_caching_client_refreshes_secret(aws: Any) -> None:
     assert SecretCache(client=aws).get_secret_string("cached") == "new"
 
 
-def test_an_application_that_backs_off_survives_a_limit(account: AwsAccount, running: Running) -> None:
+def test_aws_client_retries_after_rate_limit(account: AwsAccount, running: Running) -> None:
     account.client().create_secret(Name="busy", SecretString='{"a": 1}')
     aws = account.client(attempts=2)
     with running.client() as client:

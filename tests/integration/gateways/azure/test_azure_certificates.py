@@ -122,7 +122,7 @@ def test_external_certificate_is_imported(azure, certificates):
     assert certificates.import_certificate("pem", pem, policy=text).cer == made.cer
 
 
-def test_the_key_of_a_certificate_is_used_as_a_key_and_changed_with_the_certificate_alone(azure, certificates):
+def test_certificate_key_is_usable_but_changes_only_through_certificate(azure, certificates):
     usages = ("digitalSignature", "keyEncipherment")
     made = certificates.begin_create_certificate(
         "signer", CertificatePolicy("Self", subject="CN=signer", key_type="RSA", exportable=False, key_usage=usages)

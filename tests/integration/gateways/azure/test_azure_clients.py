@@ -55,7 +55,7 @@ def keys(azure: AzureClients) -> KeyClient:
     return azure.make(KeyClient)
 
 
-def test_a_secret_has_versions_with_attributes_and_reads_the_same_by_vaults_api(secrets, running):
+def test_secret_versions_and_attributes_are_readable_through_vault_api(secrets, running):
     first = secrets.set_secret("db-password", "one", tags={"team": "shop"}, content_type="text/plain")
     second = secrets.set_secret("db-password", '{"user": "amy",  "n": 1.0}', expires_on=LATER, enabled=True)
     assert first.properties.version != second.properties.version
@@ -157,7 +157,7 @@ def test_keys_of_every_type_encrypt_wrap_and_sign(azure, keys, make, encrypts, w
         assert not remote.verify(algorithm, digest[::-1], signature).is_valid
 
 
-def test_a_key_has_versions_a_rotation_policy_and_operations_that_it_allows(azure, keys):
+def test_key_versions_rotation_policy_and_allowed_operations(azure, keys):
     first = keys.create_rsa_key("orders", key_operations=["sign", "verify"], expires_on=LATER, tags={"a": "b"})
     policy = KeyRotationPolicy(
         expires_in="P90D", lifetime_actions=[KeyRotationLifetimeAction("Rotate", time_before_expiry="P30D")]
@@ -212,7 +212,7 @@ def test_external_keys_are_imported(azure, keys):
         keys.import_key("broken", key)
 
 
-def test_an_application_in_another_language_works(azure):
+def test_non_python_azure_sdk_works(azure):
     environment = {
         **os.environ,
         "VAULT_URL": azure.url,

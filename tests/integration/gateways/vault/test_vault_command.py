@@ -177,7 +177,7 @@ def test_enable_replication_primary(vault: Vault) -> None:
     assert vault.json("read sys/replication/dr/status")["data"]["mode"] == "disabled"
 
 
-def test_a_local_mount_is_shown_as_one(vault: Vault) -> None:
+def test_mount_list_shows_local_flag(vault: Vault) -> None:
     vault("secrets enable -local -path=home kv")
     shown = vault("secrets list -detailed").splitlines()
     [home], [shared] = ([line for line in shown if line.startswith(path)] for path in ("home/", "secret/"))

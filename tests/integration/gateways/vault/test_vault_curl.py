@@ -42,7 +42,7 @@ def data(answer: tuple[int, str]) -> Any:
     return json.loads(answer[1])["data"]
 
 
-def test_secrets_are_written_as_json_or_as_a_form_and_listed_either_way(curl: Curl) -> None:
+def test_json_and_form_writes_and_both_list_methods(curl: Curl) -> None:
     assert data(curl("secret/data/app", "-d", '{"data": {"a": "1"}}'))["version"] == 1
     assert curl("cubbyhole/x", "-X", "PUT", "-d", "user=admin", "-d", "pass=a b") == (204, "")
     assert data(curl("cubbyhole/x")) == {"user": "admin", "pass": "a b"}

@@ -60,7 +60,7 @@ def leads(client) -> bool:
     return client.sys.read_leader_status()["is_self"]
 
 
-def test_one_node_is_active_and_load_balancers_can_see_it(clients) -> None:
+def test_health_check_reports_one_active_node(clients) -> None:
     def seen() -> None:
         assert sorted(health(client).status_code for client in clients) == [200, 429, 429]
         assert {health(client, standbyok="true").status_code for client in clients} == {200}
@@ -72,7 +72,7 @@ def test_one_node_is_active_and_load_balancers_can_see_it(clients) -> None:
     eventually_passes(seen, "one leads, and the others know of it")
 
 
-def test_secrets_with_versions(clients) -> None:
+def test_kv_v2_versions(clients) -> None:
     one, two, three = (client.secrets.kv.v2 for client in clients)
     assert one.create_or_update_secret("app/db", {"user": "admin", "port": 5432}, cas=0)["data"]["version"] == 1
     assert two.patch("app/db", {"password": "s3cr3t"})["data"]["version"] == 2
@@ -101,7 +101,7 @@ def test_secrets_with_versions(clients) -> None:
         two.list_secrets("")
 
 
-def test_engines_are_enabled_as_vault_names_them(clients) -> None:
+def test_engines_are_enabled_by_vault_type_names(clients) -> None:
     client = clients[1]
     client.sys.enable_secrets_engine("kv", path="plain")
     client.secrets.kv.v1.create_or_update_secret("x", {"a": "1", "nothing": None}, mount_point="plain")
@@ -162,7 +162,7 @@ def test_response_is_wrapped_and_unwrapped_once(clients) -> None:
         stranger.sys.unwrap()
 
 
-def test_namespaces_are_named_by_header_and_by_path(clients) -> None:
+def test_namespace_is_selected_by_header_or_path(clients) -> None:
     root = clients[0]
     root.sys.create_namespace("team")
     tenant = another(root, token=root.token, namespace="team")

@@ -180,7 +180,7 @@ def test_the_preview_names_the_deletions_and_restrictions_of_the_rollback(return
     assert summary(returned.preview) == summary(returned.report)
 
 
-def test_deleted_objects_are_deleted(returned: Returned) -> None:
+def test_deletions_are_applied_to_vault(returned: Returned) -> None:
     paths = ("sys/policies/acl/dropped", "auth/approle/role/dropped", "transit/keys/dropped", "dropped/a")
     for path in (*paths, "identity/entity/name/dropped", "identity/entity/name/twin"):
         assert returned.vault.request("GET", path).status_code == 404, path
@@ -198,7 +198,7 @@ def test_mounts_are_moved_tuned_and_upgraded(returned: Returned) -> None:
     assert vault.read("sys/mounts/upgraded/tune").items() >= {"max_lease_ttl": 7200, "description": "tuned"}.items()
 
 
-def test_keys_and_static_roles_are_carried(returned: Returned) -> None:
+def test_keys_and_static_roles_are_copied_to_vault(returned: Returned) -> None:
     vault = returned.vault
     assert vault.read("ssh/config/ca")["public_key"].split()[:2] == returned.held["ssh"].split()[:2]
     before, code, after = time.time(), vault.read("totp/code/a")["code"], time.time()
@@ -226,7 +226,7 @@ def test_templates_and_memberships_use_vaults_identifiers(returned: Returned) ->
     assert vault.read(f"identity/mfa/method/totp/{method}")["issuer"] == "y"
 
 
-def test_uses_and_mfa_secrets_do_not_return(returned: Returned) -> None:
+def test_spent_uses_and_deleted_mfa_secrets_are_not_restored(returned: Returned) -> None:
     vault, held = returned.vault, returned.held
     assert not vault.request("POST", "auth/approle/login", held["login"], token="").ok
     assert not vault.request("GET", "secret/data/open", token=held["tokens"]["limited"]).ok

@@ -151,13 +151,13 @@ def test_routes_that_only_vault_has_are_denied(returned: Returned, path: str) ->
     assert returned.status("LIST", "identity/oidc/key") == 200
 
 
-def test_mounts_of_unknown_types_are_named_and_their_older_copies_denied(returned: Returned) -> None:
+def test_unknown_mount_types_are_reported_and_stale_copies_denied(returned: Returned) -> None:
     assert returned.severities("totp/") == {"not_carried", "withheld"}
     assert (returned.status("GET", "totp/code/a"), returned.vault.request("GET", "totp/code/a").ok) == (403, True)
     assert returned.severities("auth/unknown/") == {"not_carried", "open"}
 
 
-def test_connections_of_unknown_types_are_named_and_their_older_roles_denied(returned: Returned) -> None:
+def test_unknown_connection_types_are_reported_and_stale_roles_denied(returned: Returned) -> None:
     assert returned.severities("database/config/shop") == {"not_carried"}
     assert returned.severities("database/roles/app") == {"not_carried", "withheld"}
     assert returned.status("GET", "database/creds/app") == 403
@@ -170,7 +170,7 @@ def test_identity_token_keys_are_set_and_reset(returned: Returned) -> None:
 
 
 @pytest.mark.requires("vault-test-plugin")
-def test_binary_plugin_mounts_are_named_as_not_carried(tmp_path: Path) -> None:
+def test_binary_plugin_mounts_are_reported_as_not_copied(tmp_path: Path) -> None:
     settings = configured(plugin_directory=str(tmp_path / "plugins"), plugin_allow_node_user=True)
     mounts = {"custom/": ("secret", "mounts", plugins.SECRETS), "auth/custom/": ("auth", "auth", plugins.AUTH)}
     digests = {name: plugins.install(tmp_path / "plugins", name) for _, _, name in mounts.values()}

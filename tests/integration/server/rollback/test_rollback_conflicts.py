@@ -347,7 +347,7 @@ def test_a_network_rule_disables_the_logins_and_acme_that_it_governs(returned: R
     assert not returned.vault.read("pki/config/acme")["enabled"]
 
 
-def test_a_final_slash_does_not_bypass_a_denial(returned: Returned) -> None:
+def test_trailing_slash_does_not_bypass_denial(returned: Returned) -> None:
     assert returned.denies("GET", "secret/metadata/guarded/", "everything")
     assert returned.denies("GET", "plain/metadata/a/", "everything", "exceptions")
     assert not returned.denies("GET", "plain/metadata/a/", "everything")
@@ -380,13 +380,13 @@ def test_a_policy_that_only_vault_has_gains_the_denials(returned: Returned) -> N
 
 
 @pytest.mark.parametrize("policies", [("everything", "exceptions"), ("narrowed",)])
-def test_an_exception_covers_the_other_routes(returned: Returned, policies: tuple[str, ...]) -> None:
+def test_policy_exception_covers_equivalent_routes(returned: Returned, policies: tuple[str, ...]) -> None:
     assert returned.denies("POST", "transit/hmac/recreated/sha2-512", *policies)
     assert not returned.denies("POST", "transit/hmac/new/sha2-512", *policies)
     assert returned.severities("other routes of policy", policies[-1]) == {"withheld"}
 
 
-def test_an_exception_that_depends_on_another_policy_covers_the_other_routes(returned: Returned) -> None:
+def test_cross_policy_exception_covers_equivalent_routes(returned: Returned) -> None:
     assert returned.denies("POST", "transit/hmac/recreated/sha2-512", "reader", "everything")
     assert returned.severities("other routes of policy", "reader") == {"withheld"}
     for name in ("default", "everything", "app"):

@@ -133,7 +133,7 @@ def test_a_root_password_that_only_vault_changed_remains(cutover: Cutover) -> No
     assert "rotated-in-vault" in vault.read(f"sys/raw/logical/{uuid}/config/shop")["value"]
 
 
-def test_the_writes_of_an_interrupted_rollback_are_not_cases(cutover: Cutover) -> None:
+def test_writes_of_interrupted_rollback_need_no_acceptance(cutover: Cutover) -> None:
     vault, saved, seen = cutover.start("final"), cutover.saved, set[str]()
     for interruptions in itertools.count():
         with contextlib.suppress(Unavailable):

@@ -123,7 +123,7 @@ def test_an_older_data_directory_is_rejected(cutover: Cutover) -> None:
 
 
 @pytest.mark.parametrize("sign", ["lacks the imported mounts", "has tokens that were revoked"])
-def test_a_restored_older_backup_is_a_case(cutover: Cutover, sign: str) -> None:
+def test_restored_older_backup_requires_acceptance(cutover: Cutover, sign: str) -> None:
     vault = cutover.start("final")
     restore(vault, cutover.backups[sign], "not-in-the-backup")
     (finding,) = (item for item in cutover.saved.run(vault, dry_run=True).findings if item.case == "older-copy:vault")
@@ -158,7 +158,7 @@ def test_later_writes_are_discarded_only_when_each_is_accepted(cutover: Cutover)
     assert not [path for path in vault.read("sys/mounts") if path.startswith("dropped")]
 
 
-def test_a_write_after_an_incomplete_rollback_is_a_case(cutover: Cutover) -> None:
+def test_write_after_incomplete_rollback_requires_acceptance(cutover: Cutover) -> None:
     vault = cutover.start("final")
     failed = [item.name for item in cutover.saved.run(vault).findings if item.severity == "failed"]
     assert failed == ["versioned/a"]  # written between Vault's snapshot and the import

@@ -61,7 +61,7 @@ def test_oversized_frame_is_rejected_at_its_header_after_the_frames_before_it(
 
 @settings(deadline=None)
 @given(payloads, st.integers(min_value=1, max_value=20))
-def test_a_reader_that_stops_early_loses_nothing(frames: list[bytes], stop: int) -> None:
+def test_partially_consumed_decoder_loses_no_frames(frames: list[bytes], stop: int) -> None:
     decoder = FrameDecoder(limit=LIMIT)
     stream = b"".join(encode(frame, limit=LIMIT) for frame in frames)
     found = list(itertools.islice(decoder.feed(stream), stop))
@@ -93,7 +93,7 @@ def test_outbox_returns_and_counts_queued_data(steps: list[bytes | int]) -> None
 
 
 @given(st.integers(min_value=1, max_value=50), st.lists(st.integers(min_value=0, max_value=80), max_size=20))
-def test_an_outbox_holds_no_more_than_its_limit_or_one_piece(limit: int, lengths: list[int]) -> None:
+def test_outbox_is_bounded_by_limit_or_one_item(limit: int, lengths: list[int]) -> None:
     outbox = Outbox(limit=limit)
     for length in lengths:
         if outbox.fits(length):
@@ -104,7 +104,7 @@ def test_an_outbox_holds_no_more_than_its_limit_or_one_piece(limit: int, lengths
 
 @settings(deadline=None, max_examples=examples(300))
 @given(st.binary(max_size=200))
-def test_any_bytes_are_a_call_message_or_a_value_error(payload: bytes) -> None:
+def test_call_message_decodes_or_raises_value_error(payload: bytes) -> None:
     for decode in (decode_request, decode_reply):
         try:
             message = decode(payload)
@@ -114,7 +114,7 @@ def test_any_bytes_are_a_call_message_or_a_value_error(payload: bytes) -> None:
 
 
 @given(identifiers, st.text(min_size=1, max_size=100), st.integers(min_value=1, max_value=2**31 - 1), st.binary())
-def test_requests_and_replies_survive_the_wire(call_id: int, name: str, timeout_ms: int, payload: bytes) -> None:
+def test_requests_and_replies_round_trip(call_id: int, name: str, timeout_ms: int, payload: bytes) -> None:
     call = Call(call_id, name, timeout_ms, payload)
     assert decode_request(encode_message(call)) == call
     assert decode_request(encode_message(Cancel(call_id))) == Cancel(call_id)
@@ -128,7 +128,7 @@ def test_requests_and_replies_survive_the_wire(call_id: int, name: str, timeout_
     st.none() | st.integers(min_value=0, max_value=10**6),
     st.dictionaries(words, words, max_size=4),
 )
-def test_every_error_of_the_tree_survives_the_wire(
+def test_every_error_class_round_trips(
     cls: type[HoldfastError], message: str, field: str, retry_after_ms: int | None, details: dict[str, str]
 ) -> None:
     error = cls(message, field=field, retry_after_ms=retry_after_ms, details=details)

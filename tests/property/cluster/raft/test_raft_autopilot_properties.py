@@ -23,7 +23,7 @@ CONFIGS = st.builds(
 
 
 @given(CONFIGS, st.dictionaries(st.sampled_from("bcdefgh"), SERVERS), st.floats(0, NOW_S))
-def test_a_member_is_removed_only_when_it_is_dead_and_can_be_spared(
+def test_autopilot_removes_only_dead_members_that_quorum_can_spare(
     config: AutopilotConfig, others: dict[str, ServerView], began_s: float
 ) -> None:
     views = {"a": ServerView(voter=True, connected=True, contact_s=NOW_S, last_index=2000), **others}

@@ -31,7 +31,7 @@ def test_arbitrary_bytes_decode_or_are_malformed(payload: bytes) -> None:
 
 @settings(deadline=None, max_examples=examples(200))
 @given(st.data())
-def test_one_changed_byte_of_an_append_is_noticed_or_harmless(data: st.DataObject) -> None:
+def test_corrupt_byte_in_append_entries_is_detected_or_harmless(data: st.DataObject) -> None:
     """What decodes in spite of a change never gets an entry into a log that the leader's log does not have."""
     journal = Journal(MemoryStore(), initial=INITIAL)
     first = journal.last
@@ -137,7 +137,7 @@ def test_journal_matches_list_model_and_crash_keeps_synced_entries(steps: list[t
 
 
 @pytest.mark.parametrize("kind", ["short", "equal", "conflicting"])
-def test_accept_makes_the_follower_equal_to_the_leader(kind: str) -> None:
+def test_append_makes_follower_log_match_leader(kind: str) -> None:
     leader = Journal(MemoryStore(), initial=INITIAL)
     for entry in entries_of(leader.last, *[put(b"k%d" % n, b"v") for n in range(5)], term=3):
         leader.append(entry)

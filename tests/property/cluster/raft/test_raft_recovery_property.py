@@ -112,7 +112,7 @@ def histories(draw: st.DrawFn) -> History:
 
 
 @given(histories(), st.data())
-def test_the_chosen_log_holds_all_that_was_committed_and_survived(history: History, data: st.DataObject) -> None:
+def test_recovery_chooses_log_with_all_surviving_committed_entries(history: History, data: st.DataObject) -> None:
     left = data.draw(st.sets(st.sampled_from(history.names), min_size=1), label="survivors")
     survivors = [history.survivor(name) for name in sorted(left)]
     if 2 * len(left) > len(history.names):

@@ -48,7 +48,7 @@ def test_verdict_matches_contact_history(steps: list[tuple[float, float, bool, s
 
 @settings(max_examples=examples(200), deadline=None)
 @given(gaps=st.lists(st.floats(0.001, 0.99 * GRACE_S), min_size=1, max_size=80), ages=st.data())
-def test_a_node_in_contact_is_never_sealed(gaps: list[float], ages: st.DataObject) -> None:
+def test_node_with_quorum_contact_is_never_sealed(gaps: list[float], ages: st.DataObject) -> None:
     watch, now = QuorumWatch(grace_s=GRACE_S, start_s=START_S), START_S + 2 * GRACE_S
     for gap in gaps:
         now += gap

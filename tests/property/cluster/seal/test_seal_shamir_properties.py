@@ -30,7 +30,9 @@ def test_any_threshold_or_more_of_the_shares_recovers_the_secret(
 
 @settings(max_examples=examples(200), deadline=None)
 @given(sets(), st.data())
-def test_fewer_shares_fit_any_other_secret(made: tuple[bytes, int, list[bytes]], data: st.DataObject) -> None:
+def test_shares_below_threshold_are_consistent_with_any_secret(
+    made: tuple[bytes, int, list[bytes]], data: st.DataObject
+) -> None:
     secret, threshold, shares = made
     known, missing_x = shares[: threshold - 1], shares[threshold - 1][-1]
     other = data.draw(st.binary(min_size=len(secret), max_size=len(secret)))
@@ -51,7 +53,7 @@ def test_combining_agrees_with_the_reference(made: tuple[bytes, int, list[bytes]
 
 @settings(max_examples=examples(200), deadline=None)
 @given(st.binary(min_size=1, max_size=64), st.integers(0, 255), st.integers(0, 255))
-def test_the_product_distributes_over_the_sum(vector: bytes, a: int, b: int) -> None:
+def test_gf256_multiplication_is_distributive(vector: bytes, a: int, b: int) -> None:
     value, length = int.from_bytes(vector, "big"), len(vector)
     assert multiply(value, a, length) ^ multiply(value, b, length) == multiply(value, a ^ b, length)
 

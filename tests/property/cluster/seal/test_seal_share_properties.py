@@ -43,7 +43,7 @@ def test_some_mistyped_characters_are_reported(share: Share, mistakes: list[tupl
 
 @settings(max_examples=examples(300), deadline=None)
 @given(st.text() | st.text().map(lambda text: "hfs1." + text) | st.binary().map(lambda raw: raw.decode("latin-1")))
-def test_any_other_text_is_rejected_without_being_echoed(text: str) -> None:
+def test_invalid_share_is_rejected_without_being_echoed(text: str) -> None:
     with pytest.raises(ShareRejected) as caught:
         decode(text)
     assert caught.value.details["kind"] in ("not_a_share", "mistyped", "unknown_version")

@@ -48,6 +48,6 @@ def test_trailing_bytes_are_rejected(records: list[tuple[bytes, bytes]], more: b
 
 
 @given(st.binary(max_size=200))
-def test_other_bytes_are_rejected(data: bytes) -> None:
+def test_arbitrary_bytes_are_rejected(data: bytes) -> None:
     assert refused(data)
     assert refused(file_of([])[:14] + data)

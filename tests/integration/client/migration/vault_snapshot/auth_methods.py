@@ -292,7 +292,7 @@ def _log_in_with_certificate(imported: Any, cluster: Api, client: Held, director
 
 class TestAuthMethods:
     @pytest.mark.parametrize("path", COMPARED)
-    def test_an_object_matches_vault(self, cluster: Api, vault: RaftVault, path: str) -> None:
+    def test_auth_config_and_roles_match_vault(self, cluster: Api, vault: RaftVault, path: str) -> None:
         actual, expected = (api.read(f"auth/old-{path}") for api in (cluster, vault))
         common = actual.keys() & expected.keys()
         assert common
@@ -313,7 +313,7 @@ class TestAuthMethods:
         for field in ("entity_id", "policies", "lease_duration"):
             assert response.json()["auth"][field] == held["issued"][name][field], field
 
-    def test_secret_ids_have_their_limits(self, cluster: Api, vault: RaftVault, held: Any) -> None:
+    def test_secret_id_limits_are_preserved(self, cluster: Api, vault: RaftVault, held: Any) -> None:
         limited = held["approle"]["limited"]
         actual, expected = (_write(api, "approle/role/web/secret-id/lookup", **limited) for api in (cluster, vault))
         for name in ("secret_id_accessor", "secret_id_num_uses", "secret_id_ttl", "metadata"):
@@ -355,7 +355,7 @@ class TestAuthMethods:
         }
         assert accepted == {"web-1": True, "web-revoked": False, "other": False}
 
-    def test_an_instance_needs_its_nonce_and_an_allowed_tag(
+    def test_ec2_login_requires_nonce_and_allowed_role_tag(
         self, cluster: Api, held: Any, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         path, body = held["logins"]["aws ec2"]

@@ -140,10 +140,10 @@ class TestCloudEngines:
             f"{RABBITMQ}/config/lease",
         ],
     )
-    def test_the_configuration_and_the_roles_are_the_same(self, vault: Api, cluster: Api, path: str) -> None:
+    def test_config_and_roles_match_vault(self, vault: Api, cluster: Api, path: str) -> None:
         assert not differences(vault, cluster, path)
 
-    def test_a_rabbitmq_role_is_the_same(self, vault: Api, cluster: Api) -> None:
+    def test_rabbitmq_role_matches_vault(self, vault: Api, cluster: Api) -> None:
         stored = read_raw(vault, f"{raw_prefix(vault, RABBITMQ)}/role/app")  # reading it fails in an audited Vault
         assert cluster.read(f"{RABBITMQ}/roles/app") == stored
 

@@ -113,7 +113,7 @@ def look_up(api: Api, lease: Any) -> Any:
 
 class TestDatabase:
     @pytest.mark.parametrize("path", ["config/main", "roles/reader", "static-roles/daily", "static-roles/yearly"])
-    def test_connections_and_roles_are_the_same(self, vault: Api, cluster: Api, path: str) -> None:
+    def test_connections_and_roles_match_vault(self, vault: Api, cluster: Api, path: str) -> None:
         assert not differences(vault, cluster, f"{MOUNT}/{path}")
 
     @pytest.mark.parametrize("name", ["daily", "yearly", "edited"])
@@ -123,7 +123,7 @@ class TestDatabase:
         assert after["ttl"] - 2 <= actual["ttl"] <= before["ttl"] + 2
 
     @pytest.mark.parametrize("name", ["renewed", "revoked", "of_batch"])
-    def test_a_lease_has_the_same_times(self, vault: Api, cluster: Api, held: Any, name: str) -> None:
+    def test_lease_times_match_vault(self, vault: Api, cluster: Api, held: Any, name: str) -> None:
         expected, actual = look_up(vault, held[name]), look_up(cluster, held[name])
         for field in ("issue_time", "expire_time", "last_renewal"):
             assert (expected[field] is None) == (actual[field] is None)

@@ -106,7 +106,7 @@ class TestKv:
             "1000h0m0s",
         )
 
-    def test_the_mount_itself_is_still_not_a_secret(self, cluster: Api) -> None:
+    def test_mount_root_is_not_a_secret_path(self, cluster: Api) -> None:
         assert {cluster.request(method, "kv1/", {"a": "b"}).status_code for method in ("GET", "POST")} == {404}
 
 

@@ -63,10 +63,10 @@ def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
 
 class TestLdapEngine:
     @pytest.mark.parametrize("path", ["role/team/dev", "static-cred/team/ada", "library/returned"])
-    def test_roles_and_libraries_are_the_same(self, vault: Api, cluster: Api, path: str) -> None:
+    def test_roles_and_libraries_match_vault(self, vault: Api, cluster: Api, path: str) -> None:
         assert not differences(vault, cluster, f"{MOUNT}/{path}", *(("ttl",) if "cred" in path else ()))
 
-    def test_the_configuration_is_the_same(self, vault: Api, cluster: Api, imported: Any) -> None:
+    def test_config_matches_vault(self, vault: Api, cluster: Api, imported: Any) -> None:
         assert differences(vault, cluster, f"{MOUNT}/config").keys().isdisjoint(cluster.read(f"{MOUNT}/config"))
         assert not imported.findings(f"{MOUNT}/")
 

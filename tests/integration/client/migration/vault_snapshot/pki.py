@@ -130,17 +130,17 @@ class TestPki:
                 assert not differences(vault, cluster, f"{MOUNT}/{kind}/{name}", "revocation_time_rfc3339")
 
     @pytest.mark.parametrize("name", ["issuers", "keys", "urls", "crl", "cluster", "auto-tidy", "acme"])
-    def test_the_configuration_is_the_same(self, vault: Api, cluster: Api, name: str) -> None:
+    def test_config_matches_vault(self, vault: Api, cluster: Api, name: str) -> None:
         assert not differences(vault, cluster, f"{MOUNT}/config/{name}")
 
     @pytest.mark.parametrize("name", ROLES)
-    def test_a_role_is_the_same(self, vault: Api, cluster: Api, name: str) -> None:
+    def test_role_matches_vault(self, vault: Api, cluster: Api, name: str) -> None:
         assert not differences(vault, cluster, f"{MOUNT}/roles/{name}")
 
     def test_an_old_role_is_upgraded_as_vault_upgrades_it(self, vault: Api, cluster: Api) -> None:
         assert differences(vault, cluster, f"{LEGACY}/roles/old") == {"signature_bits": (256, 0)}  # the same default
 
-    def test_the_certificates_are_the_same(self, vault: Api, cluster: Api) -> None:
+    def test_certificates_match_vault(self, vault: Api, cluster: Api) -> None:
         assert set(cluster.list(f"{MOUNT}/certs")) >= set(vault.list(f"{MOUNT}/certs"))
         for serial in vault.list(f"{MOUNT}/certs"):
             assert not differences(vault, cluster, f"{MOUNT}/cert/{serial}", "revocation_time_rfc3339", "issuer_id")

@@ -61,7 +61,7 @@ def verify(api: Api, otp: Any) -> Any:
 
 class TestSsh:
     @pytest.mark.parametrize("path", ["config/ca", "config/zeroaddress", *(f"roles/{name}" for name in ROLES)])
-    def test_the_ca_and_the_roles_are_the_same(self, vault: Api, cluster: Api, path: str) -> None:
+    def test_ca_and_roles_match_vault(self, vault: Api, cluster: Api, path: str) -> None:
         assert not differences(vault, cluster, f"{SSH}/{path}")
 
     def test_certificates_are_signed_by_the_same_ca(self, vault: Api, cluster: Api) -> None:

@@ -143,7 +143,7 @@ class TestTokens:
         assert {_status(cluster, other) for other in altered} == {403}
 
     @pytest.mark.parametrize("name", ["revoked", "pending", "child of pending", "parentless", "leaseless", "expired"])
-    def test_dead_tokens_stay_dead(self, cluster: Api, held: Any, name: str) -> None:
+    def test_invalid_tokens_stay_invalid_after_import(self, cluster: Api, held: Any, name: str) -> None:
         assert _status(cluster, held["tokens"][name]) == 403
 
     def test_bound_cidrs_and_remaining_uses_apply(self, cluster: Api, held: Any) -> None:

@@ -105,7 +105,7 @@ class TestTransit:
         ciphertexts = {use(api, "encrypt", "convergent", plaintext=TEXT)["ciphertext"] for api in (vault, cluster)}
         assert len(ciphertexts) == 1
 
-    def test_a_non_exportable_key_stays_so(self, vault: Api, cluster: Api) -> None:
+    def test_non_exportable_key_stays_non_exportable(self, vault: Api, cluster: Api) -> None:
         assert cluster.request("GET", f"{MOUNT}/export/encryption-key/aes256").ok
         assert cluster.request("GET", f"{MOUNT}/export/encryption-key/chacha").status_code == 400
         assert [api.request("GET", f"{MOUNT}/backup/chacha").status_code for api in (vault, cluster)] == [500, 500]
@@ -120,7 +120,7 @@ class TestTransit:
         assert decrypts() == [False, True, True, True]
         cluster.write(f"{MOUNT}/keys/archived/config", min_decryption_version=4)
 
-    def test_a_key_with_thousands_of_versions_has_them_all(self, vault: Api, cluster: Api) -> None:
+    def test_key_with_thousands_of_versions_is_fully_imported(self, vault: Api, cluster: Api) -> None:
         assert not differences(vault, cluster, f"{MOUNT}/keys/hourly")
         for api in (vault, cluster):
             api.write(f"{MOUNT}/keys/hourly/config", min_decryption_version=1)
