@@ -13,7 +13,7 @@ MUTANTS = (
             "self._majority(self._round, lambda progress: progress.round)",
             "self._round",
         ),
-        (scene("paper_8_read_at_deposed_leader"), safety("a_read_needs_a_round_that_began_after_it")),
+        (scene("paper_8_read_at_deposed_leader"), safety("read_requires_later_heartbeat_round")),
     ),
     Mutant(
         "read_on_a_round_that_began_before",
@@ -35,7 +35,7 @@ MUTANTS = (
             "reply.round > self._round or (reply.accepted and reply.index > self._journal.last_index)",
             "reply.accepted and reply.index > self._journal.last_index",
         ),
-        (safety("an_acknowledgement_of_something_never_sent_is_malformed"),),
+        (safety("acknowledgement_of_unsent_entry_is_malformed"),),
     ),
     Mutant(
         "read_before_the_no_op",
@@ -86,7 +86,7 @@ MUTANTS = (
             "if response is not None:\n    return Duplicate(response)",
             "if response is None and batch.preconditions is None:\n    return Duplicate(b'')",
         ),
-        (scene("paper_8_exactly_once"), safety("a_request_takes_effect_once_however_often_it_is_sent")),
+        (scene("paper_8_exactly_once"), safety("duplicate_request_is_applied_once")),
     ),
     Mutant(
         "request_record_forgotten_early",
@@ -139,7 +139,7 @@ MUTANTS = (
             "            self.requests[batch.request.key] = (entry.cluster_time_ms, batch.request.response)\n"
             "        return Conflicted(precondition.key)",
         ),
-        (unit("statemachine", "a_conflicted_request_is_not_remembered"),),
+        (unit("statemachine", "conflicted_request_id_is_not_recorded"),),
     ),
     Mutant(
         "precondition_not_checked",

@@ -65,7 +65,7 @@ MUTANTS = (
         "fence_counts_one_secondary",
         "a primary accepts writes after a promotion, because another secondary keeps up",
         Edit(source("fencing"), "Fence._check", "_promotable(replication_state)", "_promotable(replication_state)[:1]"),
-        (fencing("the_primary_stops_for_a_promotion_although_another_secondary_keeps_up"),),
+        (fencing("primary_is_fenced_for_promotion_despite_healthy_secondary"),),
     ),
     Mutant(
         "copy_goes_on_from_its_end",
@@ -94,7 +94,7 @@ MUTANTS = (
             "(bookmark.restored_at != self._raft.state.restored_at)",
             "not bookmark.digest or bookmark.copying or bookmark.epoch != replication_state.epoch.id",
         ),
-        (copies("a_secondary_that_was_restored_from_an_old_snapshot_does_not_take_itself_for_up_to_date"),),
+        (copies("secondary_restored_from_old_snapshot_detects_it_is_stale"),),
     ),
     Mutant(
         "superseded_without_a_fence",
@@ -153,7 +153,7 @@ MUTANTS = (
             "replace(replication_state, secondaries=secondaries, invitations=invitations, announce_to=announce_to)",
             "replace(replication_state, invitations=invitations, announce_to=announce_to)",
         ),
-        (clusters("a_secondary_that_is_revoked_gets_nothing_more"),),
+        (clusters("revoked_secondary_receives_no_data"),),
     ),
     Mutant(
         "request_taken_twice",
@@ -164,7 +164,7 @@ MUTANTS = (
             "Change(outcome.revision, batch.puts, batch.deletes, batch.request)",
             "Change(outcome.revision, batch.puts, batch.deletes)",
         ),
-        (clusters("a_write_that_is_sent_again_after_a_failover_takes_effect_once"),),
+        (clusters("write_retried_after_failover_applies_once"),),
     ),
     Mutant(
         "undone_requests_count",

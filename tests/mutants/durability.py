@@ -15,13 +15,13 @@ MUTANTS = (
             "if self.commit == self._journal.last_index: ...\n"
             "index = self._majority(self._journal.last_index, lambda progress: progress.match)",
         ),
-        (scene("paper_5_durable_before_answer"), safety("a_leader_counts_itself_only_as_far_as_it_has_synced")),
+        (scene("paper_5_durable_before_answer"), safety("leader_counts_only_its_synced_entries_toward_commit")),
     ),
     Mutant(
         "acknowledged_before_the_sync",
         "a follower loses entries that the leader counted",
         Edit(raft("raft"), "Raft._on_append", "index <= self.log.synced", "True"),
-        (scene("paper_5_durable_before_answer"), safety("an_acknowledgement_leaves_only_after_the_sync")),
+        (scene("paper_5_durable_before_answer"), safety("acknowledgement_is_sent_only_after_sync")),
     ),
     Mutant(
         "answered_in_a_term_that_is_not_durable",
@@ -38,7 +38,7 @@ MUTANTS = (
             "self._run_job(job, lambda error: self._synced(leaving, error))",
             "self._release(leaving)\nself._run_job(job, lambda error: self._synced([], error))",
         ),
-        (scene("paper_5_durable_before_answer"), safety("an_acknowledgement_leaves_only_after_the_sync")),
+        (scene("paper_5_durable_before_answer"), safety("acknowledgement_is_sent_only_after_sync")),
     ),
     Mutant(
         "failed_sync_ignored",
@@ -49,13 +49,13 @@ MUTANTS = (
             "if error is not None:\n    self._failed = True\n    self._on_failure(error)\n    return",
             "if error is None and self._failed:\n    self._failed = True\n    self._on_failure(error)\n    return",
         ),
-        (scene("own_failed_sync"), unit("node", "a_failed_sync_ends_the_node_and_every_wait")),
+        (scene("own_failed_sync"), unit("node", "failed_sync_stops_node_and_fails_waiters")),
     ),
     Mutant(
         "promises_of_an_earlier_term_leave_late",
         "an acknowledgement that waited for the disk counts after a later term was adopted",
         Edit(raft("outbox"), "Outbox._release", "message.term >= self._journal.getCurrentTerm()", "message.term >= 0"),
-        (safety("an_acknowledgement_of_an_earlier_term_never_leaves_after_a_later_term_was_adopted"),),
+        (safety("pending_acknowledgement_is_dropped_after_term_change"),),
     ),
     Mutant(
         "truncation_leaves_synced_high",
@@ -124,13 +124,13 @@ MUTANTS = (
             "puts.append((_META, msgspec.msgpack.encode(run.meta)))\nself._store.write(puts, deletes + pruned)",
             "self._store.write(puts, deletes + pruned)\nself._store.write([(_META, msgspec.msgpack.encode(run.meta))])",
         ),
-        (unit("statemachine", "a_chunk_is_one_write_of_data_and_position"),),
+        (unit("statemachine", "chunk_writes_data_and_position_atomically"),),
     ),
     Mutant(
         "a_gap_is_applied",
         "entries are applied twice, or left out, after a restart",
         Edit(raft("state_machine"), "_Run.entry", "entry.index != at.index + 1", "entry.index < 0"),
-        (unit("statemachine", "a_gap_is_fatal"),),
+        (unit("statemachine", "index_gap_is_fatal"),),
     ),
     Mutant(
         "state_that_is_not_on_the_log",
@@ -141,7 +141,7 @@ MUTANTS = (
             "at is None or (at.term, at.digest) != (applied.term, applied.digest)",
             "at is None",
         ),
-        (safety("a_state_that_is_not_on_the_log_is_corruption"),),
+        (safety("state_that_mismatches_log_raises_corruption"),),
     ),
     Mutant(
         "damaged_log_is_loaded",

@@ -121,7 +121,7 @@ MUTANTS = (
             "if self._clock() >= self.election_deadline_s:\n    self._campaign.end()",
             "pass",
         ),
-        (unit("liveness", "a_vote_that_waited_while_the_candidate_was_stopped_does_not_make_it_lead"),),
+        (unit("liveness", "vote_buffered_during_pause_does_not_elect_candidate"),),
     ),
     Mutant(
         "anyone_starts_an_election",
@@ -205,7 +205,7 @@ MUTANTS = (
             "term == self.term and self.role is Role.LEADER",
             "term < 0 and self.role is Role.LEADER",
         ),
-        (safety("another_leader_of_the_same_term_stops_a_leader"),),
+        (safety("second_leader_in_same_term_is_fatal"),),
     ),
     Mutant(
         "campaign_outlives_the_candidacy",
@@ -216,7 +216,7 @@ MUTANTS = (
             "self._campaign.end()\nself.set_role(Role.FOLLOWER)",
             "self.set_role(Role.FOLLOWER)",
         ),
-        (safety("votes_that_come_after_a_candidate_gave_way_do_not_count"),),
+        (safety("votes_are_ignored_after_candidate_steps_down"),),
     ),
     Mutant(
         "learner_takes_over",
@@ -227,7 +227,7 @@ MUTANTS = (
             "message.term == self.term and node_id == self.leader_id and self.is_voter and self.log.log_complete",
             "message.term == self.term and node_id == self.leader_id and self.log.log_complete",
         ),
-        (safety("a_learner_does_not_take_leadership_over"),),
+        (safety("learner_ignores_leadership_transfer"),),
     ),
     Mutant(
         "pre_vote_outlives_the_silence",
@@ -238,13 +238,13 @@ MUTANTS = (
             "self._note_leader(now_s)\nself._campaign.end()",
             "self._note_leader(now_s)",
         ),
-        (safety("a_pre_vote_that_comes_after_a_leader_was_in_contact_does_not_depose_it"),),
+        (safety("late_pre_vote_does_not_depose_leader"),),
     ),
     Mutant(
         "replaced_disk_does_not_learn_of_commits",
         "a replaced disk that a leader has reached goes on voting as if a cluster were being founded",
         Edit(raft("raft"), "Raft._on_append", "if message.commit > 1: ...", ""),
-        (unit("new_disk", "a_new_disk_learns_from_a_leader_that_something_was_committed_before_it_has_it"),),
+        (unit("new_disk", "new_disk_learns_of_commit_before_receiving_entries"),),
     ),
     Mutant(
         "successor_that_lost_entries",
@@ -257,7 +257,7 @@ MUTANTS = (
             "node_id in self._journal.configurations.voters and progress.connected and (progress.mode is "
             "Mode.PIPELINE)",
         ),
-        (safety("successors_are_voters_that_are_connected_and_have_lost_nothing"),),
+        (safety("transfer_targets_are_connected_voters_with_complete_logs"),),
     ),
     Mutant(
         "check_quorum_off",

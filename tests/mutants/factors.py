@@ -88,7 +88,7 @@ MUTANTS = (
             "(lacks := next((wanted for wanted in UnmetCondition if wanted in missing), None))",
             "(lacks := next((wanted for wanted in UnmetCondition if wanted in missing), None)) and None not in missing",
         ),
-        _condition("conditions_of_all_rules_on_a_path_hold_together"),
+        _condition("all_rule_conditions_on_path_must_hold"),
     ),
     Mutant(
         "factors_access_token_is_the_persons",
@@ -104,7 +104,7 @@ MUTANTS = (
             "path=f'identity/oidc/provider/{code.provider}/token', metadata={'client_id': client.id, "
             "'entity_id': code.entity_id, 'scopes': ' '.join(code.scopes)})",
         ),
-        _provider("an_access_token_opens_nothing_else_and_no_other_token_opens_userinfo"),
+        _provider("access_token_is_valid_only_for_userinfo_and_required_by_it"),
     ),
     Mutant(
         "factors_authorization_code_works_twice",

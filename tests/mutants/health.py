@@ -55,7 +55,7 @@ MUTANTS = (
             "now_s - heard_s >= config.dead_server_last_contact_threshold_s",
             "now_s - heard_s >= 0",
         ),
-        (_pilot("the_longest_dead_is_removed_first_and_only_when_it_was_dead_for_long"),),
+        (_pilot("dead_server_cleanup_removes_oldest_first_after_threshold"),),
     ),
     Mutant(
         "a_lapse_is_forgiven",
@@ -116,7 +116,7 @@ MUTANTS = (
         "a node whose records are wrong votes and serves again as soon as it is restarted",
         Edit(raft("raft"), "_CondemnOnCorruption.__exit__", "self._journal.mark_corrupt()", "pass"),
         (
-            unit("divergence", "a_node_whose_records_are_wrong_does_not_start_with_them_again"),
+            unit("divergence", "diverged_node_does_not_restart_with_same_data"),
             _DIVERGENCE + "replica_that_applies_differently_detects_divergence_from_majority",
         ),
     ),
@@ -124,7 +124,7 @@ MUTANTS = (
         "condemned_until_the_power_goes",
         "the mark that a node's records are wrong is lost with the power, and it serves them again",
         Edit(raft("journal"), "Journal.mark_corrupt", "self._store.sync()", ""),
-        (unit("divergence", "a_node_whose_records_are_wrong_does_not_start_with_them_again"),),
+        (unit("divergence", "diverged_node_does_not_restart_with_same_data"),),
     ),
     Mutant(
         "scrub_finds_nothing",

@@ -16,7 +16,7 @@ MUTANTS = (
             "time.monotonic() if _BOOTTIME is None else time.clock_gettime(_BOOTTIME)",
             "time.monotonic()",
         ),
-        ("tests/unit/client/test_client_suspension.py::test_a_write_is_not_sent_again_after_a_suspension",),
+        ("tests/unit/client/test_client_suspension.py::test_write_is_not_retried_after_suspension",),
     ),
     Mutant(
         "leader_without_room_stores_on",

@@ -19,13 +19,13 @@ MUTANTS = (
             "self.role is Role.LEADER or now_s < self._votes_held_until_s",
             "self._leader_is_alive(now_s)",
         ),
-        (unit("lease", "a_voter_gives_no_vote_of_any_term_while_its_leader_may_have_a_lease"),),
+        (unit("lease", "voter_withholds_votes_during_leader_lease"),),
     ),
     Mutant(
         "restarted_voter_votes_at_once",
         "a voter that heard a leader just before it ended elects another while the first still answers reads",
         Edit(raft("raft"), "Raft.__init__", "clock() + timing.election_min_s", "clock()"),
-        (unit("lease", "a_voter_gives_no_vote_right_after_its_restart"),),
+        (unit("lease", "voter_withholds_votes_after_restart"),),
     ),
     Mutant(
         "lease_in_the_term_of_a_transfer",
@@ -51,7 +51,7 @@ MUTANTS = (
         "lease_from_voters_that_did_not_promise",
         "in a cluster that is being upgraded, a voter of the old version votes at once after its restart",
         Edit(raft("leader"), "Leadership.replied", "reply.votes_held_ms / 1000", "self._timing.election_min_s"),
-        (unit("lease", "a_voter_of_a_version_that_votes_right_after_a_restart_gives_no_lease"),),
+        (unit("lease", "older_voter_without_vote_hold_grants_no_lease"),),
     ),
     Mutant(
         "lease_of_a_leader_that_does_not_vote",
@@ -62,6 +62,6 @@ MUTANTS = (
             "not self._may_lease or self._self_id not in voters",
             "not self._may_lease",
         ),
-        (unit("lease", "a_leader_that_does_not_vote_has_no_lease"),),
+        (unit("lease", "non_voting_leader_has_no_lease"),),
     ),
 )

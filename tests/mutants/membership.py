@@ -99,7 +99,7 @@ MUTANTS = (
         Edit(raft("journal"), "Journal.truncate", "self.configurations.truncate(from_index)", ""),
         (
             scene("paper_6_one_change_at_a_time"),
-            safety("a_membership_change_that_is_truncated_goes_out_of_effect"),
+            safety("truncated_membership_change_is_reverted"),
         ),
     ),
     Mutant(
@@ -113,7 +113,7 @@ MUTANTS = (
         ),
         (
             scene("paper_6_change_survives_restart"),
-            safety("members_of_the_log_not_of_the_configuration_count_after_a_restart"),
+            safety("log_membership_overrides_config_after_restart"),
         ),
     ),
     Mutant(
@@ -131,6 +131,6 @@ MUTANTS = (
         "learner_promoted_before_it_caught_up",
         "a voter that lacks the log makes the cluster wait, or fail, for it",
         Edit(raft("progress"), "Progress.finished_round_in_time", "if self.match < self.round_end: ...", ""),
-        (unit("liveness", "a_learner_whose_rounds_take_long_is_not_promoted_until_one_does_not"),),
+        (unit("liveness", "learner_is_promoted_only_after_fast_catch_up_round"),),
     ),
 )

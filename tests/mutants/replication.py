@@ -27,7 +27,7 @@ MUTANTS = (
             "self.leadership is not None and message.term == self.term",
             "self.leadership is not None",
         ),
-        (scene("fault_b4_stale_acknowledgements"), safety("a_stale_terms_acknowledgement_does_not_count")),
+        (scene("fault_b4_stale_acknowledgements"), safety("stale_term_acknowledgement_is_ignored")),
     ),
     Mutant(
         "matching_entries_truncated",
@@ -54,7 +54,7 @@ MUTANTS = (
             "min(message.commit, self.log.last_index)",
         ),
         (
-            safety("commit_never_passes_the_last_index_that_was_compared"),
+            safety("commit_index_never_exceeds_last_matched_index"),
             scene("paper_5_3_consistency_check"),
         ),
     ),
@@ -67,7 +67,7 @@ MUTANTS = (
             "entry is not None and entry.term == message.index_term",
             "entry is not None",
         ),
-        (safety("a_commit_message_counts_only_for_an_entry_of_that_term_from_the_leader"),),
+        (safety("commit_message_requires_leader_and_matching_entry_term"),),
     ),
     Mutant(
         "commit_falls",
@@ -136,12 +136,12 @@ MUTANTS = (
         "applied_answer_to_the_wrong_client",
         "a client is told that its write was applied when another leader's entry took its place",
         Edit(raft("proposals"), "Proposals.applied", "appended_term != term", "appended_term < 0"),
-        (unit("parts", "an_entry_of_another_term_at_the_index_is_not_ours"),),
+        (unit("parts", "proposal_does_not_match_entry_from_another_term"),),
     ),
     Mutant(
         "older_session_is_still_heard",
         "what was sent over an older session arrives after what was sent over the newer one",
         Edit("cluster/peer/incoming.py", "Incoming.session_made", "self._mute(older, 'superseded')", "pass"),
-        ("tests/unit/cluster/peer/test_peer_links.py::test_the_newest_session_of_a_peer_mutes_and_closes_the_older",),
+        ("tests/unit/cluster/peer/test_peer_links.py::test_new_session_replaces_older_session",),
     ),
 )

@@ -17,7 +17,7 @@ MUTANTS = (
             "count is None or count.revision == restored",
             "count is not None and count.revision == restored",
         ),
-        (_KEY_MANAGER + "a_term_is_replaced_after_a_restore_since_its_count_went_back",),
+        (_KEY_MANAGER + "key_rotates_after_restore_rolls_back_encryption_count",),
     ),
     Mutant(
         "watch_never_seals",
@@ -29,7 +29,7 @@ MUTANTS = (
             "if lost and gap_s < 0: ...\nreturn WatchResult.HOLD",
         ),
         (
-            _GUARD + "contact_lost_for_the_grace_seals_with_a_reason_and_is_counted_once",
+            _GUARD + "quorum_loss_past_grace_period_seals_once_with_reason",
             _PROPERTIES + "lost_contact_seals_once_at_first_check_after_grace_period",
         ),
     ),
@@ -54,7 +54,7 @@ MUTANTS = (
         Edit(
             "cluster/seal/quorum_guard.py", "QuorumWatch.observe", "contact_age_s <= self.grace_s", "contact_age_s < 0"
         ),
-        (_GUARD + "contact_lost_for_the_grace_seals_with_a_reason_and_is_counted_once",),
+        (_GUARD + "quorum_loss_past_grace_period_seals_once_with_reason",),
     ),
     Mutant(
         "requests_do_not_ask_the_watch",

@@ -40,7 +40,7 @@ MUTANTS = (
             "await secondary.claim_use(write, txn, admitted.token)",
             "pass",
         ),
-        (_test("secondary_writes", "a_write_with_an_unknown_outcome_spends_a_use"),),
+        (_test("secondary_writes", "write_with_unknown_outcome_consumes_token_use"),),
     ),
     Mutant(
         "local_part_skipped_on_retry",
@@ -59,7 +59,7 @@ MUTANTS = (
             "await self._stages.secondary.confirm_missing_route(write, error)",
             "pass",
         ),
-        (_test("secondary_writes", "a_write_reaches_a_mount_that_the_copy_lacks"),),
+        (_test("secondary_writes", "write_reaches_unreplicated_mount"),),
     ),
     Mutant(
         "forced_restore_reinstates_secondaries",
@@ -76,7 +76,7 @@ MUTANTS = (
         "own_revisions_follow_the_primary",
         "the tokens of a restored secondary get revision 0, which preconditions take for absent",
         Edit("cluster/replication/own_revisions.py", "rewriting_batches", "batch.puts", "False"),
-        (_test("restore", "the_own_records_of_a_restored_secondary_keep_a_revision"),),
+        (_test("restore", "local_records_of_restored_secondary_keep_revision"),),
     ),
     Mutant(
         "level_lowered_during_a_copy",
@@ -87,12 +87,12 @@ MUTANTS = (
             "bookmark.copying and (not bookmark.usable)",
             "bookmark.copying",
         ),
-        (_test("restore", "the_level_falls_only_when_a_copy_can_no_longer_be_rolled_back"),),
+        (_test("restore", "feature_level_is_lowered_only_after_copy_is_final"),),
     ),
     Mutant(
         "level_lowered_below_the_link",
         "an older release opens a cluster whose keyring it cannot read",
         Edit("cluster/replication/receiver.py", "Receiver._may_lower_level", "link_header(link) is not None", "False"),
-        (_test("restore", "the_level_does_not_fall_while_the_keyring_link_needs_it"),),
+        (_test("restore", "feature_level_is_not_lowered_while_keyring_link_needs_it"),),
     ),
 )

@@ -17,7 +17,7 @@ MUTANTS = (
         ),
         (
             scene("fault_b3_snapshot_over_unverified_tail"),
-            unit("snapshots", "a_snapshot_moves_no_commit_index_over_a_tail_that_was_not_compared"),
+            unit("snapshots", "snapshot_does_not_commit_unmatched_log_tail"),
         ),
     ),
     Mutant(
@@ -29,7 +29,7 @@ MUTANTS = (
             "if mine is None or mine.term != at.term: ...",
             "if mine is None: ...\nif mine.term != at.term:\n    return True",
         ),
-        (unit("snapshots", "a_snapshot_moves_no_commit_index_over_a_tail_that_was_not_compared"),),
+        (unit("snapshots", "snapshot_does_not_commit_unmatched_log_tail"),),
     ),
     Mutant(
         "snapshot_digest_not_compared_with_the_log",
@@ -41,7 +41,7 @@ MUTANTS = (
         "snapshot_goes_back",
         "a node goes back to an older state and forgets what it acknowledged",
         Edit(raft("raft"), "Raft._needs_no_snapshot", "if at.index <= self.commit: ...", ""),
-        (unit("snapshots", "a_snapshot_never_goes_backwards"),),
+        (unit("snapshots", "older_snapshot_is_not_installed"),),
     ),
     Mutant(
         "chunk_checksum_not_compared",
@@ -52,7 +52,7 @@ MUTANTS = (
             "chunk_checksum(chunk.offset, chunk.data) != chunk.check or last != bool(chunk.digest)",
             "last != bool(chunk.digest)",
         ),
-        (scene("fault_b8_damaged_snapshot"), unit("snapshots", "a_damaged_chunk_costs_the_session_and_nothing_else")),
+        (scene("fault_b8_damaged_snapshot"), unit("snapshots", "corrupt_chunk_only_closes_session")),
     ),
     Mutant(
         "snapshot_digest_not_compared",
@@ -64,7 +64,7 @@ MUTANTS = (
             "not current.reception.finish()",
         ),
         (
-            unit("snapshots", "wrong_digest_installs_nothing_and_the_next_offer_begins_again"),
+            unit("snapshots", "digest_mismatch_aborts_install_and_next_offer_restarts"),
             scene("fault_b8_damaged_snapshot"),
         ),
     ),
@@ -108,7 +108,7 @@ MUTANTS = (
         "install_under_a_running_job",
         "the stores are exchanged while the worker writes to them",
         Edit(raft("raft"), "Raft._install_snapshot", "if self._jobs: ...", ""),
-        (unit("snapshots", "the_stores_are_exchanged_only_when_no_job_uses_them"),),
+        (unit("snapshots", "stores_are_swapped_only_when_idle"),),
     ),
     Mutant(
         "applied_while_the_copy_is_made",
@@ -154,6 +154,6 @@ MUTANTS = (
         "stuck_member_keeps_its_turn",
         "one member that takes nothing keeps all others from being filled",
         Edit(raft("snapshot_sender"), "SnapshotSender._is_stuck", "transfer.acknowledged < transfer.goal", "False"),
-        (unit("snapshots", "members_take_turns_and_voters_are_first"),),
+        (unit("snapshots", "snapshot_transfers_are_queued_with_voters_first"),),
     ),
 )

@@ -13,7 +13,7 @@ def _processes(name: str) -> tuple[str, ...]:
 
 
 _PROXIES, _SERVICE = "server/workers/proxies.py", "server/workers/service.py"
-_WAITS = _unit("a_read_waits_for_changes_that_are_on_their_way_to_the_worker")
+_WAITS = _unit("worker_read_waits_for_changes_in_flight")
 _MAY_NOT = _unit("a_worker_serves_no_cached_read_while_its_node_may_not")
 
 MUTANTS = (
@@ -86,7 +86,7 @@ MUTANTS = (
         "workers_omit_preconditions",
         "a revoked token writes through a worker that has cached it",
         Edit("core/pipeline/remote.py", "RemoteCommitter._stable_at", "return None", "return 0"),
-        _unit("a_write_conflicts_with_a_revocation_that_the_worker_has_not_heard_of"),
+        _unit("write_conflicts_with_revocation_not_yet_seen_by_worker"),
     ),
     Mutant(
         "workers_ignore_object_locks",

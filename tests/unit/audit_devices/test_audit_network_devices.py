@@ -303,7 +303,7 @@ def test_http_entries_are_batched_and_complete_after_response(tmp_path: Path) ->
         assert not checked(tmp_path, b"\n".join(made.kept) + b"\n").problems
 
 
-def test_http_one_rejected_entry_takes_no_other_with_it_and_leaves_no_gap(tmp_path: Path) -> None:
+def test_http_rejected_entry_does_not_fail_its_batch_or_leave_a_gap(tmp_path: Path) -> None:
     def answer(lines: list[bytes]) -> int:
         return 413 if any(b'"n": 7,' in line for line in lines) else 200
 
@@ -319,7 +319,7 @@ def test_http_one_rejected_entry_takes_no_other_with_it_and_leaves_no_gap(tmp_pa
         assert not checked(tmp_path, b"\n".join(made.kept) + b"\n").problems
 
 
-def test_http_a_renewed_authorization_is_read_when_the_old_one_is_rejected(tmp_path: Path) -> None:
+def test_http_authorization_is_reloaded_after_rejection(tmp_path: Path) -> None:
     tmp_path.chmod(0o700)
     create_ca(tmp_path, "test")
     issued = issue_node(tmp_path, "node-1", [], ["127.0.0.1"])

@@ -186,7 +186,7 @@ async def test_no_other_spelling_escapes_the_disabled_state_or_mfa(
 
 
 @every_method
-async def test_renewal_ends_with_the_account_or_role(setup: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_renewal_fails_after_account_or_role_is_removed(setup: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     person: Person = await setup(monkeypatch)
     auth = await person.login(person.spellings[0])
     await person.renew(auth)

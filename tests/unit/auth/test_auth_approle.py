@@ -189,7 +189,7 @@ async def test_invalid_and_single_use_secret_ids_are_not_cached() -> None:
         assert len(node.core._cache) == kept
 
 
-async def test_a_retried_login_takes_one_use() -> None:
+async def test_retried_login_consumes_one_use() -> None:
     node = await started(secret_id_num_uses=2)
     made = await secret_id(node)
     first = await login(node, made["secret_id"], request_id=request_id(1))
@@ -212,7 +212,7 @@ async def test_narrowed_role_binding_applies_to_existing_secret_ids() -> None:
         await node.ask("read", "auth/token/lookup-self", token=token, remote_address="10.2.0.1:9")
 
 
-async def test_failed_logins_lock_no_role_out() -> None:
+async def test_failed_logins_do_not_lock_out_role() -> None:
     node = await started()
     good = (await secret_id(node))["secret_id"]
     for _ in range(10):
@@ -222,7 +222,7 @@ async def test_failed_logins_lock_no_role_out() -> None:
     assert (await node.ask("read", "sys/locked-users"))["total"] == 0
 
 
-async def test_secret_ids_are_listed_looked_up_and_destroyed_by_themselves_and_by_accessor() -> None:
+async def test_secret_id_list_lookup_and_destroy_by_value_and_accessor() -> None:
     node = await started(secret_id_ttl="2h", secret_id_num_uses=5)
     base = "auth/approle/role/web"
     one, two = await secret_id(node), await secret_id(node, {"num_uses": 2, "ttl": "1h"})
@@ -304,7 +304,7 @@ async def test_role_without_secret_id_requires_bound_cidrs() -> None:
         await node.ask("delete", "auth/approle/role/open/secret-id-bound-cidrs")
 
 
-async def test_every_parameter_has_a_path_of_its_own() -> None:
+async def test_every_role_parameter_has_its_own_endpoint() -> None:
     node = await started()
     base = "auth/approle/role/web"
     for path, data, name, value in (

@@ -62,7 +62,7 @@ async def fails_to_connect(node: CoreNode, **login: str) -> None:
         await node.ask("update", "auth/cloud/login", login, token="")
 
 
-async def test_github(hosts: list[str]) -> None:
+async def test_github_default_endpoint(hosts: list[str]) -> None:
     node = await mounted(GithubMethod(), {"config": {"organization": "acme", "organization_id": 7}})
     await fails_to_connect(node, token="ghp_1")
     assert hosts == ["api.github.com"]
@@ -72,7 +72,7 @@ async def test_github(hosts: list[str]) -> None:
 @pytest.mark.parametrize(
     ("environment", "host"), [("", "login.microsoftonline.com"), ("AzureChinaCloud", "login.chinacloudapi.cn")]
 )
-async def test_azure(hosts: list[str], environment: str, host: str) -> None:
+async def test_azure_default_endpoint(hosts: list[str], environment: str, host: str) -> None:
     config = {"tenant_id": "t", "resource": "r", "environment": environment}
     node = await mounted(AzureMethod(), {"config": config, "role/web": {"bound_group_ids": "g"}})
     await fails_to_connect(node, role="web", jwt=jwt.encode({}, KEY, "RS256", headers={"kid": "k"}))
@@ -109,7 +109,7 @@ def signed_for(node: CoreNode, region: str, host: str) -> dict[str, str]:
         ({"use_sts_region_from_client": True}, "cn-north-1", "sts.cn-north-1.amazonaws.com.cn"),
     ],
 )
-async def test_aws_sts(hosts: list[str], config: dict[str, Any], region: str, host: str) -> None:
+async def test_aws_sts_default_endpoint(hosts: list[str], config: dict[str, Any], region: str, host: str) -> None:
     writes = {"role/web": {"bound_account_id": "123456789012"}} | ({"config/client": config} if config else {})
     node = await mounted(AwsMethod(), writes)
     await fails_to_connect(node, **signed_for(node, region, host))

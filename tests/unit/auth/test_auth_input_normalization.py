@@ -60,7 +60,7 @@ async def test_aws_account_id_is_accepted_in_console_format(monkeypatch: pytest.
     await login(node, "aws/login", role="db", pkcs7="x")
 
 
-async def test_an_identity_group_is_found_as_the_directory_spells_it(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_identity_group_matches_directory_spelling(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ldap, "authenticate_user", lambda *_: Person("cn=ada", ("Domain Admins", "ops")))
     node = await node_with(LdapMethod())
     await node.ask("update", "auth/ldap/config", {"url": "ldaps://127.0.0.1:1", "userdn": "dc=x"})

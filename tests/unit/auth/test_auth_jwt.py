@@ -113,7 +113,7 @@ async def test_single_use_proof_admits_one_concurrent_login() -> None:
         ({}, {"token_bound_cidrs": "10.9.0.0/16"}, "token_bound_cidrs"),
     ],
 )
-async def test_token_that_is_not_for_the_role_is_rejected_and_only_operators_learn_why(
+async def test_jwt_that_mismatches_role_is_rejected_with_reason_only_for_operators(
     signer: Issuer, claims: dict[str, Any], role: dict[str, Any], reason: str
 ) -> None:
     node = await node_with(signer, CI | role, jwks_url=f"{signer.url}/keys", bound_issuer=signer.url)
@@ -127,7 +127,7 @@ async def test_token_that_is_not_for_the_role_is_rejected_and_only_operators_lea
     assert reason in told["reason"]
 
 
-async def test_signatures_count_and_no_algorithm_is_confused_with_another(signer: Issuer) -> None:
+async def test_signature_is_verified_without_algorithm_confusion(signer: Issuer) -> None:
     node = await node_with(signer, jwt_validation_pubkeys=[signer.pem()])
     right = token(node, signer)
     claims = jwt.decode(right, options={"verify_signature": False})
@@ -170,7 +170,7 @@ async def test_claims_map_to_alias_groups_and_metadata(signer: Issuer) -> None:
     assert found["entity_id"]
 
 
-async def test_keys_are_fetched_when_they_are_old_or_unknown_and_not_for_every_login(signer: Issuer) -> None:
+async def test_jwks_is_cached_and_refetched_when_stale_or_key_is_unknown(signer: Issuer) -> None:
     node = await node_with(signer)
     asked = signer.asked
     for _ in range(3):
@@ -263,7 +263,7 @@ async def test_role_accepts_vault_parameter_names(signer: Issuer) -> None:
     assert (role["token_num_uses"], role["token_bound_cidrs"]) == (3, ["127.0.0.0/8"])
 
 
-async def test_a_login_ends_with_its_role(signer: Issuer) -> None:
+async def test_renewal_fails_after_role_deletion(signer: Issuer) -> None:
     node = await node_with(signer)
     found = await login(node, token(node, signer))
     await node.core.handle(node.request("update", "auth/token/renew-self", token=found["client_token"]))

@@ -77,7 +77,7 @@ async def test_github_obeys_ttl_and_max_ttl(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 @pytest.mark.parametrize(("more", "ttl_s"), [({}, 60), ({"ttl": 90}, 90), ({"ttl": 90, "token_ttl": 120}, 120)])
-async def test_lease_is_the_oldest_name_of_a_certificate_roles_ttl(more: dict[str, int], ttl_s: int) -> None:
+async def test_lease_is_deprecated_alias_of_cert_role_ttl(more: dict[str, int], ttl_s: int) -> None:
     node = await node_with(CertMethod())
     await node.ask("update", "auth/m/certs/web", {"certificate": AUTHORITY.pem, "lease": 60, **more})
     assert (await node.auth("auth/m/login", token="", certificates=AUTHORITY.issue().chain))["lease_duration"] == ttl_s

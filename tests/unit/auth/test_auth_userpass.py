@@ -27,7 +27,7 @@ async def test_a_user_without_a_password_cannot_log_in_until_one_is_set() -> Non
 
 
 @pytest.mark.parametrize("record", [b"\xc1", b"\xff" * 40, b"\x81\xa1x" + b"\x91" * 100_000])
-async def test_a_damaged_record_is_corruption_however_it_is_damaged(record: bytes) -> None:
+async def test_any_damage_to_user_record_raises_corruption(record: bytes) -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
     uuid = (await node.ask("read", "sys/auth"))["userpass/"]["uuid"]

@@ -82,14 +82,14 @@ def test_requests_are_sent_once_within_concurrency_limit(connect: Connect) -> No
     assert done.operations == one.sent + other.sent == 101
 
 
-def test_a_request_that_follows_belongs_to_the_same_operation(connect: Connect) -> None:
+def test_follow_up_request_counts_as_same_operation(connect: Connect) -> None:
     first = replace(CALL, secrets=0, then=lambda body: CALL if body == b"right" else None)
     connection = connect(lambda _: RIGHT)
     done = run_closed_loop([connection], repeat(first, 5), in_flight=1)
     assert (done.operations, done.secrets, connection.sent) == (5, 5, 10)
 
 
-def test_only_patient_clients_try_again_when_the_server_is_busy(connect: Connect) -> None:
+def test_busy_server_is_retried_only_when_retries_are_enabled(connect: Connect) -> None:
     busy = WireResponse("too many", b"", again=True)
     patient = run_closed_loop(
         [connect(lambda number: busy if number == 1 else RIGHT)], repeat(replace(CALL, patient=True), 1), 1
@@ -105,7 +105,7 @@ def test_lost_connection_fails_only_its_in_flight_requests(connect: Connect) -> 
     assert (done.operations, done.failures) == (19, {"connection lost: closed": 1})
 
 
-def test_in_an_open_loop_latency_counts_from_when_a_request_was_due(connect: Connect) -> None:
+def test_open_loop_latency_is_measured_from_scheduled_time(connect: Connect) -> None:
     """The first answer takes a while, in which the second request could not leave."""
 
     def slow(number: int) -> WireResponse:

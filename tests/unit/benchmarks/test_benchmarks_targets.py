@@ -56,20 +56,20 @@ def test_unmeasured_target_has_no_verdict() -> None:
 
 
 @pytest.mark.parametrize(("latency_ms", "reached"), [(10, True), (60, False)])
-def test_a_latency_is_judged_by_its_limit(latency_ms: int, reached: bool) -> None:
+def test_latency_target_is_compared_with_its_limit(latency_ms: int, reached: bool) -> None:
     target = Target("p95", "get", "p95_ms", at_most=50)
     (verdict,) = evaluate([target], comparison(series("get", "holdfast", 1, latency_ms=latency_ms)))
     assert verdict.reached is reached
 
 
 @pytest.mark.parametrize(("latency_ms", "shown"), [(12_345, "12,3"), (2, "2.")])
-def test_large_figures_are_shown_whole(latency_ms: int, shown: str) -> None:
+def test_large_figures_are_formatted_in_full(latency_ms: int, shown: str) -> None:
     target = Target("p95", "get", "p95_ms", at_most=50)
     verdicts = evaluate([target], comparison(series("get", "holdfast", 1, latency_ms=latency_ms)))
     assert f"| {shown}" in targets.markdown(verdicts)
 
 
-def test_many_secrets_are_judged_by_how_much_slower_they_are() -> None:
+def test_scale_target_is_evaluated_by_slowdown() -> None:
     steps = [
         Step(secrets, 1, 1, 1, 1, 1, 1, 1, [series("get", f"{secrets}", 1, latency_ms=latency_ms)])
         for secrets, latency_ms in ((10_000, 10), (1_000_000, 14))
@@ -82,12 +82,12 @@ def test_many_secrets_are_judged_by_how_much_slower_they_are() -> None:
     assert alone.measured is None
 
 
-def test_an_idle_node_is_judged_by_its_share() -> None:
+def test_idle_target_is_evaluated_by_cpu_usage() -> None:
     (verdict,) = evaluate([Target("idle", "rest", "busiest_ms", at_most=10)], comparison(series("get", "holdfast", 1)))
     assert (verdict.measured, verdict.reached) == (pytest.approx(9), True)
 
 
-def test_the_targets_of_the_project_can_be_read() -> None:
+def test_project_targets_file_parses() -> None:
     assert {target.workload for target in targets.read(targets.DEFAULT)} >= {"get", "put", "watch", "scale"}
 
 
@@ -106,7 +106,7 @@ def test_record_round_trips() -> None:
     assert record.to_json(record.from_json(record.to_json(found))) == record.to_json(found)
 
 
-def test_limits_are_judged_by_a_run_without_other_servers_and_ratios_beside_them(tmp_path: Path) -> None:
+def test_limits_use_standalone_run_and_ratios_use_comparison_run(tmp_path: Path) -> None:
     alone = comparison(series("get", "holdfast", 1, latency_ms=10))
     beside = comparison(series("get", "holdfast", 1, latency_ms=60), series("get", "vault-http", 5))
     files = []

@@ -69,7 +69,7 @@ def test_every_bug_has_self_check_and_control() -> None:
         )
 
 
-def test_every_checker_that_a_scenario_holds_a_cluster_to_is_proved_by_a_bug() -> None:
+def test_every_scenario_checker_is_validated_by_injected_bug() -> None:
     proved = {checker for bug in BUGS.values() for checker in bug.caught_by}
     ordinary = [one for one in map(catalogue.load, catalogue.names()) if "incident" not in one.tags]
     held = {checker.name for one in ordinary for checker in one.invariants}
@@ -95,7 +95,7 @@ def test_longest_runs_start_first_and_exclusive_runs_last(tmp_path: Path) -> Non
     assert job("long", 60).limit_s > 60
 
 
-def test_a_campaign_is_read_as_it_was_written_with_the_outcomes_of_its_runs(tmp_path: Path) -> None:
+def test_campaign_round_trips_with_run_outcomes(tmp_path: Path) -> None:
     for name in CAMPAIGN.folders:
         (tmp_path / name).mkdir()
         outcome.write(made(name), tmp_path / name)
@@ -179,7 +179,7 @@ def test_unknown_bug_error_lists_known_bugs() -> None:
     assert "ack-before-commit" in shown.output
 
 
-def test_the_command_of_a_run_is_enclosed_unless_its_host_needs_nothing(tmp_path: Path) -> None:
+def test_run_command_is_sandboxed_only_if_host_requires_it(tmp_path: Path) -> None:
     settings = Settings(3, tmp_path, nodes=5, keep=True)
     plain = campaign.command("brief", settings, "proxy")
     assert plain[:4] == [sys.executable, "-m", "holdfast.chaos.run_process", "brief"]

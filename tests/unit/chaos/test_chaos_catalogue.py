@@ -11,7 +11,7 @@ from holdfast.chaos.scenario import ScenarioError
 
 
 @pytest.mark.parametrize("name", catalogue.names())
-def test_a_scenario_can_be_loaded_and_judges_something(name: str) -> None:
+def test_scenario_loads_and_has_checkers(name: str) -> None:
     scenario = catalogue.load(name)
     assert scenario.summary.endswith(".")
     assert scenario.invariants

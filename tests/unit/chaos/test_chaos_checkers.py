@@ -145,7 +145,7 @@ def test_non_linearizable_register_is_detected(what: str) -> None:
     assert verdict.details["k"]["entries"]
 
 
-def test_a_read_before_its_write_is_refuted() -> None:
+def test_read_before_its_write_is_not_linearizable() -> None:
     assert (
         Told().op("read", 0, 1, value="x", version=1).op("write", 2, 3, value="x", version=1).judged(Linearizable())
         is False
@@ -160,7 +160,7 @@ def test_writes_with_unknown_outcome_may_or_may_not_have_happened() -> None:
     assert told.op("write", 7, 8, value="d", version=4).judged(Linearizable()) is False, "and cannot be version 3 too"
 
 
-def test_an_unknown_write_fills_no_gap_before_it_began() -> None:
+def test_write_with_unknown_outcome_cannot_apply_before_invocation() -> None:
     told = Told().op("write", 0, 1, value="c", version=2).op("write", 5, None, value="a")
     assert told.judged(Linearizable()) is False
 
@@ -170,7 +170,7 @@ def test_write_missing_from_final_read_is_lost() -> None:
     assert told.op("read", 4, 5, value="x1", version=1, process="final-a").judged(NothingLost()) is False
 
 
-def test_a_write_that_was_replaced_by_another_under_its_version_is_lost() -> None:
+def test_overwritten_version_is_reported_as_lost_write() -> None:
     told = Told().op("write", 0, 1, value="x1", version=1)
     assert told.op("read", 4, 5, value="y", version=1, process="final-a").judged(NothingLost()) is False
 
@@ -179,7 +179,7 @@ def test_loss_check_is_inconclusive_without_final_reads() -> None:
     assert Told().op("write", 0, 1, value="x1", version=1).judged(NothingLost()) is None
 
 
-def test_a_stale_read_is_found_across_clients() -> None:
+def test_stale_read_is_detected_across_clients() -> None:
     told = Told().op("write", 0, 1, value="x1", version=1, process="one").op("write", 2, 3, value="x2", version=2)
     assert told.op("read", 4, 5, value="x1", version=1, process="two").judged(NothingStale()) is False
 
@@ -202,7 +202,7 @@ def test_response_from_sealed_node_is_detected() -> None:
     assert other.judged(NothingSealed()) is True
 
 
-def test_a_revoked_token_that_is_accepted_is_found() -> None:
+def test_accepted_revoked_token_is_detected() -> None:
     told = Told().op("use", 0, 1, key="t").op("revoke", 2, 3, key="t").op("use", 2.5, 4, key="t")
     assert told.judged(RevokedStaysRevoked()) is True, "it began before the revocation was acknowledged"
     assert told.op("use", 5, 6, key="t", outcome="fail").judged(RevokedStaysRevoked()) is True
@@ -210,7 +210,7 @@ def test_a_revoked_token_that_is_accepted_is_found() -> None:
     assert told.op("use", 9, 10, key="t").judged(RevokedStaysRevoked()) is False
 
 
-def test_a_revocation_of_unknown_outcome_forbids_nothing() -> None:
+def test_token_may_be_accepted_after_revocation_with_unknown_outcome() -> None:
     told = Told().op("revoke", 0, 1, key="s").op("revoke", 2, 3, key="t", outcome="info").op("use", 4, 5, key="t")
     assert told.judged(RevokedStaysRevoked()) is True
 
@@ -228,7 +228,7 @@ def test_late_and_early_lease_expiry_are_detected() -> None:
     assert lease().op("probe", 9, 9.5, key="l", value=False).judged(checker) is False, "lost"
 
 
-def test_time_without_a_leader_and_the_grace_of_a_new_one_count_for_no_lease() -> None:
+def test_lease_check_excludes_leaderless_time_and_grace_period() -> None:
     checker = LeasesKeepTime(bound_s=2, grace_s=3)
 
     def led(*spans: tuple[int, int, int]) -> Told:
@@ -266,7 +266,7 @@ def node(folder: Path, name: str, **fields: Any) -> NodeEvidence:
     return NodeEvidence(name, directory, directory / "data", directory / "node.log", **fields)
 
 
-def test_replicas_that_differ_are_found_and_silent_ones_decide_nothing(tmp_path: Path) -> None:
+def test_divergent_replicas_are_detected_and_unresponsive_ones_are_inconclusive(tmp_path: Path) -> None:
     def evidence(*states: dict[str, Any]) -> Evidence:
         return Evidence(tmp_path, {f"n{i}": node(tmp_path, f"n{i}", replica=s) for i, s in enumerate(states)})
 
@@ -283,7 +283,7 @@ def test_unexpected_exits_are_detected(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("where", ["a/data/deep/000001.log", "a/node.log", "wire.bin"])
-def test_a_readable_marker_is_found_wherever_it_is(tmp_path: Path, where: str) -> None:
+def test_plaintext_marker_is_detected_in_every_location(tmp_path: Path, where: str) -> None:
     wire = tmp_path / "wire.bin"
     wire.write_bytes(b"noise")
     facts = {"plaintext_markers": ["marker-77"], "captures": [str(wire)]}
@@ -294,14 +294,14 @@ def test_a_readable_marker_is_found_wherever_it_is(tmp_path: Path, where: str) -
     assert Told().judged(NothingReadable(), evidence) is False
 
 
-def test_a_wire_from_which_nothing_was_captured_decides_nothing(tmp_path: Path) -> None:
+def test_empty_packet_capture_is_inconclusive(tmp_path: Path) -> None:
     wire = tmp_path / "wire.bin"
     wire.touch()
     facts = {"plaintext_markers": ["marker-77"], "captures": [str(wire)]}
     assert Told().judged(NothingReadable(), Evidence(tmp_path, {"a": node(tmp_path, "a")}, facts)) is None
 
 
-def test_a_capture_keeps_no_more_than_its_limit(tmp_path: Path) -> None:
+def test_capture_size_is_bounded(tmp_path: Path) -> None:
     with contextlib.closing(Capture(tmp_path / "wire", bytes_max=10)) as capture:
         for piece in (b"seven77", b"seven77", b"seven77"):
             capture.add(piece)
@@ -312,7 +312,7 @@ def test_a_capture_keeps_no_more_than_its_limit(tmp_path: Path) -> None:
     ("began", "ended", "outcome", "expected"),
     [(6, 9, "ok", True), (4, 9, "ok", False), (6, 14, "ok", False), (6, 9, "fail", False)],
 )
-def test_a_fault_that_stops_service_for_long_is_found(began: float, ended: float, outcome: str, expected: bool) -> None:
+def test_long_outage_during_fault_is_detected(began: float, ended: float, outcome: str, expected: bool) -> None:
     told = Told().fault(5, "it hangs").op("write", began, ended, outcome=outcome, value="x", version=1)
     told.healing(20, "it hangs").op("write", 21, 22, value="y", version=2)
     assert told.judged(ServesThrough("it hangs", within_s=8)) is expected
@@ -320,7 +320,7 @@ def test_a_fault_that_stops_service_for_long_is_found(began: float, ended: float
 
 
 @pytest.mark.parametrize(("again", "pause_s", "expected"), [(11, 5, True), (13, 5, False), (13, None, True)])
-def test_a_pause_in_the_middle_of_a_fault_is_found(again: float, pause_s: float | None, expected: bool) -> None:
+def test_service_pause_during_fault_is_detected(again: float, pause_s: float | None, expected: bool) -> None:
     told = Told().fault(5, "it hangs")
     for began in (6, again, 16):
         told.op("read", began, began + 0.5, value="x", version=1)
@@ -332,7 +332,7 @@ def test_a_pause_in_the_middle_of_a_fault_is_found(again: float, pause_s: float 
 @pytest.mark.parametrize(
     ("outcome", "error", "expected"), [("fail", "NoSpace", True), ("fail", "Sealed", False), ("ok", "", False)]
 )
-def test_write_that_is_not_rejected_as_it_must_be_is_found(outcome: str, error: str, expected: bool) -> None:
+def test_missing_write_rejection_is_detected(outcome: str, error: str, expected: bool) -> None:
     told = Told().fault(5, "full").op("write", 6, 7, value="x", version=1)  # the node need not know yet
     assert told.judged(RejectsWrites("full", "NoSpace", after_s=4)) is None
     told.op("write", 10, 11, outcome=outcome, value="y", version=2, error=error).healing(20, "full")
@@ -343,7 +343,7 @@ def test_plaintext_check_is_inconclusive_without_markers(tmp_path: Path) -> None
     assert Told().judged(NothingReadable(), Evidence(tmp_path, {"a": node(tmp_path, "a")})) is None
 
 
-def test_a_marker_across_two_parts_of_a_file_is_found(tmp_path: Path) -> None:
+def test_plaintext_marker_is_detected_across_chunk_boundary(tmp_path: Path) -> None:
     evidence = Evidence(tmp_path, {"a": node(tmp_path, "a")}, {"plaintext_markers": ["marker-77"]})
     (tmp_path / "a" / "data" / "f").write_bytes(b"x" * (4 * 1024 * 1024 - 4) + b"marker-77")
     assert Told().judged(NothingReadable(), evidence) is False
@@ -363,7 +363,7 @@ def test_response_without_audit_entry_is_detected(tmp_path: Path) -> None:
     assert told.op("audited", 2, 3, key="secret/data/three").judged(EverythingAudited(), evidence) is False
 
 
-def test_recovery_is_from_healing_to_the_first_write_that_began_later() -> None:
+def test_recovery_time_runs_from_heal_to_first_later_write() -> None:
     told = Told().op("write", 0, 6, value="x1", version=1).phase(5, "healing").op("write", 5.5, 7, value="y", version=2)
     assert told.judged(Recovers(within_s=2.5)) is True
     assert told.judged(Recovers(within_s=1.5)) is False
@@ -371,7 +371,7 @@ def test_recovery_is_from_healing_to_the_first_write_that_began_later() -> None:
     assert Told().phase(5, "healing").judged(Recovers(within_s=99)) is False
 
 
-def test_measures_of_a_run() -> None:
+def test_run_metrics_are_computed() -> None:
     told = Told().phase(0, "faults").op("write", 0, 1, value="x1", version=1).fault(2, "isolate leader")
     told.state(4.5, "a", sealed=True).op("write", 8, 9, value="x2", version=2).phase(10, "healing").phase(11, "final")
     assert UNAVAILABLE.of(told.entries) == 8.0

@@ -119,7 +119,7 @@ def test_a_fault_that_cannot_be_injected_ends_the_timeline_and_fails_the_run() -
     assert conductor.problems == ["b could not be injected: no such node"]
 
 
-def test_a_fault_that_cannot_be_healed_keeps_no_other_from_being_healed() -> None:
+def test_failed_heal_does_not_block_other_heals() -> None:
     told: list[str] = []
     conductor = perform([at(1, recorded("a", told)), at(2, recorded("b", told, fails="heal"))], 3)
     assert told[2:] == ["healed b", "healed a"]

@@ -36,7 +36,7 @@ def judge(there: list[str], unsent: list[str], *, copied: int = 2) -> bool | Non
         (["a", "b", "c"], [], 0, None),  # nothing was ever copied
     ],
 )
-def test_the_checker_of_copies(there: list[str], unsent: list[str], copied: int, ok: bool | None) -> None:
+def test_replication_checker_verdicts(there: list[str], unsent: list[str], copied: int, ok: bool | None) -> None:
     assert judge(there, unsent, copied=copied) is ok
 
 
@@ -77,7 +77,9 @@ def test_only_unreported_writes_may_be_lost_with_the_primarys_disks(there, unsen
         (["here", "elsewhere"], "ok", "ok", ["a"], False),
     ],
 )
-def test_the_checker_of_rotations(rotated: list[str], ready: str, verify: str, wrong: object, ok: bool | None) -> None:
+def test_key_rotation_checker_verdicts(
+    rotated: list[str], ready: str, verify: str, wrong: object, ok: bool | None
+) -> None:
     history = History(None, Clock())
     for site in rotated:
         history.complete(history.invoke("keys", "rotate", node=site), "ok")

@@ -104,20 +104,20 @@ def test_power_loss_undoes_unsynced_overwrites_and_truncation(disk: Disk) -> Non
     assert disk.text("f") == "0123456789"
 
 
-def test_a_part_of_the_unsynced_writes_may_have_reached_the_disk(disk: Disk) -> None:
+def test_power_loss_may_persist_some_unsynced_writes(disk: Disk) -> None:
     disk.run(["open", "f", "CREAT"], *(["append", "f", str(n)] for n in range(4)))
     assert disk.shim.lose_unsynced(keep=0.5) == {"f": 2}
     assert disk.text("f") == "01"
 
 
-def test_a_file_opened_with_truncation_has_its_synced_contents_back(disk: Disk) -> None:
+def test_power_loss_restores_file_opened_with_truncation(disk: Disk) -> None:
     disk.run(["open", "f", "CREAT"], ["append", "f", "old"], ["sync", "f"], ["close", "f"])
     disk.run(["open", "f", "TRUNC"], ["append", "f", "n"])
     disk.shim.lose_unsynced()
     assert disk.text("f") == "old"
 
 
-def test_a_sync_through_another_descriptor_counts_and_a_renamed_file_is_found(disk: Disk) -> None:
+def test_fsync_is_tracked_across_descriptors_and_renames(disk: Disk) -> None:
     disk.run(
         ["open", "a", "CREAT"],
         ["append", "a", "synced"],
@@ -153,14 +153,14 @@ def test_later_fsync_does_not_recover_data_of_failed_fsync(disk: Disk) -> None:
     assert disk.text("f") == ""
 
 
-def test_a_lying_sync_succeeds_and_keeps_nothing(disk: Disk) -> None:
+def test_lying_fsync_succeeds_without_persisting(disk: Disk) -> None:
     disk.shim.set(sync_lies=1)
     assert disk.run(["open", "f", "CREAT"], ["append", "f", "x"], ["sync", "f"]) == ""
     disk.shim.lose_unsynced()
     assert disk.text("f") == ""
 
 
-def test_files_outside_of_the_root_are_left_alone(disk: Disk, tmp_path: Path) -> None:
+def test_files_outside_root_are_unaffected(disk: Disk, tmp_path: Path) -> None:
     disk.shim.set(sync_errno=errno.EIO, write_errno=errno.ENOSPC)
     outside = str(tmp_path / "outside")
     assert disk.run(["open", outside, "CREAT"], ["append", outside, "x"], ["sync", outside]) == ""
@@ -178,7 +178,7 @@ _STEP = st.one_of(
 
 @settings(max_examples=examples(25), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(steps=st.lists(_STEP, max_size=12))
-def test_after_a_power_loss_a_file_is_as_it_was_when_last_synced(steps, library, tmp_path_factory) -> None:
+def test_power_loss_restores_last_synced_content(steps, library, tmp_path_factory) -> None:
     disk = Disk(tmp_path_factory.mktemp("disk"), library)
     disk.run(["open", "f", "CREAT"], *([step[0], "f", *step[1:]] for step in steps))
     disk.shim.lose_unsynced()

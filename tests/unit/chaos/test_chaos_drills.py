@@ -127,7 +127,7 @@ def test_drill_terminal_clears_other_cluster_settings(folder: Folder, shell: str
     assert names == {"HOLDFAST_ADDR": "127.0.0.1:12001", "HOLDFAST_TOKEN": "hvs.of-the-drill", FOLDER: str(folder.path)}
 
 
-def test_the_drills_own_shell_knows_no_other_cluster(folder: Folder, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_drill_shell_has_no_other_cluster_settings(folder: Folder, monkeypatch: pytest.MonkeyPatch) -> None:
     for name, value in FOREIGN.items():
         monkeypatch.setenv(name, value)
     made = folder.environment()
@@ -135,7 +135,7 @@ def test_the_drills_own_shell_knows_no_other_cluster(folder: Folder, monkeypatch
     assert not [name for name in made if name.startswith("VAULT_") or name == "HOLDFAST_NAMESPACE"]
 
 
-def test_command_of_a_drill_rejects_every_node_that_is_not_the_drills(folder: Folder) -> None:
+def test_drill_command_rejects_nodes_outside_drill(folder: Folder) -> None:
     app = DrillApp(environment=folder.environment(), home=folder.home)
     assert app.config().targets == ("127.0.0.1:12001",)
     app.settings["addresses"] = "127.0.0.1:12001,vault.example.org:8200"
@@ -143,7 +143,7 @@ def test_command_of_a_drill_rejects_every_node_that_is_not_the_drills(folder: Fo
         app.config()
 
 
-def test_the_harness_does_not_start_where_another_cluster_is_known() -> None:
+def test_harness_does_not_start_if_another_cluster_is_configured() -> None:
     done = subprocess.run(
         [sys.executable, "-m", "holdfast.chaos.drills.main", "seal"],
         env={**os.environ, "VAULT_TOKEN": "hvs.real"},

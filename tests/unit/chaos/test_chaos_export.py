@@ -23,7 +23,7 @@ def history() -> list[Entry]:
     ]
 
 
-def test_jepsens_form_has_every_operation_once_with_values_in_the_place_of_versions() -> None:
+def test_jepsen_export_has_each_operation_once_and_maps_versions_to_values() -> None:
     lines = jepsen(history()).splitlines()
     assert lines[0] == '{:index 0, :time 0, :type :invoke, :process 0, :f :write, :value ["k" "x"]}'
     assert '{:index 2, :time 20, :type :invoke, :process 0, :f :cas, :value ["k" ["x" "y"]]}' in lines

@@ -186,7 +186,7 @@ def test_share_submissions_are_reported_without_shares() -> None:
 
 
 @pytest.mark.parametrize(("takes", "wrong"), [(True, True), (False, False)])
-def test_right_share_that_is_rejected_and_a_wrong_one_that_is_taken_end_the_run(takes: bool, wrong: bool) -> None:
+def test_rejected_valid_share_or_accepted_invalid_share_fails_run(takes: bool, wrong: bool) -> None:
     with pytest.raises(FaultError):
         give(1, takes=takes, wrong=wrong)
 
@@ -227,7 +227,7 @@ def test_outage_and_alert_times() -> None:
     assert isolation.alarm("", after=step("never"))(story.entries) is None
 
 
-def test_a_page_of_metrics_is_read() -> None:
+def test_metrics_page_is_parsed() -> None:
     page = '# TYPE a counter\na{q="x"} 3\na{q="y"} 4\nab 5\n'
     assert samples(page) == {'a{q="x"}': 3.0, 'a{q="y"}': 4.0, "ab": 5.0}
     assert total(samples(page), "a") == 7.0

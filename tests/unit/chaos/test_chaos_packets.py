@@ -14,7 +14,7 @@ def link(**quality: float) -> ImpairedLink:
     return ImpairedLink(LinkImpairment(**quality), seeded(7, "test"))
 
 
-def test_every_frame_is_late_by_the_delay_and_some_of_the_jitter() -> None:
+def test_frame_latency_is_delay_plus_jitter() -> None:
     slow = link(delay_ms=20, jitter_ms=10)
     late = [at_s for _ in range(200) for at_s, _ in slow.pass_on(FRAME, 5.0)]
     assert len(late) == 200

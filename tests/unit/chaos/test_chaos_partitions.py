@@ -13,14 +13,14 @@ def hears(node: str, cut: frozenset[Link]) -> set[str]:
     return {other for other in EVERYONE if other != node and Link(other, node) not in cut}
 
 
-def test_in_a_ring_each_node_and_its_two_neighbours_are_another_majority() -> None:
+def test_ring_partition_gives_each_node_a_different_majority() -> None:
     cut = partitions.ring(EVERYONE)
     assert hears("n1", cut) == {"n2", "n5"}
     assert hears("n3", cut) == {"n2", "n4"}
     assert len({frozenset({node, *hears(node, cut)}) for node in EVERYONE}) == 5
 
 
-def test_a_bridge_reaches_both_sides_that_do_not_reach_each_other() -> None:
+def test_bridge_node_reaches_both_sides_of_partition() -> None:
     cut = partitions.bridge("n3", ["n1", "n2"], ["n4", "n5"])
     assert hears("n3", cut) == {"n1", "n2", "n4", "n5"}
     assert hears("n1", cut) == {"n2", "n3"}
@@ -44,7 +44,7 @@ def test_isolated_node_is_cut_off_in_both_directions(alone: set[str]) -> None:
 
 
 @given(st.permutations(EVERYONE), st.integers(0, 5))
-def test_two_sides_are_cut_apart_and_whole_in_themselves(order: list[str], size: int) -> None:
+def test_partition_separates_two_internally_connected_sides(order: list[str], size: int) -> None:
     left, right = order[:size], order[size:]
     cut = partitions.between(left, right)
     for side in (left, right):

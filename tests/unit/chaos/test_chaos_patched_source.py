@@ -17,7 +17,7 @@ VERSION = Patch("__init__.py", "__version__ = ", "changed = True\n__version__ = 
 
 
 @pytest.mark.parametrize("bug", BUGS.values(), ids=BUGS)
-def test_every_bug_fits_the_source_exactly_once_and_leaves_it_readable(bug: KnownBug) -> None:
+def test_every_bug_patch_matches_once_and_compiles(bug: KnownBug) -> None:
     assert bug.patches
     texts = {patch.file: (INSTALLED / patch.file).read_text() for patch in bug.patches}
     for patch in bug.patches:

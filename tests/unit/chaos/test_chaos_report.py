@@ -63,7 +63,7 @@ def test_run_passes_only_if_all_checks_pass_conclusively(
     assert decide(problems, [Judgement("c", ok, "") for ok in oks]) is expected
 
 
-def test_a_verdict_is_read_as_it_was_written(tmp_path: Path) -> None:
+def test_verdict_round_trips(tmp_path: Path) -> None:
     outcome.write(MADE, tmp_path)
     assert outcome.read(tmp_path) == MADE
     (tmp_path / outcome.FILE).write_text("{}")

@@ -31,7 +31,7 @@ def judged(said: Iterable[tuple[float, str, bool | None]]) -> Verdict:
     return SealsInTime(grace_s=10, slack_s=2).check(history.entries, Evidence(Path(), {}))
 
 
-def test_a_node_that_seals_itself_within_the_grace_is_in_time() -> None:
+def test_seal_within_grace_period_passes_check() -> None:
     verdict = judged([(0, "node-2", False), (1, "", False), (10, "", False), (11.5, "", True), (30, "", True)])
     assert verdict.ok is True
 

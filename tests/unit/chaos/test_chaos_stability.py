@@ -24,7 +24,7 @@ DOWN = (0, None)
         (DOWN, DOWN, None, None),
     ],
 )
-def test_a_new_term_or_a_seal_counts_from_the_injection_on(
+def test_election_and_seal_are_detected_only_after_fault_injection(
     during: tuple[int, bool | None], afterwards: tuple[int, bool | None], no_election: bool | None, no_seal: bool | None
 ) -> None:
     history = History(None, Clock())

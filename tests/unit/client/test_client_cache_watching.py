@@ -303,7 +303,7 @@ async def test_async_cache_matches_sync_cache(monkeypatch: pytest.MonkeyPatch) -
     assert watches[0].closed
 
 
-def test_nodes_that_are_older_than_watch_are_distinguished_from_others(tmp_path: Path) -> None:
+def test_node_without_watch_support_is_detected(tmp_path: Path) -> None:
     with FakeNode(tmp_path / "ca") as node:
         config = ClientConfig(addresses=node.address, token=TOKEN, ca_file=node.ca_file)
         with Client(config) as client, CachedKv(client) as cache:

@@ -60,7 +60,7 @@ def test_response_is_cached_until_max_age() -> None:
     assert (cache.counts.kept, cache.counts.asked, kv.asked) == (2, 2, 2)
 
 
-def test_age_counts_from_when_the_request_left() -> None:
+def test_cache_age_starts_when_request_is_sent() -> None:
     cache, kv, clock, client = made(max_age_s=10)
 
     def slow(path: str, *, version: int, mount: str) -> KvSecret:

@@ -36,7 +36,7 @@ def test_invalid_address_is_rejected(written: str) -> None:
     assert raised.value.field == "addresses"
 
 
-def test_holdfast_variables_win_over_their_vault_twins_and_empty_ones_count_as_unset(tmp_path: Path) -> None:
+def test_holdfast_variables_override_vault_variables_and_empty_means_unset(tmp_path: Path) -> None:
     environment = {
         "HOLDFAST_ADDR": "a:1, https://b:2,a:1",
         "VAULT_ADDR": "c:3",
@@ -105,7 +105,7 @@ def test_a_stored_token_is_private_and_is_used_when_no_other_is_given(tmp_path: 
 
 
 @pytest.mark.parametrize("mode", [0o640, 0o604, 0o660, 0o644, 0o601])
-def test_a_token_file_that_others_can_touch_is_not_used(mode: int, tmp_path: Path) -> None:
+def test_token_file_with_insecure_permissions_is_not_used(mode: int, tmp_path: Path) -> None:
     path = tmp_path / TOKEN_FILE_NAME
     write_token_file(path, "hvs.stored")
     path.chmod(mode)
@@ -137,7 +137,7 @@ def test_address_without_port_gets_default_port() -> None:
     assert [parse_address("https://node-4/"), parse_address("node-4", 8201)] == ["node-4:8200", "node-4:8201"]
 
 
-def test_the_ca_comes_from_a_file_else_from_pem_text_else_from_a_directory(tmp_path: Path) -> None:
+def test_ca_precedence_is_file_then_pem_then_directory(tmp_path: Path) -> None:
     def pem(body: str) -> str:
         return f"-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----"
 

@@ -13,7 +13,9 @@ BOTH = pytest.mark.parametrize("kind", [Client, AsyncClient])
 
 @BOTH
 @pytest.mark.parametrize("copied", [copy.copy, copy.deepcopy])
-def test_a_copy_has_a_token_of_its_own(kind: type[Client | AsyncClient], copied: type[Client | AsyncClient]) -> None:
+def test_copied_client_has_independent_token(
+    kind: type[Client | AsyncClient], copied: type[Client | AsyncClient]
+) -> None:
     client = kind(ClientConfig(token="first"))
     client.token = "second"
     other = copied(client)

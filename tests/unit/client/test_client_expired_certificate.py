@@ -39,7 +39,7 @@ def expired(tmp_path: Path) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("flags", [(), ("-tls-skip-verify",)])
-def test_an_expired_certificate_is_named_and_how_to_renew_it(
+def test_expired_certificate_error_has_renewal_hint(
     app: App, tmp_path: Path, expired: str, flags: tuple[str, ...], capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run(["token", "lookup", f"-address={expired}", f"-ca-cert={tmp_path}/ca.crt", "-token=x", *flags], app) == 2

@@ -104,12 +104,12 @@ def test_call_with_single_use_mfa_code_waits_for_response(call: Call[LogicalResp
     assert "x-holdfast-request-id" in dict(attempt.metadata), "an answer that was lost is given again"
 
 
-def test_a_paused_node_is_left_for_the_next_one(nodes: list[FakeNode]) -> None:
+def test_client_fails_over_from_paused_node(nodes: list[FakeNode]) -> None:
     with paused(nodes[0]), impatient(nodes) as client:
         assert client.kv.put("a", {"n": 1}).version == 1
 
 
-def test_a_node_killed_during_a_write_is_left_and_the_write_happens_once(nodes: list[FakeNode], client: Client) -> None:
+def test_write_fails_over_from_killed_node_and_applies_once(nodes: list[FakeNode], client: Client) -> None:
     server = nodes[0]._server
     assert server is not None
     nodes[0].faults.append(lambda: server.stop(0) and None)
@@ -156,7 +156,7 @@ def test_retry_error_does_not_hide_unknown_outcome(
     assert nodes[0].cluster.calls
 
 
-def test_an_election_is_waited_for(nodes: list[FakeNode]) -> None:
+def test_client_waits_for_election(nodes: list[FakeNode]) -> None:
     waits: list[float] = []
     for node in nodes:
         node.faults.extend([errors.NoLeader("an election is under way.", retry_after_ms=300)] * 2)
@@ -218,7 +218,7 @@ def test_certificate_for_another_name_is_rejected(nodes: list[FakeNode]) -> None
         client.kv.put("a", {})
 
 
-def test_reads_carry_no_request_id_and_say_when_they_may_be_stale(nodes: list[FakeNode], client: Client) -> None:
+def test_reads_send_stale_flag_and_no_request_id(nodes: list[FakeNode], client: Client) -> None:
     client.kv.put("a", {})
     client.kv.get("a", stale=True)
     client.kv.get("a")
@@ -241,7 +241,7 @@ class Lost:
         return ()
 
 
-def test_a_read_that_may_give_a_lease_carries_one_request_id_for_a_minute() -> None:
+def test_leased_read_reuses_request_id_for_one_minute() -> None:
     state = ClientState(ClientConfig(addresses=("a:1",), timeout_s=1000))
     calls = state.begin(logical.read("database/creds/web", None, stale=False), 0.0)
     ids = []

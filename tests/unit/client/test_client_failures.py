@@ -34,7 +34,7 @@ def told(error: HoldfastError) -> Rpc:
 
 
 @pytest.mark.parametrize("cls", BY_REASON.values(), ids=lambda cls: cls.reason)
-def test_every_error_of_the_table_arrives_as_it_was_sent(cls: type[HoldfastError]) -> None:
+def test_every_error_class_round_trips(cls: type[HoldfastError]) -> None:
     sent = cls("what happened", field="path", retry_after_ms=1234, details={"leader_id": "node-2"})
     got = translate(told(sent), "a:1").error
     assert type(got) is cls
@@ -61,7 +61,7 @@ def test_unknown_error_reason_keeps_its_message() -> None:
 
 
 @pytest.mark.parametrize("garbage", [b"\xff\xff\xff", b"", rich_status(errors.Sealed("x")).SerializeToString()[:9]])
-def test_details_that_cannot_be_read_count_as_none(garbage: bytes) -> None:
+def test_malformed_error_details_are_ignored(garbage: bytes) -> None:
     failure = translate(Rpc(grpc.StatusCode.NOT_FOUND, "x", [("grpc-status-details-bin", garbage)]), "a:1")
     assert type(failure.error) is errors.NotFound
 
@@ -86,7 +86,7 @@ TLS = [
 
 
 @pytest.mark.parametrize(("text", "words"), NEVER_CONNECTED)
-def test_a_call_that_never_left_names_the_address_and_may_be_repeated(text: str, words: str) -> None:
+def test_unsent_call_names_address_and_is_retryable(text: str, words: str) -> None:
     failure = translate(Rpc(grpc.StatusCode.UNAVAILABLE, text), "a:1")
     assert type(failure.error) is errors.Unavailable
     assert words in failure.error.message
@@ -131,7 +131,7 @@ def test_final_timeout_does_not_hide_earlier_error() -> None:
     assert raised.value.message.endswith("Previous error: the database does not answer")
 
 
-def test_a_message_that_is_too_large_is_not_sent_again() -> None:
+def test_oversized_message_is_not_retried() -> None:
     failure = translate(Rpc(grpc.StatusCode.RESOURCE_EXHAUSTED, "Received message larger than max (9 vs. 4)"), "a:1")
     assert type(failure.error) is errors.InvalidArgument
 

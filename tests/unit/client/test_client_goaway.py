@@ -31,7 +31,7 @@ async def next_call(reader: asyncio.StreamReader) -> int:
 @pytest.mark.parametrize(
     ("processed", "error", "calls"), [(False, errors.PermissionDenied, 2), (True, errors.OutcomeUnknown, 1)]
 )
-async def test_a_call_that_is_not_idempotent_crosses_a_goaway(processed: bool, error: type, calls: int) -> None:
+async def test_non_idempotent_call_is_retried_after_goaway(processed: bool, error: type, calls: int) -> None:
     received: list[int] = []
     connections: list[asyncio.Task] = []
 

@@ -109,7 +109,7 @@ async def test_only_reads_are_hedged(nodes: list[FakeNode], what: str) -> None:
         assert len(nodes[0].cluster.calls) == 2
 
 
-async def test_first_node_that_fails_late_leaves_the_response_to_the_second(nodes: list[FakeNode]) -> None:
+async def test_hedged_read_uses_second_response_if_first_node_fails_late(nodes: list[FakeNode]) -> None:
     second_is_asked, first_has_failed = threading.Event(), threading.Event()
 
     def fail() -> None:
@@ -130,7 +130,7 @@ async def test_first_node_that_fails_late_leaves_the_response_to_the_second(node
         assert len(nodes[0].cluster.calls) == 3
 
 
-async def test_a_cancelled_read_ends_both_calls(nodes: list[FakeNode]) -> None:
+async def test_cancelled_hedged_read_cancels_both_calls(nodes: list[FakeNode]) -> None:
     silence = threading.Event()
     async with AsyncClient(config_for(nodes)) as client:
         await client.kv.put("a", {"n": 1})

@@ -28,7 +28,7 @@ def ended(pidfd: int, within_s: float) -> bool:
     return bool(select.select([pidfd], [], [], within_s)[0])
 
 
-def test_children_end_when_their_parent_is_killed_with_sigkill() -> None:
+def test_children_exit_when_parent_gets_sigkill() -> None:
     parent = subprocess.Popen([sys.executable, "-c", PARENT], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     assert parent.stdout is not None
     assert parent.stdin is not None
@@ -66,7 +66,7 @@ print(sum(child.poll() is None for child in children))
 """
 
 
-def test_children_of_threads_that_start_together_live_on() -> None:
+def test_children_spawned_by_concurrent_threads_survive() -> None:
     done = subprocess.run([sys.executable, "-c", CROWD], capture_output=True, text=True, timeout=60)
     assert done.stdout.strip() == "8", done.stderr
 

@@ -55,7 +55,7 @@ def test_malformed_token_is_rejected_without_echo(token: str) -> None:
         assert silent(str(raised.value))
 
 
-def test_an_error_holds_nothing_of_the_request(tmp_path: Path) -> None:
+def test_error_retains_no_request_data(tmp_path: Path) -> None:
     with FakeNode(tmp_path / "ca") as node:
         config = ClientConfig(addresses=node.address, token="hvs.planted-token", ca_file=node.ca_file)
         told: list[BaseException] = []

@@ -21,7 +21,7 @@ def config_for(nodes: list[FakeNode], timeout_s: float = 30.0) -> ClientConfig:
     )
 
 
-def test_a_write_is_not_sent_again_after_a_suspension(nodes: list[FakeNode], machine: Suspension) -> None:
+def test_write_is_not_retried_after_suspension(nodes: list[FakeNode], machine: Suspension) -> None:
     nodes[0].faults.append(AfterServing("?"))
     with (
         Client(config_for(nodes, timeout_s=86_400), sleep=lambda _: machine.last(NIGHT_S)) as client,
@@ -31,9 +31,7 @@ def test_a_write_is_not_sent_again_after_a_suspension(nodes: list[FakeNode], mac
     assert nodes[0].cluster.methods() == ["Put"]
 
 
-async def test_a_write_of_the_asyncio_client_is_not_sent_again_either(
-    nodes: list[FakeNode], machine: Suspension
-) -> None:
+async def test_async_write_is_not_retried_after_suspension(nodes: list[FakeNode], machine: Suspension) -> None:
     async def suspended(_seconds: float) -> None:
         machine.last(NIGHT_S)
 
@@ -44,7 +42,7 @@ async def test_a_write_of_the_asyncio_client_is_not_sent_again_either(
     assert nodes[0].cluster.methods() == ["Put"]
 
 
-def test_a_suspension_during_an_attempt_ends_a_write(nodes: list[FakeNode], machine: Suspension) -> None:
+def test_suspension_during_attempt_aborts_write(nodes: list[FakeNode], machine: Suspension) -> None:
     def suspended() -> None:
         machine.last(NIGHT_S)
         nodes[0].stop()

@@ -45,7 +45,7 @@ def in_new_york() -> Iterator[None]:
         "@1774184700",
     ],
 )
-def test_the_usual_forms_name_the_same_time(text: str) -> None:
+def test_common_time_formats_parse_to_same_instant(text: str) -> None:
     assert parse_time(text, NOW, field="-at") == datetime(2026, 3, 22, 13, 5, tzinfo=UTC)
 
 

@@ -70,7 +70,7 @@ async def test_leader_change_or_write_conflict_is_not_a_failure(kind: type[Excep
     assert not rig.failures
 
 
-async def test_a_loop_that_never_began_can_be_stopped() -> None:
+async def test_unstarted_loop_can_be_stopped() -> None:
     rig = Rig()
     await LeaderLoop(
         "work", rig.step, runtime=Runtime(on_fatal=rig.ended.set_result), on_failure=rig.failures.append

@@ -68,7 +68,7 @@ def replying(*responses: bytes, heads: list[bytes] | None = None) -> Callable[[s
         b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1;",
     ],
 )
-def test_the_deadline_covers_a_response_that_trickles(start: bytes) -> None:
+def test_deadline_covers_slow_response(start: bytes) -> None:
     done = threading.Event()
 
     def trickle(peer: socket.socket) -> None:
@@ -94,14 +94,14 @@ def test_the_deadline_covers_a_response_that_trickles(start: bytes) -> None:
     ],
     ids=["large body", "large headers", "incomplete body", "not HTTP"],
 )
-def test_a_bad_response_is_an_error_that_does_not_quote_it(response: bytes, error: type[Exception]) -> None:
+def test_bad_response_raises_error_without_echo(response: bytes, error: type[Exception]) -> None:
     with serving(replying(response)) as url, pytest.raises(error) as raised:
         http.request("GET", url, limits=LIMITS)
     assert "secret" not in str(raised.value)
     assert describe_error(raised.value) == str(raised.value)  # the audit broker logs the reason, not only the class
 
 
-def test_an_invalid_header_is_an_error_that_does_not_quote_it() -> None:
+def test_invalid_header_raises_error_without_echo() -> None:
     with serving(read_head) as url, pytest.raises(http.HttpError) as raised:
         http.request("GET", url, limits=LIMITS, headers={"Authorization": "secret\r\nX: y"})
     assert "secret" not in str(raised.value)

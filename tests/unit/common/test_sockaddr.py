@@ -28,7 +28,7 @@ ADDRESSES = [
         ('{{ GetAllInterfaces | include "flags" "down" | join "name" "," }}', "eth2"),
     ],
 )
-def test_addresses_are_selected(template: str, expected: str) -> None:
+def test_sockaddr_template_selects_addresses(template: str, expected: str) -> None:
     assert evaluate(template, ADDRESSES) == expected
 
 

@@ -50,7 +50,7 @@ async def count_reads(node: CoreNode, work: Callable[[], Awaitable[object]]) -> 
 
 
 @pytest.mark.parametrize("secondary", [False, True])
-async def test_background_jobs_read_the_same_whatever_the_number_of_idle_mounts_and_namespaces(secondary: bool) -> None:
+async def test_background_job_cost_is_independent_of_idle_mounts_and_namespaces(secondary: bool) -> None:
     node = await CoreNode().bootstrap()
     shared = {"index": MountIndex(node.consensus, node.open_barrier), "secondary": lambda: secondary}
     periodic, housekeeper = node.periodic_work(KvEngine(), **shared), node.housekeeper(**shared)

@@ -104,7 +104,7 @@ async def test_help_describes_mount_and_path() -> None:
     assert "(boolean, default: true)" in token, "as it is typed"
 
 
-async def test_one_mount_can_be_described_alone_and_too_many_are_cut_with_a_warning() -> None:
+async def test_openapi_covers_single_mount_and_truncates_many_with_warning() -> None:
     node, _ = await node_with()
     one = await node.ask("read", "sys/internal/specs/openapi", {"mount": "team/web/"})
     assert {path.split("/")[1] for path in one["paths"]} == {"team"}

@@ -175,7 +175,7 @@ async def _odd(trial: Trial, one: Declared) -> None:
 
 
 @pytest.mark.slow
-async def test_odd_values_are_served_or_rejected_without_a_trace(caplog: pytest.LogCaptureFixture) -> None:
+async def test_unusual_values_are_served_or_rejected_without_echo(caplog: pytest.LogCaptureFixture) -> None:
     """What the forms take and nobody sends: no handler fails at it, and none repeats it in a refusal."""
     await _try_all(caplog, _odd)
 
@@ -185,7 +185,7 @@ class _Kept(msgspec.Struct):
     format: int = 1
 
 
-def test_a_record_that_could_not_be_read_again_is_not_stored() -> None:
+def test_undecodable_record_is_not_stored() -> None:
     view, number = MemoryView(), json.loads("20301231")
     with pytest.raises(InvalidArgument, match="cannot be stored"):
         save(view, "kept", _Kept(name=number))

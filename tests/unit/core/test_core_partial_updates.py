@@ -126,7 +126,7 @@ async def test_response_shapes_match_vault() -> None:
     assert await node.ask("read", "auth/aws/config/certificate/c") == {"aws_public_cert": pem, "type": "identity"}
 
 
-async def test_a_mount_keeps_the_headers_that_clients_of_vault_give_it() -> None:
+async def test_mount_stores_vault_header_settings() -> None:
     node = await node_with(PkiEngine)
     given = {"passthrough_request_headers": ["If-Modified-Since"], "allowed_response_headers": ["Location"]}
     await node.ask("update", "sys/mounts/pki/tune", given)

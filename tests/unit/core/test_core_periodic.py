@@ -75,7 +75,7 @@ async def test_unfinished_periodic_task_continues_immediately() -> None:
     assert await turns(node, "a") == 3
 
 
-async def test_follower_does_nothing_and_a_new_leader_begins_again() -> None:
+async def test_periodic_tasks_skip_followers_and_restart_on_new_leader() -> None:
     engine = Clockwork()
     node, work = await node_with(engine, "a")
     await work.step()

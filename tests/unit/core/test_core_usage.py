@@ -92,7 +92,7 @@ async def test_all_namespaces_are_counted() -> None:
     assert (await rig.usage(1)).reported[Measure.SECRETS, "kv"] == 5
 
 
-async def test_only_an_unsealed_leader_has_a_result(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_usage_is_reported_only_by_unsealed_leader(monkeypatch: pytest.MonkeyPatch) -> None:
     rig, disabled = Rig(), Rig(interval_s=0)
     for each in (rig, disabled):
         await each.node.bootstrap()

@@ -40,21 +40,21 @@ def test_ldif_value_cannot_inject_attributes() -> None:
     assert ("add", "userPassword", (odd.encode(),)) in step.changes
 
 
-def test_the_password_of_active_directory_is_in_quotes_and_utf_16() -> None:
+def test_active_directory_password_is_quoted_utf_16() -> None:
     value = '{{ printf "%q" .Password | utf16le | base64 }}'
     text = f"dn: cn=x\nchangetype: modify\nreplace: unicodePwd\nunicodePwd:: {value}\n-\n"
     [step] = ldif.render(ldif.parse(text, "creation_ldif"), facts(Password="s3cr3t"), "creation_ldif")
     assert step.changes == (("replace", "unicodePwd", ('"s3cr3t"'.encode("utf-16-le"),)),)
 
 
-def test_no_password_gets_into_a_dn() -> None:
+def test_dn_cannot_contain_password() -> None:
     entries = ldif.parse("dn: cn={{.Password}}\nchangetype: delete", "deletion_ldif")
     with pytest.raises(InvalidArgument, match=r"available fields: \.DisplayName"):
         ldif.render(entries, facts(Password="s3cr3t"), "deletion_ldif")
 
 
 @pytest.mark.parametrize("what", ["random 8", "uuid", ".ExpirationTimeSeconds"])
-def test_a_dn_is_the_same_when_its_entry_is_removed(what: str) -> None:
+def test_dn_template_rejects_non_reproducible_values(what: str) -> None:
     entries = ldif.parse(f"dn: cn={{{{.Username}}}}-{{{{{what}}}}}\nchangetype: delete", "deletion_ldif")
     with pytest.raises(InvalidArgument, match=r"random value in a dn|available fields"):
         ldif.render(entries, facts(Username="ada", ExpirationTimeSeconds="7"), "deletion_ldif")
@@ -95,7 +95,7 @@ def test_label_selector_matches_like_kubernetes() -> None:
     assert parse_rules(aliases) == [], "a few aliases say gigabytes"
 
 
-def test_a_policy_changes_for_one_member_only() -> None:
+def test_gcp_iam_policy_update_affects_only_one_member() -> None:
     theirs = {"role": "roles/viewer", "members": ["user:ada"]}
     conditional = {"role": "roles/viewer", "members": ["user:bob"], "condition": {"expression": "x"}}
     policy = {"etag": "7", "bindings": [theirs, conditional]}
@@ -114,7 +114,7 @@ def test_a_policy_changes_for_one_member_only() -> None:
     ["projects/shop", "projects/shop/serviceAccounts/a@b", "projects/shop/topics/t", "projects/shop/secrets/s",
      "projects/shop/locations/eu/keyRings/r", "buckets/b"],
 )  # fmt: skip
-def test_policies_are_read_with_their_conditions(resource: str) -> None:
+def test_gcp_iam_policies_are_read_with_conditions(resource: str) -> None:
     place = bindings.policy_endpoint(resource)
     assert place is not None
     _, path, body = place.read
@@ -361,7 +361,7 @@ async def test_a_scheduled_rotation_is_audited_once_and_only_when_it_succeeds() 
     assert events == [("periodic_effect", "static_role.rotate", "aws/static-roles/app")]
 
 
-async def test_no_two_static_roles_change_the_key_of_one_user() -> None:
+async def test_static_roles_cannot_share_user_key() -> None:
     role = {"username": "app", "rotation_period": "1h"}
     rig = await mounted_node(AwsEngine(UnansweredAws()), {"static-roles/first": role})
     with pytest.raises(InvalidArgument, match="delete that one first"):

@@ -43,7 +43,7 @@ def describe_lease(rig: CoreNode, name: str, mount: str = "ssh", **more: Any) ->
     return {"lease_id": f"{mount}/creds/web/{name}", **times, "data": {"otp": name, "ip": "10.0.0.1"}, **more}
 
 
-async def test_a_lease_whose_token_has_ended_is_reported_and_revoked() -> None:
+async def test_lease_of_expired_token_is_reported_and_revoked() -> None:
     rig = await start_import(SshEngine())
     leases = [describe_lease(rig, "ended", token="hvs.unknown"), describe_lease(rig, "owned", token=rig.token)]
     response = await rig.core.handle(rig.request("update", "sys/leases/import", {"leases": leases}))

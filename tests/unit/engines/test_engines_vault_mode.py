@@ -46,7 +46,7 @@ async def mount(kind: str, *, mode: bool) -> VaultClient:
     return api
 
 
-async def test_certificate_contents(mode: bool) -> None:
+async def test_vault_mode_certificate_contents(mode: bool) -> None:
     api = await mount("pki", mode=mode)
     verbatim = parsed(await api.write("m/sign-verbatim", csr=request("a.test"), ttl="1h", signature_bits=512))
     assert (b"\x13\x06a.test" in verbatim.subject.public_bytes()) == mode
@@ -57,7 +57,7 @@ async def test_certificate_contents(mode: bool) -> None:
     assert (signed.not_valid_after_utc - signed.not_valid_before_utc).total_seconds() == (3630 if mode else 3600)
 
 
-async def test_role_defaults(mode: bool) -> None:
+async def test_vault_mode_role_defaults(mode: bool) -> None:
     api = await mount("pki", mode=mode)
     await api.write("m/roles/r", serial_number_source="json")
     role = await api.write("m/roles/r", cn_validations=[], issuer_ref="later")
@@ -65,7 +65,7 @@ async def test_role_defaults(mode: bool) -> None:
     assert (role["cn_validations"], role["signature_bits"], role["serial_number_source"]) == expected
 
 
-async def test_issuer_responses(mode: bool) -> None:
+async def test_vault_mode_issuer_responses(mode: bool) -> None:
     api = await mount("pki", mode=mode)
     assert (await api.read("m/issuer/root"))["revocation_signature_algorithm"] == ("ECDSAWithSHA256" if mode else "")
     assert ((await api.send("read", "m/issuer/root/crl/delta")).raw is None) == mode
@@ -78,7 +78,7 @@ async def test_issuer_responses(mode: bool) -> None:
     assert (await api.write("m/issuer/root", usage="crl-signing"))["issuer_name"] == ("" if mode else "root")
 
 
-async def test_ssh_public_key(mode: bool) -> None:
+async def test_vault_mode_ssh_public_key(mode: bool) -> None:
     api, private = await mount("ssh", mode=mode), keys.new_key("ed25519", 0)
     written = f"{keys.public_of(private)} ca@example.test\n"
     assert bool(await api.write("m/config/ca", private_key=keys.pem_of(private), public_key=written)) == mode

@@ -8,7 +8,7 @@ from holdfast.proto.errors import InvalidArgument
 
 
 @pytest.mark.parametrize(("parse", "limit"), [(vault._query, 1000), (azure.query_of, 100)])
-def test_the_error_names_the_limit(parse, limit):
+def test_query_limit_error_names_limit(parse, limit):
     assert parse(b"&".join([b"a=1"] * limit))
     with pytest.raises(InvalidArgument, match=f"the query has more than {limit} parameters"):
         parse(b"&".join([b"a=1"] * (limit + 1)))

@@ -136,7 +136,7 @@ async def test_a_burst_of_logins_on_a_busy_host_is_paced_and_not_rejected() -> N
     assert (len(rig.served), rig.shed) == (2000, [])
 
 
-async def test_requests_are_rejected_after_the_node_has_worked_too_long_on_others() -> None:
+async def test_requests_are_shed_after_sustained_overload() -> None:
     rig = Rig(await CoreNode().bootstrap())
     flood = [rig.send(LOGIN) for _ in range(500)]
     await iterations(2)
@@ -148,7 +148,7 @@ async def test_requests_are_rejected_after_the_node_has_worked_too_long_on_other
 
 
 @pytest.mark.parametrize(("limit", "value"), [("WAITING_MAX", 10), ("WAITING_BYTES_MAX", 10_500)])
-async def test_a_lane_is_bounded(limit: str, value: int, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_priority_lane_is_bounded(limit: str, value: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shedding, limit, value)
     rig = Rig(await CoreNode().bootstrap())
     rig.has_capacity = False
@@ -220,7 +220,7 @@ async def test_each_protocol_returns_its_own_retryable_error(
     assert header in start["headers"]
 
 
-async def test_every_probe_of_the_system_service_has_a_lane_of_its_own() -> None:
+async def test_each_system_probe_has_separate_priority_lane() -> None:
     async with serving_node() as front:
         methods = methods_of(sys_pb2.DESCRIPTOR.services_by_name["SysService"], front.sys)
     probes = {path for path, rpc in methods.items() if not rpc.entry.counted}

@@ -135,7 +135,7 @@ async def test_a_large_secret_is_stored_and_read_with_its_exact_spelling(body: b
     [MANY_VALUES, MANY_BYTES, b'{"a":[%b]}' % b",".join([b"9" * 4000] * 10), b'{"a":"%b"}' % (b"%" * 5000)],
     ids=["many values", "many bytes", "long integers", "many escapes"],
 )
-async def test_a_login_takes_no_large_body(body: bytes) -> None:
+async def test_login_rejects_large_body(body: bytes) -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
     status, response = await told(node.core.handle, "POST", "auth/userpass/login/a", body, token="")

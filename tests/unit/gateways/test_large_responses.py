@@ -65,7 +65,7 @@ async def _node(device: Recorder | None = None) -> CoreNode:
 @secrets
 @pytest.mark.parametrize("path", ["cubbyhole/x", "plain/x", "secret/data/x"])
 @pytest.mark.parametrize("uses", [0, 10])
-async def test_writes_and_reads_over_http_and_grpc(path: str, secret: bytes, uses: int) -> None:
+async def test_large_secret_round_trips_over_http_and_grpc(path: str, secret: bytes, uses: int) -> None:
     node = await _node()
     token = await node.token_by("auth/token/create", {"policies": ["root"], "num_uses": uses})
     body = b'{"data":%b}' % secret if "data" in path else secret
@@ -84,7 +84,7 @@ async def test_writes_and_reads_over_http_and_grpc(path: str, secret: bytes, use
 
 
 @secrets
-async def test_reads_for_a_caller_that_needs_parsed_data(secret: bytes) -> None:
+async def test_large_read_is_parsed_off_event_loop(secret: bytes) -> None:
     device, data = Recorder(), json_codec.loads(secret)
     node = await _node(device)
     await node.ask("update", "plain/x", data)
@@ -104,7 +104,7 @@ async def test_a_large_unversioned_secret_keeps_its_ttl_and_is_audited_as_one_ha
 
 
 @secrets
-async def test_wrapping_and_a_repeated_unwrap(secret: bytes) -> None:
+async def test_large_response_is_wrapped_and_unwrap_is_retried(secret: bytes) -> None:
     node, data = await _node(), json_codec.loads(secret)
     wrap = Request(operation=Operation.UPDATE, path="sys/wrapping/wrap", data=data, token=node.token, wrap_ttl_s=60)
     with no_large_json_on_the_loop():
@@ -114,7 +114,7 @@ async def test_wrapping_and_a_repeated_unwrap(secret: bytes) -> None:
 
 
 @secrets
-async def test_a_forwarded_request_and_its_response(secret: bytes) -> None:
+async def test_large_request_and_response_are_forwarded(secret: bytes) -> None:
     class Loopback:
         """Peer calls that this process serves, and metrics that count nothing."""
 
@@ -137,7 +137,7 @@ async def test_a_forwarded_request_and_its_response(secret: bytes) -> None:
         assert (await PeerForwarder(peers, peers).forward("node-1", request)).data == request.data
 
 
-async def test_a_caller_that_is_cancelled_just_before_its_turn_in_a_worker_pool_gets_no_other_error() -> None:
+async def test_cancellation_in_worker_pool_queue_raises_no_other_error() -> None:
     pool, blocked = WorkerPool(running_max=1), threading.Event()
     running, waiting = (asyncio.create_task(pool.run(blocked.wait)) for _ in range(2))
     await asyncio.sleep(0)

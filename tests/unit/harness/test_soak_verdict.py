@@ -18,14 +18,14 @@ STEADY: dict[str, Callable[[int], float]] = {
 
 
 @pytest.mark.parametrize("shape", ["constant", "warm-up", "compactions", "late spikes"])
-def test_a_leak_is_found_under_noise(shape: str) -> None:
+def test_leak_is_detected_despite_noise(shape: str) -> None:
     for seed in range(50):
         noise = random.Random(seed)
         assert trend([STEADY[shape](n) + noise.uniform(-1, 1) + n / 2 for n in SAMPLES], TOLERANCE).growing
 
 
 @pytest.mark.parametrize("shape", STEADY)
-def test_a_steady_series_is_level_under_noise(shape: str) -> None:
+def test_noisy_steady_series_is_not_a_leak(shape: str) -> None:
     for seed in range(50):
         noise = random.Random(seed)
         assert not trend([STEADY[shape](n) + noise.uniform(-1, 1) for n in SAMPLES], TOLERANCE).growing

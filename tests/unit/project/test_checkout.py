@@ -68,7 +68,7 @@ def test_no_package_is_built_from_a_checkout_without_links(without_links: Path) 
     assert "lacks its symbolic links" in ran.stderr
 
 
-def test_both_distributions_need_the_same_of_the_client() -> None:
+def test_both_distributions_have_same_client_dependencies() -> None:
     whole, client = (
         tomllib.loads((ROOT / folder / "pyproject.toml").read_text())["project"] for folder in ("", "packaging/client")
     )

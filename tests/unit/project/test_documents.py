@@ -109,7 +109,7 @@ def parse(words: list[str]) -> None:
         command, context = below, below.make_context(name, arguments, parent=context)
 
 
-def test_every_command_in_the_documents_can_be_typed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_every_documented_command_parses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for variable in ("HOME", "XDG_CONFIG_HOME", "ZDOTDIR"):  # parsing -autocomplete-install writes to these
         monkeypatch.setenv(variable, str(tmp_path))
     (tmp_path / ".bashrc").touch()

@@ -12,7 +12,7 @@ ROOT = Path(__file__).resolve().parents[3]
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
-def test_a_mutant_fits_the_source_exactly_once_and_leaves_it_readable(mutant: Mutant) -> None:
+def test_mutant_matches_source_once_and_compiles(mutant: Mutant) -> None:
     text = (ROOT / mutant.edit.file).read_text()
     mutated = mutant.edit.applied(text)
     compile(mutated, mutant.edit.file, "exec")
@@ -20,7 +20,7 @@ def test_a_mutant_fits_the_source_exactly_once_and_leaves_it_readable(mutant: Mu
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
-def test_the_tests_that_must_notice_a_mutant_exist(mutant: Mutant) -> None:
+def test_tests_referenced_by_mutant_exist(mutant: Mutant) -> None:
     assert mutant.tests
     for test in mutant.tests:
         file, _, name = test.partition("::")
@@ -30,6 +30,6 @@ def test_the_tests_that_must_notice_a_mutant_exist(mutant: Mutant) -> None:
             assert (ROOT / file).with_name("scripts").joinpath(parameter.removesuffix("]") + ".txt").is_file(), test
 
 
-def test_every_mutant_has_its_own_name() -> None:
+def test_mutant_names_are_unique() -> None:
     names = [mutant.name for mutant in MUTANTS]
     assert len(names) == len(set(names)) >= 25

@@ -68,5 +68,5 @@ def test_generated_stubs_describe_the_protos() -> None:
 
 
 @pytest.mark.parametrize("name", ["README.md", "CHANGELOG.md", "LICENSE", "DESIGN.md", "Makefile"])
-def test_the_project_has_its_documents(name: str) -> None:
+def test_required_documents_exist(name: str) -> None:
     assert (ROOT / name).stat().st_size > 0

@@ -51,7 +51,7 @@ def test_the_stubs_are_generated_for_the_oldest_supported_runtime() -> None:
         assert f"# Protobuf Python Version: {pins('lowest')['protobuf']}\n" in stub.read_text(), "run 'make proto'"
 
 
-def test_no_lock_names_a_package_source() -> None:
+def test_lock_files_contain_no_index_url() -> None:
     """pip-compile can copy the settings of the machine that it runs on."""
     locks = list((ROOT / "requirements").glob("*.txt"))
     assert locks

@@ -12,7 +12,7 @@ from holdfast.server.config import ApiConfig, ClusterConfig, NodeConfig, TlsFile
 DAY_S = 86_400.0
 
 
-async def test_the_log_warns_of_a_certificate_before_it_ends_and_at_its_end(tmp_path: Path) -> None:
+async def test_certificate_expiry_is_logged_before_and_at_expiry(tmp_path: Path) -> None:
     pki.create_ca(tmp_path, "test")
     files = pki.issue_node(tmp_path, "node-1", days=60)
     tls = TlsFiles(cert_file=str(files.cert_file), key_file=str(files.key_file), ca_file=str(tmp_path / "ca.crt"))

@@ -20,7 +20,7 @@ DELAYS = st.integers(0, 64).map(lambda steps: steps / 64)  # exact as floats
 
 
 @given(st.lists(st.tuples(SKEWS, DELAYS, DELAYS), min_size=1))
-def test_the_error_is_within_the_fastest_round_trip_whatever_the_own_clock_does(
+def test_clock_offset_error_is_bounded_by_fastest_round_trip(
     readings: list[tuple[int, float, float]],
 ) -> None:
     now_s, skew_s, best_s = 1e6, 0, float("inf")
@@ -85,7 +85,7 @@ class Member:
 
 
 @virtual
-async def test_reads_wait_until_a_follower_has_had_a_leaders_time() -> None:
+async def test_follower_reads_wait_for_clock_sync_with_leader() -> None:
     members = Members(a=0, b=-120, c=7)
     follower = members.syncs["b"]
     members.elect("a")

@@ -68,7 +68,7 @@ def set_at(path: str, value: object) -> dict[str, Any]:
     return config  # type: ignore[no-any-return]
 
 
-def test_a_good_document_is_completed_with_absolute_paths_and_advertised_addresses() -> None:
+def test_valid_config_gets_absolute_paths_and_advertised_addresses() -> None:
     config = parse(yaml.safe_dump(good()), FILE)
     assert config.api.advertise == "127.0.0.1:8200"
     assert config.cluster.tls.key_file == "/etc/holdfast/node-1.key"
@@ -183,7 +183,7 @@ def preflight(folder: Path) -> None:
     check(load(file), file=file, now=NOW)
 
 
-def test_good_files_pass(node_files: Path) -> None:
+def test_valid_tls_files_are_accepted(node_files: Path) -> None:
     preflight(node_files)
 
 
@@ -199,7 +199,7 @@ def test_invalid_certificate_file_is_named(node_files: Path) -> None:
         preflight(node_files)
 
 
-def test_key_that_anyone_can_read_is_rejected(node_files: Path) -> None:
+def test_world_readable_key_is_rejected(node_files: Path) -> None:
     key = node_files / "certs" / "node-1.key"
     key.chmod(0o644)
     preflight(node_files)  # the folder keeps other users out
@@ -268,7 +268,7 @@ def test_reading_the_configuration_changes_nothing(node_files: Path) -> None:
     ("given", "grace_s"),
     [("15s", 15), ("2s", 2), (20, 20), (2.5, 2.5), ("1m30s", 90), ("1500ms", 1.5), ("30", 30), ("24h", 86400)],
 )
-def test_the_grace_is_a_duration_or_plain_seconds(given: object, grace_s: float) -> None:
+def test_grace_period_accepts_duration_or_seconds(given: object, grace_s: float) -> None:
     config = good()
     config["seal"] = {"quorum_loss_grace": given}
     assert parse(yaml.safe_dump(config), FILE).seal.grace_s == grace_s
@@ -310,7 +310,7 @@ def test_default_seal_has_15_second_grace_and_manual_unseal() -> None:
         ({"share_with_peers": "some"}, "seal.share_with_peers"),
     ],
 )
-def test_seal_section_that_cannot_be_used_is_rejected_by_field(section: dict[str, Any], field: str) -> None:
+def test_invalid_seal_section_is_rejected_by_field(section: dict[str, Any], field: str) -> None:
     config = good()
     config["seal"] = section
     with pytest.raises(ConfigError) as refused:
@@ -343,14 +343,14 @@ def test_key_sharing_is_enabled_by_peer_unseal_or_explicitly(section: dict[str, 
         ({"module": "m.so", "token": "t", "pin": "1234", "pin_env": "PIN"}, "hsm.pin_file: set exactly one"),
     ],
 )
-def test_hsm_that_cannot_be_used_is_rejected_by_field(section: dict[str, Any], field: str) -> None:
+def test_invalid_hsm_section_is_rejected_by_field(section: dict[str, Any], field: str) -> None:
     with pytest.raises(ConfigError) as refused:
         parse(yaml.safe_dump({**good(), "hsm": section}), FILE)
     assert field in str(refused.value)
     assert "1234" not in str(refused.value)
 
 
-def test_the_files_of_an_hsm_are_found_from_the_configurations_folder() -> None:
+def test_hsm_paths_are_relative_to_config() -> None:
     section = {"module": "/usr/lib/m.so", "token": "t", "pin_file": "hsm.pin"}
     hsm = parse(yaml.safe_dump({**good(), "hsm": section}), FILE).hsm
     assert hsm is not None
@@ -399,7 +399,7 @@ def test_log_tail_is_configurable_and_defaults_to_5000() -> None:
         ({"log_tails": 500}, "raft.log_tails: unknown field"),
     ],
 )
-def test_raft_section_that_cannot_be_used_is_rejected_by_field(section: dict[str, Any], field: str) -> None:
+def test_invalid_raft_section_is_rejected_by_field(section: dict[str, Any], field: str) -> None:
     config = good()
     config["raft"] = section
     with pytest.raises(ConfigError) as refused:
@@ -410,7 +410,7 @@ def test_raft_section_that_cannot_be_used_is_rejected_by_field(section: dict[str
 @pytest.mark.parametrize(
     ("given", "reserve_bytes"), [("auto", None), ("1GiB", 1 << 30), (0, 0), ("0", 0), (5000, 5000)]
 )
-def test_the_disk_reserve_is_a_size_or_found_by_the_node(given: str | int, reserve_bytes: int | None) -> None:
+def test_disk_reserve_is_explicit_size_or_automatic(given: str | int, reserve_bytes: int | None) -> None:
     assert disk_reserve_bytes(parse(yaml.safe_dump(good()), FILE)) is None
     assert disk_reserve_bytes(parse(yaml.safe_dump({**good(), "disk_reserve": given}), FILE)) == reserve_bytes
 

@@ -35,7 +35,7 @@ async def enrolment_of(cluster: KeyedCluster) -> enrolment.Enrolment:
 
 
 @virtual
-async def test_the_error_says_that_the_token_is_used_and_its_advice_works(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_used_token_error_has_working_hint(monkeypatch: pytest.MonkeyPatch) -> None:
     async with clusters("london", "paris", keys=True) as (london, paris):
         primary, secondary = await enrolment_of(london), await enrolment_of(paris)
         transitions = (await london.leading()).transitions

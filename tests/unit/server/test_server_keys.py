@@ -79,7 +79,7 @@ async def test_generate_root_needs_no_token_and_grants_root() -> None:
             await node.call(node.keys.GenerateRootUpdate, request)
 
 
-async def test_a_root_token_can_be_cancelled_and_begun_again() -> None:
+async def test_generate_root_can_be_cancelled_and_restarted() -> None:
     async with serving_node() as node:
         began = await node.call(node.keys.GenerateRootInit, pb.GenerateRootInitRequest())
         assert len(began.otp) == TOKEN_CHARS
@@ -144,7 +144,7 @@ async def test_only_unauthenticated_clients_are_rate_limited(monkeypatch: pytest
 
 
 @pytest.mark.parametrize("verify", [False, True])
-async def test_new_shares_in_force_get_out_even_if_their_outcome_is_not_audited(verify: bool) -> None:
+async def test_active_new_shares_are_returned_despite_audit_failure(verify: bool) -> None:
     class Full:
         """An audit device that takes the request and then nothing more."""
 

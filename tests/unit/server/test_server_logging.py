@@ -51,7 +51,7 @@ def test_an_event_is_one_json_line_with_node_level_time_and_logger(output: Outpu
     assert line["timestamp"].endswith("Z")
 
 
-def test_the_standard_librarys_loggers_arrive_the_same_way(output: Output) -> None:
+def test_stdlib_logging_uses_same_format(output: Output) -> None:
     logging.getLogger("other").warning("low on %s", "space", extra={"peer": "node-2", "token": MARKER})
     (line,) = output.lines()
     assert (line["event"], line["peer"], line["token"], line["node_id"]) == (
@@ -69,7 +69,7 @@ def test_the_standard_librarys_loggers_arrive_the_same_way(output: Output) -> No
         *("passphrase", "payload", "key", "root_key", "private_key", "keyring", "value"),
     ],
 )
-def test_fields_named_like_secrets_are_blanked_however_deep(output: Output, name: str) -> None:
+def test_secret_fields_are_redacted_at_any_depth(output: Output, name: str) -> None:
     structlog.stdlib.get_logger("x").info("e", **{name: MARKER}, deep={"in": [{name: MARKER}]})
     (line,) = output.lines()
     assert line[name] == REDACTED
@@ -83,7 +83,7 @@ def test_ordinary_fields_are_not_redacted(name: str) -> None:
     assert not is_sensitive(name)
 
 
-def test_bytes_are_never_shown(output: Output) -> None:
+def test_bytes_are_never_logged(output: Output) -> None:
     structlog.stdlib.get_logger("x").info("e", frame=MARKER.encode(), parts=[MARKER.encode()])
     (line,) = output.lines()
     assert line["frame"] == f"[{len(MARKER)} bytes]"
@@ -98,7 +98,7 @@ def fail() -> None:
 
 
 @pytest.mark.parametrize("library", ["structlog", "logging"])
-def test_an_exception_is_its_classes_and_frames_without_its_text(output: Output, library: str) -> None:
+def test_exception_is_logged_with_class_and_traceback_but_no_message(output: Output, library: str) -> None:
     logger: Any = structlog.stdlib.get_logger("x") if library == "structlog" else logging.getLogger("x")
     try:
         fail()
@@ -110,7 +110,7 @@ def test_an_exception_is_its_classes_and_frames_without_its_text(output: Output,
     assert line["level"] == "error"
 
 
-def test_our_own_errors_keep_their_text_which_is_safe(output: Output) -> None:
+def test_holdfast_errors_are_logged_with_message(output: Output) -> None:
     try:
         raise Corruption("the journal has a hole at 7")
     except Corruption:

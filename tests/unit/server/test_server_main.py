@@ -61,7 +61,7 @@ def test_errors_go_to_stderr_with_exit_code_1(arguments: tuple[str, ...], expect
     assert result.out == ""
 
 
-def test_a_development_node_says_that_its_port_is_taken() -> None:
+def test_dev_server_reports_port_in_use() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         result = started("dev", "--port", str(port))

@@ -23,7 +23,7 @@ def run(script: str) -> str:
     return result.stdout
 
 
-def test_auto_and_on_lock_where_the_system_allows_it_and_off_never_does() -> None:
+def test_mlock_follows_auto_on_and_off_settings() -> None:
     locked = "print([l for l in open('/proc/self/status') if l.startswith('VmLck')][0].split()[1] != '0')"
     assert "False" in run(f"print(lock_memory('off'))\n{locked}")
     if has_lock_capability():
@@ -31,7 +31,7 @@ def test_auto_and_on_lock_where_the_system_allows_it_and_off_never_does() -> Non
             assert "False" not in run(f"assert lock_memory('{mode}')\n{locked}")
 
 
-def test_without_permission_auto_continues_and_on_rejects() -> None:
+def test_mlock_denial_is_tolerated_by_auto_and_fails_on() -> None:
     drop = (
         "import ctypes\n"
         "resource.setrlimit(resource.RLIMIT_MEMLOCK, (65536, 65536))\n"

@@ -67,7 +67,7 @@ def test_the_ca_signs_certificates_and_nothing_else(folder: Path) -> None:
     assert days == 3650
 
 
-def test_a_node_certificate_names_the_node_and_serves_both_directions(folder: Path) -> None:
+def test_node_certificate_has_node_name_and_client_and_server_usage(folder: Path) -> None:
     files = issue_node(folder, "node-1", ["vault.example.com", "node-1"], ["127.0.0.1", "::1"])
     certificate = load(files.cert_file)
     (common_name,) = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
@@ -81,7 +81,7 @@ def test_a_node_certificate_names_the_node_and_serves_both_directions(folder: Pa
     certificate.verify_directly_issued_by(load(folder / "ca.crt"))
 
 
-def test_a_node_certificate_ends_no_later_than_its_ca(folder: Path) -> None:
+def test_node_certificate_expires_no_later_than_ca(folder: Path) -> None:
     certificate = load(issue_node(folder, "node-1", days=100_000).cert_file)
     assert certificate.not_valid_after_utc == load(folder / "ca.crt").not_valid_after_utc
 
@@ -152,13 +152,13 @@ def test_existing_files_are_not_overwritten(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("node_id", ["", "ca", "Node", "a/b", "..", "-a", "a-", "a" * 64, "n\n"])
-def test_unfit_node_id_is_rejected(folder: Path, node_id: str) -> None:
+def test_invalid_node_id_is_rejected(folder: Path, node_id: str) -> None:
     with pytest.raises(InvalidArgument) as caught:
         issue_node(folder, node_id)
     assert caught.value.field == "node_id"
 
 
-def test_unfit_names_addresses_and_days_are_rejected_by_field(folder: Path, tmp_path: Path) -> None:
+def test_invalid_names_addresses_and_days_are_rejected_by_field(folder: Path, tmp_path: Path) -> None:
     with pytest.raises(InvalidArgument) as caught:
         issue_node(folder, "node-1", dns_names=["not a name"])
     assert caught.value.field == "dns_names"
@@ -187,7 +187,7 @@ def test_issuing_without_usable_ca_gives_hint(folder: Path, tmp_path: Path) -> N
         issue_node(folder, "node-1")
 
 
-def test_folder_that_others_can_write_in_is_rejected(tmp_path: Path) -> None:
+def test_directory_writable_by_others_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "shared").mkdir()
     (tmp_path / "shared").chmod(0o777)
     with pytest.raises(FailedPrecondition, match="chmod"):
@@ -200,7 +200,7 @@ def test_an_expired_ca_issues_nothing(tmp_path: Path) -> None:
         issue_node(tmp_path / "old", "node-1")
 
 
-def test_a_renewed_certificate_is_for_the_same_key_and_names_and_later(tmp_path: Path) -> None:
+def test_renewal_preserves_key_and_names_and_extends_expiry(tmp_path: Path) -> None:
     tmp_path.chmod(0o700)
     create_ca(tmp_path, "test")
     files = issue_node(tmp_path, "node-1", ["one.example.org"], ["10.0.0.1"], days=2)

@@ -10,7 +10,7 @@ from holdfast.server.plugins import ENGINES, PLUGINS_MAX, load, served
 
 
 @pytest.mark.parametrize("attribute", ["NotesEngine", "notes"])
-def test_an_engine_is_loaded_from_its_class_or_as_it_is(attribute: str) -> None:
+def test_plugin_loads_from_class_or_instance(attribute: str) -> None:
     plugin = load([f"support.other_engines:{attribute}"])[-1]
     assert (plugin.type, plugin.kind, plugin.builtin, plugin.version) == ("notes", "secret", False, "1.2.3")
     assert served([plugin], "secret") == {"notes": plugin.engine}
@@ -33,14 +33,14 @@ def test_an_engine_is_loaded_from_its_class_or_as_it_is(attribute: str) -> None:
         ("support.other_engines:AnotherKv", "the type 'kv' is already used by a built-in engine"),
     ],
 )
-def test_entry_that_gives_no_engine_is_rejected_by_its_number(name: str, message: str) -> None:
+def test_invalid_plugin_entry_is_rejected_by_index(name: str, message: str) -> None:
     with pytest.raises(ConfigError) as refused:
         load(["support.other_engines:notes", name])
     assert str(refused.value).startswith(f"plugins[1]: {name!r}: ")
     assert message in str(refused.value)
 
 
-def test_a_type_is_given_once_and_the_number_of_entries_has_a_bound() -> None:
+def test_plugin_types_are_unique_and_count_is_limited() -> None:
     with pytest.raises(ConfigError, match=r"is already used by the plug-in 'support.other_engines:notes'"):
         load(["support.other_engines:notes", "support.other_engines:NotesEngine"])
     with pytest.raises(ConfigError, match="at most"):

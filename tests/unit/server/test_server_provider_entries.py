@@ -44,6 +44,6 @@ def test_reload_applies_valid_provider_entries_and_ignores_invalid_ones(tmp_path
     assert entries("dev") is not None
 
 
-def test_without_a_file_the_entries_stay() -> None:
+def test_reload_without_config_file_preserves_provider_entries() -> None:
     entries = ProviderEntries({"kms": AwsKmsCredentials()}, None)
     assert entries("kms") == AwsKmsCredentials()

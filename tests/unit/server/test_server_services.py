@@ -86,7 +86,7 @@ async def test_kv_secret_lifecycle() -> None:
         ("DeleteMetadata", kv_pb2.DeleteMetadataRequest(path="a/"), "path"),
     ],
 )
-async def test_a_wrong_field_of_a_kv_call_is_named(method: str, message: Any, field: str) -> None:
+async def test_kv_error_names_invalid_field(method: str, message: Any, field: str) -> None:
     async with serving_node() as node:
         with pytest.raises(Refused) as caught:
             await node.call(getattr(node.kv, method), message)
@@ -94,7 +94,7 @@ async def test_a_wrong_field_of_a_kv_call_is_named(method: str, message: Any, fi
         assert caught.value.field == field
 
 
-async def test_a_listing_pages_to_its_end_and_no_further() -> None:
+async def test_list_pagination_stops_at_last_page() -> None:
     async with serving_node() as node:
         names = [f"n{i}" for i in range(6)]
         for name in names:
@@ -171,7 +171,7 @@ async def test_the_generic_service_reaches_any_path() -> None:
             assert caught.value.field == field
 
 
-async def test_mount_without_versions_rejects_calls_for_versioned_secrets_and_keeps_nothing_of_them() -> None:
+async def test_kv_v1_mount_rejects_versioned_calls_and_stores_nothing() -> None:
     where = {"mount": "plain", "path": "a"}
     calls = [
         ("Put", kv_pb2.PutRequest(**where, data=DATA)),
@@ -215,7 +215,7 @@ async def test_mount_without_versions_rejects_calls_for_versioned_secrets_and_ke
         assert (await leader.call(leader.kv.Get, kv_pb2.GetRequest(**where))).data == b'{"n":1}'
 
 
-async def test_a_token_is_needed_and_must_be_known() -> None:
+async def test_missing_or_unknown_token_is_rejected() -> None:
     async with serving_node() as node:
         get = kv_pb2.GetRequest(path="a")
         for token in ("", "hvs.unknown"):
@@ -225,7 +225,7 @@ async def test_a_token_is_needed_and_must_be_known() -> None:
             assert caught.value.code is grpc.StatusCode.UNAUTHENTICATED
 
 
-async def test_init_checks_its_counts() -> None:
+async def test_init_validates_share_count_and_threshold() -> None:
     async with serving_node() as node:
         for shares, threshold, field in [
             (256, 3, "secret_shares"),
@@ -240,7 +240,7 @@ async def test_init_checks_its_counts() -> None:
         assert caught.value.reason == "ALREADY_INITIALIZED"
 
 
-async def test_seal_needs_a_token_and_then_nothing_is_served() -> None:
+async def test_seal_requires_token_and_blocks_requests() -> None:
     async with serving_node() as node:
         token, node.token = node.token, ""
         with pytest.raises(Refused) as caught:
@@ -355,7 +355,7 @@ async def test_leader_is_reported_with_address() -> None:
         (raft_pb2.Peer(node_id="a", cluster_address="a:1", api_address="0.0.0.0:2"), "peer.api_address"),
     ],
 )
-async def test_wrong_member_is_rejected_by_field(peer: raft_pb2.Peer, field: str) -> None:
+async def test_invalid_member_is_rejected_by_field(peer: raft_pb2.Peer, field: str) -> None:
     async with serving_node() as node:
         with pytest.raises(Refused) as caught:
             await node.call(node.raft.Join, raft_pb2.JoinRequest(peer=peer))
@@ -438,7 +438,7 @@ async def test_calls_are_counted_by_method_and_outcome() -> None:
         assert "missing" not in text
 
 
-async def test_a_retried_write_takes_effect_once_whichever_node_takes_it() -> None:
+async def test_retried_write_applies_once_on_any_node() -> None:
     async with serving_nodes() as (leader, follower):
         message = kv_pb2.PutRequest(path="a", data=b'{"v":1}')
         request_id = "0" * 31 + "7-1"

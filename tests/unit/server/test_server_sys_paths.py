@@ -81,7 +81,7 @@ async def test_sys_paths_operations_and_parameters_have_help() -> None:
         assert document["paths"]["/sys/rotate"]["post"]["x-holdfast-capabilities"] == ["sudo", "update"]
 
 
-async def test_a_rekey_without_verification_counts_at_once_as_vaults_clients_expect() -> None:
+async def test_rekey_without_verification_applies_immediately() -> None:
     async with serving_node() as node:
         began = await ask(node, "update", "rekey/init", {"secret_shares": 3, "secret_threshold": 2})
         assert (began["started"], began["n"], began["t"], began["required"]) == (True, 3, 2, 1)
@@ -95,7 +95,7 @@ async def test_a_rekey_without_verification_counts_at_once_as_vaults_clients_exp
         assert (status["sealed"], status["t"], status["n"]) == (False, 2, 3)
 
 
-async def test_rekey_is_verified_and_its_verification_begun_again() -> None:
+async def test_rekey_verification_can_be_restarted() -> None:
     async with serving_node() as node:
         asked = {"secret_shares": 2, "secret_threshold": 2, "require_verification": True}
         began = await ask(node, "update", "rekey/init", asked)
@@ -211,7 +211,7 @@ async def test_ha_status_reports_a_sealed_member_and_a_sealed_member_lists_its_p
     await follower.seal.close()
 
 
-async def test_metrics_are_reported_as_vaults_and_as_prometheus_reads_them() -> None:
+async def test_metrics_are_served_in_vault_and_prometheus_formats() -> None:
     async with serving_node() as node:
 
         async def raw(**data: str) -> RawBody:

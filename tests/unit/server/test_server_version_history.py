@@ -7,7 +7,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.server.version_history import VersionHistory
 
 
-async def test_each_version_is_noted_when_it_leads_for_the_first_time() -> None:
+async def test_version_is_recorded_on_first_leadership() -> None:
     consensus, now = LocalConsensus(), 1_800_000_000.0
     runtime = Runtime(wall_clock=lambda: now)
     histories = [VersionHistory(version, consensus, lambda: node.barrier, runtime) for version in ("0.2.0", "0.10.0")]

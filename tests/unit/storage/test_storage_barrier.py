@@ -15,7 +15,7 @@ def made() -> Barrier:
     return Barrier(Keyring.generate(os.urandom), os.urandom)
 
 
-def test_a_key_is_its_parents_key_and_one_segment() -> None:
+def test_storage_key_is_parent_key_plus_one_segment() -> None:
     barrier = made()
     assert [barrier.physical(c) for c in ("cluster", "shared", "local")] == [b"c", b"s", b"l"]
     parent = barrier.physical("shared/a")
@@ -86,7 +86,7 @@ def test_request_keys_are_stable_keyed_and_16_bytes() -> None:
     assert len(barrier.request_key(b"")) == 16
 
 
-def test_names_of_a_list_are_those_of_their_folder_and_a_damaged_one_is_rejected_each_time() -> None:
+def test_listed_names_are_bound_to_folder_and_corruption_is_always_rejected() -> None:
     barrier = made()
     names = [*"abc", *(f"{number:02}" for number in range(50)), "longer"]
     here, there = ([barrier.segment(folder, name) for name in names] for folder in (b"s", b"t"))
@@ -109,7 +109,7 @@ def test_listed_name_cache_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
         assert len(barrier._listed) == 30
 
 
-def test_a_closed_barrier_is_sealed_for_every_use_and_remembers_no_name() -> None:
+def test_closed_barrier_raises_sealed_and_clears_name_cache() -> None:
     barrier = made()
     key = barrier.physical("shared/a")
     stored, segment = barrier.encrypt(key, b"v"), barrier.segment(b"s", "n")

@@ -177,7 +177,7 @@ async def test_write_conflicts_when_cached_dependency_changed(read_as_well: bool
     assert isinstance(await world.consensus.propose(txn.batch(), timeout_s=1), Conflicted)
 
 
-async def test_a_write_conflicts_when_it_relied_on_a_record_before_and_after_a_change() -> None:
+async def test_write_conflicts_after_reading_two_revisions_of_record() -> None:
     world = World()
     txn = world.begin()
     assert await txn.parsed("shared/a", world.note) is None

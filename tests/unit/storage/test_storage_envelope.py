@@ -20,7 +20,7 @@ def sealed() -> bytes:
     return envelope.encrypt(AESGCM(KEY), 7, NONCE, PLACE, SECRET)
 
 
-def test_the_cipher_gives_the_published_aes_256_gcm_vector() -> None:
+def test_cipher_matches_aes_256_gcm_test_vector() -> None:
     # McGrew and Viega, "The Galois/Counter Mode of Operation", test case 16.
     key = bytes.fromhex("feffe9928665731c6d6a8f9467308308" * 2)
     plaintext = bytes.fromhex(
@@ -36,7 +36,7 @@ def test_the_cipher_gives_the_published_aes_256_gcm_vector() -> None:
     assert AESGCM(key).encrypt(bytes.fromhex("cafebabefacedbaddecaf888"), plaintext, associated) == expected
 
 
-def test_the_stored_form_is_the_documented_one() -> None:
+def test_envelope_format_matches_documentation() -> None:
     header = b"\x01" + (7).to_bytes(4, "big") + NONCE
     encryptor = Cipher(algorithms.AES(KEY), modes.GCM(NONCE)).encryptor()
     encryptor.authenticate_additional_data(header + PLACE)
@@ -55,12 +55,12 @@ def test_ciphertext_moved_to_another_key_is_rejected() -> None:
         envelope.decrypt(AESGCM(KEY), PLACE + b"x", sealed())
 
 
-def test_another_key_is_rejected() -> None:
+def test_wrong_encryption_key_is_rejected() -> None:
     with pytest.raises(Corruption):
         envelope.decrypt(AESGCM(os.urandom(32)), PLACE, sealed())
 
 
-def test_every_changed_bit_is_rejected() -> None:
+def test_every_bit_flip_is_rejected() -> None:
     for position in range(len(sealed())):
         for bit in range(8):
             changed = bytearray(sealed())
@@ -77,12 +77,12 @@ def test_every_truncation_and_an_extension_are_rejected() -> None:
         envelope.decrypt(AESGCM(KEY), PLACE, sealed() + b"\x00")
 
 
-def test_an_unknown_format_is_named() -> None:
+def test_unknown_envelope_format_is_reported() -> None:
     with pytest.raises(Corruption, match="unknown format 2"):
         envelope.term_of(b"\x02" + sealed()[1:])
 
 
-def test_an_error_carries_neither_content_nor_a_cause_with_content() -> None:
+def test_error_and_its_cause_contain_no_data() -> None:
     with pytest.raises(Corruption) as caught:
         envelope.decrypt(AESGCM(KEY), PLACE, sealed()[:-1] + b"!")
     assert SECRET.decode() not in caught.value.message

@@ -45,7 +45,7 @@ def homes(kind: str, tmp_path: Path) -> tuple[StateHome, StateHome]:
 
 @pytest.mark.parametrize("kind", ["memory", "rocks"])
 @pytest.mark.parametrize("chunk", [700, 100_000])
-def test_a_copy_arrives_whole_and_is_installed(kind: str, chunk: int, tmp_path: Path) -> None:
+def test_checkpoint_is_transferred_and_installed(kind: str, chunk: int, tmp_path: Path) -> None:
     one, other = homes(kind, tmp_path)
     fill(one, b"new")
     fill(other, b"old")
@@ -90,7 +90,7 @@ def test_the_digest_covers_names_sizes_and_contents() -> None:
 
 
 @pytest.mark.parametrize("step", STEPS)
-def test_a_crash_at_any_step_of_an_install_leaves_the_old_state_or_the_new(step: str, tmp_path: Path) -> None:
+def test_checkpoint_install_is_crash_atomic(step: str, tmp_path: Path) -> None:
     died: list[str] = []
 
     def on_step(reached: str) -> None:
@@ -131,7 +131,7 @@ def test_partial_transfer_and_stale_checkpoint_are_removed_at_start(tmp_path: Pa
     assert [p.name for p in tmp_path.glob("*/*")] == ["state", "state"]
 
 
-def test_reception_begins_again_where_an_earlier_one_was_left(tmp_path: Path) -> None:
+def test_transfer_restarts_after_abandoned_transfer(tmp_path: Path) -> None:
     one, other = homes("rocks", tmp_path)
     fill(one, b"new")
     copy = one.copy()
@@ -145,7 +145,7 @@ def test_reception_begins_again_where_an_earlier_one_was_left(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("damage", ["first table", "CURRENT"])
-def test_a_damaged_copy_does_not_open(damage: str, tmp_path: Path) -> None:
+def test_corrupt_checkpoint_does_not_open(damage: str, tmp_path: Path) -> None:
     one, other = homes("rocks", tmp_path)
     fill(one, b"new")
     one.prepare()
@@ -180,7 +180,7 @@ def test_unsafe_file_names_are_rejected(files: list[tuple[str, int]]) -> None:
         checked_files(files)
 
 
-def test_a_home_stays_usable_while_it_is_copied(tmp_path: Path) -> None:
+def test_store_stays_usable_during_checkpoint(tmp_path: Path) -> None:
     home = RocksHome.open(tmp_path / "state")
     fill(home, b"a")
     step: Callable[[], None] = home.prepare
@@ -194,7 +194,7 @@ def test_a_home_stays_usable_while_it_is_copied(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("known_before", [True, False])
-def test_copy_that_does_not_fit_is_rejected_and_the_state_stays(
+def test_checkpoint_that_does_not_fit_is_rejected_and_state_is_unchanged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, known_before: bool
 ) -> None:
     one, other = homes("rocks", tmp_path)

@@ -16,7 +16,7 @@ def rotated_record(root_key: bytes) -> bytes:
     return Keyring.generate(os.urandom).rewrap(root_key, NEW_ROOT, [public_key(SECONDARY_ROOT)], os.urandom)
 
 
-def test_a_recipient_rejects_a_keyring_from_someone_who_only_knows_its_public_key() -> None:
+def test_keyring_from_unauthenticated_sender_is_rejected() -> None:
     assert Keyring.unwrap(SECONDARY_LINK + split_link(rotated_record(FIRST_ROOT))[1], SECONDARY_ROOT).terms == (1,)
     with pytest.raises(Corruption):
         Keyring.unwrap(SECONDARY_LINK + split_link(rotated_record(os.urandom(32)))[1], SECONDARY_ROOT)

@@ -28,7 +28,7 @@ class Counted:
         return self.calls.to_bytes(2, "big") * (size // 2) + b"\x00" * (size % 2)
 
 
-def test_a_wrapped_keyring_opens_with_all_its_keys() -> None:
+def test_wrapped_keyring_round_trips() -> None:
     ring = Keyring.generate(os.urandom).rotated(os.urandom)
     copied = Keyring.unwrap(ring.wrap(ROOT), ROOT)
     assert (copied.terms, copied.active_term) == ((1, 2), 2)
@@ -38,7 +38,7 @@ def test_a_wrapped_keyring_opens_with_all_its_keys() -> None:
     assert new.decrypt(b"sk", old.encrypt(b"sk", b"value")) == b"value"
 
 
-def test_the_wrapped_form_is_the_documented_one() -> None:
+def test_wrapped_keyring_format_matches_documentation() -> None:
     blob = Keyring.generate(Counted()).wrap(ROOT, lambda size: b"n" * size)
     assert blob[:13] == b"\x01" + b"n" * 12
     plaintext = AESGCM(ROOT).decrypt(b"n" * 12, blob[13:], b"holdfast/keyring" + blob[:13])
@@ -46,7 +46,7 @@ def test_the_wrapped_form_is_the_documented_one() -> None:
     assert msgspec.msgpack.decode(plaintext, strict=False) == [1, {1: one}, two, three, {}]
 
 
-def test_rotation_adds_a_term_and_keeps_the_old_ones_and_the_names() -> None:
+def test_rotation_adds_term_and_preserves_old_terms_and_name_key() -> None:
     first = Keyring.generate(os.urandom)
     before = Barrier(first, os.urandom)
     stored, place = before.encrypt(b"sk", b"old"), before.physical("shared/a/b")
@@ -103,18 +103,18 @@ def test_decryptable_non_keyring_blob_is_rejected(content: bytes) -> None:
         Keyring.unwrap(blob, ROOT)
 
 
-def test_a_root_key_of_another_length_is_a_callers_mistake() -> None:
+def test_root_key_of_wrong_length_is_rejected() -> None:
     with pytest.raises(ValueError, match="32 bytes"):
         Keyring.generate(os.urandom).wrap(b"short")
 
 
-def test_value_of_a_term_it_does_not_hold_is_rejected() -> None:
+def test_value_with_unknown_key_term_is_rejected() -> None:
     newer = Barrier(Keyring.generate(os.urandom).rotated(os.urandom), os.urandom)
     with pytest.raises(Corruption, match="key term 2"):
         Barrier(Keyring.generate(os.urandom), os.urandom).decrypt(b"sk", newer.encrypt(b"sk", b"v"))
 
 
-def test_the_number_of_terms_has_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_key_term_count_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "TERMS_MAX", 2)
     ring = Keyring.generate(os.urandom).rotated(os.urandom)
     with pytest.raises(FailedPrecondition, match="key terms"):
@@ -162,7 +162,7 @@ def test_keyring_exposes_no_key_by_repr_copy_or_pickle() -> None:
     assert repr(ring) == "<Keyring closed>"
 
 
-def test_another_cluster_opens_the_keyring_with_its_own_root_key_and_passes_changes_on() -> None:
+def test_another_cluster_unwraps_keyring_with_own_root_key_and_propagates_changes() -> None:
     theirs = b"t" * 32
     first = Keyring.generate(os.urandom)
     front = link(theirs, first.shared_key(ROOT), os.urandom)

@@ -32,7 +32,7 @@ def filled(*paths: bytes, make: Callable[[], MemoryStore] = MemoryStore) -> Memo
     return store
 
 
-def test_a_child_says_whether_it_is_a_record_and_whether_it_has_children() -> None:
+def test_list_entry_has_record_and_folder_flags() -> None:
     store = filled(b"s" + A, b"s" + B + A, b"s" + C, b"s" + C + A, b"l" + A)
     assert children(store, b"d", b"s", b"", 10) == [(A, True, False), (B, False, True), (C, True, True)]
     assert children(store, b"d", b"s" + C, b"", 10) == [(A, True, False)]
@@ -46,7 +46,7 @@ def test_the_cursor_is_exclusive_and_need_not_exist() -> None:
     assert children(store, b"d", b"s", C, 10) == []
 
 
-def test_the_neighbours_of_a_prefix_and_its_own_record_are_not_listed() -> None:
+def test_list_excludes_adjacent_prefixes_and_prefix_record() -> None:
     store = filled(b"s" + A, b"s" + A + B, b"s" + B)
     store.write([(b"c", b"v"), (b"e", b"v"), (b"ds", b"v")])
     assert children(store, b"d", b"s" + A, b"", 10) == [(B, True, False)]
@@ -82,12 +82,12 @@ def test_names_are_found_in_any_mixture_of_records_and_folders() -> None:
         assert children(store, b"d", b"s", b"", limit) == expected[:limit]
 
 
-def test_a_key_that_is_not_made_of_segments_is_corruption() -> None:
+def test_malformed_storage_key_raises_corruption() -> None:
     for broken in (b"s\x00", b"s\x00\x05abc", b"s\x00\x00", b"s\xff\xff" + b"x" * 100):
         with pytest.raises(Corruption, match="whole segments"):
             children(filled(broken), b"d", b"s", b"", 10)
 
 
-def test_a_prefix_has_a_class() -> None:
+def test_list_prefix_requires_class_byte() -> None:
     with pytest.raises(ValueError, match="class byte"):
         children(filled(), b"d", b"", b"", 10)

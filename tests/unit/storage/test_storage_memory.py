@@ -17,7 +17,7 @@ def test_crash_keeps_only_synced_writes() -> None:
     assert list(store.crash().scan(b"")) == [(b"a", b"1")]
 
 
-def test_a_crash_may_keep_the_first_of_the_unsynced_writes_each_whole() -> None:
+def test_crash_may_persist_prefix_of_unsynced_writes() -> None:
     store = MemoryStore()
     store.write([(b"a", b"1"), (b"b", b"1")])
     store.delete_range(b"a", b"b")
@@ -27,7 +27,7 @@ def test_a_crash_may_keep_the_first_of_the_unsynced_writes_each_whole() -> None:
     assert list(survivor.crash().scan(b"")) == [(b"b", b"1")]
 
 
-def test_failed_sync_makes_nothing_durable_and_the_store_rejects_everything_after() -> None:
+def test_failed_sync_persists_nothing_and_poisons_store() -> None:
     store = MemoryStore()
     store.write([(b"a", b"1")])
     store.fail_next_sync = True
@@ -50,7 +50,7 @@ def test_crashed_store_and_its_scans_are_unusable() -> None:
         store.get(b"a")
 
 
-def test_a_checkpoint_is_a_copy_of_its_moment(tmp_path: Path) -> None:
+def test_checkpoint_is_point_in_time_copy(tmp_path: Path) -> None:
     store = MemoryStore()
     store.write([(b"a", b"1"), (b"b", b"")])
     store.checkpoint(str(tmp_path / "copy"))

@@ -12,7 +12,7 @@ from holdfast.storage.names import SIV_BYTES, decrypt_segment, encrypt_segment
 CIPHER = AESSIV(bytes(range(64)))
 
 
-def test_the_cipher_gives_the_vector_of_rfc_5297_a_1() -> None:
+def test_cipher_matches_rfc_5297_a_1_test_vector() -> None:
     key = bytes.fromhex("fffefdfcfbfaf9f8f7f6f5f4f3f2f1f0f0f1f2f3f4f5f6f7f8f9fafbfcfdfeff")
     associated = bytes.fromhex("101112131415161718191a1b1c1d1e1f2021222324252627")
     plaintext = bytes.fromhex("112233445566778899aabbccddee")
@@ -26,7 +26,7 @@ def test_the_stored_form_is_a_length_and_the_siv_ciphertext_bound_to_the_parent(
     assert decrypt_segment(CIPHER, b"sparent", segment) == "db"
 
 
-def test_equal_names_are_equal_in_one_folder_and_different_in_two() -> None:
+def test_name_encryption_is_deterministic_per_folder() -> None:
     assert encrypt_segment(CIPHER, b"sa", "db") == encrypt_segment(CIPHER, b"sa", "db")
     assert encrypt_segment(CIPHER, b"sa", "db") != encrypt_segment(CIPHER, b"sb", "db")
 
@@ -61,7 +61,7 @@ def test_the_longest_name_fits_a_segment() -> None:
     assert decrypt_segment(CIPHER, b"s", segment) == "n" * paths.NAME_BYTES_MAX
 
 
-def test_a_readable_cluster_name_can_never_be_an_encrypted_one() -> None:
+def test_plaintext_cluster_name_cannot_collide_with_encrypted_name() -> None:
     assert keys.cluster_key("seal/shamir") == b"c\x00\x0bseal/shamir"
     assert keys.CLEAR_SEGMENT_BYTES_MAX == SIV_BYTES
     assert len(encrypt_segment(CIPHER, b"c", "x")) > 2 + keys.CLEAR_SEGMENT_BYTES_MAX
@@ -75,7 +75,7 @@ def test_frame_rejects_sizes_out_of_limits(size: int) -> None:
         keys.frame(bytes(size))
 
 
-def test_successor_is_the_first_string_behind_a_prefix() -> None:
+def test_successor_is_first_key_after_prefix() -> None:
     assert keys.successor(b"a") == b"b"
     assert keys.successor(b"a\xff\xff") == b"b"
     assert keys.successor(b"\xff") is None
@@ -102,7 +102,7 @@ def test_successor_is_the_first_string_behind_a_prefix() -> None:
         ("shared/" + "\u00e9" * 257, "at most 512"),
     ],
 )
-def test_malformed_paths_are_rejected_and_not_repeated(path: str, what: str) -> None:
+def test_malformed_paths_are_rejected_without_echo(path: str, what: str) -> None:
     with pytest.raises(InvalidArgument, match=what) as caught:
         paths.split(path)
     assert "marker" not in caught.value.message
@@ -120,6 +120,6 @@ def test_ordinary_and_odd_names_are_accepted(name: str) -> None:
     assert decrypt_segment(CIPHER, b"l", encrypt_segment(CIPHER, b"l", name)) == name
 
 
-def test_two_name_keys_share_nothing() -> None:
+def test_different_name_keys_give_unrelated_ciphertexts() -> None:
     with pytest.raises(Corruption):
         decrypt_segment(AESSIV(os.urandom(64)), b"s", encrypt_segment(CIPHER, b"s", "db"))

@@ -82,7 +82,7 @@ def test_wal_corruption_never_looks_like_truncation(cut_off: Path) -> None:
                 reopened(variant(cut_off, bytes(changed)))
 
 
-def test_zeros_are_taken_for_the_end_of_a_log_only_where_nothing_follows(tmp_path: Path) -> None:
+def test_only_trailing_zeros_end_wal(tmp_path: Path) -> None:
     store = RocksStore.open(tmp_path / "live")
     writes = [(b"k%02d" % n, bytes([n + 1]) * 8_000) for n in range(10)]
     for entry in writes:
@@ -99,7 +99,7 @@ def test_zeros_are_taken_for_the_end_of_a_log_only_where_nothing_follows(tmp_pat
             reopened(variant(tmp_path / "cut-off", changed))
 
 
-def test_zeros_over_one_write_of_a_short_log_do_not_end_it(cut_off: Path) -> None:
+def test_zeroed_write_does_not_truncate_short_wal(cut_off: Path) -> None:
     log = log_of(cut_off).read_bytes()
     with pytest.raises(Corruption, match="zeros"):
         reopened(variant(cut_off, log[:RECORD] + bytes(RECORD) + log[2 * RECORD :]))
@@ -114,7 +114,7 @@ def test_log_torn_before_a_later_log_is_rejected(cut_off: Path) -> None:
         RocksStore.open(cut_off)
 
 
-def test_a_write_over_several_blocks_of_the_log_survives_and_its_damage_is_seen(tmp_path: Path) -> None:
+def test_multi_block_wal_write_survives_and_its_corruption_is_detected(tmp_path: Path) -> None:
     store = RocksStore.open(tmp_path / "live")
     big = bytes(range(256)) * 700
     store.write([(b"big", big)])
@@ -171,7 +171,7 @@ def test_missing_current_file_never_opens_empty_store(tmp_path: Path) -> None:
         RocksStore.open(tmp_path / "store")
 
 
-def test_folder_that_another_process_has_open_is_rejected(tmp_path: Path) -> None:
+def test_directory_locked_by_another_process_is_rejected(tmp_path: Path) -> None:
     script = (
         "import sys, pathlib; from holdfast.storage.rocksdb import RocksStore;"
         "store = RocksStore.open(pathlib.Path(sys.argv[1])); print('open', flush=True); sys.stdin.read()"
@@ -225,13 +225,13 @@ def test_database_of_another_program_is_rejected_and_not_touched(tmp_path: Path,
 
 
 @pytest.mark.parametrize("left", ["", "{", '{"raw', "[]"])
-def test_a_half_written_rocksdict_config_does_not_keep_the_store_closed(tmp_path: Path, left: str) -> None:
+def test_store_opens_despite_partial_rocksdict_config(tmp_path: Path, left: str) -> None:
     tables(tmp_path / "store", count=3)
     (tmp_path / "store" / "rocksdict-config.json").write_text(left)
     assert len(reopened(tmp_path / "store")) == 3
 
 
-def test_a_creation_that_was_cut_short_is_begun_again(tmp_path: Path) -> None:
+def test_interrupted_store_creation_is_restarted(tmp_path: Path) -> None:
     RocksStore.open(tmp_path / "store").close()
     for name in ("CURRENT", "IDENTITY"):
         (tmp_path / "store" / name).unlink()
@@ -258,7 +258,7 @@ def test_the_folder_is_private(tmp_path: Path) -> None:
     assert (tmp_path / "a" / "b").stat().st_mode & 0o777 == 0o700
 
 
-def test_close_ends_live_scans_and_frees_the_folder(tmp_path: Path) -> None:
+def test_close_ends_open_scans_and_releases_directory_lock(tmp_path: Path) -> None:
     store = RocksStore.open(tmp_path / "store")
     store.write([(b"a", b"1"), (b"b", b"2")])
     scan, unstarted = store.scan(b""), store.scan(b"")
@@ -274,7 +274,7 @@ def test_close_ends_live_scans_and_frees_the_folder(tmp_path: Path) -> None:
     assert len(reopened(tmp_path / "store")) == 2
 
 
-def test_a_failed_sync_ends_the_store(tmp_path: Path) -> None:
+def test_failed_sync_poisons_store(tmp_path: Path) -> None:
     store = RocksStore.open(tmp_path / "store")
     database = store._database
 
@@ -302,7 +302,7 @@ def test_an_ill_formed_range_changes_nothing_and_does_not_poison_the_store(tmp_p
     store.close()
 
 
-def test_a_checkpoint_opens_as_a_store_of_its_moment(tmp_path: Path) -> None:
+def test_checkpoint_opens_as_point_in_time_store(tmp_path: Path) -> None:
     store = RocksStore.open(tmp_path / "store")
     store.write([(b"a", b"1")])
     (tmp_path / "copy.building").mkdir()
@@ -362,9 +362,7 @@ def at_rest(store: RocksStore) -> bool:
 
 
 @pytest.mark.parametrize("act", [RocksStore.sync, RocksStore.flush, RocksStore.close])
-def test_a_store_whose_folder_was_replaced_leaves_the_new_one_alone(
-    tmp_path: Path, act: Callable[[RocksStore], None]
-) -> None:
+def test_store_does_not_modify_replaced_directory(tmp_path: Path, act: Callable[[RocksStore], None]) -> None:
     path, new = tmp_path / "data" / "state", tmp_path / "new"
     store = RocksStore.open(new)
     store.write([(b"a", b"1")])

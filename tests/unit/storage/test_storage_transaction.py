@@ -114,7 +114,7 @@ def test_batch_has_each_key_once() -> None:
     assert batch.request == record
 
 
-def test_neither_names_nor_values_are_in_the_batch_the_store_or_a_repr() -> None:
+def test_batch_store_and_repr_contain_no_plaintext() -> None:
     rig = Rig()
     transaction = rig.begin()
     transaction.view("shared/MARKER-mount").put("MARKER-name", b"MARKER-value")
@@ -146,7 +146,7 @@ def test_listing_shows_committed_state_and_adds_no_precondition() -> None:
     assert transaction.batch().preconditions == ()
 
 
-def test_the_clear_cluster_records_are_not_listed() -> None:
+def test_plaintext_cluster_records_are_not_listed() -> None:
     rig = Rig()
     rig.reader.store.write([(b"d" + keys.cluster_key(n), b"v") for n in ("seal/shamir", "keyring", "n" * 16)])
     rig.store("cluster/config", "cluster/x/y")
@@ -161,7 +161,7 @@ def test_list_limit_out_of_range_is_rejected(limit: int) -> None:
 
 
 @pytest.mark.parametrize("path", ["../other", "a/../../other", "", "/", "/a", "a//b", "a/", "a\x00"])
-def test_a_view_cannot_be_left_or_given_a_malformed_path(path: str) -> None:
+def test_view_rejects_path_traversal_and_malformed_paths(path: str) -> None:
     view = Rig().begin().view("shared/m")
     with pytest.raises(InvalidArgument):
         run(view.get(path))
@@ -171,12 +171,12 @@ def test_a_view_cannot_be_left_or_given_a_malformed_path(path: str) -> None:
         view.delete(path)
 
 
-def test_the_root_of_a_class_holds_no_record() -> None:
+def test_storage_class_root_holds_no_record() -> None:
     with pytest.raises(InvalidArgument, match="root of a class"):
         Rig().begin().put("shared", b"")
 
 
-def test_the_writes_of_a_request_have_a_limit() -> None:
+def test_writes_per_request_are_limited() -> None:
     transaction = Rig().begin()
     with pytest.raises(InvalidArgument, match="split it"):
         transaction.put("shared/a", bytes(MAX_BATCH_BYTES))
@@ -188,7 +188,7 @@ def test_the_writes_of_a_request_have_a_limit() -> None:
     transaction.put("shared/b", bytes(MAX_BATCH_BYTES // 2))
 
 
-def test_a_record_moved_by_someone_below_the_barrier_is_corruption() -> None:
+def test_ciphertext_moved_to_another_path_raises_corruption() -> None:
     rig = Rig()
     rig.store("shared/a", "shared/b")
     a, b = (b"d" + rig.barrier.physical(p) for p in ("shared/a", "shared/b"))
@@ -199,7 +199,7 @@ def test_a_record_moved_by_someone_below_the_barrier_is_corruption() -> None:
         run(rig.begin().get("shared/b"))
 
 
-def test_a_segment_of_another_cluster_makes_a_listing_fail_and_not_shorter() -> None:
+def test_foreign_segment_fails_list_instead_of_being_skipped() -> None:
     rig = Rig()
     rig.store("shared/a")
     rig.reader.store.write([(b"d" + Rig().barrier.physical("shared/b"), b"v")])
@@ -207,7 +207,7 @@ def test_a_segment_of_another_cluster_makes_a_listing_fail_and_not_shorter() -> 
         run(rig.begin().list("shared"))
 
 
-def test_a_transaction_ends_with_its_barrier() -> None:
+def test_transaction_fails_after_barrier_closes() -> None:
     rig = Rig()
     rig.store("shared/a")
     transaction = rig.begin()
@@ -221,13 +221,13 @@ def test_a_transaction_ends_with_its_barrier() -> None:
         transaction.batch()
 
 
-def test_view_is_the_plugin_contracts_storage_view() -> None:
+def test_view_implements_storage_view_protocol() -> None:
     for name in ("get", "put", "delete", "list"):
         ours, theirs = (inspect.signature(getattr(kind, name)) for kind in (View, StorageView))
         assert ours.parameters == theirs.parameters, name
 
 
-def test_no_file_of_the_store_shows_a_name_or_a_value(tmp_path: Path) -> None:
+def test_store_files_contain_no_plaintext(tmp_path: Path) -> None:
     rig = Rig()
     store = RocksStore.open(tmp_path / "store")
     rig.reader = StoreReader(store)

@@ -65,7 +65,7 @@ def test_iam_signs_a_jwt_for_the_service_account_of_the_credentials() -> None:
 
 
 @pytest.mark.parametrize("cloud", [Cloud(b"hidden", status=400), Cloud(b"hidden"), Cloud({"compute": "hidden"}, {})])
-def test_a_bad_response_is_an_error_that_quotes_nothing(cloud: Cloud) -> None:
+def test_bad_response_raises_error_without_echo(cloud: Cloud) -> None:
     with pytest.raises(LocalError) as failure:
         cloud_logins.azure({"role": "web", "resource": "r"}, cloud)
     assert "hidden" not in failure.value.message

@@ -206,7 +206,7 @@ def test_a_wait_ends_if_its_timeout_expires_while_it_is_interrupted() -> None:
     assert not rescued
 
 
-def test_a_signal_may_come_at_any_moment() -> None:
+def test_signal_is_handled_at_any_point() -> None:
     """Between any two lines of what waits, a handler tells it to go on."""
     news = ChangeSignal()
 

@@ -137,7 +137,7 @@ listener "tcp" { address = "[::1]:8101" tls_disable = true role = "metrics_only"
 """
 
 
-def test_listeners_are_those_of_vaults_agent() -> None:
+def test_listener_config_matches_vault_agent() -> None:
     proxy = read(LISTENS % ('when_inconsistent = "retry"', 'use_auto_auth_token = "force"')).proxy
     assert (proxy.token_mode, proxy.keeps) == (AutoAuthTokenMode.ALWAYS, True)
     port, secured, path, shown = proxy.listeners
@@ -275,7 +275,7 @@ def test_backup_permissions_are_no_wider_than_file(tmp_path: Path) -> None:
     assert stat.S_IMODE((tmp_path / "app.env.bak").stat().st_mode) == 0o600
 
 
-def test_a_file_that_cannot_be_written_is_named(tmp_path: Path) -> None:
+def test_write_error_names_file(tmp_path: Path) -> None:
     with pytest.raises(LocalError, match="cannot write"):
         files.write(tmp_path / "none" / "x", "a")
     with pytest.raises(LocalError, match="not a regular"):

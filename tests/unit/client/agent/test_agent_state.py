@@ -31,7 +31,7 @@ TEMPLATE = 'template { contents = "x" destination = "out" %s }\n'
         ("abbccc", "a....c"),
     ],
 )
-def test_a_change_is_written_when_it_is_stable_or_overdue(outputs: str, written: str) -> None:
+def test_rendering_is_debounced_between_min_and_max_wait(outputs: str, written: str) -> None:
     wait = Quiescence(min_s=2, max_s=4)
     assert "".join(output if wait.admits(output, now) else "." for now, output in enumerate(outputs)) == written
 
@@ -40,7 +40,7 @@ def test_a_change_is_written_when_it_is_stable_or_overdue(outputs: str, written:
     ("setting", "wait_s"),
     [('wait = "2s:3s"', (2, 3)), ('wait = "2s"', (2, 8)), ('wait = { min = "1s" }', (1, 4)), ("wait {}", None)],
 )
-def test_every_form_of_wait_is_read(setting: str, wait_s: tuple[int, int] | None) -> None:
+def test_wait_setting_is_parsed_in_every_format(setting: str, wait_s: tuple[int, int] | None) -> None:
     assert read(TEMPLATE % setting).templates[0].wait_s == wait_s
 
 
@@ -81,7 +81,7 @@ def test_the_log_file_rotates_and_old_files_are_deleted(tmp_path: Path, max_file
     ("variables", "documented", "like_vault"),
     [({}, "file:8200", "file:443"), ({"VAULT_ADDR": "http://variable"}, "file:8200", "variable:80")],
 )
-def test_the_two_readings_of_an_address(
+def test_address_precedence_in_default_and_vault_mode(
     variables: dict[str, str], documented: str, like_vault: str, tmp_path: Path
 ) -> None:
     app, settings = App(variables, home=tmp_path), read(TEMPLATE % "" + 'vault { address = "https://file" }')

@@ -66,7 +66,7 @@ WITH = '{{ with secret "secret/data/db" }}'
         ("{{ with $s := secret `secret/data/db` }}{{ $s.LeaseDuration }}{{ $.x }}{{ end }}", "3600<no value>"),
     ],
 )  # fmt: skip
-def test_a_template_is_filled_as_in_consul_template(source: str, text: str) -> None:
+def test_template_rendering_matches_consul_template(source: str, text: str) -> None:
     assert rendered(source) == text
 
 

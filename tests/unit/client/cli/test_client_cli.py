@@ -78,7 +78,7 @@ def command(
     return holdfast
 
 
-def test_a_secret_is_put_and_got_as_a_table(command: Holdfast) -> None:
+def test_kv_put_and_get_print_table(command: Holdfast) -> None:
     put = command("kv", "put", "secret/myapp/db", "username=admin", "password=s3cret")
     assert (put.code, put.err) == (0, "")
     assert put.out == (
@@ -141,7 +141,7 @@ def test_json_and_yaml_have_one_stable_shape(command: Holdfast) -> None:
         ["-timeout=50s", "kv", "-tls-server-name=localhost", "get", "secret/a/b", "-field=x"],
     ],
 )
-def test_a_field_is_printed_bare_however_the_flags_are_written(command: Holdfast, arguments: list[str]) -> None:
+def test_field_flag_prints_raw_value_in_any_flag_syntax(command: Holdfast, arguments: list[str]) -> None:
     command("kv", "put", "secret/a/b", "x=bare value")
     assert command(*arguments).out == "bare value"
 
@@ -178,9 +178,7 @@ def test_kv_secret_lifecycle(command: Holdfast, node: FakeNode) -> None:
     assert command("kv", "list", "secret").code == 2
 
 
-def test_values_come_from_standard_input_or_from_an_unseen_prompt(
-    command: Holdfast, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_values_are_read_from_stdin_or_hidden_prompt(command: Holdfast, monkeypatch: pytest.MonkeyPatch) -> None:
     command("kv", "put", "secret/a/b", "x=-", stdin="from a pipe\n")
     assert command("kv", "get", "-field=x", "secret/a/b").out == "from a pipe\n"
     command("kv", "put", "secret/a/b", "-", stdin='{"n": 12345678901234567890123}')
@@ -194,7 +192,7 @@ def test_values_come_from_standard_input_or_from_an_unseen_prompt(
     assert command("kv", "get", "-field=x", "secret/a/b").out == "typed at Value of x (will be hidden): "
 
 
-def test_a_secret_on_the_command_line_is_warned_of_once_and_only_on_a_terminal(command: Holdfast) -> None:
+def test_secret_in_arguments_warns_once_and_only_on_terminal(command: Holdfast) -> None:
     arguments = ["kv", "put", "secret/a/b", "user=x", "password=hunter2", "api_key=hunter3"]
     assert command(*arguments).err == ""
     warned = command(*arguments, terminal=True).err
@@ -340,7 +338,7 @@ def test_misplaced_or_mistyped_command_gets_suggestion(command: Holdfast, line: 
     assert f"Did you mean {meant}" in told.err
 
 
-def test_rejection_for_another_reason_than_policies_is_not_blamed_on_them() -> None:
+def test_non_policy_rejection_has_no_policy_hint() -> None:
     assert next_step(errors.PermissionDenied("permission denied: this code was taken already")) == ""
     assert next_step(errors.Unauthenticated("the role id or the secret id is wrong")) == ""
     assert "unseal" not in next_step(errors.ShareRejected("the share is mistyped")), "it may be given for a rekey"
@@ -353,9 +351,7 @@ def test_vault_raft_join_points_to_holdfast_equivalent(command: Holdfast) -> Non
     assert "holdfast operator raft join-token create" in told.err
 
 
-def test_files_as_windows_saves_them_are_read_or_their_encoding_is_named(
-    command: Holdfast, node: FakeNode, tmp_path: Path
-) -> None:
+def test_windows_encodings_are_read_or_named_in_error(command: Holdfast, node: FakeNode, tmp_path: Path) -> None:
     marked = tmp_path / "marked.crt"
     marked.write_text(node.ca_file.read_text(), encoding="utf-8-sig")
     assert command("status", f"-ca-cert={marked}").code == 0
@@ -369,7 +365,7 @@ def test_files_as_windows_saves_them_are_read_or_their_encoding_is_named(
     assert "UTF-16" in command("policy", "write", "a", str(policy)).err
 
 
-def test_grpc_writes_nothing_of_its_own(node: FakeNode, tmp_path: Path) -> None:
+def test_grpc_library_logging_is_suppressed(node: FakeNode, tmp_path: Path) -> None:
     environment = {
         key: value for key, value in os.environ.items() if not key.startswith(("GRPC_", "HOLDFAST_", "VAULT_"))
     }
@@ -501,7 +497,7 @@ def test_any_engine_is_reached_by_path(command: Holdfast) -> None:
     assert command("read", "empty").code == 2
 
 
-def test_login_checks_a_token_and_keeps_it_for_the_owner_only(
+def test_login_verifies_token_and_stores_it_with_owner_only_permissions(
     command: Holdfast, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stored = tmp_path / "home" / TOKEN_FILE_NAME
@@ -536,7 +532,9 @@ def test_server_command_execs_daemon_or_reports_it_missing(monkeypatch: pytest.M
         run_node(["dev"], execute=execute)
 
 
-def test_diagnose_is_handed_over_with_its_file_and_format(command: Holdfast, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_diagnose_delegates_to_server_with_config_and_format(
+    command: Holdfast, monkeypatch: pytest.MonkeyPatch
+) -> None:
     given: list[list[str]] = []
     monkeypatch.setattr(operator_diagnose, "run_node", lambda arguments, **_: given.append(arguments))
     assert command("operator", "diagnose", "-config=node.yaml", "-format=json").code == 0
@@ -584,7 +582,7 @@ def test_init_status_sets_exit_code(command: Holdfast, node: FakeNode) -> None:
 
 
 @pytest.mark.parametrize("closed", ["<&-", ">&-", "2>&-", "<&- >&- 2>&-"])
-def test_a_scheduler_may_have_closed_the_standard_streams(closed: str) -> None:
+def test_cli_runs_with_closed_standard_streams(closed: str) -> None:
     command = [sys.executable, "-m", "holdfast.client.cli.main", "version"]
     done = subprocess.run(["sh", "-c", f'exec "$@" {closed}', "-", *command], capture_output=True, text=True)
     assert (done.returncode, done.stderr) == (0, "")

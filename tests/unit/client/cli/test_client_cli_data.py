@@ -12,7 +12,7 @@ def reader(key: str) -> str:
     return '{"whole": 1}' if not key else f"typed for {key}"
 
 
-def test_every_form_of_a_value(tmp_path: Path) -> None:
+def test_data_arguments_are_parsed_in_every_format(tmp_path: Path) -> None:
     (tmp_path / "key.pem").write_text("-----BEGIN\nline\n")
     (tmp_path / "more.json").write_text('{"port": 5432, "tags": ["a"]}')
     arguments = ["user=admin", "empty=", "url=a=b", f"key=@{tmp_path}/key.pem", "pw=-", r"at=\@x", r"dash=\-", "-"]
@@ -75,11 +75,11 @@ def test_invalid_data_arguments_are_rejected(arguments: list[str]) -> None:
         parse_data(arguments, read_input=reader)
 
 
-def test_a_key_that_is_given_more_than_once_has_a_list() -> None:
+def test_repeated_key_becomes_list() -> None:
     assert parse_data(["a=1", "b=x", "a=2", "a=3"], read_input=reader).fields == {"a": ["1", "2", "3"], "b": "x"}
 
 
-def test_json_saved_by_notepad_is_read_and_a_value_keeps_its_mark_with_a_warning(tmp_path: Path) -> None:
+def test_byte_order_mark_is_stripped_from_json_and_preserved_in_value_with_warning(tmp_path: Path) -> None:
     (tmp_path / "notepad.json").write_text('{"port": 5432}', encoding="utf-8-sig")
     assert parse_data([f"@{tmp_path}/notepad.json"], read_input=reader).fields == {"port": 5432}
     (tmp_path / "notepad.txt").write_text("text", encoding="utf-8-sig")

@@ -51,7 +51,7 @@ def test_development_provider_is_flagged_everywhere() -> None:
 
 
 @pytest.mark.parametrize("arguments", [("key",), ("=x",), ("a=1", "a=2")])
-def test_parameters_are_written_as_pairs(arguments: tuple[str, ...]) -> None:
+def test_provider_parameters_are_key_value_pairs(arguments: tuple[str, ...]) -> None:
     with pytest.raises(LocalError):
         cli._parameters(arguments)
     assert cli._parameters(("a=b=c", "d=")) == {"a": "b=c", "d": ""}

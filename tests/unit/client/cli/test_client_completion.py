@@ -46,7 +46,7 @@ def test_commands_flags_and_choices_are_completed_without_a_node(completed: Comp
     assert node.cluster.methods() == []
 
 
-def test_files_are_left_to_the_shell(completed: Completed) -> None:
+def test_file_completion_is_delegated_to_shell(completed: Completed) -> None:
     for line in ("policy write p x", "kv put secret/a b=@x", "kv put secret/a @x", "status -ca-cert=x"):
         assert completed(f"holdfast {line}") == ["files"], line
 
@@ -101,7 +101,7 @@ def test_bash_completion_is_quoted_to_round_trip(name: str, quote: str) -> None:
     assert read_typed(f"{quote}{typed.in_bash(name)}").word == name
 
 
-def test_bash_reads_odd_names_as_they_are() -> None:
+def test_bash_completion_preserves_special_characters() -> None:
     names = [
         "a b",
         "$HOME",
@@ -145,7 +145,7 @@ def test_bash_replaces_text_after_last_word_break(line: str, word: str, settled:
     assert (typed.word, typed.prefix_length) == (word, settled)
 
 
-def test_without_a_shell_to_set_up_nothing_is_claimed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_completion_install_fails_without_supported_shell(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["-autocomplete-install"], App(environment={"SHELL": "/bin/sh"}, home=tmp_path)) == 1
     assert "found no bash" in capsys.readouterr().err
     assert not list(tmp_path.iterdir())

@@ -26,7 +26,7 @@ def kept() -> run._Supervisor:
     return run._Supervisor(mock.Mock(), mock.Mock(due_s=0.0), mock.Mock(), threading.Event(), ["x"], "restart")
 
 
-def test_watch_restarts(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_watch_restarts_program_on_change(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(secrets, "RETRY_S", 0.01)
     client, over, changed = mock.MagicMock(), threading.Event(), list[tuple[str, str]]()
 
@@ -44,7 +44,7 @@ def test_watch_restarts(monkeypatch: pytest.MonkeyPatch) -> None:
     assert (changed, client.kv.watch.call_count) == ([("secret", "app")], 3)
 
 
-def test_all_secrets_are_watched_however_many_of_a_mount() -> None:
+def test_all_secrets_of_a_mount_are_watched() -> None:
     client, asked, over = mock.MagicMock(), list[tuple[str, str]](), threading.Event()
     places = {("secret", f"{number:03}") for number in range(230)} | {("other", "a")}
 
@@ -132,7 +132,7 @@ def test_sandbox_may_lack_optional_features(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 @pytest.mark.parametrize("in_front", [True, False])
-def test_a_signal_that_the_terminal_sends_to_all_is_not_passed_on(
+def test_terminal_signal_is_not_forwarded(
     kept: run._Supervisor, monkeypatch: pytest.MonkeyPatch, *, in_front: bool
 ) -> None:
     monkeypatch.setattr(run, "is_in_foreground", lambda: in_front)

@@ -45,7 +45,7 @@ def test_field_that_would_replace_another_or_path_is_rejected(api: Mapping[str, 
         variables(*WHOLE, db=DB, api=api)
 
 
-def test_a_variable_that_is_named_wins() -> None:
+def test_explicit_variable_binding_takes_precedence() -> None:
     expected = {"PASSWORD": "two", "USER_NAME": "ada", "URL": "u"}
     for wanted in (
         [*WHOLE, EnvBinding("PASSWORD", "api", "password")],

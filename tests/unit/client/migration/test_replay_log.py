@@ -100,7 +100,7 @@ def test_each_truncated_line_is_named_and_the_others_are_read(seed: int, tmp_pat
     assert [one.id for one in entries] == [f"kv/{number}" for number in range(1, 21) if number not in damaged]
 
 
-def test_a_field_of_any_type_is_read_or_named(tmp_path: Path) -> None:
+def test_field_of_any_type_is_parsed_or_reported(tmp_path: Path) -> None:
     rng, original = random.Random(1), logged(data={"a": ["b"]}, wrap_ttl=5, remote_address="::1")
     values = [None, True, -1, 10**30, float("nan"), "", "\ud800", "x" * 5000, [], [1], [["a"]], {}, {"\ud800": {}}]
     texts = []
@@ -155,7 +155,7 @@ def test_hashes_are_resolved_or_become_unknown() -> None:
         ({"error": DENIAL, "auth": None}, Verdict.UNDECIDED),
     ],
 )
-def test_verdicts(fields: dict[str, Any], expected: Verdict) -> None:
+def test_verdict_is_parsed_from_audit_entry(fields: dict[str, Any], expected: Verdict) -> None:
     assert parse_entry({**logged(), **fields}, INVENTORY).verdict is expected
 
 

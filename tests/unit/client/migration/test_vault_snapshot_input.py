@@ -229,7 +229,7 @@ def test_a_dry_run_reads_a_key_file_and_needs_no_cluster(vault: GeneratedVault, 
     )
 
 
-def test_data_that_no_translator_knows_is_reported(vault: GeneratedVault, tmp_path: Path) -> None:
+def test_data_without_translator_is_reported(vault: GeneratedVault, tmp_path: Path) -> None:
     vault.put("sys/future/setting", {})
     entry = vault.mount("custom/", "custom-plugin")
     vault.put(f"logical/{entry['uuid']}/config", {})

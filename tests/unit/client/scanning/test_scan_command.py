@@ -46,7 +46,7 @@ def test_finding_shows_location_without_value(folder: Path) -> None:
     assert scan("nothing.here").code == 2
 
 
-def test_secrets_are_handed_to_programs_only_and_one_file_at_a_time(folder: Path) -> None:
+def test_secrets_are_output_only_to_programs_and_one_file_at_a_time(folder: Path) -> None:
     for name in ("a.env", "b.env"):
         (folder / name).write_text(f"DB_PASSWORD={VALUE}\n")
     refused = scan("-extract a.env b.env")
@@ -93,7 +93,7 @@ def test_gitignored_files_are_skipped_unless_tracked(folder: Path, repository: b
 
 
 @pytest.mark.requires("git")
-def test_a_program_that_a_repository_names_is_not_run(folder: Path) -> None:
+def test_program_configured_by_repository_is_not_executed(folder: Path) -> None:
     subprocess.run(["git", "init", "-q"], check=True)
     (folder / "spy").write_text("#!/bin/sh\ntouch ran\n")
     (folder / "spy").chmod(0o755)

@@ -131,7 +131,7 @@ def test_newlines_of_key_in_json_are_restored() -> None:
     assert values(f'{{"private_key": "{escaped}"}}', "account.json") == [("private_key", PEM)]
 
 
-def test_a_value_with_a_line_for_itself_is_taken_as_it_is() -> None:
+def test_unquoted_value_extends_to_end_of_line() -> None:
     assert values(f"DB_PASSWORD={VALUE}}})],;\n", ".env") == [("DB_PASSWORD", f"{VALUE}}})],;")]
     assert values("passphrase: correct horse battery 9\r\nx: 1", "a.yaml") == [
         ("passphrase", "correct horse battery 9")

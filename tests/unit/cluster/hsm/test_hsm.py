@@ -201,7 +201,7 @@ async def test_vault_byok_import_stores_key_in_hsm(make: Any) -> None:
         assert (await node.use("verify", "ES256", signature=signed["value"]))["valid"]
 
 
-async def test_a_certificate_has_its_key_in_the_module_and_is_renewed(softhsm: SoftHsm, make: Any) -> None:
+async def test_certificate_with_hsm_key_is_renewed(softhsm: SoftHsm, make: Any) -> None:
     async with make() as hsm:
         engine = PkiEngine(hsm)
         node = await CoreNode(engines=[engine]).bootstrap()
@@ -353,7 +353,7 @@ async def test_concurrent_rotations_keep_all_versions() -> None:
     assert module.count == 6
 
 
-async def test_versions_that_are_trimmed_are_destroyed_alone() -> None:
+async def test_trim_destroys_only_trimmed_hsm_key_versions() -> None:
     module = Fake()
     node = await mounted(module)
     for _ in range(3):
@@ -395,9 +395,7 @@ async def test_missing_hsm_is_reported() -> None:
         await node.ask("update", "transit/versions/k", NEW)
 
 
-async def test_a_module_that_was_unplugged_is_found_again_and_a_sealed_node_does_not_use_it(
-    softhsm: SoftHsm, make: Any
-) -> None:
+async def test_hsm_reconnects_after_unplug_and_is_unused_while_sealed(softhsm: SoftHsm, make: Any) -> None:
     async with make() as hsm:
         which = b"1"
         await hsm.generate("unplugged", which, "aes256-gcm96")

@@ -93,7 +93,7 @@ async def test_concurrent_calls_get_their_own_responses(certs: Certs, loop: str)
         assert two.network.stats().sessions_incoming == 2, "one session for all calls, one for raft"
 
 
-async def test_calls_go_both_ways(certs: Certs) -> None:
+async def test_calls_are_bidirectional(certs: Certs) -> None:
     async with pair(certs) as (one, two):
         one.network.serve("who", lambda peer, _: asyncio.sleep(0, peer.encode()))
         assert await two.network.call("node-1", "who", b"", timeout_s=LONG_S) == b"node-2"
@@ -117,7 +117,7 @@ async def test_holdfast_error_reaches_caller_unchanged(certs: Certs, reason: str
 
 
 @pytest.mark.parametrize("cls", [RuntimeError, KeyError, TimeoutError, asyncio.CancelledError])
-def test_another_exception_shows_neither_its_text_nor_its_class(certs: Certs, cls: type[BaseException]) -> None:
+def test_unexpected_exception_hides_message_and_class(certs: Certs, cls: type[BaseException]) -> None:
     async def main() -> None:
         async with pair(certs) as (one, two):
 
@@ -154,7 +154,7 @@ async def test_an_unreachable_or_unknown_node_is_unavailable(certs: Certs, loop:
         assert {type(answer) for answer in answers} == {Unavailable}
 
 
-async def test_no_time_to_dial_is_unavailable(certs: Certs) -> None:
+async def test_deadline_before_dial_raises_unavailable(certs: Certs) -> None:
     async def silent(peer: Stranger) -> None:
         await peer.ended()
 
@@ -188,7 +188,7 @@ async def test_a_call_that_waited_through_a_suspension_is_not_sent(
         assert not arrived
 
 
-async def test_call_that_a_rejected_member_makes_is_unavailable(certs: Certs) -> None:
+async def test_call_from_rejected_member_raises_unavailable(certs: Certs) -> None:
     async with node(certs, "node-1") as one, node(certs, "node-2") as two:
         two.network.serve("echo", echo)
         one.network.set_peers({"node-2": two.network.address})
@@ -212,7 +212,7 @@ async def test_peer_lost_before_response_gives_unknown_outcome(certs: Certs, loo
             await call
 
 
-async def test_a_call_of_which_nothing_was_sent_when_the_session_broke_is_unavailable(certs: Certs, loop: str) -> None:
+async def test_unsent_call_on_broken_session_raises_unavailable(certs: Certs, loop: str) -> None:
     go = asyncio.Event()
     # A busy machine must neither fail the dial nor let the kernel give the deaf peer up before it is told to go.
     limits = patient(connect_timeout_s=LONG_S, user_timeout_ms=int(LONG_S * 1000))
@@ -253,7 +253,7 @@ async def test_timed_out_call_has_unknown_outcome_and_is_cancelled_remotely(cert
         assert await one.network.call("node-2", "echo", b"x", timeout_s=LONG_S) == b"x"
 
 
-async def test_the_serving_node_keeps_the_callers_deadline_itself(certs: Certs) -> None:
+async def test_server_enforces_caller_deadline(certs: Certs) -> None:
     async with node(certs, "node-1", allow=lambda *_: True) as one:
         one.network.serve("hang", lambda *_: asyncio.sleep(LONG_S, b""))
         async with stranger(one.network.address, certs.context("node-2", Kind.CALL)) as caller:

@@ -22,7 +22,7 @@ from holdfast.server.pki import issue_node
 WELCOME = Opening.WELCOME.value
 
 
-async def test_messages_reach_every_peer_in_order_under_the_senders_own_name(certs: Certs, loop: str) -> None:
+async def test_messages_reach_every_peer_in_order_with_sender_id(certs: Certs, loop: str) -> None:
     async with cluster(certs, "node-1", "node-2", "node-3") as nodes:
         sent = [b"%d" % i * (i % 50) for i in range(500)]
         for sender in nodes:
@@ -37,7 +37,7 @@ async def test_messages_reach_every_peer_in_order_under_the_senders_own_name(cer
                     assert got == sent
 
 
-async def test_one_message_over_the_write_buffer_arrives_whole(certs: Certs, loop: str) -> None:
+async def test_message_larger_than_write_buffer_is_delivered(certs: Certs, loop: str) -> None:
     large = os.urandom(1 << 20) * 40
     async with cluster(certs, "node-1", "node-2", limits=patient(write_buffer_bytes=1000)) as (one, two):
         assert one.network.send("node-2", large)
@@ -60,7 +60,7 @@ async def test_send_without_session_reports_failure(certs: Certs) -> None:
         await eventually(lambda: one.network.stats().dial_failures.get("connection_refused", 0) >= 2)
 
 
-async def test_a_peer_that_restarts_is_found_again(certs: Certs, loop: str) -> None:
+async def test_link_reconnects_after_peer_restart(certs: Certs, loop: str) -> None:
     async with node(certs, "node-1") as one:
         address = closed_port()
         async with node(certs, "node-2", bind=address) as two:
@@ -146,7 +146,7 @@ async def test_a_node_is_never_its_own_peer(certs: Certs) -> None:
             assert await twin.frame() == Opening.NOT_A_MEMBER.value
 
 
-async def test_the_newest_session_of_a_peer_mutes_and_closes_the_older(certs: Certs, loop: str) -> None:
+async def test_new_session_replaces_older_session(certs: Certs, loop: str) -> None:
     async with node(certs, "node-1", allow=lambda *_: True) as one:
         context = certs.context("node-2", Kind.RAFT)
         async with stranger(one.network.address, context) as old, stranger(one.network.address, context) as new:
@@ -163,7 +163,7 @@ async def test_the_newest_session_of_a_peer_mutes_and_closes_the_older(certs: Ce
             assert stats.sessions_incoming == 1
 
 
-def test_a_copy_of_a_node_does_not_take_its_session(certs: Certs) -> None:
+def test_duplicate_node_does_not_displace_session(certs: Certs) -> None:
     async def main() -> None:
         async with cluster(certs, "node-1", "node-2") as (one, two):
             context = certs.context("node-2", Kind.RAFT)
@@ -198,7 +198,7 @@ async def test_an_older_connection_that_finishes_tls_later_does_not_displace_the
                 assert one.network.stats().rejections == {"superseded": 1}
 
 
-async def test_a_message_that_consensus_calls_malformed_costs_the_peer_both_sessions(certs: Certs) -> None:
+async def test_malformed_raft_message_closes_both_sessions(certs: Certs) -> None:
     async with node(certs, "node-1") as one, node(certs, "node-2") as two:
 
         def judge(peer: str, payload: bytes) -> None:
@@ -281,7 +281,7 @@ async def test_stopping_leaves_no_task_socket_or_file_behind(certs: Certs, loop:
     assert not one.network.send("node-2", b"x")
 
 
-async def test_new_certificates_count_for_new_sessions(certs: Certs, tmp_path: Path) -> None:
+async def test_reloaded_certificates_apply_to_new_sessions(certs: Certs, tmp_path: Path) -> None:
     for name in ("node-1.crt", "node-1.key"):
         shutil.copy2(certs.good / name, tmp_path / name)
     async with node(certs, "node-1", tls=certs.tls("node-1", tmp_path), allow=lambda *_: True) as one:
@@ -328,14 +328,14 @@ def test_invalid_settings_are_rejected_with_hint(certs: Certs, tmp_path: Path) -
         )
 
 
-async def test_a_port_that_is_taken_is_a_clear_error(certs: Certs) -> None:
+async def test_port_in_use_is_reported(certs: Certs) -> None:
     async with node(certs, "node-1") as one:
         second = PeerNetwork(node_id="node-2", bind=one.network.address, tls=certs.tls("node-2"))
         with pytest.raises(FailedPrecondition, match="cannot be opened"):
             await second.start()
 
 
-async def test_the_port_speaks_tls_1_3_only(certs: Certs) -> None:
+async def test_peer_port_requires_tls_1_3(certs: Certs) -> None:
     async with node(certs, "node-1", allow=lambda *_: True) as one:
         old = certs.context("node-2", Kind.RAFT)
         old.maximum_version = ssl.TLSVersion.TLSv1_2

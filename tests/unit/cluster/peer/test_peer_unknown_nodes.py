@@ -30,7 +30,7 @@ async def turned_away(member: Node, context: ssl.SSLContext | None, payload: byt
 
 
 @pytest.mark.parametrize("kind", list(Kind))
-async def test_a_certificate_of_another_ca_gets_no_session(certs: Certs, kind: Kind, loop: str) -> None:
+async def test_certificate_from_untrusted_ca_is_rejected(certs: Certs, kind: Kind, loop: str) -> None:
     async with cluster(certs, "node-1", "node-3") as (one, _):
         await turned_away(one, certs.context("node-2", kind, certs.foreign))
         await eventually(lambda: one.network.stats().rejections == {"certificate": 1})
@@ -38,14 +38,14 @@ async def test_a_certificate_of_another_ca_gets_no_session(certs: Certs, kind: K
         assert one.connected("node-3")
 
 
-async def test_a_certificate_that_has_expired_gets_no_session(certs: Certs) -> None:
+async def test_expired_peer_certificate_is_rejected(certs: Certs) -> None:
     async with node(certs, "node-1", allow=lambda *_: True) as one:
         await turned_away(one, certs.context("node-2", Kind.RAFT, certs.expired))
         await eventually(lambda: one.network.stats().rejections == {"certificate": 1})
         assert one.messages == []
 
 
-async def test_no_certificate_gets_no_session(certs: Certs) -> None:
+async def test_missing_peer_certificate_is_rejected(certs: Certs) -> None:
     async with node(certs, "node-1", allow=lambda *_: True) as one:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
@@ -85,7 +85,7 @@ async def test_a_guest_may_send_rafts_messages_but_no_calls(certs: Certs) -> Non
                 await visitor.ended()
 
 
-async def test_the_allow_hook_lets_a_joining_node_in(certs: Certs) -> None:
+async def test_allow_hook_admits_joining_node(certs: Certs) -> None:
     async with node(certs, "node-1", allow=lambda node_id, _: node_id == "node-2") as one:
         async with stranger(one.network.address, certs.context("node-2", Kind.RAFT)) as visitor:
             assert await visitor.frame() == WELCOME
@@ -103,7 +103,7 @@ async def test_lineage_is_sent_to_accepted_and_rejected_peers(certs: Certs) -> N
 
 
 @pytest.mark.parametrize("opening", [Opening.WELCOME, Opening.NOT_A_MEMBER])
-async def test_dialed_peer_is_judged_by_its_lineage_before_anything_is_sent(certs: Certs, opening: Opening) -> None:
+async def test_dialed_peer_lineage_is_checked_before_sending(certs: Certs, opening: Opening) -> None:
     async def other(peer: Stranger) -> None:
         peer.send(opening.value + b"l2")
         await peer.ended()
@@ -162,7 +162,7 @@ def test_plain_tcp_connection_is_closed(certs: Certs, loop: str) -> None:
     assert not marker.exists()
 
 
-async def test_a_members_pickle_is_bytes_like_any_other(certs: Certs) -> None:
+async def test_pickle_payload_is_not_deserialized(certs: Certs) -> None:
     async with node(certs, "node-1", allow=lambda *_: True) as one:
         payload = pickle.dumps("readonly")
         async with stranger(one.network.address, certs.context("node-2", Kind.RAFT)) as visitor:
@@ -249,7 +249,7 @@ async def test_dialed_peer_must_have_a_valid_certificate_of_the_ca(certs: Certs,
 
 
 @pytest.mark.parametrize("opening", [b"", b"\x07", b"welcome", Opening.WELCOME.value + bytes(4096)])
-async def test_dialed_peer_that_opens_with_something_else_is_dropped(certs: Certs, opening: bytes) -> None:
+async def test_dialed_peer_with_malformed_handshake_is_disconnected(certs: Certs, opening: bytes) -> None:
     async def odd(peer: Stranger) -> None:
         peer.send(opening)
         await peer.ended()

@@ -41,14 +41,14 @@ def piloted(
         ({"last_index": 0}, False),
     ],
 )
-def test_a_member_is_healthy_that_was_in_contact_and_keeps_up(change: dict[str, object], healthy: bool) -> None:
+def test_member_with_recent_contact_and_low_lag_is_healthy(change: dict[str, object], healthy: bool) -> None:
     seen = views("abc")
     seen["b"] = dataclasses.replace(seen["b"], **change)
     assert piloted(AutopilotConfig(), seen).healthy("b") is healthy
 
 
 @pytest.mark.parametrize(("last_index", "healthy"), [(1050, True), (1051, False)])
-def test_a_member_that_is_too_far_behind_is_not_healthy(last_index: int, *, healthy: bool) -> None:
+def test_lagging_member_is_unhealthy(last_index: int, *, healthy: bool) -> None:
     pilot = Autopilot("a", 0.0)
     pilot.observe(1000.0, AutopilotConfig(), views("abc"), last_index)
     assert pilot.healthy("b") is healthy
@@ -72,7 +72,7 @@ def test_a_learner_may_vote_when_it_has_been_healthy_for_the_stabilization_time(
     assert pilot.may_vote("d", 122.0, config)
 
 
-def test_the_longest_dead_is_removed_first_and_only_when_it_was_dead_for_long() -> None:
+def test_dead_server_cleanup_removes_oldest_first_after_threshold() -> None:
     seen = views("abc", "d", heard_s=940.0) | views("", "e", heard_s=900.0)
     assert piloted(CLEANUP, seen).to_remove(1000.0, CLEANUP, seen) == "e"
     del seen["e"]

@@ -21,7 +21,7 @@ def test_unsupported_pysyncobj_version_is_rejected_with_hint(monkeypatch: pytest
     assert isinstance(refused.value, Fatal)
 
 
-def test_a_machine_opens_no_thread_and_no_descriptor() -> None:
+def test_raft_core_opens_no_thread_or_file_descriptor() -> None:
     threads, descriptors = set(threading.enumerate()), set(os.listdir("/proc/self/fd"))
     node = Alone()
     node.lead()
@@ -53,12 +53,12 @@ def test_unsafe_parts_are_overridden_by_their_exact_names_and_reject(name: str) 
         "_SyncObj__generateRaftTimeout",
     ],
 )
-def test_overrides_have_the_names_that_the_base_looks_up(name: str) -> None:
+def test_override_names_match_pysyncobj_base_class(name: str) -> None:
     base, ours = getattr(pysyncobj.syncobj.SyncObj, name), getattr(type(Alone().machine), name)
     assert base is not ours
 
 
-def test_pysyncobjs_own_view_agrees_with_ours() -> None:
+def test_pysyncobj_state_matches_raft_state() -> None:
     node = Alone()
     node.lead()
     status = node.machine.getStatus()

@@ -42,7 +42,7 @@ def test_commit_index_precedes_read_index_response() -> None:
     assert [type(message) for message in told] == [Commit, ReadIndexReply]
 
 
-def test_heartbeats_without_news_need_no_tick() -> None:
+def test_idle_heartbeats_need_no_tick() -> None:
     woken: list[None] = []
     node = Alone()
     node.append([], previous=node.machine.log.last, term=1)

@@ -27,7 +27,7 @@ def test_majority_digest_is_agreed() -> None:
     assert comparison.agreed == mark(5)
 
 
-def test_a_leader_that_a_majority_contradicts_stops_itself() -> None:
+def test_leader_stops_when_majority_digest_differs() -> None:
     comparison = Comparison("a")
     comparison.take(mark(5, WRONG), "abc")
     assert comparison.reported("b", mark(5), "abc")
@@ -68,7 +68,7 @@ def test_late_reports_and_other_indexes_are_handled() -> None:
     assert comparison.agreed == mark(7), "what is agreed does not go back"
 
 
-def test_a_member_reports_on_the_latest_sample_that_it_has_come_to() -> None:
+def test_follower_reports_latest_applied_digest_sample() -> None:
     reporting = FollowerComparison()
     assert reporting.due(100) == 0
     for index in (5, 9, 12):
@@ -89,7 +89,7 @@ def test_member_with_divergent_digest_stops() -> None:
 # In the machine
 
 
-def test_a_follower_reports_its_state_and_stops_only_when_a_majority_has_another() -> None:
+def test_follower_reports_digest_and_stops_only_if_majority_differs() -> None:
     node = Alone()
     first = node.machine.log.entry(1)
     entries = entries_of(first, put(b"k", b"v"), term=1)
@@ -128,7 +128,7 @@ def test_a_follower_reports_its_state_and_stops_only_when_a_majority_has_another
     assert isinstance(error, Diverged), "what is agreed waits until this node has come so far"
 
 
-def test_a_node_whose_records_are_wrong_does_not_start_with_them_again() -> None:
+def test_diverged_node_does_not_restart_with_same_data() -> None:
     node = Alone(auto_sync=False)
     node.machine.machine._store.write([(DATA + b"added", bytes(8) + b"never written")])
     assert isinstance(raises(lambda: node.advance(0.1)), Corruption)
@@ -138,7 +138,7 @@ def test_a_node_whose_records_are_wrong_does_not_start_with_them_again() -> None
     assert "remove-peer" in refused.message
 
 
-def test_a_node_that_stopped_for_another_reason_starts_again() -> None:
+def test_node_restarts_after_stop_without_divergence() -> None:
     node = Alone()
     first = node.machine.log.entry(1)
     node.append(entries_of(first, put(b"k", b"v"), term=1), previous=first, term=1, commit=2)
@@ -174,7 +174,7 @@ def test_leader_samples_and_publishes_agreed_digest() -> None:
     assert node.machine.leadership is not None, "one follower's other state stops that follower, not the leader"
 
 
-def test_a_leader_stops_when_both_others_have_another_state() -> None:
+def test_leader_stops_when_both_followers_have_different_digest() -> None:
     node = Alone()
     node.lead()
     latest = go_on(node)
@@ -201,7 +201,7 @@ def test_incremental_digest_matches_records() -> None:
     assert again.content != machine.content
 
 
-def test_digests_are_remembered_for_the_latest_entries() -> None:
+def test_recent_digests_are_retained() -> None:
     machine = StateMachine(MemoryStore())
     entries = entries_of(machine.applied, *[Batch()] * (DIGESTS_KEPT + 10), term=1)
     machine.apply(entries)

@@ -10,7 +10,7 @@ from holdfast.proto.errors import Conflict, Overloaded
 
 
 @virtual
-async def test_another_task_waits_for_the_holder_within_its_own_timeout() -> None:
+async def test_exclusive_lock_wait_respects_timeout() -> None:
     exclusion = Exclusion(lambda: 1)
     async with exclusion.held(timeout_s=1):
         patient = asyncio.create_task(exclusion.wait_for_turn(timeout_s=10))
@@ -24,7 +24,7 @@ async def test_another_task_waits_for_the_holder_within_its_own_timeout() -> Non
 
 
 @virtual
-async def test_the_holder_cannot_propose_after_an_election_and_its_failure_releases_the_others() -> None:
+async def test_exclusive_holder_cannot_propose_after_election_and_releases_waiters() -> None:
     terms = [1]
     exclusion = Exclusion(lambda: terms[-1])
 

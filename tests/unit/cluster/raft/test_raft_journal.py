@@ -40,7 +40,7 @@ def key(index: int) -> bytes:
     return b"l" + index.to_bytes(8, "big")
 
 
-def test_a_new_log_begins_with_its_initial_members_and_an_uninvited_nodes_with_nothing() -> None:
+def test_new_log_has_initial_members_or_is_empty_before_join() -> None:
     journal = Journal(MemoryStore(), initial=INITIAL)
     assert (journal.last_index, journal.synced, journal.configurations.voters) == (1, 1, ("a", "b", "c"))
     empty = Journal(MemoryStore(), initial=None)
@@ -48,14 +48,14 @@ def test_a_new_log_begins_with_its_initial_members_and_an_uninvited_nodes_with_n
     assert Journal(MemoryStore(), initial=Configuration()).last_index == 0
 
 
-def test_initial_members_count_only_once() -> None:
+def test_initial_members_apply_only_at_first_start() -> None:
     store = MemoryStore()
     Journal(store, initial=INITIAL)
     again = Journal(store.crash(), initial=membership.initial(members("xyz")))
     assert again.configurations.voters == ("a", "b", "c")
 
 
-def test_entries_term_and_vote_survive_when_synced_and_only_then() -> None:
+def test_entries_term_and_vote_are_durable_only_after_sync() -> None:
     store = MemoryStore()
     journal = filled(store, 3)
     journal.append(noop(journal.last, term=3))
@@ -107,7 +107,7 @@ def test_truncation_during_sync_lowers_durable_index() -> None:
 
 
 @pytest.mark.parametrize("victim", [1, 3, 5])
-def test_a_hole_is_corruption(victim: int) -> None:
+def test_log_gap_raises_corruption(victim: int) -> None:
     store = MemoryStore()
     filled(store, 4)
     store.write([], [key(victim)])
@@ -144,7 +144,7 @@ def test_a_header_that_does_not_decode_or_is_missing_is_corruption() -> None:
             Journal(store, initial=INITIAL)
 
 
-def test_pysyncobjs_view_of_the_log_has_the_base_at_its_head() -> None:
+def test_pysyncobj_log_view_starts_at_base_entry() -> None:
     journal = filled(MemoryStore(), 2)
     assert len(journal) == 4
     assert journal[0] == (b"\x01", 0, 0)
@@ -160,7 +160,7 @@ def test_pysyncobjs_view_of_the_log_has_the_base_at_its_head() -> None:
         journal.clear()
 
 
-def test_entries_are_handed_out_by_count_and_bytes() -> None:
+def test_entry_reads_are_limited_by_count_and_bytes() -> None:
     journal = filled(MemoryStore(), 5)
     size = len(journal.entry(2).payload)
     assert [entry.index for entry in journal.between(2, count=3, bytes_max=10_000)] == [2, 3, 4]
@@ -171,7 +171,7 @@ def test_entries_are_handed_out_by_count_and_bytes() -> None:
     assert journal.at(0) == Position()
 
 
-def test_old_payloads_leave_memory_and_are_read_from_disk() -> None:
+def test_old_payloads_are_evicted_and_read_from_disk() -> None:
     node = Alone("a", limits=Limits(log_memory_bytes=1000))
     node.tick()
     for number in range(40):

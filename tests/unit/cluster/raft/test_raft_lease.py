@@ -45,7 +45,7 @@ def votes(node: Alone) -> list[bool]:
 # Voters
 
 
-def test_a_voter_gives_no_vote_of_any_term_while_its_leader_may_have_a_lease() -> None:
+def test_voter_withholds_votes_during_leader_lease() -> None:
     node = Alone()
     node.append([], previous=node.machine.log.last, term=1)
     node.hear("c", PreVoteReply(5, 5, granted=False))  # a later term, in which no leader is known
@@ -56,7 +56,7 @@ def test_a_voter_gives_no_vote_of_any_term_while_its_leader_may_have_a_lease() -
     assert votes(node) == [True, True]
 
 
-def test_a_voter_gives_no_vote_right_after_its_restart() -> None:
+def test_voter_withholds_votes_after_restart() -> None:
     node = Alone()
     node.append([], previous=node.machine.log.last, term=1)
     node = node.restarted(just_started=True)
@@ -92,7 +92,7 @@ def test_lease_expires_before_any_vote_within_clock_drift_bound() -> None:
     assert not node.machine.current()
 
 
-def test_a_voter_of_a_version_that_votes_right_after_a_restart_gives_no_lease() -> None:
+def test_older_voter_without_vote_hold_grants_no_lease() -> None:
     node = Alone()
     node.lead()
     node.advance(0.04)
@@ -136,7 +136,7 @@ def test_lease_read_waits_for_commit_index_to_be_applied() -> None:
     assert node.machine.current()
 
 
-def test_a_leader_that_does_not_vote_has_no_lease() -> None:
+def test_non_voting_leader_has_no_lease() -> None:
     """It may be removed already, and the voters that are left may elect one of them without it."""
     node = leader()
     node.acknowledge("c")

@@ -117,7 +117,7 @@ def test_read_index_requests_do_not_accumulate_before_no_op_commits() -> None:
     assert answers == [None]
 
 
-def test_reads_that_gave_up_are_not_held_while_no_leader_is_known() -> None:
+def test_abandoned_reads_are_released_while_leaderless() -> None:
     node = Alone()
     for _ in range(100):
         node.machine.read(lambda _: None).resolve(Unavailable("late"))
@@ -170,7 +170,7 @@ def test_contact_probe_repeats_until_leader_with_quorum_responds() -> None:
     assert node.machine.quorum_contact_age_s() < 1.0
 
 
-def test_a_vote_that_waited_while_the_candidate_was_stopped_does_not_make_it_lead() -> None:
+def test_vote_buffered_during_pause_does_not_elect_candidate() -> None:
     node = candidate()
     term = node.machine.term
     node.now_s += 60.0
@@ -179,7 +179,7 @@ def test_a_vote_that_waited_while_the_candidate_was_stopped_does_not_make_it_lea
     assert node.machine.quorum_contact_age_s() >= 60.0
 
 
-def test_a_new_leaders_contact_is_as_old_as_its_request_for_votes() -> None:
+def test_new_leader_contact_time_is_vote_request_time() -> None:
     node = candidate()
     node.now_s += 0.2
     node.hear("b", VoteReply(node.machine.term, granted=True))
@@ -192,7 +192,7 @@ def test_a_new_leaders_contact_is_as_old_as_its_request_for_votes() -> None:
     assert node.machine.role is Role.FOLLOWER
 
 
-def test_a_node_that_was_stopped_does_not_take_over_on_an_old_request() -> None:
+def test_paused_node_ignores_stale_leadership_transfer() -> None:
     node = follower()
     node.now_s += 1.0
     node.hear("b", TimeoutNow(1))
@@ -205,7 +205,7 @@ def test_a_node_that_was_stopped_does_not_take_over_on_an_old_request() -> None:
 # Slow disks
 
 
-def test_a_node_whose_disk_hangs_does_not_take_over() -> None:
+def test_node_with_hung_disk_ignores_leadership_transfer() -> None:
     node = Alone(auto_sync=False)
     node.sync()
     first = node.machine.log.last
@@ -250,7 +250,7 @@ def test_a_candidacy_outlives_the_sync_of_its_own_vote() -> None:
     assert node.machine.role is Role.LEADER
 
 
-def test_a_voter_does_not_campaign_while_its_vote_is_on_its_way_to_the_disk() -> None:
+def test_voter_does_not_campaign_while_syncing_vote() -> None:
     node = Alone(auto_sync=False)
     node.sync()
     node.hear("b", Vote(4, 9, 0, transfer=False))
@@ -283,7 +283,7 @@ def test_appends_per_tick_are_bounded() -> None:
     assert ends == [2, 4, 6, 6]
 
 
-def test_a_learner_that_is_always_a_little_behind_is_promoted() -> None:
+def test_learner_with_small_constant_lag_is_promoted() -> None:
     node = Alone()
     node.lead()
     node.machine.change_members(lambda c: c.with_learner(member("d")), lambda _: None)
@@ -303,7 +303,7 @@ def test_a_learner_that_is_always_a_little_behind_is_promoted() -> None:
     assert "d" in node.machine.log.configurations.voters
 
 
-def test_a_learner_whose_rounds_take_long_is_not_promoted_until_one_does_not() -> None:
+def test_learner_is_promoted_only_after_fast_catch_up_round() -> None:
     progress = Progress(next=1)
     assert not progress.finished_round_in_time(10, 0.0, within_s=0.3)
     progress.match = 9
@@ -314,7 +314,7 @@ def test_a_learner_whose_rounds_take_long_is_not_promoted_until_one_does_not() -
     assert progress.finished_round_in_time(30, 1.3, within_s=0.3)
 
 
-def test_a_leader_that_removes_itself_reports_it_when_its_own_disk_is_the_slow_one() -> None:
+def test_leader_self_removal_is_reported_despite_slow_local_disk() -> None:
     node = Alone(auto_sync=False)
     node.sync()
     node.become_leader()
@@ -350,7 +350,7 @@ def test_unaccepted_proposal_reports_no_change() -> None:
     assert isinstance(results.pop(), OutcomeUnknown)
 
 
-def test_an_ineligible_leader_takes_proposals_between_two_attempts_to_hand_over() -> None:
+def test_ineligible_leader_accepts_proposals_between_transfer_attempts() -> None:
     node = Alone()
     node.lead()
     node.machine.set_eligible(eligible=False)
@@ -381,7 +381,7 @@ def test_retained_log_tail_is_bounded_in_bytes() -> None:
     assert again.size_between(again.base.index, again.last_index) == log.size_between(log.base.index, log.last_index)
 
 
-def test_the_tail_is_counted_in_entries_and_in_bytes() -> None:
+def test_log_tail_is_measured_in_entries_and_bytes() -> None:
     journal = Journal(MemoryStore(), initial=None)
     for entry in entries_of(Position(), *(put(b"k", bytes(100)) for _ in range(10)), term=1):
         journal.append(entry)
@@ -434,7 +434,7 @@ def test_member_added_during_compaction_gets_whole_log() -> None:
 # The driver
 
 
-async def test_a_listener_that_raises_ends_the_node_instead_of_escaping() -> None:
+async def test_listener_exception_stops_node() -> None:
     def broken(_status: ConsensusStatus) -> None:
         raise ValueError("a broken listener")
 
@@ -451,7 +451,7 @@ async def test_a_listener_that_raises_ends_the_node_instead_of_escaping() -> Non
         await cluster.stop()
 
 
-async def test_stopping_and_failing_end_a_wait_for_a_transfer() -> None:
+async def test_stop_or_failure_aborts_leadership_transfer_wait() -> None:
     async def transfer(cluster: LoopCluster) -> tuple[RaftNode, asyncio.Future[str]]:
         leader = await cluster.leader_that_reached()
         target = next(peer for peer in "abc" if peer != leader.status().node_id)

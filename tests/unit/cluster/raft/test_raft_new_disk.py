@@ -20,7 +20,7 @@ def fresh(cluster: str = "abc") -> Alone:
     return node
 
 
-def test_a_new_disk_gives_no_vote_to_a_candidate_that_knows_of_a_commit_not_even_after_a_restart() -> None:
+def test_new_disk_denies_vote_to_candidate_with_commits_across_restart() -> None:
     node = fresh()
     with capture_logs() as lines:
         for _ in range(2):
@@ -66,7 +66,7 @@ def test_bootstrap_is_abandoned_when_voter_knows_of_commit() -> None:
     assert node.restarted(fresh=True).machine.log.founded
 
 
-def test_a_new_disk_learns_from_a_leader_that_something_was_committed_before_it_has_it() -> None:
+def test_new_disk_learns_of_commit_before_receiving_entries() -> None:
     node = fresh()
     first = node.machine.log.entry(1)
     heartbeat = Append(
@@ -180,7 +180,7 @@ def test_node_with_empty_log_does_not_vote() -> None:
         assert not node.only(VoteReply, "b").granted
 
 
-def test_a_learner_is_vouched_for_before_it_can_be_promoted() -> None:
+def test_learner_log_is_complete_before_promotion() -> None:
     """It is promoted when it holds what is committed, which is the leader's no-op at least."""
     node = Alone("bc", node_id="a", fresh=True)
     payload = membership.encode(membership.initial([*members("bc"), member("a", voter=False)]))

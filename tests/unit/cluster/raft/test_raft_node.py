@@ -56,7 +56,7 @@ async def test_large_record_yields_to_event_loop() -> None:
             assert turns == ([] if key == b"small" else [b"small", b"large"])
 
 
-async def test_a_single_voter_leads_at_once_and_keeps_records() -> None:
+async def test_single_voter_becomes_leader_immediately_and_stores_records() -> None:
     async with running("a") as cluster:
         node = await cluster.leader()
         first = await node.propose(put(b"k", b"1", request=b"r"), timeout_s=WAIT_S)
@@ -79,7 +79,7 @@ async def test_children_are_listed_from_the_local_state() -> None:
         assert await node.children(b"s", b"", 10) == [(frame(b"x"), True, False), (frame(b"one"), False, True)]
 
 
-async def test_listeners_learn_of_changes_and_roles_until_they_unsubscribe() -> None:
+async def test_listeners_get_changes_and_roles_until_unsubscribed() -> None:
     async with running("a") as cluster:
         node = await cluster.leader()
         changes: list[tuple[int, list[bytes]]] = []
@@ -106,7 +106,7 @@ async def test_three_nodes_replicate_and_read_writes() -> None:
                 await follower.propose(put(b"k", b"x"), timeout_s=WAIT_S)
 
 
-async def test_many_writers_share_entries() -> None:
+async def test_concurrent_writes_are_batched_into_entries() -> None:
     async with running("abc") as cluster:
         leader = await cluster.leader()
         before = leader.status().last_index
@@ -180,7 +180,7 @@ async def test_leadership_is_transferred_on_request() -> None:
             await cluster.nodes[target].transfer_leadership("nobody", timeout_s=WAIT_S)
 
 
-async def test_an_ineligible_leader_hands_over_to_an_eligible_member_and_keeps_leading_without_one() -> None:
+async def test_ineligible_leader_transfers_leadership_only_to_eligible_member() -> None:
     async with running("abc") as cluster:
         leader = await cluster.leader()
         for node in await followers_of(cluster):
@@ -310,7 +310,7 @@ async def test_batches_that_a_replica_could_not_apply_are_rejected() -> None:
         assert isinstance(await node.propose(large, timeout_s=WAIT_S), Applied)
 
 
-async def test_a_failed_sync_ends_the_node_and_every_wait() -> None:
+async def test_failed_sync_stops_node_and_fails_waiters() -> None:
     async with running("a") as cluster:
         node = await cluster.leader()
         cluster.stores["a"][0].fail_next_sync = True
@@ -326,7 +326,7 @@ async def test_a_failed_sync_ends_the_node_and_every_wait() -> None:
                 await call
 
 
-async def test_stopping_resolves_every_wait() -> None:
+async def test_stop_releases_all_waiters() -> None:
     async with running("abc") as cluster:
         leader = await cluster.leader_that_reached()
         machine = leader._machine
@@ -347,7 +347,7 @@ async def test_stopping_resolves_every_wait() -> None:
             await leader.propose(put(b"k", b"v"), timeout_s=WAIT_S)
 
 
-async def test_a_cancelled_waiter_leaves_nothing_behind() -> None:
+async def test_cancelled_waiter_is_cleaned_up() -> None:
     async with running("abc") as cluster:
         leader = await cluster.leader()
         write = asyncio.ensure_future(leader.propose(put(b"k", b"v"), timeout_s=WAIT_S))
@@ -392,7 +392,7 @@ async def test_log_is_retained_for_recently_seen_member() -> None:
         assert all(home.installs == 0 for _, home in cluster.stores.values())
 
 
-async def test_a_node_that_follows_its_leader_stays_when_another_member_was_recovered_apart() -> None:
+async def test_follower_keeps_running_after_separate_recovery_of_another_member() -> None:
     async with running("abc") as cluster:
         leader = await cluster.leader()
         await leader.propose(put(b"k", b"1"), timeout_s=WAIT_S)
@@ -436,7 +436,7 @@ def test_a_transfer_that_may_still_happen_has_an_unknown_outcome() -> None:
 
 
 @pytest.mark.parametrize("run_loop", [asyncio.run, uvloop.run])
-def test_a_node_that_had_no_cpu_reads_its_sockets_before_it_steps(
+def test_cpu_starved_node_drains_sockets_before_tick(
     run_loop: Callable[[Coroutine[Any, Any, None]], None],
 ) -> None:
     """Its heartbeat and whatever else it owes go before the work of requests until then."""

@@ -35,7 +35,7 @@ def test_majority_match_index(values: list[int], reached: int) -> None:
 # Entries
 
 
-def test_the_digest_covers_every_field_and_everything_before() -> None:
+def test_entry_digest_covers_all_fields_and_previous_entries() -> None:
     (entry,) = entries_of(Position(), put(b"k", b"v"), term=3, time_ms=7)
     assert follows(Position(), entry)
     for changed in (
@@ -49,7 +49,7 @@ def test_the_digest_covers_every_field_and_everything_before() -> None:
     assert not follows(Position(digest=b"\x01" * 16), entry)
 
 
-def test_terms_and_cluster_time_never_step_back() -> None:
+def test_term_and_cluster_time_are_monotonic() -> None:
     (entry,) = entries_of(Position(), put(b"k", b"v"), term=3, time_ms=7)
     assert not follows(Position(term=4), entry)
     assert not follows(Position(cluster_time_ms=8), entry)
@@ -58,7 +58,7 @@ def test_terms_and_cluster_time_never_step_back() -> None:
 # Messages
 
 
-def test_messages_survive_the_wire() -> None:
+def test_messages_round_trip() -> None:
     made = entries_of(Position(), put(b"k", b"v"), put(b"l", b"w"), term=1)
     for message in (
         Append(2, 0, 0, bytes(16), 1, 5, 0, 0, made, (("a", "a:1"),)),
@@ -87,7 +87,7 @@ def test_invalid_message_bytes_are_malformed(payload: bytes) -> None:
         messages.decode(payload)
 
 
-def test_entries_that_do_not_follow_each_other_are_malformed() -> None:
+def test_non_contiguous_entries_are_malformed() -> None:
     made = entries_of(Position(), put(b"k", b"v"), put(b"l", b"w"), term=2)
     for prev_index, term, entries in ((0, 2, made[::-1]), (1, 2, made), (0, 1, made)):
         append = Append(term, prev_index, 0, bytes(16), 0, 0, 0, 0, entries)
@@ -112,7 +112,7 @@ def test_entries_are_sent_only_inside_the_window_and_when_the_match_is_known() -
     assert (progress.match, progress.next) == (6, 8)
 
 
-def test_a_rejection_probes_again_and_an_old_one_changes_nothing() -> None:
+def test_append_rejection_restarts_probe_unless_stale() -> None:
     progress = Progress(next=10)
     progress.rejected(9, 4, 1)
     assert (progress.next, progress.mode) == (4, Mode.PROBE)
@@ -131,7 +131,7 @@ def queue(**limits: int) -> Proposals:
     return Proposals(**{**defaults, **limits})
 
 
-def test_proposals_share_an_entry_up_to_its_count_and_bytes() -> None:
+def test_proposal_batching_is_limited_by_count_and_bytes() -> None:
     proposals = queue()
     for size in (10, 10, 10, 30, 25, 1):
         proposals.add(bytes(size), lambda _: None)
@@ -157,13 +157,13 @@ def test_proposal_group_grows_while_another_is_in_flight_until_full() -> None:
     assert proposals.due
 
 
-def test_one_proposal_may_exceed_the_group_alone() -> None:
+def test_single_proposal_may_exceed_group_limit() -> None:
     proposals = queue()
     proposals.add(bytes(99), lambda _: None)
     assert len(proposals.take_group()) == 1
 
 
-def test_full_queue_rejects() -> None:
+def test_full_proposal_queue_rejects_proposals() -> None:
     proposals = queue(queue_count=2)
     proposals.add(b"x", lambda _: None)
     proposals.add(b"x", lambda _: None)
@@ -198,7 +198,7 @@ def test_leadership_loss_distinguishes_queued_from_appended_proposals() -> None:
     assert proposals.uncommitted_bytes == 0
 
 
-def test_an_entry_of_another_term_at_the_index_is_not_ours() -> None:
+def test_proposal_does_not_match_entry_from_another_term() -> None:
     proposals = queue()
     results: list[object] = []
     proposals.add(b"x", results.append)
@@ -223,7 +223,7 @@ def test_read_round_covers_only_earlier_requests() -> None:
     assert answers == [("first", 5), ("second", None)]
 
 
-def test_barriers_wait_for_the_response_and_then_for_the_state() -> None:
+def test_read_barrier_waits_for_read_index_and_apply() -> None:
     barriers = Barriers(count_max=2, first_question=40)
     results: list[object] = []
     barriers.add(results.append)
@@ -308,7 +308,7 @@ def test_a_campaign_counts_voters_once_and_reports_its_majority() -> None:
 # Membership
 
 
-def test_the_order_of_the_initial_members_does_not_matter_but_a_repeated_id_does() -> None:
+def test_initial_members_ignore_order_and_reject_duplicates() -> None:
     assert membership.initial(members("cab")) == membership.initial(members("abc"))
     with pytest.raises(ValueError, match="twice"):
         membership.initial(members("aa"))
@@ -325,7 +325,7 @@ def test_a_member_joins_as_a_learner_and_is_promoted_only_if_it_asked_to_vote() 
     assert membership.decode(membership.encode(four)) == four
 
 
-def test_a_member_can_be_a_learner_again_and_votes_only_after_it_has_caught_up() -> None:
+def test_demoted_member_votes_only_after_catching_up() -> None:
     three = membership.initial(members("abc"))
     demoted = three.with_vote("b", voter=False)
     assert (demoted.voters, demoted.promoting, len(demoted.members)) == (("a", "c"), (), 3)
@@ -353,6 +353,6 @@ def test_configurations_follow_the_log_through_truncation_and_trimming() -> None
     assert history.current == configurations[1]
 
 
-def test_an_entry_has_no_readable_state_beyond_its_fields() -> None:
+def test_no_op_entry_has_empty_payload() -> None:
     assert isinstance(noop(Position(), term=1), Entry)
     assert noop(Position(), term=1).payload == b""

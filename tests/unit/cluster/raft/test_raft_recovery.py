@@ -53,7 +53,7 @@ class Disk:
         return msgspec.structs.replace(made, **changes)
 
 
-def test_the_best_log_is_of_the_latest_term_and_then_the_longest() -> None:
+def test_best_log_is_chosen_by_term_then_length() -> None:
     later = Disk("d", [1, 1, 3], applied=2).survey()
     longer = Disk("e", [1, 1, 2, 2, 2], applied=2).survey()
     made = plan([longer, later])
@@ -98,28 +98,28 @@ def test_a_log_that_ends_before_a_restore_keeps_its_lineage_and_its_time() -> No
     assert after.configurations.voters == ("d",)
 
 
-def test_the_order_in_which_survivors_are_given_does_not_matter() -> None:
+def test_recovery_plan_is_independent_of_survivor_order() -> None:
     disks = [Disk("d", [1, 1]).survey(), Disk("e", [1, 1]).survey()]
     assert plan(disks) == plan(disks[::-1])
 
 
-def test_half_of_an_even_number_of_voters_has_everything_that_was_acknowledged() -> None:
+def test_half_of_even_voter_set_has_all_acknowledged_writes() -> None:
     made = plan([Disk("c", [1, 1], names="abcd").survey(), Disk("d", [1], names="abcd").survey()])
     assert (made.best.node_id, made.may_lose) == ("c", False)
 
 
-def test_a_term_that_a_survivor_voted_in_is_left_behind_too() -> None:
+def test_recovery_term_exceeds_all_survivor_terms() -> None:
     assert plan([Disk("d", [1]).survey(), Disk("e", [1]).survey(term=77)]).term == 77 + TERM_STEP
 
 
-def test_a_log_that_begins_above_the_others_end_is_not_compared_but_counted() -> None:
+def test_non_overlapping_logs_report_missing_entry_count() -> None:
     best = Disk("d", [1] * 9, applied=9)
     best.journal.compact(8)
     made = plan([best.survey(), Disk("e", [1]).survey()])
     assert (made.comparisons[1].shared_to, made.comparisons[1].missing, made.comparisons[1].dropped) == (None, 8, 0)
 
 
-def test_a_learner_can_be_the_best() -> None:
+def test_learner_can_be_best_survivor() -> None:
     disk = Disk("f", [1], names="abc")
     payload = membership.encode(membership.initial(members("abc")).with_learner(member("f")))
     disk.journal.append(follow(disk.journal.last, term=1, cluster_time_ms=9, kind=Kind.MEMBERSHIP, payload=payload))
@@ -152,7 +152,7 @@ def test_inapplicable_recovery_is_rejected(survivors: list[Survivor], said: str)
         plan(survivors)
 
 
-def test_a_new_disk_that_was_not_brought_up_to_date_makes_no_quorum() -> None:
+def test_incomplete_new_disk_does_not_count_toward_quorum() -> None:
     made = plan([Disk("a", [1], names="abc").survey(), Disk("c", [1], names="abc").survey(log_complete=False)])
     assert made.best.node_id == "c"
     assert made.may_lose
@@ -191,7 +191,7 @@ def test_recovery_preserves_autopilot_config() -> None:
     assert recovered == msgspec.structs.replace(told, members=(member("d"),), lineage=FIRST)
 
 
-def test_a_lineage_outlives_every_change_of_members() -> None:
+def test_lineage_survives_membership_changes() -> None:
     configuration = Configuration((member("d"),), (), FIRST)
     grown = configuration.with_learner(member("f"))
     assert {c.lineage for c in (grown, grown.promoted("f"), grown.without("d"))} == {FIRST}
@@ -228,7 +228,7 @@ class Dying(MemoryStore):
 
 @pytest.mark.parametrize("kept", [0, 1])
 @pytest.mark.parametrize("steps", range(5))
-def test_a_crash_anywhere_in_a_recovery_leaves_the_old_membership_or_the_new_one(steps: int, kept: int) -> None:
+def test_recovery_is_crash_atomic(steps: int, kept: int) -> None:
     store = Dying()
     journal = Journal(store, initial=membership.initial(members("abcde")))
     for entry in (*entries_of(journal.last, put(b"k", b"v"), put(b"k", b"w"), term=3),):

@@ -97,7 +97,7 @@ async def test_read_before_restore_conflicts_with_write_after() -> None:
         assert isinstance(await leader.propose(put(b"s1", b"new", revision=index), timeout_s=WAIT_S), Applied)
 
 
-async def test_a_write_that_waits_while_the_state_is_replaced_is_not_done() -> None:
+async def test_write_pending_during_restore_is_not_applied() -> None:
     async with healthy() as cluster:
         leader = await filled(cluster)
         for node in cluster.nodes.values():
@@ -131,7 +131,7 @@ async def test_node_without_snapshot_fetches_it_and_continues() -> None:
         await equal_everywhere(cluster)
 
 
-async def test_a_node_that_loses_power_before_it_applies_the_entry_comes_to_it_again() -> None:
+async def test_restore_entry_is_replayed_after_power_loss() -> None:
     async with healthy() as cluster:
         leader = await filled(cluster)
         name, slow = next((name, node) for name, node in cluster.nodes.items() if node is not leader)
@@ -149,7 +149,7 @@ async def test_a_node_that_loses_power_before_it_applies_the_entry_comes_to_it_a
         await equal_everywhere(cluster)
 
 
-async def test_a_precondition_that_does_not_hold_changes_nothing_anywhere() -> None:
+async def test_restore_with_failed_precondition_changes_nothing() -> None:
     async with healthy() as cluster:
         leader = await filled(cluster)
         for node in cluster.nodes.values():
@@ -239,7 +239,7 @@ def staged(home: StateHome) -> object:
 
 
 @pytest.mark.parametrize("step", ["", *STEPS])
-def test_a_crash_at_any_step_leaves_the_old_state_or_the_new_one(tmp_path: Path, step: str) -> None:
+def test_restore_is_crash_atomic(tmp_path: Path, step: str) -> None:
     def dies(now: str) -> None:
         if now == step:
             raise Died
@@ -273,7 +273,7 @@ def test_a_crash_at_any_step_leaves_the_old_state_or_the_new_one(tmp_path: Path,
     assert not [p.name for p in tmp_path.iterdir() if p.name in ("state.staged", "state.receiving")]
 
 
-def test_memory_and_rocksdb_restore_to_the_same(tmp_path: Path) -> None:
+def test_memory_and_rocksdb_restore_identical_state(tmp_path: Path) -> None:
     batch = Batch(puts=(Put(SEAL, b"now"), Put(b"s1", b"now")), request=RequestRecord(b"id", b"answer"))
     entries = log_of(
         (Kind.BATCHES, join_batches([encode_batch(batch)])),

@@ -67,7 +67,7 @@ def test_a_conflict_with_a_committed_entry_stops_the_node() -> None:
     assert log.last_index == 4
 
 
-def test_commit_never_passes_the_last_index_that_was_compared() -> None:
+def test_commit_index_never_exceeds_last_matched_index() -> None:
     node = follower_with(4)
     log = node.machine.log
     node.append([], previous=log.entry(2), term=1, commit=5)
@@ -83,7 +83,7 @@ def test_a_different_digest_at_the_same_index_and_term_is_divergence() -> None:
     assert "rebuild" in error.message
 
 
-def test_nodes_with_different_initial_members_find_out_with_the_first_append() -> None:
+def test_initial_member_mismatch_is_detected_on_first_append() -> None:
     node = Alone("abc")
     foreign = Alone("abd", node_id="d").machine.log
     error = raises(lambda: node.append([foreign.entry(1)], previous=Position(), term=1, sender="d"))
@@ -133,7 +133,7 @@ def test_append_below_log_base_counts_as_committed() -> None:
     assert node.machine.log.base.index == 4
 
 
-def test_the_base_itself_is_compared() -> None:
+def test_append_is_checked_against_log_base() -> None:
     node = follower_with(4, commit=5)
     node.machine.machine.sync()
     node.machine.log.compact(4)
@@ -142,7 +142,7 @@ def test_the_base_itself_is_compared() -> None:
     assert isinstance(raises(lambda: node.append([], previous=forged, term=1)), Diverged)
 
 
-def test_an_acknowledgement_leaves_only_after_the_sync() -> None:
+def test_acknowledgement_is_sent_only_after_sync() -> None:
     node = Alone(auto_sync=False)
     node.sync()
     first = node.machine.log.last
@@ -162,7 +162,7 @@ def test_term_is_durable_before_any_response() -> None:
     assert node.restarted().machine.term == 7
 
 
-def test_an_acknowledgement_of_an_earlier_term_never_leaves_after_a_later_term_was_adopted() -> None:
+def test_pending_acknowledgement_is_dropped_after_term_change() -> None:
     node = Alone(auto_sync=False)
     node.sync()
     first = node.machine.log.last
@@ -197,7 +197,7 @@ def test_stale_term_append_is_rejected_with_current_term() -> None:
     assert node.machine.log.last_index == 3
 
 
-def test_a_commit_message_counts_only_for_an_entry_of_that_term_from_the_leader() -> None:
+def test_commit_message_requires_leader_and_matching_entry_term() -> None:
     node = follower_with(3)
     node.hear("c", Commit(1, 4, 1))
     node.hear("b", Commit(1, 4, 9))
@@ -221,7 +221,7 @@ def test_a_leader_commits_by_counting_only_entries_of_its_own_term() -> None:
     assert node.machine.commit == 4
 
 
-def test_a_leader_counts_itself_only_as_far_as_it_has_synced() -> None:
+def test_leader_counts_only_its_synced_entries_toward_commit() -> None:
     node = Alone(auto_sync=False)
     node.sync()
     node.become_leader()
@@ -239,7 +239,7 @@ def test_a_leader_counts_itself_only_as_far_as_it_has_synced() -> None:
     assert results == [Applied(index)]
 
 
-def test_a_stale_terms_acknowledgement_does_not_count() -> None:
+def test_stale_term_acknowledgement_is_ignored() -> None:
     node = follower_with(2, term=3)
     node.become_leader()
     term = node.machine.term
@@ -249,7 +249,7 @@ def test_a_stale_terms_acknowledgement_does_not_count() -> None:
     assert node.machine.leadership.progress["b"].match == 0
 
 
-def test_an_acknowledgement_of_something_never_sent_is_malformed() -> None:
+def test_acknowledgement_of_unsent_entry_is_malformed() -> None:
     node = Alone()
     node.become_leader()
     with pytest.raises(MalformedMessage):
@@ -316,7 +316,7 @@ def test_member_that_lost_entries_is_refilled_after_voting_is_suspended() -> Non
     assert "b" in node.machine.leadership.successors()
 
 
-def test_a_heartbeat_that_overtook_its_entries_does_not_look_like_a_lost_disk() -> None:
+def test_reordered_heartbeat_is_not_treated_as_disk_loss() -> None:
     """The links keep the order within a session; that a member is written off must not rest on it."""
     node = follower_with(3)
     node.lead()
@@ -364,7 +364,7 @@ def test_no_vote_for_less_up_to_date_log() -> None:
     assert node.only(VoteReply, "c").granted
 
 
-def test_one_vote_in_a_term_even_over_a_restart() -> None:
+def test_one_vote_per_term_across_restart() -> None:
     node = Alone()
     node.hear("b", Vote(4, 9, 0, transfer=False))
     assert node.only(VoteReply, "b").granted
@@ -415,7 +415,7 @@ def test_a_pre_vote_changes_nothing_and_a_rejection_carries_the_term() -> None:
     assert node.machine.term == 3
 
 
-def test_a_rejected_node_learns_of_members_that_its_log_does_not_name() -> None:
+def test_pre_vote_rejection_reveals_unknown_members() -> None:
     """The leader may have joined while this node was away; until it knows the leader, it refuses its sessions."""
     node = Alone()
     node.advance(2.0)
@@ -426,7 +426,7 @@ def test_a_rejected_node_learns_of_members_that_its_log_does_not_name() -> None:
     assert node.machine.term == 3
 
 
-def test_a_learner_asks_for_the_members_too_but_never_campaigns() -> None:
+def test_learner_requests_membership_but_never_campaigns() -> None:
     node = Alone("abc", node_id="a")
     first = node.machine.log.last
     payload = membership.encode(membership.initial([*members("bc"), member("a", voter=False)]))
@@ -440,7 +440,7 @@ def test_a_learner_asks_for_the_members_too_but_never_campaigns() -> None:
     assert node.machine.role is Role.FOLLOWER
 
 
-def test_a_node_that_has_no_leader_follows_one_that_its_log_does_not_name() -> None:
+def test_leaderless_node_follows_leader_missing_from_its_log() -> None:
     """All members that it knew may have been replaced while it was away."""
     node = Alone()
     node.advance(2.0)
@@ -500,7 +500,7 @@ def test_leaderless_node_ignores_replies_from_unknown_nodes() -> None:
     assert node.machine.term == term
 
 
-def test_the_leaders_addresses_beat_those_of_an_older_log_until_it_has_caught_up() -> None:
+def test_leader_addresses_override_stale_log_until_caught_up() -> None:
     node = Alone()
     first = node.machine.log.last
     moved = (("a", "a.test:8201"), ("b", "b.moved:1"), ("c", "c.test:8201"))
@@ -552,7 +552,7 @@ def test_only_current_leader_can_trigger_immediate_election() -> None:
     assert node.only(Vote, "c").transfer
 
 
-def test_a_learner_does_not_take_leadership_over() -> None:
+def test_learner_ignores_leadership_transfer() -> None:
     node = Alone()
     first = node.machine.log.last
     payload = membership.encode(membership.initial([*members("bc"), member("a", voter=False)]))
@@ -562,7 +562,7 @@ def test_a_learner_does_not_take_leadership_over() -> None:
     assert (node.machine.role, node.machine.term) == (Role.FOLLOWER, 1)
 
 
-def test_a_pre_vote_that_comes_after_a_leader_was_in_contact_does_not_depose_it() -> None:
+def test_late_pre_vote_does_not_depose_leader() -> None:
     node = follower_with(2)
     node.advance(2.0)
     asked = node.take(PreVote, "c")[-1]
@@ -587,7 +587,7 @@ def test_late_foreign_and_repeated_votes_do_not_count() -> None:
     assert node.machine.role is Role.LEADER
 
 
-def test_votes_that_come_after_a_candidate_gave_way_do_not_count() -> None:
+def test_votes_are_ignored_after_candidate_steps_down() -> None:
     for gives_way_to in (VoteReply(3, granted=False), None):
         node = Alone()
         node.advance(2.0)
@@ -602,7 +602,7 @@ def test_votes_that_come_after_a_candidate_gave_way_do_not_count() -> None:
         assert node.machine.role is Role.FOLLOWER
 
 
-def test_another_leader_of_the_same_term_stops_a_leader() -> None:
+def test_second_leader_in_same_term_is_fatal() -> None:
     """This happens only if data directories were copied or restored, so neither history can be trusted."""
     node = Alone()
     node.lead()
@@ -670,7 +670,7 @@ def test_a_leader_whose_disk_hangs_steps_down_and_does_not_campaign() -> None:
     assert node.take(PreVote) != []
 
 
-def test_a_deposed_leader_remembers_when_it_was_last_in_contact() -> None:
+def test_deposed_leader_retains_last_contact_time() -> None:
     node = Alone()
     node.lead()
     for _ in range(100):
@@ -696,7 +696,7 @@ def test_no_read_before_the_terms_no_op_is_committed() -> None:
     assert results == [4]
 
 
-def test_a_read_needs_a_round_that_began_after_it() -> None:
+def test_read_requires_later_heartbeat_round() -> None:
     node = Alone()
     node.lead()
     node.advance(0.05)
@@ -805,7 +805,7 @@ def test_cluster_time_is_time_spent_leading_and_continues_from_the_log() -> None
     assert node.machine.log.last.cluster_time_ms == pytest.approx(90_250, abs=1)
 
 
-def test_a_request_takes_effect_once_however_often_it_is_sent() -> None:
+def test_duplicate_request_is_applied_once() -> None:
     node = Alone()
     node.lead()
     results = [node.propose(put(b"k", b"%d" % n, request=b"r" * 16)) for n in range(3)]
@@ -910,7 +910,7 @@ def test_no_learner_is_promoted_while_another_change_is_not_committed() -> None:
     assert node.machine.log.configurations.index == index + 1
 
 
-def test_successors_are_voters_that_are_connected_and_have_lost_nothing() -> None:
+def test_transfer_targets_are_connected_voters_with_complete_logs() -> None:
     node = Alone()
     node.lead()
     node.acknowledge("c")
@@ -930,7 +930,7 @@ def test_successors_are_voters_that_are_connected_and_have_lost_nothing() -> Non
     assert leadership.successors() == []
 
 
-def test_a_membership_change_that_is_truncated_goes_out_of_effect() -> None:
+def test_truncated_membership_change_is_reverted() -> None:
     node = Alone()
     node.lead()
     node.machine.change_members(lambda c: c.without("c"), lambda _: None)
@@ -955,7 +955,7 @@ def test_restart_after_power_loss_reapplies_acknowledged_entries() -> None:
     assert again.machine.machine.state_digest == node.machine.machine.state_digest
 
 
-def test_a_state_that_is_not_on_the_log_is_corruption() -> None:
+def test_state_that_mismatches_log_raises_corruption() -> None:
     node = follower_with(4, commit=5)
     node.state_store.sync()
     other = follower_with(2)
@@ -969,7 +969,7 @@ def test_a_state_that_is_not_on_the_log_is_corruption() -> None:
         Alone(journal_store=same_place.journal_store.crash(), state_store=node.state_store.crash())
 
 
-def test_members_of_the_log_not_of_the_configuration_count_after_a_restart() -> None:
+def test_log_membership_overrides_config_after_restart() -> None:
     node = Alone()
     node.lead()
     node.machine.change_members(lambda c: c.without("c"), lambda _: None)

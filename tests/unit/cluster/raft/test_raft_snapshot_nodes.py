@@ -60,7 +60,7 @@ async def test_offline_member_catches_up_by_snapshot() -> None:
         assert cluster.nodes[away]._running().log.base.index > 20
 
 
-async def test_a_restart_after_an_install_finds_state_and_log_together() -> None:
+async def test_state_and_log_are_consistent_after_snapshot_install_and_restart() -> None:
     async with small_log() as cluster:
         away = await one_away(cluster)
         await cluster.start(away)
@@ -133,7 +133,7 @@ async def test_transfer_resumes_after_lost_session() -> None:
         await same_everywhere(cluster)
 
 
-async def test_another_leader_begins_again_with_its_own_snapshot() -> None:
+async def test_new_leader_restarts_transfer_with_own_snapshot() -> None:
     slow = Timing(away_s=0.2, snapshot_retry_s=0.2, snapshot_keep_s=1.0, snapshot_bytes_per_s=20_000)
     async with small_log(timing=slow) as cluster:
         away = await one_away(cluster)

@@ -146,7 +146,7 @@ def test_snapshot_of_an_earlier_term_is_rejected_with_the_term() -> None:
     assert node.only(SnapshotProgress, "b").term == 9
 
 
-def test_a_snapshot_never_goes_backwards() -> None:
+def test_older_snapshot_is_not_installed() -> None:
     node = Alone()
     leader = Leader(node)
     node.append(leader.log[1:], previous=leader.log[0], term=3, commit=leader.at.index)
@@ -164,7 +164,7 @@ def test_a_snapshot_never_goes_backwards() -> None:
     assert not node.take(SnapshotProgress, "b")
 
 
-def test_a_snapshot_that_the_log_reaches_moves_commit_and_installs_nothing() -> None:
+def test_snapshot_covered_by_log_only_advances_commit_index() -> None:
     node = Alone()
     leader = Leader(node)
     node.append(leader.log[1:], previous=leader.log[0], term=3, commit=0)
@@ -173,7 +173,7 @@ def test_a_snapshot_that_the_log_reaches_moves_commit_and_installs_nothing() -> 
     assert node.home.installs == 0
 
 
-def test_a_snapshot_moves_no_commit_index_over_a_tail_that_was_not_compared() -> None:
+def test_snapshot_does_not_commit_unmatched_log_tail() -> None:
     """B3: the log is as long as the snapshot, but of another leader."""
     node = Alone()
     leader = Leader(node)
@@ -216,7 +216,7 @@ def test_node_with_failed_disk_stops_acknowledging_chunks() -> None:
     assert node.take(SnapshotProgress) == []
 
 
-def test_a_damaged_chunk_costs_the_session_and_nothing_else() -> None:
+def test_corrupt_chunk_only_closes_session() -> None:
     node = Alone()
     leader = Leader(node)
     leader.offer()
@@ -233,7 +233,7 @@ def test_a_damaged_chunk_costs_the_session_and_nothing_else() -> None:
     assert node.home.installs == 1
 
 
-def test_wrong_digest_installs_nothing_and_the_next_offer_begins_again() -> None:
+def test_digest_mismatch_aborts_install_and_next_offer_restarts() -> None:
     node = Alone()
     leader = Leader(node)
     leader.offer()
@@ -276,7 +276,7 @@ def test_snapshot_with_wrong_position_is_not_installed() -> None:
     assert node.machine.applied <= 1
 
 
-def test_chunks_out_of_order_or_twice_change_nothing() -> None:
+def test_reordered_and_duplicate_chunks_are_ignored() -> None:
     node = Alone()
     leader = Leader(node)
     leader.offer()
@@ -313,7 +313,7 @@ def test_log_ahead_of_snapshot_is_retained() -> None:
     assert node.machine.log.base.index == 0
 
 
-def test_the_stores_are_exchanged_only_when_no_job_uses_them() -> None:
+def test_stores_are_swapped_only_when_idle() -> None:
     node = Alone(auto_sync=False)
     leader = Leader(node)
     leader.offer()
@@ -364,7 +364,7 @@ def test_restart_during_install_finds_old_or_new_state(*, exchanged: bool) -> No
     assert Journal(again.journal_store, initial=None).announced is None, "what was found out is durable"
 
 
-def test_state_that_was_not_announced_is_still_rejected() -> None:
+def test_unannounced_snapshot_state_raises_corruption() -> None:
     node = Alone()
     leader = Leader(node)
     assert isinstance(
@@ -372,7 +372,7 @@ def test_state_that_was_not_announced_is_still_rejected() -> None:
     )
 
 
-def test_journal_begins_again_as_announced_and_keeps_term_and_vote() -> None:
+def test_journal_reset_after_snapshot_preserves_term_and_vote() -> None:
     store = MemoryStore()
     node = Alone(journal_store=store)
     journal = Journal(store, initial=None)
@@ -468,7 +468,7 @@ def test_received_chunks_are_not_resent() -> None:
     assert size > 600
 
 
-def test_a_transfer_without_progress_is_offered_again() -> None:
+def test_stalled_transfer_is_offered_again() -> None:
     node = sending()
     need(node)
     first = node.take(SnapshotOffer, "c")[-1]
@@ -609,7 +609,7 @@ def test_snapshot_is_retained_during_verification() -> None:
     assert len({offer.id for offer in member.offers}) == 1
 
 
-def test_a_snapshot_is_sent_at_any_rate_before_the_log_outruns_it() -> None:
+def test_snapshot_rate_limit_is_lifted_near_log_retention_limit() -> None:
     node = sending()
     sender = node.machine._sender
     assert sender is not None
@@ -628,7 +628,7 @@ def test_a_snapshot_is_sent_at_any_rate_before_the_log_outruns_it() -> None:
     assert member.whole
 
 
-def test_members_take_turns_and_voters_are_first() -> None:
+def test_snapshot_transfers_are_queued_with_voters_first() -> None:
     node = sending()
     machine = node.machine
     names = ("d", "e", "f")

@@ -33,7 +33,7 @@ class CountingStore(MemoryStore):
         super().write(puts, deletes)
 
 
-def test_a_chunk_is_one_write_of_data_and_position() -> None:
+def test_chunk_writes_data_and_position_atomically() -> None:
     store = CountingStore()
     machine = StateMachine(store)
     entries = entries_of(machine.applied, put(b"a", b"1"), put(b"b", b"2"), Batch(deletes=(b"a",)), term=1)
@@ -70,7 +70,7 @@ def test_batch_is_atomic() -> None:
     assert machine.get(b"b") is not None
 
 
-def test_a_conflicted_request_is_not_remembered() -> None:
+def test_conflicted_request_id_is_not_recorded() -> None:
     machine = StateMachine(MemoryStore())
     entries = entries_of(
         machine.applied, put(b"k", b"1", revision=5, request=b"r"), put(b"k", b"1", request=b"r"), term=1
@@ -98,7 +98,7 @@ def test_request_id_expires_after_idempotency_window() -> None:
     assert list(store.scan(b"r", b"u")) == []
 
 
-def test_no_apply_walks_over_the_requests_that_earlier_ones_removed() -> None:
+def test_apply_does_not_rescan_expired_request_ids() -> None:
     store = CountingStore()
     machine = StateMachine(store)
     last = machine.applied
@@ -137,7 +137,7 @@ def test_an_entry_that_does_not_decode_is_fatal_and_changes_nothing() -> None:
     assert machine.applied.index == 0
 
 
-def test_a_gap_is_fatal() -> None:
+def test_index_gap_is_fatal() -> None:
     machine = StateMachine(MemoryStore())
     entries = entries_of(machine.applied, put(b"a", b"1"), put(b"b", b"2"), term=1)
     with pytest.raises(Fatal):
@@ -171,7 +171,7 @@ def test_unsupported_state_version_is_rejected_with_hint_and_unchanged() -> None
     assert list(store.scan(b"", b"\xff")) == before
 
 
-def test_a_scan_goes_through_all_records_page_by_page_and_through_nothing_else() -> None:
+def test_paginated_scan_returns_exactly_all_records() -> None:
     machine = StateMachine(MemoryStore())
     batches = [put(b"s%d" % n, b"v", request=b"r%d" % n) for n in range(5)] + [put(b"l", b"x" * SCAN_BYTES_MAX)]
     machine.apply(entries_of(machine.applied, *batches, term=1))
@@ -206,7 +206,7 @@ def test_replicated_request_id_is_deduplicated() -> None:
     assert machine.apply(entries).outcomes == [[Applied(9)], [Duplicate(b"done")]]
 
 
-def test_records_of_a_cluster_that_was_restored_count_as_written_then() -> None:
+def test_replicated_restored_records_have_restore_revision() -> None:
     """Its restored records are stored with revision 0, whatever chunk brings them here."""
     machine = StateMachine(MemoryStore())
     copied = Batch(replicated=Replicated((Change(0, (Put(b"k", b"1"),)),), revision=80, restored_at=60))

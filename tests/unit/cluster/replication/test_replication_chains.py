@@ -71,7 +71,7 @@ async def test_dr_secondary_replaces_performance_secondary_and_old_one_follows()
 
 
 @virtual
-async def test_a_replaced_performance_secondary_does_not_make_the_primary_forget_its_successor() -> None:
+async def test_primary_retains_successor_of_replaced_performance_secondary() -> None:
     """Rome is a former primary of both London and Milan, so both know it under the same ID."""
     async with clusters("London", "Rome", "Milan") as (london, rome, milan):
         await rome.write("x", b"1")
@@ -197,7 +197,7 @@ async def test_all_secondaries_of_a_lost_primary_follow_the_one_that_is_promoted
 
 
 @virtual
-async def test_a_primary_learns_of_its_secondaries_although_the_old_primary_never_comes_back() -> None:
+async def test_promoted_primary_discovers_secondaries_without_old_primary() -> None:
     async with clusters("A", "B", "C", "D") as (a, b, c, d):
         await follow(b, a)
         await follow(c, a, mode=Mode.PERFORMANCE)
@@ -238,7 +238,7 @@ async def test_secondary_retains_writes_that_promoted_sibling_lacks() -> None:
 
 
 @virtual
-async def test_reapplying_at_the_end_of_a_chain_waits_until_the_change_has_come_back() -> None:
+async def test_reapply_at_end_of_chain_waits_for_replication() -> None:
     async with chain() as (_, rome, milan):
         for number in range(20):  # rome's revisions run ahead of london's
             await write_there(rome, Batch(puts=(Put(local_key("token"), bytes([number])),)))

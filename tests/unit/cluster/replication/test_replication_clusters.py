@@ -131,7 +131,7 @@ async def test_five_failovers_and_failbacks() -> None:
 
 
 @virtual
-async def test_a_write_that_is_sent_again_after_a_failover_takes_effect_once() -> None:
+async def test_write_retried_after_failover_applies_once() -> None:
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
         await a.write("x", b"1", request=b"r")
@@ -244,7 +244,7 @@ async def test_activation_token_is_single_use_and_expires() -> None:
 
 
 @virtual
-async def test_a_secondary_that_is_revoked_gets_nothing_more() -> None:
+async def test_revoked_secondary_receives_no_data() -> None:
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
         await (await a.leading()).transitions.revoke("B")
@@ -255,7 +255,7 @@ async def test_a_secondary_that_is_revoked_gets_nothing_more() -> None:
 
 
 @virtual
-async def test_a_primary_that_is_demoted_sends_the_last_of_its_writes_so_that_nothing_is_lost() -> None:
+async def test_demoted_primary_flushes_remaining_writes() -> None:
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
         last = [await a.write(f"{number}", b"1") for number in range(20)][-1]

@@ -170,7 +170,7 @@ async def test_rolled_back_write_applies_on_retry() -> None:
 
 
 @virtual
-async def test_a_secondary_that_was_restored_from_an_old_snapshot_does_not_take_itself_for_up_to_date() -> None:
+async def test_secondary_restored_from_old_snapshot_detects_it_is_stale() -> None:
     async with clusters("A", "B") as (a, b):
         await a.write("x", b"old")
         await copy(b, a)

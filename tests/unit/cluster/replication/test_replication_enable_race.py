@@ -70,7 +70,7 @@ async def update_primary_during_a_write(world: World, mode: str) -> None:
         (update_primary_during_a_write, "performance"),
     ],
 )
-def test_a_secret_that_is_written_during_the_activation_stops_it(
+def test_concurrent_secret_write_aborts_secondary_activation(
     command: Callable[[World, str], Awaitable[None]], mode: str
 ) -> None:
     async def run(world: World) -> None:

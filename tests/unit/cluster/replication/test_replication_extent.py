@@ -15,7 +15,7 @@ prefixes = st.sets(st.sampled_from(KEYS), max_size=4)
 
 
 @given(prefixes, prefixes)
-def test_the_longest_rule_that_fits_a_key_decides(without: set[bytes], within: set[bytes]) -> None:
+def test_longest_matching_filter_prefix_wins(without: set[bytes], within: set[bytes]) -> None:
     extent = Extent(Mode.PERFORMANCE, Filter(without=tuple(without - within), within=tuple(within)))
     store = MemoryStore()
     machine = StateMachine(store)

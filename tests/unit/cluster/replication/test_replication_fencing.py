@@ -124,7 +124,7 @@ async def test_a_fenced_primary_neither_creates_nor_revokes_credentials() -> Non
 
 
 @virtual
-async def test_the_primary_stops_for_a_promotion_although_another_secondary_keeps_up() -> None:
+async def test_primary_is_fenced_for_promotion_despite_healthy_secondary() -> None:
     for mode in Mode:
         await promote_one_of_two_secondaries(mode)
 
@@ -147,7 +147,7 @@ async def promote_one_of_two_secondaries(mode: Mode) -> None:
 
 
 @virtual
-async def test_the_setting_survives_failover_and_failback_and_the_promoted_cluster_accepts_writes() -> None:
+async def test_fencing_setting_survives_failover_and_failback_without_blocking_writes() -> None:
     async with clusters("london", "paris", keys=True) as (old, new):
         await new.follow(old)
         await set_fence(old, new)
@@ -206,7 +206,7 @@ async def test_a_waiting_promotion_is_rejected_when_a_sibling_is_promoted_first(
 
 
 @virtual
-async def test_at_feature_level_1_a_promoted_cluster_drops_the_setting() -> None:
+async def test_promotion_drops_fencing_setting_at_feature_level_1() -> None:
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
         await (await a.leading()).transitions.stop_writes_after(10)
@@ -215,7 +215,7 @@ async def test_at_feature_level_1_a_promoted_cluster_drops_the_setting() -> None
 
 
 @virtual
-async def test_a_demoted_primary_with_a_long_setting_can_be_promoted_again() -> None:
+async def test_demoted_primary_with_long_fencing_timeout_can_be_promoted() -> None:
     async with clusters("A") as (a,):
         transitions = (await a.leading()).transitions
         await transitions.enable_primary()

@@ -183,7 +183,7 @@ async def test_a_disabled_mount_is_restored_past_a_filter_only_if_it_was_certain
 
 
 @virtual
-async def test_a_denied_mount_that_a_restore_of_the_cluster_brings_back_is_denied_again() -> None:
+async def test_denied_mount_stays_denied_after_cluster_restore() -> None:
     async with sites() as both:
         london = both.london
         await both.set_filter("kv")
@@ -380,7 +380,7 @@ async def test_a_filter_outlives_revocation_new_tokens_and_failover() -> None:
 
 
 @virtual
-async def test_a_filter_stored_by_0_2_0_learns_its_paths() -> None:
+async def test_filter_stored_by_0_2_0_is_upgraded_with_paths() -> None:
     async with sites() as both:
         london, prefix = both.london, (await both.prefixes())["kv/"]
         stored = Filter(named=(prefix,), without=(prefix,))

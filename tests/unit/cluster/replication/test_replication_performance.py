@@ -64,7 +64,7 @@ async def test_performance_secondary_reads_its_writes_and_keeps_local_records() 
 
 
 @virtual
-async def test_without_its_primary_a_performance_secondary_takes_writes_of_its_own_records_only() -> None:
+async def test_disconnected_performance_secondary_accepts_only_local_writes() -> None:
     async with clusters("A", "B") as (a, b):
         await follow(b, a, mode=Mode.PERFORMANCE)
         await a.write("x", b"1")

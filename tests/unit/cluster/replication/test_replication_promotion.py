@@ -114,7 +114,7 @@ async def test_a_dr_secondary_retains_filtered_data_even_if_it_could_copy_before
 
 
 @virtual
-async def test_a_cluster_that_was_promoted_apart_retains_its_writes_when_it_is_given_another_primary() -> None:
+async def test_independently_promoted_cluster_retains_writes_after_update_primary() -> None:
     async with clusters("A", "B", "C") as (a, b, c):
         await a.write("common", b"1")
         await copy(b, a)
@@ -137,7 +137,7 @@ def test_a_promotion_by_an_older_version_has_all_shared_data_retained() -> None:
     assert fork == epochs.Fork("b", 7, epochs.ALL_SHARED)
 
 
-def test_an_older_version_is_told_to_retain_everything_when_a_promoted_cluster_has_gaps() -> None:
+def test_promotion_with_gaps_makes_older_version_retain_all_data() -> None:
     class ReleasedEpoch(msgspec.Struct, array_like=True):
         number: int
         id: str
@@ -329,7 +329,7 @@ async def test_a_superseded_primary_does_not_prune_the_deletion_journal_before_i
 
 
 @virtual
-async def test_retained_data_survives_when_a_cluster_meets_the_same_fork_again() -> None:
+async def test_retained_data_survives_repeated_fork_detection() -> None:
     async with clusters("L", "P", "R") as (london, paris, rome):
         await filter_payments(rome, london)
         await copy(paris, london)
@@ -349,7 +349,7 @@ async def test_retained_data_survives_when_a_cluster_meets_the_same_fork_again()
 
 
 @virtual
-async def test_repeating_a_retention_adds_nothing() -> None:
+async def test_retention_is_idempotent() -> None:
     async with clusters("A") as (a,):
         await a.write("x", b"1")
         node = await a.leader()

@@ -109,7 +109,7 @@ async def test_a_listing_does_not_starve_while_the_other_cluster_adds_names(list
 
 
 @virtual
-async def test_a_folder_is_released_if_the_secondary_does_not_try_again() -> None:
+async def test_folder_is_released_if_secondary_does_not_retry() -> None:
     async with primary_and_secondary(FolderEngine()) as (primary, secondary):
         await primary.ask("update", "sys/mounts/f", {"type": "folder"})
         await secondary.catch_up(primary)

@@ -122,7 +122,7 @@ async def test_at_feature_level_1_a_forced_restore_that_undoes_a_revocation_is_r
 
 
 @virtual
-async def test_a_restored_primary_with_more_own_records_than_fit_in_a_batch_can_be_demoted() -> None:
+async def test_restored_primary_with_multiple_batches_of_local_records_can_be_demoted() -> None:
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
         own = [(b"c" + frame(f"{number:017}".encode()), bytes(MAX_BATCH_BYTES // 3)) for number in range(4)]
@@ -138,7 +138,7 @@ async def test_a_restored_primary_with_more_own_records_than_fit_in_a_batch_can_
 
 
 @virtual
-async def test_the_own_records_of_a_restored_secondary_keep_a_revision() -> None:
+async def test_local_records_of_restored_secondary_keep_revision() -> None:
     async with clusters("London", "Rome", keys=True) as (london, rome):
         await rome.follow(london, Mode.PERFORMANCE)
         await rome.put("local/token", b"of Rome")
@@ -159,7 +159,7 @@ async def promote_at_level_1(london: KeyedCluster, paris: KeyedCluster) -> None:
 
 
 @virtual
-async def test_the_level_falls_only_when_a_copy_can_no_longer_be_rolled_back(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_feature_level_is_lowered_only_after_copy_is_final(monkeypatch: pytest.MonkeyPatch) -> None:
     async with clusters("London", "Paris", keys=True) as (london, paris):
         await promote_at_level_1(london, paris)
         await paris.put("shared/x", b"of Paris")
@@ -176,7 +176,7 @@ async def test_the_level_falls_only_when_a_copy_can_no_longer_be_rolled_back(mon
 
 
 @virtual
-async def test_the_level_does_not_fall_while_the_keyring_link_needs_it() -> None:
+async def test_feature_level_is_not_lowered_while_keyring_link_needs_it() -> None:
     async with clusters("London", "Paris", keys=True) as (london, paris):
         await promote_at_level_1(london, paris)
         await london.rotate_root_key()

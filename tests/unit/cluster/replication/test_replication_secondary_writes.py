@@ -64,7 +64,7 @@ async def test_delete_of_unreplicated_record_is_rejected_or_applied() -> None:
 
 
 @virtual
-async def test_a_deletion_that_lists_includes_the_records_that_the_copy_lacks() -> None:
+async def test_deletion_by_listing_includes_unreplicated_records() -> None:
     async with primary_and_secondary(TransformEngine()) as (primary, secondary):
         await primary.ask("update", "sys/mounts/transform", {"type": "transform"})
         await primary.ask("update", "transform/role/shop", {"transformations": ["cards"]})
@@ -79,7 +79,7 @@ async def test_a_deletion_that_lists_includes_the_records_that_the_copy_lacks() 
 
 
 @virtual
-async def test_a_folder_move_includes_the_secrets_that_the_copy_lacks() -> None:
+async def test_folder_move_includes_unreplicated_secrets() -> None:
     async with primary_and_secondary() as (primary, secondary):
         await primary.ask("update", "secret/data/old/a", SECRET)
         await secondary.catch_up(primary)
@@ -89,7 +89,7 @@ async def test_a_folder_move_includes_the_secrets_that_the_copy_lacks() -> None:
 
 
 @virtual
-async def test_a_restore_undoes_a_write_that_the_copy_lacks() -> None:
+async def test_restore_undoes_unreplicated_write() -> None:
     async with primary_and_secondary() as (primary, secondary):
         await primary.ask("update", "secret/data/db", SECRET)
         await secondary.catch_up(primary)
@@ -112,7 +112,7 @@ async def test_a_move_within_a_local_mount_does_not_need_the_primary() -> None:
 
 
 @virtual
-async def test_a_write_is_not_rejected_because_the_copy_is_stale() -> None:
+async def test_stale_secondary_does_not_cause_write_rejection() -> None:
     async with primary_and_secondary() as (primary, secondary):
         await primary.ask("update", "secret/data/new", SECRET)
         written = await secondary.ask("update", "secret/data/new", {**SECRET, "options": {"cas": 1}})
@@ -128,7 +128,7 @@ async def test_a_write_is_not_rejected_because_the_copy_is_stale() -> None:
     ],
 )
 @virtual
-async def test_a_write_reaches_a_mount_that_the_copy_lacks(mount: str, engine: str, path: str, data: dict) -> None:
+async def test_write_reaches_unreplicated_mount(mount: str, engine: str, path: str, data: dict) -> None:
     async with primary_and_secondary(TransitEngine()) as (primary, secondary):
         secondary.disconnect(primary)
         await asyncio.sleep(2)
@@ -144,7 +144,7 @@ async def test_a_write_reaches_a_mount_that_the_copy_lacks(mount: str, engine: s
 
 @pytest.mark.parametrize("uses", [1, 3])
 @virtual
-async def test_concurrent_writes_take_exactly_the_uses_of_their_token(uses: int) -> None:
+async def test_concurrent_writes_respect_token_num_uses(uses: int) -> None:
     async with primary_and_secondary() as (primary, secondary):
         token = await limited_token(secondary, uses)
         writes = (secondary.ask("update", f"secret/data/{number}", SECRET, token=token) for number in range(10))
@@ -156,7 +156,7 @@ async def test_concurrent_writes_take_exactly_the_uses_of_their_token(uses: int)
 
 @pytest.mark.parametrize("uses", [1, 2])
 @virtual
-async def test_a_write_with_an_unknown_outcome_spends_a_use(uses: int) -> None:
+async def test_write_with_unknown_outcome_consumes_token_use(uses: int) -> None:
     async with primary_and_secondary() as (primary, secondary):
         token = await limited_token(secondary, uses)
         lose_next_response(primary)
@@ -170,7 +170,7 @@ async def test_a_write_with_an_unknown_outcome_spends_a_use(uses: int) -> None:
 
 
 @virtual
-async def test_a_write_that_never_reached_the_primary_spends_no_use() -> None:
+async def test_undelivered_write_consumes_no_token_use() -> None:
     async with primary_and_secondary() as (primary, secondary):
         token = await limited_token(secondary, 1)
         secondary.disconnect(primary)

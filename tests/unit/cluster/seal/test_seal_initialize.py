@@ -48,7 +48,7 @@ async def turns_until(condition: Callable[[], bool]) -> None:
         ((7, 4), (7, 4)),
     ],
 )
-def test_counts_have_defaults(asked: tuple[int, int], given: tuple[int, int]) -> None:
+def test_share_count_and_threshold_have_defaults(asked: tuple[int, int], given: tuple[int, int]) -> None:
     assert split_counts(*asked) == given
 
 
@@ -62,7 +62,7 @@ def test_counts_have_defaults(asked: tuple[int, int], given: tuple[int, int]) ->
         ((5, -1), "secret_threshold"),
     ],
 )
-def test_counts_out_of_range_name_the_field(asked: tuple[int, int], field: str) -> None:
+def test_invalid_share_count_or_threshold_names_field(asked: tuple[int, int], field: str) -> None:
     with pytest.raises(InvalidArgument) as caught:
         split_counts(*asked)
     assert caught.value.field == field
@@ -100,7 +100,7 @@ async def test_init_is_one_batch_conditional_on_no_keys() -> None:
 
 
 @pytest.mark.parametrize(("shares", "threshold"), [(1, 1), (2, 2), (5, 3)])
-async def test_any_threshold_of_the_shares_opens_the_cluster(shares: int, threshold: int) -> None:
+async def test_any_threshold_subset_of_shares_unseals(shares: int, threshold: int) -> None:
     _, manager = await new_node()
     made = await initialized(manager, shares=shares, threshold=threshold)
     for subset in itertools.combinations(made.texts, threshold):
@@ -132,7 +132,7 @@ async def test_second_initialization_changes_nothing() -> None:
     await unsealed(manager, shares)
 
 
-async def test_of_two_initializations_that_race_on_one_node_one_gets_shares_that_work() -> None:
+async def test_concurrent_init_on_one_node_returns_one_valid_share_set() -> None:
     _, manager = await new_node()
     results = await asyncio.gather(initialized(manager), initialized(manager), return_exceptions=True)
     errors = [result for result in results if isinstance(result, BaseException)]
@@ -141,7 +141,7 @@ async def test_of_two_initializations_that_race_on_one_node_one_gets_shares_that
     await unsealed(manager, shares)
 
 
-async def test_of_two_initializations_that_race_past_every_check_the_second_is_rejected_at_apply() -> None:
+async def test_second_racing_init_is_rejected_at_apply() -> None:
     consensus = LocalConsensus()
     # Two managers on one consensus stand for two leaders in turn: neither knows of the other.
     one, two = await manager_of(consensus, seed=1), await manager_of(consensus, seed=2)
@@ -172,7 +172,7 @@ async def test_non_leader_rejects_init_before_generating_keys(
     assert consensus.proposed == []
 
 
-async def test_leader_that_is_not_ready_rejects() -> None:
+async def test_unready_leader_rejects_init() -> None:
     consensus, manager = await new_node()
     consensus.set_role(Role.LEADER, ready=False)
     with pytest.raises(NoLeader):
@@ -180,9 +180,7 @@ async def test_leader_that_is_not_ready_rejects() -> None:
 
 
 @pytest.mark.parametrize(("fault", "error"), [(Fault.NOT_LEADER, NotLeader), (Fault.OVERLOADED, Overloaded)])
-async def test_rejected_proposal_is_reported_as_it_is_and_can_be_tried_again(
-    fault: Fault, error: type[HoldfastError]
-) -> None:
+async def test_rejected_init_proposal_is_reported_and_retryable(fault: Fault, error: type[HoldfastError]) -> None:
     consensus, manager = await new_node()
     consensus.fail_next(fault)
     with pytest.raises(error):
@@ -210,7 +208,7 @@ async def test_unknown_outcome_is_polled_until_resolved(faults: list[Fault]) -> 
     await unsealed(manager, shares)
 
 
-async def test_a_late_copy_changes_nothing_even_when_its_request_record_has_expired() -> None:
+async def test_late_duplicate_init_is_ignored_after_request_id_expires() -> None:
     consensus, manager = await new_node()
     consensus.fail_next(Fault.LATE)
     shares = await initialized(manager)
@@ -219,7 +217,7 @@ async def test_a_late_copy_changes_nothing_even_when_its_request_record_has_expi
     await unsealed(manager, shares)
 
 
-async def test_the_own_seal_in_the_state_is_success_on_a_node_that_lost_leadership() -> None:
+async def test_committed_init_succeeds_despite_leadership_loss() -> None:
     consensus, manager = await new_node()
     consensus.fail_next(Fault.LATE)
     attempt = await attempted(consensus, manager)
@@ -253,7 +251,7 @@ async def test_same_term_read_barrier_does_not_resolve_outcome() -> None:
         await attempt
 
 
-async def test_another_clusters_seal_that_came_first_makes_the_own_shares_void() -> None:
+async def test_earlier_competing_init_invalidates_shares() -> None:
     consensus = LocalConsensus()
     elsewhere = LocalConsensus()
     winner = await manager_of(elsewhere, seed="winner")
@@ -300,7 +298,7 @@ async def test_shutdown_during_init_reports_known_outcome(sent: bool) -> None:
             await initialized(manager)
 
 
-async def test_an_attempt_after_an_unknown_one_that_never_happened_succeeds() -> None:
+async def test_init_succeeds_after_unapplied_attempt_with_unknown_outcome() -> None:
     consensus, manager = await new_node(outcome_wait_s=0.05)
     consensus.fail_next(Fault.LOST_PROPOSAL, *[Fault.NOT_LEADER] * 50)
     with pytest.raises(OutcomeUnknown):
@@ -310,7 +308,7 @@ async def test_an_attempt_after_an_unknown_one_that_never_happened_succeeds() ->
     assert manager.status().last_seal_reason == ""
 
 
-async def test_a_request_cancelled_while_it_commits_leaves_its_mark_in_the_status() -> None:
+async def test_init_cancelled_during_commit_is_reported_in_status() -> None:
     consensus, manager = await new_node()
     consensus.fail_next(Fault.LATE)
     attempt = await attempted(consensus, manager)
@@ -322,7 +320,7 @@ async def test_a_request_cancelled_while_it_commits_leaves_its_mark_in_the_statu
     assert "nobody holds its shares" in manager.status().last_seal_reason
 
 
-async def test_a_bootstrap_that_fails_leaves_nothing_behind() -> None:
+async def test_failed_bootstrap_stores_nothing() -> None:
     consensus = LocalConsensus()
 
     async def failing(transaction: Transaction) -> None:

@@ -109,7 +109,7 @@ async def test_encryption_count_survives_leaders_and_never_undercounts() -> None
         assert await usage.reserved(Transaction(consensus, manager.barrier), 1) < used + 4 * 300
 
 
-async def test_count_continues_over_a_seal_that_does_not_end_the_leadership() -> None:
+async def test_encryption_count_survives_seal_without_leader_change() -> None:
     async with open_node() as (consensus, manager, shares):
         count, used, total = EncryptionCount(consensus, manager, block=100, slack=10), 0, 0
         for _ in range(4):
@@ -122,7 +122,7 @@ async def test_count_continues_over_a_seal_that_does_not_end_the_leadership() ->
         assert used <= total
 
 
-async def test_a_keyring_that_is_full_is_emptied_by_re_encryption_before_it_rotates(
+async def test_full_keyring_is_reencrypted_before_rotation(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with open_node() as (consensus, manager, _):
@@ -147,7 +147,7 @@ async def test_a_keyring_that_is_full_is_emptied_by_re_encryption_before_it_rota
 
 
 @pytest.mark.parametrize("counted", [True, False], ids=["counted", "taken before the first count"])
-async def test_a_term_is_replaced_after_a_restore_since_its_count_went_back(counted: bool) -> None:
+async def test_key_rotates_after_restore_rolls_back_encryption_count(counted: bool) -> None:
     async with open_node() as (consensus, manager, _):
         rotations: list[str] = []
         keeper = keeper_of(consensus, manager, Clock(), rotations=rotations)
@@ -203,7 +203,7 @@ async def test_rotation_reencrypts_all_data_and_drops_old_term() -> None:
         await again.close()
 
 
-async def test_a_write_that_comes_in_between_is_not_undone_by_the_re_encryption() -> None:
+async def test_reencryption_preserves_concurrent_write() -> None:
     async with open_node() as (consensus, manager, _):
         await put(consensus, manager, "shared/x", b"old")
         await rotate(consensus, manager, random_bytes=stream("rotation"), now_ms=1)
@@ -264,7 +264,7 @@ async def test_policy_can_disable_reencryption() -> None:
 
 
 @pytest.mark.parametrize("role", [Role.FOLLOWER, Role.CANDIDATE])
-async def test_a_node_that_does_not_lead_or_is_sealed_does_nothing(role: Role) -> None:
+async def test_key_manager_is_idle_on_follower_or_sealed_node(role: Role) -> None:
     async with open_node() as (consensus, manager, _):
         keeper = keeper_of(consensus, manager, Clock())
         before = len(consensus.proposed)
@@ -286,7 +286,7 @@ async def test_a_node_that_does_not_lead_or_is_sealed_does_nothing(role: Role) -
         ({"keep_terms": 0}, "keep_terms"),
     ],
 )
-async def test_policy_out_of_range_is_rejected(change: dict[str, int], field: str) -> None:
+async def test_out_of_range_rotation_policy_is_rejected(change: dict[str, int], field: str) -> None:
     async with open_node() as (consensus, manager, _):
         transaction = Transaction(consensus, manager.barrier)
         with pytest.raises(InvalidArgument) as refused:

@@ -17,7 +17,7 @@ def pending(*, cluster_id: str = "cluster", receiver: str = "node-2", seed: str 
     return PendingKey(cluster_id=cluster_id, receiver=receiver, random_bytes=stream(seed))
 
 
-def test_the_receiver_of_the_request_gets_the_key() -> None:
+def test_key_transfer_round_trips() -> None:
     asked = pending()
     wrapped = wrap(ROOT_KEY, asked.request, sender="node-1", receiver="node-2")
     assert ROOT_KEY not in wrapped
@@ -32,7 +32,7 @@ def test_key_request_is_single_use() -> None:
         asked.open(wrapped, sender="node-1")
 
 
-def test_a_failure_spends_the_request() -> None:
+def test_failed_transfer_consumes_key_request() -> None:
     asked = pending()
     with pytest.raises(FailedPrecondition):
         asked.open(b"", sender="node-1")

@@ -117,7 +117,7 @@ async def test_concurrent_shares_unseal_once() -> None:
 
 
 @pytest.mark.parametrize("mistake", ["mistyped", "not_a_share", "repeated", "other_set"])
-async def test_rejected_share_is_reported_by_its_kind_and_costs_no_progress(mistake: str) -> None:
+async def test_rejected_share_reports_reason_and_preserves_progress(mistake: str) -> None:
     async with sealed_node() as (_, manager, shares):
         other = await manager_of(LocalConsensus(), seed="another cluster")
         foreign = (await initialized(other)).texts[1]
@@ -220,7 +220,7 @@ async def test_node_detects_remote_init_and_unseals_with_same_shares() -> None:
     await here.close()
 
 
-async def test_a_restarted_node_comes_up_sealed_and_opens() -> None:
+async def test_restarted_node_is_sealed_and_can_be_unsealed() -> None:
     async with sealed_node() as (consensus, manager, shares):
         await unsealed(manager, shares)
         restarted = consensus.restarted()
@@ -263,7 +263,7 @@ async def test_shares_of_replaced_set_are_discarded() -> None:
         assert caught.value.details == {"kind": "other_set"}
 
 
-async def test_a_node_that_missed_a_rekey_learns_of_it_before_it_judges_the_new_shares(
+async def test_node_catches_up_on_missed_rekey_before_checking_shares(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with sealed_node() as (consensus, manager, _):
@@ -293,7 +293,7 @@ async def test_foreign_share_without_leader_is_rejected_with_possible_cause() ->
         await unsealed(manager, shares)
 
 
-async def test_right_shares_over_a_damaged_keyring_are_corruption_and_open_nothing() -> None:
+async def test_unseal_with_damaged_keyring_raises_corruption() -> None:
     async with sealed_node() as (consensus, manager, shares):
         stored = consensus.records[KEYRING_KEY].value
         consensus.corrupt(KEYRING_KEY, stored[:-1] + bytes((stored[-1] ^ 1,)))
@@ -305,7 +305,7 @@ async def test_right_shares_over_a_damaged_keyring_are_corruption_and_open_nothi
 
 
 @pytest.mark.parametrize("missing", [KEYRING_KEY, SEAL_KEY], ids=["keyring", "seal"])
-async def test_a_vanished_record_is_corruption(missing: bytes) -> None:
+async def test_missing_seal_or_keyring_record_raises_corruption(missing: bytes) -> None:
     async with sealed_node() as (consensus, manager, shares):
         del consensus.records[missing]
         with pytest.raises(Corruption):
@@ -321,7 +321,7 @@ async def test_a_damaged_record_at_start_is_corruption() -> None:
             await manager_of(restarted)
 
 
-async def test_a_record_that_arrives_damaged_seals_the_node_and_is_reported_as_fatal() -> None:
+async def test_corrupt_replicated_record_seals_node_and_is_fatal() -> None:
     consensus, fatal = LocalConsensus(), list[Fatal]()
     manager = await manager_of(consensus, fatal=fatal)
     await unsealed(manager, await initialized(manager))
@@ -333,7 +333,7 @@ async def test_a_record_that_arrives_damaged_seals_the_node_and_is_reported_as_f
     await manager.close()
 
 
-async def test_without_a_handler_a_damaged_record_goes_to_the_event_loops_handler() -> None:
+async def test_corruption_defaults_to_event_loop_exception_handler() -> None:
     async with sealed_node() as (consensus, manager, shares):
         told: list[object] = []
         asyncio.get_running_loop().set_exception_handler(lambda _loop, context: told.append(context["exception"]))
@@ -344,7 +344,7 @@ async def test_without_a_handler_a_damaged_record_goes_to_the_event_loops_handle
         assert manager.sealed
 
 
-async def test_closing_seals_and_stops_following() -> None:
+async def test_close_seals_and_unsubscribes() -> None:
     async with sealed_node() as (consensus, manager, shares):
         await unsealed(manager, shares)
         await manager.close()
@@ -364,7 +364,7 @@ async def test_sealing_invalidates_held_key_references() -> None:
         assert repr(kept) == "<OpenKeys <Barrier <Keyring closed>>>"
 
 
-async def test_keys_and_shares_reject_to_be_serialised() -> None:
+async def test_keys_and_shares_are_not_serializable() -> None:
     async with sealed_node() as (_, manager, shares):
         await unsealed(manager, shares)
         for thing in (manager._keys, shares, decode(shares.texts[0])):

@@ -64,7 +64,7 @@ async def guarded(*, enabled: bool = True, contact: bool = True, alone: bool = F
         await seal.close()
 
 
-async def test_the_countdown_runs_from_the_last_contact_and_ends_with_the_seal() -> None:
+async def test_seal_countdown_starts_at_last_quorum_contact() -> None:
     async with guarded() as rig:
         assert rig.guard.seconds_until_seal() == GRACE_S
         rig.passes(10, contact=False)
@@ -80,7 +80,7 @@ async def test_a_node_that_will_not_seal_itself_has_no_countdown(case: dict[str,
         assert rig.guard.seconds_until_seal() is None
 
 
-async def test_contact_lost_for_the_grace_seals_with_a_reason_and_is_counted_once() -> None:
+async def test_quorum_loss_past_grace_period_seals_once_with_reason() -> None:
     async with guarded() as rig:
         held = rig.guard.barrier
         rig.passes(GRACE_S - 1, contact=False)
@@ -136,7 +136,7 @@ async def test_the_timer_seals_without_any_request() -> None:
     await seal.close()
 
 
-async def test_a_node_without_quorum_since_its_start_is_not_sealed_until_it_had_one() -> None:
+async def test_quorum_guard_is_armed_only_after_first_quorum() -> None:
     async with guarded(contact=False) as rig:
         rig.passes(1000, contact=False, steps=100)
         assert not rig.seal.sealed
@@ -167,7 +167,7 @@ async def test_node_unsealed_as_quorum_is_lost_seals_after_grace_period() -> Non
         assert rig.seal.sealed
 
 
-async def test_a_node_that_another_reason_sealed_keeps_that_reason() -> None:
+async def test_quorum_guard_preserves_earlier_seal_reason() -> None:
     async with guarded() as rig:
         rig.seal.seal("an operator sealed it")
         rig.passes(GRACE_S * 3, contact=False)

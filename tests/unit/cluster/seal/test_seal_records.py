@@ -28,7 +28,7 @@ def config(**changes: Any) -> SealConfig:
     return make_config(**{**values, **changes})
 
 
-def test_the_share_key_opens_the_root_key() -> None:
+def test_share_key_decrypts_root_key() -> None:
     assert config().unwrap(SHARE_KEY) == ROOT
     assert decode_config(encode_config(config())) == config()
 
@@ -49,7 +49,7 @@ def test_a_wrong_share_key_is_a_rejected_share_and_not_corruption() -> None:
     assert caught.value.details == {"kind": "wrong_set"}
 
 
-def test_no_key_is_in_the_record() -> None:
+def test_seal_record_contains_no_plaintext_key() -> None:
     stored = encode_config(config())
     assert ROOT not in stored
     assert SHARE_KEY not in stored
@@ -65,7 +65,7 @@ def test_no_key_is_in_the_record() -> None:
     ],
     ids=lambda change: next(iter(change)),
 )
-def test_a_wrap_moved_to_another_seal_does_not_open(change: dict[str, Any]) -> None:
+def test_wrap_is_bound_to_its_seal(change: dict[str, Any]) -> None:
     moved = msgspec.structs.replace(config(), **change)
     with pytest.raises(ShareRejected):
         moved.unwrap(SHARE_KEY)

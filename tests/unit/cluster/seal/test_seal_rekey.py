@@ -55,7 +55,7 @@ async def give_all(ceremony: Rekey, shares: Shares) -> NewShares:
     return made
 
 
-async def test_without_verification_the_new_shares_are_in_force_when_they_are_handed_out() -> None:
+async def test_rekey_without_verification_activates_shares_immediately() -> None:
     async with rekeying() as (_, manager, shares, ceremony):
         await ceremony.init(shares=3, threshold=2, verify=False, recipients=None)
         made = await give_all(ceremony, shares)
@@ -138,7 +138,7 @@ async def test_shares_are_not_generated_too_close_to_deadline() -> None:
         assert consensus.records[SEAL_KEY] == before
 
 
-async def test_one_rekey_at_a_time_and_a_cancelled_one_leaves_nothing() -> None:
+async def test_rekey_is_exclusive_and_cancel_clears_its_state() -> None:
     async with rekeying() as (consensus, _, shares, ceremony):
         before = set(consensus.records)
         began = await ceremony.init(shares=3, threshold=2, verify=True, recipients=None)
@@ -156,7 +156,7 @@ async def test_one_rekey_at_a_time_and_a_cancelled_one_leaves_nothing() -> None:
         assert (again.progress, again.nonce != began.nonce) == (0, True)
 
 
-async def test_new_shares_of_a_rekey_that_a_restore_brought_back_do_not_replace_a_later_set() -> None:
+async def test_restored_pending_rekey_does_not_replace_later_shares() -> None:
     async with rekeying() as (consensus, manager, shares, ceremony):
         await ceremony.init(shares=1, threshold=1, verify=True, recipients=None)
         void = await give_all(ceremony, shares)
@@ -172,7 +172,7 @@ async def test_new_shares_of_a_rekey_that_a_restore_brought_back_do_not_replace_
         assert (await ceremony.status()).set_id == later.set_id
 
 
-async def test_a_node_that_is_sealed_or_does_not_lead_takes_no_share() -> None:
+async def test_sealed_node_or_follower_rejects_rekey_share() -> None:
     async with rekeying() as (consensus, manager, shares, ceremony):
         began = await ceremony.init(shares=3, threshold=2, verify=True, recipients=None)
         consensus.set_role(Role.FOLLOWER, leader_id="node-2")
@@ -194,7 +194,7 @@ async def test_recovered_root_key_generates_shares_and_wrong_key_does_not() -> N
         assert not (await manager.unseal(made.texts[0])).sealed
 
 
-async def test_shares_encrypted_to_openpgp_keys_are_read_by_their_holders_alone() -> None:
+async def test_pgp_encrypted_shares_decrypt_only_for_their_holders() -> None:
     holders = [pysequoia.Tsk.generate(user_id=f"holder {n} <holder{n}@example.org>") for n in range(2)]
     async with rekeying() as (_, _, shares, ceremony):
         armored, other = (str(holder.extract_certificate()) for holder in holders)
@@ -213,7 +213,7 @@ async def test_shares_encrypted_to_openpgp_keys_are_read_by_their_holders_alone(
         assert done.complete
 
 
-async def test_shares_encrypted_to_age_recipients_are_read_by_their_holders() -> None:
+async def test_age_encrypted_shares_decrypt_for_their_holders() -> None:
     async with rekeying() as (_, _, shares, ceremony):
         identities = [pyrage.x25519.Identity.generate() for _ in range(3)]
         recipients = validate_recipients("age", [str(identity.to_public()) for identity in identities], 3)
@@ -246,14 +246,14 @@ E5HnJnpr5X4A/0+N3A2nIEDBaNBh8lvrlZ8gyG1edB5tPgovQ3dpX9GaAP98seSK3r8yo6kZSct1FfKO
         ("pgp", [""], "characters"),
     ],
 )
-def test_keys_that_cannot_be_used_are_rejected_before_anything_begins(kind: str, keys: list[str], problem: str) -> None:
+def test_invalid_recipient_keys_are_rejected_before_rekey(kind: str, keys: list[str], problem: str) -> None:
     with pytest.raises(InvalidArgument, match=problem) as refused:
         validate_recipients(kind, keys, 1)
     assert refused.value.field == ("pgp_keys" if kind == "pgp" else "age_recipients")
     assert "backtrace" not in refused.value.message
 
 
-def test_a_node_without_the_library_names_the_extra(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_library_error_names_extra(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(__import__("sys").modules, "pyrage", None)
     with pytest.raises(Unimplemented, match=r"holdfast-secrets\[age\]"):
         validate_recipients("age", ["age1x"], 1)
@@ -314,7 +314,7 @@ async def test_generate_root_continues_after_leader_change_with_resubmitted_shar
         assert token_in(done.encoded, began.otp) == TOKEN
 
 
-async def test_forged_shares_make_no_token() -> None:
+async def test_generate_root_rejects_forged_shares() -> None:
     async with rekeying() as (consensus, manager, shares, _):
         ceremony = root_of(consensus, manager)
         began = await ceremony.init(otp="", recipients=None)
@@ -342,13 +342,13 @@ async def test_a_token_whose_outcome_is_unknown_is_not_shown() -> None:
 
 
 @pytest.mark.parametrize("otp", ["short", "é" * 47, "\n" * 47])
-async def test_otp_of_another_form_is_rejected(otp: str) -> None:
+async def test_malformed_otp_is_rejected(otp: str) -> None:
     async with rekeying() as (consensus, manager, _, _):
         with pytest.raises(InvalidArgument, match="OTP"):
             await root_of(consensus, manager).init(otp=otp, recipients=None)
 
 
-def test_otps_use_every_character_of_their_alphabet_about_equally() -> None:
+def test_otp_characters_are_uniformly_distributed() -> None:
     drawn = make_otp(stream("alphabet"), 62 * 200)
     counts = {character: drawn.count(character) for character in generate_root.OTP_ALPHABET}
     assert min(counts.values()) > 120

@@ -8,7 +8,7 @@ from holdfast.cluster.seal.quorum_guard import REASON, RemovalGuard
 from holdfast.storage.batch import Batch, Put
 
 
-async def test_a_node_that_its_log_does_not_name_yet_may_be_unsealed() -> None:
+async def test_joining_node_can_be_unsealed_before_membership() -> None:
     consensus = LocalConsensus()
     consensus.members["node-2"] = Member(node_id="node-2", cluster_address="h:1", api_address="h:2")
     seal = await manager_of(consensus)

@@ -29,7 +29,7 @@ async def put(consensus: LocalConsensus, manager: SealManager, path: str, value:
     assert isinstance(await consensus.propose(transaction.batch(), timeout_s=1), Applied)
 
 
-async def test_a_rotation_makes_a_term_that_encrypts_from_then_on_and_keeps_the_old_one_readable() -> None:
+async def test_rotation_adds_active_term_and_old_term_still_decrypts() -> None:
     async with open_node() as (consensus, manager, shares):
         await turn(consensus, manager)
         shown = key_term(manager)
@@ -46,7 +46,7 @@ async def test_a_rotation_makes_a_term_that_encrypts_from_then_on_and_keeps_the_
         await again.close()
 
 
-async def test_a_reader_finds_the_key_of_a_record_that_was_applied_together_with_its_keyring() -> None:
+async def test_record_applied_with_new_keyring_decrypts() -> None:
     async with open_node() as (consensus, manager, shares):
         follower = consensus.restarted()
         lagging = await manager_of(follower, seed="follower")
@@ -64,7 +64,7 @@ async def test_a_reader_finds_the_key_of_a_record_that_was_applied_together_with
         await lagging.close()
 
 
-async def test_a_write_that_was_encrypted_before_a_rotation_and_applied_after_it_changes_nothing() -> None:
+async def test_write_encrypted_before_rotation_is_not_applied_after_it() -> None:
     async with open_node() as (consensus, manager, _):
         transaction = Transaction(consensus, manager.barrier)
         transaction.put("shared/late", b"old term")
@@ -99,7 +99,7 @@ async def test_concurrent_rotations_each_add_a_term() -> None:
         (Fault.LOST_REPLY, OutcomeUnknown, 2),
     ],
 )
-async def test_a_rotation_that_fails_leaves_one_whole_keyring(fault: Fault, error: type[Exception], term: int) -> None:
+async def test_failed_rotation_leaves_keyring_intact(fault: Fault, error: type[Exception], term: int) -> None:
     async with open_node() as (consensus, manager, _):
         consensus.fail_next(fault)
         with pytest.raises(error):
@@ -110,7 +110,7 @@ async def test_a_rotation_that_fails_leaves_one_whole_keyring(fault: Fault, erro
         assert await Transaction(consensus, manager.barrier).get("shared/new") == b"value"
 
 
-async def test_a_sealed_node_rotates_nothing() -> None:
+async def test_sealed_node_rejects_rotation() -> None:
     async with open_node() as (consensus, manager, _):
         manager.seal("test")
         before = consensus.records[KEYRING_KEY]
@@ -135,7 +135,7 @@ async def test_term_is_dropped_only_while_its_proof_holds() -> None:
         assert await Transaction(consensus, manager.barrier).get(BOOTSTRAP_PATH) == b"under the new term"
 
 
-async def test_a_record_whose_term_no_stored_keyring_has_is_damage() -> None:
+async def test_record_with_unknown_key_term_raises_corruption() -> None:
     async with open_node() as (consensus, manager, _):
         key = manager.barrier.physical(BOOTSTRAP_PATH)
         value = consensus.records[key].value

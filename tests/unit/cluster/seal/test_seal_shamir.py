@@ -13,12 +13,12 @@ def interpolate(*points: tuple[int, int]) -> int:
     return combine([bytes((y, x)) for x, y in points])[0]
 
 
-def test_all_65536_products_agree_with_the_reference() -> None:
+def test_gf256_multiplication_matches_reference() -> None:
     for a, b in itertools.product(range(256), repeat=2):
         assert multiply(a, b) == reference.times(a, b)
 
 
-def test_all_255_inverses_are_inverses() -> None:
+def test_gf256_inverses_are_correct() -> None:
     for a in range(1, 256):
         assert multiply(a, inverse(a)) == 1
         assert inverse(a) == reference.over(1, a)
@@ -44,7 +44,7 @@ def test_products_of_fips_197_section_4_2() -> None:
     assert inverse(0x53) == 0xCA  # the example of the S-box in section 5.1.1: its inverse, then the affine map
 
 
-def test_values_published_with_codahale_shamir() -> None:
+def test_codahale_shamir_test_vectors() -> None:
     assert multiply(90, 21) == 254
     assert multiply(133, 5) == 167
     assert multiply(90, inverse(21)) == 189
@@ -55,13 +55,13 @@ def test_values_published_with_codahale_shamir() -> None:
     assert interpolate((1, 43), (2, 22), (3, 86)) == 107
 
 
-def test_values_published_with_vaults_shamir() -> None:
+def test_vault_shamir_test_vectors() -> None:
     assert multiply(3, 7) == 9
     assert multiply(6, inverse(3)) == 2
     assert multiply(3, inverse(3)) == 1
 
 
-def test_shares_are_the_values_of_the_reference_polynomials_then_x() -> None:
+def test_share_is_reference_polynomial_values_followed_by_x() -> None:
     secret, drawn = bytes(range(1, 33)), [bytes(range(100, 132)), bytes(range(200, 232))]
     draws = iter(drawn)
     shares = split(secret, 255, 3, lambda _count: next(draws))
@@ -77,7 +77,7 @@ def test_split_matches_golden_vector() -> None:
     assert combine(shares) == b"\x00\x01\x80\xff"
 
 
-def test_the_largest_set_recovers_from_any_255() -> None:
+def test_secret_is_recovered_with_maximum_of_255_shares() -> None:
     secret = stream("secret")(32)
     shares = split(secret, 255, 255, stream("split"))
     assert combine(shares) == secret
@@ -108,7 +108,7 @@ def test_one_share_below_the_threshold_is_uniform_whatever_the_secret() -> None:
             assert len({shares[x - 1][0] for shares in sets}) == 256
 
 
-def test_shares_below_the_threshold_fit_every_secret_equally_well() -> None:
+def test_shares_below_threshold_reveal_nothing_about_secret() -> None:
     shares = split(b"\x2a", 5, 3, stream("split"))
     for known in itertools.combinations(shares, 2):
         x = next(x for x in range(1, 256) if x not in {share[-1] for share in known})

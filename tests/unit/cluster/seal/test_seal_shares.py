@@ -36,7 +36,7 @@ def test_a_share_is_one_line_of_61_characters_that_need_no_quoting() -> None:
     assert set(TEXT) <= set(string.ascii_letters + string.digits + ".-_")
 
 
-def test_a_share_is_read_back_with_white_space_around_it() -> None:
+def test_share_parsing_ignores_surrounding_whitespace() -> None:
     read = decode(f"  {TEXT}\r\n")
     assert (read.set_id, read.threshold, read.core, read.x) == (SHARE.set_id, 3, SHARE.core, 7)
 
@@ -49,14 +49,14 @@ def test_every_replaced_character_is_reported() -> None:
                 assert kind(TEXT[:at] + other + TEXT[at + 1 :]) == "mistyped"
 
 
-def test_the_other_base64_alphabet_is_reported_though_it_means_the_same() -> None:
+def test_alternate_base64_alphabet_is_reported() -> None:
     text = Share(set_id=b"\xff\xef\xbe\xfb", threshold=3, core=b"\xff" * 33).encode()
     assert {"-", "_"} <= set(text)
     assert kind(text.replace("-", "+")) == "mistyped"
     assert kind(text.replace("_", "/")) == "mistyped"
 
 
-def test_two_swapped_neighbours_are_reported() -> None:
+def test_transposed_characters_are_detected() -> None:
     for at in range(len("hfs1."), len(TEXT) - 1):
         if TEXT[at] != TEXT[at + 1]:
             assert kind(TEXT[:at] + TEXT[at + 1] + TEXT[at] + TEXT[at + 2 :]) == "mistyped"

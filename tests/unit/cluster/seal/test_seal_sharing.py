@@ -213,7 +213,7 @@ async def test_removed_node_shares_no_key() -> None:
     await refused(PermissionDenied, lambda three: three.nodes[0].consensus.members.pop("node-1"))
 
 
-async def test_another_cluster_is_rejected() -> None:
+async def test_key_request_from_another_cluster_is_rejected() -> None:
     await refused(PermissionDenied, lambda _: None, cluster_id="another")
 
 
@@ -247,7 +247,7 @@ async def test_key_requests_are_rate_limited_per_member() -> None:
 # --- one ceremony
 
 
-async def test_a_ceremony_unseals_every_member_without_anyone_being_configured_to_share() -> None:
+async def test_cluster_unseal_works_without_key_sharing_enabled() -> None:
     async with three_nodes(share=False) as three:
         first, *others = three.nodes
         assert await first.giver.unseal_members() == [
@@ -262,7 +262,7 @@ async def test_a_ceremony_unseals_every_member_without_anyone_being_configured_t
         ]
 
 
-async def test_a_ceremony_reports_each_node_that_it_could_not_unseal() -> None:
+async def test_cluster_unseal_reports_each_failed_node() -> None:
     async with three_nodes() as three:
         first, second, third = three.nodes
         first.port.down.add("node-2")
@@ -376,7 +376,7 @@ async def test_unsolicited_duplicate_late_or_wrong_key_does_not_unseal() -> None
 # --- the shares of a ceremony
 
 
-async def test_only_a_whole_threshold_given_for_the_cluster_counts() -> None:
+async def test_cluster_unseal_ignores_shares_submitted_for_one_node() -> None:
     async with three_nodes() as three:
         second, third = three.nodes[1], three.nodes[2]
         one, two, last, *_ = three.shares.texts

@@ -28,7 +28,7 @@ def refused(machine: UnsealProgress, share: Share) -> str:
     return caught.value.details["kind"]
 
 
-def test_the_threshold_makes_the_key_and_ends_the_ceremony() -> None:
+def test_threshold_reconstructs_key_and_ends_unseal() -> None:
     machine = progress()
     assert (machine.submitted, machine.nonce) == (0, "")
     assert machine.submit_share(SHARES[4]) is None
@@ -40,7 +40,7 @@ def test_the_threshold_makes_the_key_and_ends_the_ceremony() -> None:
     assert (machine.submitted, machine.nonce) == (0, "")
 
 
-def test_each_ceremony_has_a_nonce_of_its_own() -> None:
+def test_each_unseal_attempt_has_unique_nonce() -> None:
     machine = progress()
     machine.submit_share(SHARES[0])
     first = machine.nonce
@@ -66,7 +66,7 @@ def test_share_of_another_set_is_rejected_at_once_and_the_progress_stays() -> No
     assert machine.submitted == 1
 
 
-def test_rejected_first_share_begins_no_ceremony() -> None:
+def test_rejected_first_share_does_not_start_unseal() -> None:
     machine = progress()
     assert refused(machine, Share(set_id=b"old!", threshold=3, core=SHARES[1].core)) == "other_set"
     assert machine.nonce == ""
@@ -90,7 +90,7 @@ def test_reset_discards_all_shares() -> None:
     assert machine.submit_share(SHARES[0]) is None
 
 
-def test_a_threshold_of_one_opens_with_one_share() -> None:
+def test_threshold_of_one_unseals_with_one_share() -> None:
     machine = UnsealProgress(set_id=SET, threshold=1, verify=verify, random_bytes=stream("nonce"))
     (core,) = shamir.split(KEY, 1, 1, stream("split"))
     assert machine.submit_share(Share(set_id=SET, threshold=1, core=core)) == KEY

@@ -129,7 +129,7 @@ async def three_nodes(folder: Path) -> AsyncIterator[Cluster]:
             await node.stop()
 
 
-async def test_a_file_is_fetched_from_the_first_that_has_it_whole_and_prepared(tmp_path: Path) -> None:
+async def test_snapshot_is_fetched_from_first_intact_source_and_staged(tmp_path: Path) -> None:
     async with three_nodes(tmp_path) as cluster:
         cluster.give("c")
         cluster.net.down.add("b")
@@ -155,7 +155,7 @@ async def test_corrupt_or_mismatched_file_is_discarded(tmp_path: Path) -> None:
         assert not cluster.contents["a"].prepared
 
 
-async def test_a_file_that_was_damaged_since_it_came_is_fetched_again(tmp_path: Path) -> None:
+async def test_snapshot_corrupted_after_download_is_refetched(tmp_path: Path) -> None:
     async with three_nodes(tmp_path) as cluster:
         damaged = bytearray(FILE)
         damaged[300_000] ^= 1
@@ -176,7 +176,7 @@ async def test_full_disk_rejects_file_without_stopping_node(tmp_path: Path, monk
         assert not cluster.fatal
 
 
-async def test_node_that_waits_for_content_continues_until_a_member_has_it(tmp_path: Path) -> None:
+async def test_snapshot_fetch_retries_until_a_member_has_it(tmp_path: Path) -> None:
     async with three_nodes(tmp_path) as cluster:
         contents = cluster.contents["a"]
         contents.wanted = SHA256
@@ -250,9 +250,7 @@ async def test_aborted_restore_staging_is_deleted_with_its_file(tmp_path: Path) 
         assert not cluster.contents["a"].prepared
 
 
-async def test_a_disk_that_fills_while_a_file_comes_keeps_room_for_the_node(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_snapshot_download_preserves_disk_reserve(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with three_nodes(tmp_path) as cluster:
         cluster.give("b")
         node = cluster.nodes["a"]
@@ -269,7 +267,7 @@ async def test_a_disk_that_fills_while_a_file_comes_keeps_room_for_the_node(
         assert not list((tmp_path / "a").iterdir())
 
 
-async def test_a_file_that_cannot_be_read_leaves_nothing_staged_and_the_node_lives(
+async def test_unreadable_snapshot_stages_nothing_and_is_not_fatal(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with three_nodes(tmp_path) as cluster:

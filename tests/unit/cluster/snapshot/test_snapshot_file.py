@@ -42,12 +42,12 @@ def test_false_or_malformed_metadata_is_rejected(lie: dict[str, object]) -> None
     "records",
     [[(b"s2", b"v"), (b"s1", b"v")], [(b"s1", b"v"), (b"s1", b"w")], [(b"x1", b"v")]],
 )
-def test_records_out_of_order_twice_or_of_no_class_are_rejected(records: list[tuple[bytes, bytes]]) -> None:
+def test_unordered_duplicate_or_unknown_class_records_are_rejected(records: list[tuple[bytes, bytes]]) -> None:
     with pytest.raises(SnapshotDamaged):
         verify(file_of(records))
 
 
-def test_another_format_is_named() -> None:
+def test_unsupported_snapshot_format_is_reported() -> None:
     data = bytearray(file_of(RECORDS))
     data[9] = 7
     with pytest.raises(SnapshotDamaged, match="format 7"):

@@ -44,7 +44,7 @@ async def audited(*devices: Any, deadline_s: float = 30.0) -> tuple[CoreNode, li
     return await CoreNode(audit=broker).bootstrap(), failures
 
 
-def test_values_past_the_bound_are_one_hash() -> None:
+def test_values_beyond_limit_are_hashed_together() -> None:
     hasher = Hasher(bytes(32))
     assert set(hasher.scrub({"a": ["x"] * 4000})["a"]) == {hasher.hash("x")}
     many = {"b": 1, "a": ["x"] * 500_000}
@@ -124,7 +124,7 @@ async def test_request_audit_failure_prevents_request() -> None:
     assert set(failures) == {("recording", "OSError")}
 
 
-async def test_a_write_waits_for_a_device_that_was_enabled_after_it_was_first_decided_on(
+async def test_write_waits_for_audit_device_enabled_during_request(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     class Source:
@@ -265,7 +265,7 @@ async def test_blocked_device_does_not_delay_requests_while_another_works() -> N
         task.cancel()
 
 
-async def test_a_blocked_device_alone_fails_the_request_at_its_deadline() -> None:
+async def test_sole_blocked_device_fails_request_at_deadline() -> None:
     node, failures = await audited(Blocked(), deadline_s=0.01)
     with pytest.raises(AuditFailed):
         await node.ask("read", "sys/mounts")
@@ -390,7 +390,7 @@ async def test_gateway_operation_is_audited_with_outcome() -> None:
     ]
 
 
-def test_two_devices_of_one_name_are_rejected() -> None:
+def test_duplicate_device_name_is_rejected() -> None:
     with pytest.raises(ValueError, match="the same name"):
         AuditBroker([Recording(), Recording()])
 

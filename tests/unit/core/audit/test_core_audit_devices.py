@@ -80,7 +80,7 @@ async def test_requests_are_audited_from_enable_to_disable(tmp_path: Path) -> No
     assert {line["error"] for line in refused} == {"UNAUTHENTICATED"}
 
 
-async def test_a_known_value_is_found_by_its_hash(tmp_path: Path) -> None:
+async def test_audit_hash_matches_logged_value(tmp_path: Path) -> None:
     node, devices = await a_node()
     await node.ask("update", "sys/audit/file", {"options": {"file_path": str(tmp_path / "audit.log")}})
     await node.ask("update", "secret/data/x", {"data": {"password": "hunter2"}})
@@ -115,7 +115,7 @@ async def test_invalid_device_is_rejected(data: dict[str, Any], error: type[Exce
         await node.ask("update", "sys/audit/file", data)
 
 
-async def test_a_path_is_enabled_once(tmp_path: Path) -> None:
+async def test_duplicate_device_path_is_rejected(tmp_path: Path) -> None:
     node, devices = await a_node()
     await node.ask("update", "sys/audit/file", {"options": {"file_path": str(tmp_path / "audit.log")}})
     with pytest.raises(AlreadyExists):
@@ -136,9 +136,7 @@ async def one_whose_folder_is_gone(folder: Path) -> tuple[CoreNode, AuditDevices
     return node, devices
 
 
-async def test_a_node_on_which_the_device_cannot_be_opened_serves_nothing_until_it_can(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_node_rejects_requests_until_audit_device_opens(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     folder = tmp_path / "logs"
     monkeypatch.setattr("holdfast.core.audit.devices.REOPEN_S", 0.0)
     node, devices = await one_whose_folder_is_gone(folder)
@@ -150,7 +148,7 @@ async def test_a_node_on_which_the_device_cannot_be_opened_serves_nothing_until_
     assert kinds(folder / "audit.log") == [("request", "sys/mounts"), ("response", "sys/mounts")]
 
 
-async def test_no_device_is_tried_before_the_request_is_recorded(tmp_path: Path) -> None:
+async def test_enable_request_is_audited_before_device_is_tested(tmp_path: Path) -> None:
     node, devices = await one_whose_folder_is_gone(tmp_path / "logs")
     with pytest.raises(AuditFailed):
         await node.ask("update", "sys/audit/other", {"type": "file", "options": {"file_path": str(tmp_path / "other")}})
@@ -190,7 +188,7 @@ async def test_cluster_verifies_only_its_own_audit_lines(tmp_path: Path) -> None
     await devices.close()
 
 
-async def test_a_damaged_table_stops_the_node() -> None:
+async def test_corrupt_audit_table_stops_node() -> None:
     node, _ = await a_node()
     txn = Transaction(node.consensus, node.barrier)
     txn.put(TABLE_PATH, b"\xc1")
@@ -223,7 +221,7 @@ async def test_reenabled_device_waits_for_file_release(tmp_path: Path) -> None:
     assert [kind for kind, _ in kinds(path)] == ["event", "request", "response", "event", "request", "response"]
 
 
-async def test_a_file_can_be_used_again_at_once_after_its_device_was_disabled(tmp_path: Path) -> None:
+async def test_audit_file_is_reusable_immediately_after_disable(tmp_path: Path) -> None:
     options = {"file_path": str(tmp_path / "audit.log")}
     node, devices = await a_node()
     for _ in range(3):

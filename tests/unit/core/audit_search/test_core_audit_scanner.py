@@ -114,7 +114,7 @@ def test_a_short_period_or_a_first_page_reads_a_small_part_of_the_log(
             assert sum(sizes) < everything * share
 
 
-def test_when_time_runs_out_everything_after_the_reported_time_was_found(
+def test_timed_out_scan_is_complete_after_reported_time(
     log: Path, lines: list[dict[str, Any]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     clock = itertools.count(10**12 - 60)
@@ -169,7 +169,7 @@ async def test_a_cancelled_search_kills_its_scanner(log: Path, monkeypatch: pyte
     assert await asyncio.to_thread(processes[0].wait, 60) == -signal.SIGKILL
 
 
-def test_the_scanner_imports_nothing_else_of_the_node() -> None:
+def test_scanner_imports_no_other_server_module() -> None:
     code = "import sys, holdfast.core.audit_search.scanner; print(*sys.modules)"
     modules = subprocess.run([sys.executable, "-P", "-c", code], capture_output=True, text=True, check=True).stdout
     others = {name for name in modules.split() if name.startswith("holdfast.") and "audit_search" not in name}

@@ -297,7 +297,7 @@ async def test_each_node_that_cannot_be_searched_is_named(tmp_path: Path) -> Non
             await node.search(node="e")
 
 
-async def test_a_page_ends_where_the_slowest_node_stopped(tmp_path: Path) -> None:
+async def test_search_pagination_resumes_at_slowest_node_cursor(tmp_path: Path) -> None:
     stopped_at = [""]
 
     class SlowPeers(FailingPeers):

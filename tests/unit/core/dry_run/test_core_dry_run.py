@@ -204,7 +204,7 @@ async def test_every_operation_is_served_whatever_its_hashed_parameters() -> Non
     assert failed == []
 
 
-async def test_existence_is_assumed_as_asked() -> None:
+async def test_dry_run_infers_existence_from_requested_operation() -> None:
     node = await imported()
     await put_policy(node, 'path "kv/*" { capabilities = ["update"] }')
     write = {"policies": ["app"], "data": {"data": {}}}

@@ -150,7 +150,7 @@ async def test_disabled_or_deleted_entity_blocks_tokens_and_their_children() -> 
     assert again != entity
 
 
-async def test_write_in_flight_is_rejected_when_a_group_loses_the_policy_that_allowed_it() -> None:
+async def test_write_in_flight_is_rejected_when_group_policy_is_removed() -> None:
     identity = await Identity.made()
     node = identity.node
     await policy(node, "writer", rule("team/data/*", "create", "update"))
@@ -514,7 +514,7 @@ async def test_deleted_external_group_is_cleaned_up_in_background() -> None:
     assert len(await txn.list(member)) == 2
 
 
-async def test_a_namespace_has_an_identity_store_of_its_own() -> None:
+async def test_identity_store_is_isolated_by_namespace() -> None:
     identity = await Identity.made()
     await identity.node.ask("update", "sys/namespaces/tenant")
     inside = await identity("update", "entity", {"name": "ann"}, namespace="tenant")
@@ -580,7 +580,7 @@ async def test_login_applies_alias_metadata_and_external_groups() -> None:
     assert len((await node.ask("list", "identity/entity/id"))["keys"]) == 2
 
 
-async def test_every_group_name_of_a_login_counts_or_the_login_fails() -> None:
+async def test_login_applies_all_group_names_or_fails() -> None:
     node = await CoreNode(methods=[Directory()]).bootstrap()
     await node.ask("update", "sys/auth/corp", {"type": "directory"})
     accessor = (await node.ask("read", "sys/auth"))["corp/"]["accessor"]

@@ -122,7 +122,7 @@ async def test_totp_code_accepts_spaces_and_unicode_digits() -> None:
         person.node.time += 90
 
 
-async def test_a_login_that_is_repeated_gives_its_token_for_the_same_code_only() -> None:
+async def test_retried_login_returns_token_only_for_same_mfa_code() -> None:
     person = await alice()
     code = person.code()
     token = token_of(await person.login(code, request_id=request_id(3)))
@@ -194,7 +194,7 @@ async def test_mfa_attempts_are_bounded_across_login_flows_and_leaders() -> None
     token_of(await person.login(person.code(1)))
 
 
-async def test_a_wrong_code_that_is_sent_again_counts_once() -> None:
+async def test_retried_wrong_mfa_code_counts_once() -> None:
     person = await alice()
     for _ in range(6):
         with pytest.raises(PermissionDenied, match="is wrong"):
@@ -202,7 +202,7 @@ async def test_a_wrong_code_that_is_sent_again_counts_once() -> None:
     token_of(await person.login(person.code()))
 
 
-async def test_login_without_a_factor_is_rejected_until_an_operator_gives_one() -> None:
+async def test_login_is_rejected_until_operator_enrolls_mfa_factor() -> None:
     person = await alice(enrolled=False)
     waiting = await person.login()
     with pytest.raises(PermissionDenied, match="admin-generate"):
@@ -353,7 +353,7 @@ async def test_a_factor_that_is_generated_during_a_merge_moves_to_the_surviving_
     token_of(await person.login(person.code()))
 
 
-async def test_an_enforcement_stays_with_an_entity_that_was_merged_into_another() -> None:
+async def test_mfa_enforcement_follows_merged_entity() -> None:
     person = await alice(enforced=False)
     about = {"mfa_method_ids": person.method, "identity_entity_ids": [person.entity]}
     await person.node.ask("update", "identity/mfa/login-enforcement/some", about)

@@ -115,7 +115,7 @@ async def test_authorization_code_is_single_use() -> None:
     assert info == {"email": "ada@example", "sub": shop.entity}
 
 
-async def test_an_access_token_opens_nothing_else_and_no_other_token_opens_userinfo() -> None:
+async def test_access_token_is_valid_only_for_userinfo_and_required_by_it() -> None:
     shop = await with_shop()
     await shop.node.ask("update", f"identity/entity/id/{shop.entity}", {"policies": "oidc"})
     access = (await shop.redeem((await shop.authorize())["code"]))["access_token"]
@@ -152,7 +152,7 @@ async def test_pkce_binds_code_to_initiator() -> None:
     assert (await shop.redeem(code, redirect_uri=uri, code_verifier=VERIFIER))["token_type"] == "Bearer"
 
 
-async def test_only_the_port_of_a_loopback_address_may_differ() -> None:
+async def test_redirect_uri_may_differ_only_in_loopback_port() -> None:
     shop = await with_shop()
     await shop.register(redirect_uris=["http://localhost/callback", "http://[::1]:1/callback"])
     for uri in ("http://localhost:41234/callback", "http://[::1]/callback"):

@@ -86,7 +86,7 @@ async def phase(node: CoreNode) -> str:
     return str((await node.ask("read", "sys/import"))["state"])
 
 
-async def test_the_phases_follow_one_another_and_never_go_back() -> None:
+async def test_import_phases_advance_only_forward() -> None:
     node = await empty(CoreNode())
     assert await phase(node) == "none"
     for step, data in (("finish", DIGEST), ("activate", {})):
@@ -253,7 +253,7 @@ async def test_a_mount_keeps_its_uuid_and_accessor_in_a_namespace_that_keeps_its
         await node.ask("update", "team/sys/import/mount/auth/other", {**MOUNT, "uuid": MOUNT["uuid"][:-1] + "2"})
 
 
-async def test_a_locked_namespace_opens_with_its_old_key() -> None:
+async def test_imported_locked_namespace_unlocks_with_original_key() -> None:
     node = await importing()
     await node.ask("update", "sys/import/namespace/team", {"id": "Ab12Cd", "unlock_key": "old key"})
     with pytest.raises(NamespaceLocked):
@@ -336,7 +336,7 @@ async def set_drill(node: CoreNode, *, drill: bool) -> None:
     await node.consensus.propose(batch, timeout_s=10)
 
 
-async def test_a_drill_holds_side_effects_and_periodic_tasks() -> None:
+async def test_drill_suspends_side_effects_and_periodic_tasks() -> None:
     probe = Probe()
     node = await CoreNode(engines=[probe]).bootstrap()
     await node.ask("update", "sys/mounts/probe", {"type": "probe"})
@@ -353,7 +353,7 @@ async def test_a_drill_holds_side_effects_and_periodic_tasks() -> None:
     assert probe.calls == ["rotate", "rotate", "periodic"]
 
 
-async def test_a_drill_holds_the_revocation_of_external_leases() -> None:
+async def test_drill_suspends_external_lease_revocation() -> None:
     rig = engine_node(LeaseEngine())
     rig.engines[0].revokes_in_view = False  # type: ignore[attr-defined]
     await rig.bootstrap()

@@ -203,7 +203,7 @@ async def test_hanging_renewal_does_not_block_others() -> None:
     await asyncio.wait({hanging})
 
 
-async def test_a_lease_of_a_leader_whose_clock_was_ahead_is_revoked_with_its_prefix() -> None:
+async def test_prefix_revocation_covers_lease_from_leader_with_fast_clock() -> None:
     rig = await lease_node()
     rig.time += HOUR
     await issue_lease(rig)

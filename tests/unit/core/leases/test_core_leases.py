@@ -197,7 +197,7 @@ async def test_an_engine_that_hangs_leaves_the_lease_queued(monkeypatch: pytest.
     assert await count_lease_records(rig) == 0
 
 
-async def test_a_prefix_with_too_many_leases_to_wait_for_is_queued(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_large_prefix_revocation_is_queued(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("holdfast.core.leases.engine.SYNC_MAX", 1)
     rig = await lease_node()
     await issue_lease(rig)
@@ -365,7 +365,7 @@ async def test_new_leader_processes_pending_revocations_immediately() -> None:
     assert await live_credentials(rig) == set()
 
 
-async def test_a_slow_engine_does_not_keep_others_waiting() -> None:
+async def test_slow_engine_does_not_block_other_revocations() -> None:
     class Slow(LeaseEngine):
         revokes_in_view = False
 

@@ -140,7 +140,7 @@ async def test_mass_expiry_is_rate_limited_and_yields_to_requests(
     assert rig.jobs.observer.revocations == {"revoked": count + 1}
 
 
-async def test_all_leases_below_a_path_are_listed_page_by_page() -> None:
+async def test_lease_list_is_paginated() -> None:
     rig = await lease_node()
     given = {answer.lease_id.rpartition("/")[2] for answer in [await issue_lease(rig) for _ in range(25)]}
     found, after = list[str](), ""

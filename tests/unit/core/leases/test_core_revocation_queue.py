@@ -32,7 +32,7 @@ def test_hanging_mount_does_not_block_others() -> None:
     assert [mount for mount, _ in begun(waiting, 0.0)] == ["works"]
 
 
-def test_many_mounts_whose_calls_hang_leave_room_for_another() -> None:
+def test_many_hanging_mounts_do_not_starve_another() -> None:
     waiting = RevocationQueue(10_000, 0.0)
     for number in range(100):
         waiting.add(f"hangs{number}", [f"{number}-{n}" for n in range(CALLS_MAX_MOUNT)], 0.0, batchable=False)

@@ -20,7 +20,7 @@ class LeasingEngine:
         pass
 
 
-async def test_tokens_logins_and_leases_get_the_default_unless_their_mount_has_its_own() -> None:
+async def test_default_lease_ttl_applies_unless_mount_overrides_it() -> None:
     node = await CoreNode(engines=[LeasingEngine()], methods=[ApproleMethod()], default_ttl_s=600).bootstrap()
     await node.ask("update", "sys/mounts/leasing", {"type": "leasing"})
     await node.ask("update", "sys/auth/approle", {"type": "approle"})

@@ -135,7 +135,7 @@ async def test_a_role_id_with_a_slash_can_be_unlocked() -> None:
     await log_in_role(node, "team/web")
 
 
-async def test_approle_failures_that_guess_no_secret_id_lock_nothing() -> None:
+async def test_approle_lockout_counts_only_wrong_secret_ids() -> None:
     node = await approle_with(lockout_threshold=1)
     remote = await node.ask("update", "auth/approle/role/web/secret-id", {"cidr_list": "192.0.2.0/24"})
     await fail_role(node, 2, "unknown")

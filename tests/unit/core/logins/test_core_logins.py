@@ -129,7 +129,7 @@ async def test_renewal_is_checked_by_auth_method() -> None:
     assert (await node.ask("read", "auth/token/lookup-self", token=token))["ttl"] > 0
 
 
-async def test_a_login_has_an_entity_and_its_policies_and_a_disabled_one_gets_nothing() -> None:
+async def test_login_gets_entity_policies_and_disabled_entity_is_denied() -> None:
     node = await with_users()
     entity = (await login(node)).auth["entity_id"]  # type: ignore[index]
     assert entity
@@ -143,7 +143,7 @@ async def test_a_login_has_an_entity_and_its_policies_and_a_disabled_one_gets_no
         await login(node)
 
 
-async def test_a_namespace_has_auth_methods_users_and_locks_of_its_own() -> None:
+async def test_auth_methods_users_and_lockouts_are_isolated_by_namespace() -> None:
     node = await with_users()
     await node.ask("update", "sys/namespaces/team")
     team = {"namespace": "team"}
@@ -168,7 +168,7 @@ async def test_a_namespace_has_auth_methods_users_and_locks_of_its_own() -> None
     assert (await node.ask("read", "sys/locked-users"))["total"] == 0
 
 
-async def test_a_renewal_stays_within_the_users_maximum() -> None:
+async def test_renewal_is_capped_by_user_max_ttl() -> None:
     node = await with_users(token_ttl="1h", token_max_ttl="90m")
     token = (await login(node)).auth["client_token"]  # type: ignore[index]
     node.time += 3000
@@ -185,7 +185,7 @@ async def test_lowered_explicit_max_ttl_applies_to_existing_tokens() -> None:
         assert renewed["lease_duration"] == left_s
 
 
-async def test_unknown_users_and_wrong_passwords_are_rejected_alike_after_the_same_work(
+async def test_unknown_user_and_wrong_password_have_same_error_and_cost(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     node = await with_users(token_bound_cidrs="10.0.0.0/8")
@@ -270,7 +270,7 @@ async def test_lockout_survives_leader_change() -> None:
         await login(node)
 
 
-async def test_a_wrong_guess_counts_however_its_request_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_wrong_password_counts_toward_lockout_on_any_request_outcome(monkeypatch: pytest.MonkeyPatch) -> None:
     node = await with_users()
 
     async def cut_off(*, timeout_s: float) -> int:
@@ -385,7 +385,7 @@ async def test_moving_auth_mount_revokes_no_token() -> None:
     assert (await login(node, mount="people")).auth
 
 
-async def test_a_login_with_a_request_id_takes_effect_once() -> None:
+async def test_login_with_request_id_is_idempotent() -> None:
     node = await with_users()
     first = await login(node, request_id=request_id(1))
     again = await login(node, request_id=request_id(1, age_ms=5))

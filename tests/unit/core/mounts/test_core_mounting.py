@@ -20,7 +20,7 @@ async def table(node: CoreNode) -> MountTable:
     return MountTable.decode(record)
 
 
-async def test_an_enabled_engine_serves_and_two_mounts_share_nothing() -> None:
+async def test_enabled_mounts_serve_isolated_data() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/mounts/team/web", {"type": "kv", "description": "web", "options": {"version": 2}})
     await node.ask("update", "sys/mounts/kv")
@@ -157,7 +157,7 @@ async def test_busy_token_does_not_block_sweep_of_neighbors() -> None:
     assert len(node.consensus.records) == records - 3 * 3 + 3
 
 
-async def test_a_page_that_could_not_be_swept_is_swept_again() -> None:
+async def test_failed_sweep_page_is_retried() -> None:
     node = await CoreNode().bootstrap()
     made = await node.auth("auth/token/create", {"ttl": "60s"})
     keeper = node.housekeeper()

@@ -21,14 +21,14 @@ from holdfast.proto.errors import Corruption, InvalidArgument, NotFound, Unimple
         "a" * 513, "/".join(["a" * 100] * 11),
     ],
 )  # fmt: skip
-def test_malformed_paths_are_rejected_without_being_repeated(path: str) -> None:
+def test_malformed_paths_are_rejected_without_echo(path: str) -> None:
     with pytest.raises(InvalidArgument) as refusal:
         split(path, Operation.READ)
     assert refusal.value.field == "path"
     assert len(path) < 3 or path not in str(refusal.value)
 
 
-def test_a_path_of_exactly_the_limit_is_taken() -> None:
+def test_path_at_length_limit_is_accepted() -> None:
     path = "/".join(["a" * 127] * 8) + "a"
     assert len(path) == PATH_BYTES_MAX
     assert len(split(path, Operation.READ)) == 8
@@ -40,7 +40,7 @@ def test_only_a_list_may_end_in_a_slash() -> None:
         split("a/b//", Operation.LIST)
 
 
-def test_patterns_capture_segments_and_the_rest() -> None:
+def test_patterns_capture_segments_and_remainder() -> None:
     pattern = Pattern.compile("roles/{name}/keys/{path...}")
     assert pattern.match(["roles", "r", "keys", "a", "b"], Operation.READ) == {"name": "r", "path": "a/b"}
     assert pattern.match(["roles", "r", "keys"], Operation.READ) is None
@@ -61,7 +61,7 @@ def test_literals_may_follow_a_capture_of_several_segments() -> None:
 
 
 @pytest.mark.parametrize("pattern", ["a//b", "{a...}/{b}", "a{b}", "{A}", "{a}/{a}", "{a}/{a...}", "{}"])
-def test_malformed_patterns_are_found_when_the_node_starts(pattern: str) -> None:
+def test_malformed_patterns_are_rejected_at_startup(pattern: str) -> None:
     with pytest.raises(ValueError, match="pattern"):
         Pattern.compile(pattern)
 
@@ -79,7 +79,7 @@ def test_the_longest_mount_wins_by_whole_segments() -> None:
         table.lookup(["ab"])
 
 
-def test_the_mount_table_survives_storage_and_a_damaged_one_is_corruption() -> None:
+def test_mount_table_round_trips_and_detects_corruption() -> None:
     table = MountTable({"a/": Mount(type="kv", uuid="1", created="x", options={"version": "2"}, description="d")})
     assert MountTable.decode(table.encode()).mounts == table.mounts
     for record in (b"", b"\xc1", table.encode()[:-1]):
@@ -124,7 +124,7 @@ def test_first_matching_route_serves_with_its_storage_prefix() -> None:
     assert route("read", "auth/token/lookup-self").view_prefix == "local/token"
 
 
-def test_a_folder_is_served_by_one_path_unless_another_one_is_for_a_name_in_it() -> None:
+def test_siblings_share_route_unless_another_pattern_matches_one() -> None:
     class Folders:
         type = "folders"
 

@@ -58,7 +58,7 @@ async def test_token_role_accepts_and_returns_deprecated_names() -> None:
     assert (role["token_explicit_max_ttl"], role["bound_cidrs"]) == (60, ["10.0.0.0/8"])
 
 
-async def test_an_empty_ttl_leaves_a_mount_as_it_is_tuned() -> None:
+async def test_empty_ttl_preserves_mount_tuning() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/mounts/secret/tune", {"default_lease_ttl": "1h"})
     await node.ask("update", "sys/mounts/secret/tune", {"default_lease_ttl": "", "description": "x"})
@@ -74,12 +74,12 @@ async def test_kv_v1_secret_returns_refresh_interval() -> None:
 
 
 @pytest.mark.parametrize("value", [None, "", 0, False, [], {}, "false", "0", "0s", [""]])
-async def test_a_rejected_parameter_is_accepted_if_it_requests_nothing(value: object) -> None:
+async def test_unsupported_parameter_is_accepted_with_neutral_value(value: object) -> None:
     node = await CoreNode().bootstrap()
     assert not (await lenient(node, "update", "auth/token/roles/r", {"token_strictly_bind_ip": value})).warnings
 
 
-async def test_a_rejected_parameter_is_rejected_in_a_namespace_and_from_a_cached_decision() -> None:
+async def test_unsupported_parameter_is_rejected_in_namespace_and_with_cached_decision() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/namespaces/team")
     await node.ask("update", "team/sys/auth/people", {"type": "userpass"})

@@ -19,7 +19,7 @@ TABLE = Namespaces(
 )
 
 
-def test_the_root_keeps_its_records_where_they_always_were_and_others_below_two_prefixes() -> None:
+def test_root_storage_layout_is_unchanged_and_namespaces_use_two_prefixes() -> None:
     assert (ROOT.shared("policy"), ROOT.local("token"), ROOT.mount("m")) == (
         "shared/core/policy",
         "local/token",
@@ -57,9 +57,7 @@ def test_namespace_contains_itself_and_descendants() -> None:
         ("c", "a/x", "c/", "a/x"),
     ],
 )
-def test_a_request_belongs_to_the_last_namespace_that_it_names(
-    namespace: str, path: str, scope: str, rest: str
-) -> None:
+def test_request_resolves_to_deepest_namespace(namespace: str, path: str, scope: str, rest: str) -> None:
     place = TABLE.locate(namespace, path)
     assert (place.scope.path, place.path, place.missing) == (scope, rest, False)
 
@@ -71,7 +69,7 @@ def test_missing_namespace_is_reported_with_nearest_ancestor() -> None:
 
 
 @pytest.mark.parametrize("namespace", ["a//b", "../a", "a/./b", "a\n", "x" * 1000, "/".join("n" * (DEPTH_MAX + 1))])
-def test_malformed_namespace_is_rejected_without_being_repeated(namespace: str) -> None:
+def test_malformed_namespace_is_rejected_without_echo(namespace: str) -> None:
     with pytest.raises(InvalidArgument) as refused:
         TABLE.locate(namespace, "p")
     assert refused.value.field == "namespace"
@@ -84,7 +82,7 @@ def test_token_suffix_selects_namespace_and_defaults_to_root() -> None:
         assert TABLE.scope_of_token(token) == ROOT
 
 
-def test_the_table_survives_storage_and_a_damaged_one_is_corruption() -> None:
+def test_namespace_table_round_trips_and_detects_corruption() -> None:
     read = Namespaces.decode(TABLE.encode())
     assert (read.by_path, read.dropping) == (TABLE.by_path, TABLE.dropping)
     assert Namespaces.decode(None).by_path == {}

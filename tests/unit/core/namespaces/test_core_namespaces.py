@@ -61,7 +61,7 @@ async def test_vault_names_of_the_kv_engine_work_with_the_namespace_in_the_path(
     assert (mount["type"], mount["options"]["version"]) == ("kv", version)
 
 
-async def test_one_path_in_two_namespaces_is_two_secrets_and_is_reached_by_name_or_by_path() -> None:
+async def test_secrets_are_isolated_by_namespace_given_as_name_or_path_prefix() -> None:
     node = await made("a", "a/b")
     await node.ask("update", "kv/data/x", {"data": {"in": "a"}}, namespace="a")
     await node.ask("update", "kv/data/x", {"data": {"in": "b"}}, namespace="a/b/")
@@ -391,7 +391,7 @@ async def test_locked_namespace_and_descendants_serve_only_unlock() -> None:
     ("operation", "path", "error"),
     [("update", "sys/namespaces/api-lock/lock/a", NamespaceLocked), ("delete", "sys/namespaces/a", NotFound)],
 )
-async def test_a_write_in_flight_does_not_outlive_the_lock_or_the_end_of_its_namespace(
+async def test_namespace_lock_or_deletion_aborts_write_in_flight(
     operation: str, path: str, error: type[Exception]
 ) -> None:
     node = await made("a")
@@ -400,7 +400,7 @@ async def test_a_write_in_flight_does_not_outlive_the_lock_or_the_end_of_its_nam
         await node.ask("update", "kv/data/x", {"data": {}}, namespace="a")
 
 
-async def test_a_request_id_used_in_another_namespace_is_another_request() -> None:
+async def test_request_id_is_scoped_to_namespace() -> None:
     node = await made("a", "c")
     writing = {"data": {"a": 1}}
     await node.ask("update", "kv/data/x", writing, namespace="a", request_id=request_id(1))
@@ -409,7 +409,7 @@ async def test_a_request_id_used_in_another_namespace_is_another_request() -> No
         await node.ask("update", "kv/data/x", writing, namespace="c", request_id=request_id(1))
 
 
-async def test_a_token_with_uses_has_them_counted_in_its_own_namespace() -> None:
+async def test_token_uses_are_counted_in_token_namespace() -> None:
     node = await made("a", "a/b")
     token = (await token_in(node, "a", num_uses=2))["client_token"]
     for _ in range(2):

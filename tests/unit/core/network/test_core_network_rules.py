@@ -169,7 +169,7 @@ async def test_break_glass_access_allows_rule_repair_and_can_be_closed() -> None
     assert not await node.passes("secret/data/a", HOME)
 
 
-async def test_no_other_token_opens_access() -> None:
+async def test_break_glass_rejects_other_tokens() -> None:
     node = await Ruled().bootstrap()
     await locked_out(node)
     opening = {"reason": "x"}

@@ -103,7 +103,7 @@ async def test_node_action_verifies_mfa_at_leader_and_runs_locally() -> None:
     assert (len(lever.pulled), len(own.pulled)) == (0, 1)
 
 
-async def test_an_action_waits_for_approval_and_is_done_once_it_is_unwrapped() -> None:
+async def test_approved_action_runs_on_unwrap() -> None:
     lever = Lever()
     them = await people(lever.mount)
     await them.policy("ada", rule(control_group(), "sys/lever"))

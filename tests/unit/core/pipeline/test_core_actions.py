@@ -355,7 +355,7 @@ async def test_audit_failure_prevents_action() -> None:
     assert not levers.pulled
 
 
-def test_actions_are_for_the_cores_own_engines_only() -> None:
+def test_actions_are_restricted_to_core_engines() -> None:
     with pytest.raises(ValueError, match="the core's own"):
         Router({"levers": Levers()}, [])
 

@@ -86,7 +86,7 @@ async def test_a_slow_write_that_lists_a_busy_folder_does_not_starve() -> None:
     assert len(node.consensus.proposed) == added + engine.evaluations, "the other writes waited, and did not conflict"
 
 
-async def test_a_write_cannot_depend_on_too_many_names(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_range_precondition_size_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(admission, "RANGE_NAMES_MAX", 3)
     node = await node_with(FolderEngine())
     for name in "abcd":

@@ -53,7 +53,7 @@ class To:
         return await self.target.core.handle(request)
 
 
-async def test_a_read_that_writes_takes_effect_on_the_leader_whichever_node_is_asked() -> None:
+async def test_writing_read_is_applied_on_leader_from_any_node() -> None:
     keyring = Keyring.generate(secrets.token_bytes)
     leader = CoreNode(LocalConsensus("node-1"), keyring=keyring, engines=[Counting()])
     other = LocalConsensus("node-2", role=Role.FOLLOWER, leader_id="node-1")
@@ -66,7 +66,7 @@ async def test_a_read_that_writes_takes_effect_on_the_leader_whichever_node_is_a
     assert sorted(answer["number"] for answer in answers) == list(range(1, 11))
 
 
-async def test_a_read_that_writes_and_is_sent_again_under_its_id_takes_effect_once() -> None:
+async def test_retried_writing_read_applies_once() -> None:
     node = await CoreNode(engines=[Counting()]).bootstrap()
     await node.ask("update", "sys/mounts/count", {"type": "counting"})
     node.consensus.fail_next(Fault.LOST_REPLY)
@@ -116,7 +116,7 @@ async def doubling() -> tuple[CoreNode, CoreNode]:
     return leader, follower
 
 
-async def test_an_update_that_only_reads_is_served_by_each_node_without_a_log_entry() -> None:
+async def test_read_only_update_is_served_locally_without_log_entry() -> None:
     leader, follower = await doubling()
     assert await follower.ask("update", "n/twice/a", {"by": 4}) == {"twice": 8}
     assert len(leader.consensus.proposed) == 1, "it made something, so it was a write"
@@ -127,7 +127,7 @@ async def test_an_update_that_only_reads_is_served_by_each_node_without_a_log_en
     assert len(leader.consensus.proposed) == 2, "a name that looks like such an operation makes a write none"
 
 
-async def test_an_update_that_only_reads_needs_the_capabilities_of_a_write() -> None:
+async def test_read_only_update_requires_write_capabilities() -> None:
     leader, follower = await doubling()
     await leader.ask("update", "sys/policies/acl/use", {"policy": 'path "n/twice/*" { capabilities = ["update"] }'})
     await leader.ask("update", "sys/policies/acl/look", {"policy": 'path "n/twice/*" { capabilities = ["read"] }'})

@@ -344,7 +344,7 @@ async def test_a_conflict_after_the_client_has_gone_is_not_logged_as_a_bug() -> 
     assert (len(pair.outcomes), pair.forwarded, logs) == (1, [], [])
 
 
-async def test_a_login_that_needs_mfa_is_left_to_the_leader() -> None:
+async def test_mfa_login_is_forwarded_to_leader() -> None:
     pair = await Pair().start()
     ask, login = pair.leader.ask, await pair.approle()
     method = (await ask("update", "identity/mfa/method/totp", {"issuer": "test"}))["method_id"]

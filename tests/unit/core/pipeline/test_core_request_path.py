@@ -87,14 +87,14 @@ async def test_a_forwarded_request_is_never_forwarded_again() -> None:
     assert way.forwarded == []
 
 
-async def test_forwarding_is_tried_again_while_nothing_was_appended() -> None:
+async def test_forwarding_is_retried_until_write_is_appended() -> None:
     _, follower, way = await pair(NotLeader("moved"), NoLeader("none"), Unavailable("not delivered"))
     assert (await follower.ask("update", "secret/data/x", PUT))["version"] == 1
     assert len(way.forwarded) == 4
 
 
 @pytest.mark.parametrize("error", [OutcomeUnknown("x"), AuditFailed("x"), Conflict("x"), Overloaded("x")])
-async def test_other_errors_of_the_leader_reach_the_caller_as_they_are(error: HoldfastError) -> None:
+async def test_other_leader_errors_propagate_unchanged(error: HoldfastError) -> None:
     _, follower, way = await pair(error)
     with pytest.raises(type(error)):
         await follower.ask("update", "secret/data/x", PUT)
@@ -102,7 +102,7 @@ async def test_other_errors_of_the_leader_reach_the_caller_as_they_are(error: Ho
 
 
 @virtual
-async def test_a_sealed_leader_is_given_time_to_hand_over_and_no_more() -> None:
+async def test_wait_for_sealed_leader_to_transfer_leadership_is_bounded() -> None:
     _, follower, way = await pair(Sealed("sealed"), Sealed("sealed"))
     assert (await follower.ask("update", "secret/data/x", PUT))["version"] == 1
     assert len(way.forwarded) == 3
@@ -155,7 +155,7 @@ async def test_a_leader_that_loses_leadership_at_the_proposal_forwards_to_the_ne
     assert len(back.forwarded) == 1
 
 
-async def test_without_a_leader_writes_and_linearizable_reads_say_so_and_stale_reads_are_served() -> None:
+async def test_leaderless_node_serves_only_stale_reads() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "secret/data/x", PUT)
     node.consensus.set_role(Role.FOLLOWER, leader_id="")
@@ -173,7 +173,7 @@ async def test_a_new_leader_evaluates_nothing_before_it_is_ready() -> None:
     assert node.consensus.proposed == []
 
 
-async def test_a_sealed_node_serves_nothing() -> None:
+async def test_sealed_node_rejects_requests() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("read", "sys/mounts")
     node.sealed = True
@@ -207,7 +207,7 @@ async def test_without_quorum_sealed_node_reports_seal_and_unsealed_node_lost_qu
     assert waited == [LEADER_WAIT_S]
 
 
-async def test_a_seal_in_the_middle_of_a_request_ends_it() -> None:
+async def test_seal_aborts_request_in_flight() -> None:
     for closes in (True, False):
         node = await CoreNode(engines=[Probe()]).bootstrap()
         await mount_probe(node)
@@ -274,7 +274,7 @@ async def interfere(node: CoreNode, name: str) -> None:
     node.consensus.apply(txn.batch())
 
 
-async def test_a_conflict_evaluates_again_on_the_new_state() -> None:
+async def test_conflict_reevaluates_request_on_new_state() -> None:
     node = await CoreNode(engines=[Probe()]).bootstrap()
     await mount_probe(node)
     left = [1, 1]
@@ -290,7 +290,7 @@ async def test_a_conflict_evaluates_again_on_the_new_state() -> None:
     assert len(node.consensus.proposed) == 3
 
 
-async def test_a_write_that_always_conflicts_gives_up_with_conflict() -> None:
+async def test_conflict_retries_are_bounded() -> None:
     node = await CoreNode(engines=[Probe()], limits=Limits(attempts_max=4, pause_s_min=0.0)).bootstrap()
     await mount_probe(node)
 
@@ -305,7 +305,7 @@ async def test_a_write_that_always_conflicts_gives_up_with_conflict() -> None:
         await node.ask("read", "probe/x")
 
 
-async def test_a_read_never_mixes_two_states() -> None:
+async def test_read_sees_consistent_state() -> None:
     node = await CoreNode(engines=[Probe()], limits=Limits(pause_s_min=0.0)).bootstrap()
     await mount_probe(node)
     left = [1]
@@ -382,7 +382,7 @@ async def test_excess_concurrent_requests_are_rejected() -> None:
     await node.ask("read", "sys/mounts")
 
 
-async def test_locks_are_bounded_over_all_names_and_leave_nothing_behind() -> None:
+async def test_locks_are_globally_bounded_and_cleaned_up() -> None:
     locks = KeyedLocks(waiters_max=5, total_max=2)
     async with locks.hold("a"), locks.hold("b"):
         with pytest.raises(Overloaded):
@@ -402,7 +402,7 @@ async def test_locks_are_bounded_over_all_names_and_leave_nothing_behind() -> No
     assert len(locks) == 0
 
 
-async def test_a_queue_that_is_full_reaches_the_caller() -> None:
+async def test_full_queue_error_reaches_caller() -> None:
     node = await CoreNode().bootstrap()
     node.consensus.fail_next(Fault.OVERLOADED)
     with pytest.raises(Overloaded):
@@ -410,7 +410,7 @@ async def test_a_queue_that_is_full_reaches_the_caller() -> None:
 
 
 @virtual
-async def test_a_deadline_that_passes_shows_whether_the_write_may_have_happened() -> None:
+async def test_deadline_error_reports_whether_outcome_is_unknown() -> None:
     node = await CoreNode(engines=[Probe()]).bootstrap()
     await mount_probe(node)
 

@@ -53,7 +53,7 @@ def test_rule_is_limited_to_time_windows_in_any_zone(window: str, at: str, reaso
     assert decided(rule(f'allowed_times = ["{window}"]'), at=at) is reason
 
 
-def test_conditions_of_all_rules_on_a_path_hold_together() -> None:
+def test_all_rule_conditions_on_path_must_hold() -> None:
     both = [rule('bound_cidrs = ["10.0.0.0/8"]'), rule('bound_cidrs = ["10.1.0.0/16"]'), rule("")]
     text = "\n".join(both)
     assert decided(text) is Reason.ALLOWED

@@ -104,9 +104,7 @@ async def findings(node: CoreNode) -> list[tuple[str, bool]]:
         ([rule("secret/metadata/*", "list")], ["closed/plan/name", "open/a", "top"]),
     ],
 )
-async def test_a_recursive_list_shows_only_names_that_the_caller_may_learn(
-    rules: list[str], expected: list[str]
-) -> None:
+async def test_recursive_list_shows_only_authorized_names(rules: list[str], expected: list[str]) -> None:
     node = await start()
     await put(node, "top", "open/a", "closed/plan/name")
     listed = await node.ask("list", "secret/metadata/", {"recursive": True}, token=await token(node, *rules))
@@ -426,7 +424,7 @@ async def test_periodic_work_is_audited_and_obeys_a_denial_for_everyone() -> Non
     ("extra", "nested"),
     [("", []), (rule("a/sys/namespaces/", "list"), ["a/x/"]), (rule("sys/namespaces/b/*", "read"), ["b/x/"])],
 )
-async def test_a_recursive_list_shows_only_namespaces_that_the_caller_may_learn(extra: str, nested: list[str]) -> None:
+async def test_recursive_list_shows_only_authorized_namespaces(extra: str, nested: list[str]) -> None:
     node = await start()
     for path in ("sys/namespaces/a", "sys/namespaces/b", "a/sys/namespaces/x", "b/sys/namespaces/x"):
         await node.ask("update", path)

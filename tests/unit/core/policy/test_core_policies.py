@@ -121,7 +121,7 @@ async def test_policy_name_is_lowercased_and_cannot_bypass_rules() -> None:
         await node.ask("update", "sys/policies/acl/Admin", {"policy": rule("a", "read")}, token=token)
 
 
-async def test_a_changed_policy_counts_for_the_next_request() -> None:
+async def test_policy_change_applies_to_next_request() -> None:
     node, token = await with_policy(rule("secret/data/x", "read"))
     await node.ask("update", "secret/data/x", {"data": {}})
     await node.ask("read", "secret/data/x", token=token)
@@ -144,7 +144,7 @@ async def test_sudo_path_requires_sudo_and_capability() -> None:
     await node.ask("update", "sys/why-denied", asked, token=token)
 
 
-async def test_policies_are_listed_read_and_deleted_as_vaults_are() -> None:
+async def test_policy_list_read_and_delete_match_vault() -> None:
     node = await CoreNode().bootstrap()
     text = rule("a", "read")
     await node.ask("update", "sys/policies/acl/web-app", {"policy": text})
@@ -192,7 +192,7 @@ async def test_caller_cannot_choose_between_create_and_update() -> None:
     assert (await node.ask("read", "secret/data/x"))["data"] == {"a": 1}
 
 
-async def test_a_list_is_explained_as_it_is_decided() -> None:
+async def test_list_explanation_matches_authorization_decision() -> None:
     node, token = await with_policy(rule("secret/metadata/app", "list"))
     assert (await why(node, path="secret/metadata/app", operation="list"))["allowed"]
     node, token = await with_policy(rule("secret/metadata/app/", "list"))
@@ -248,7 +248,7 @@ async def test_a_stored_policy_that_does_not_parse_stops_the_node() -> None:
         await node.ask("read", "a", token=token)
 
 
-async def test_a_policy_as_long_as_allowed_is_parsed_and_compiled_outside_the_loop() -> None:
+async def test_maximum_size_policy_is_compiled_off_event_loop() -> None:
     node = await CoreNode().bootstrap()
     text = "".join(rule(f"secret/data/{number}", "read") for number in range(5000))[: 250 * 1024]
     text = text[: text.rindex("path")]

@@ -33,7 +33,7 @@ path "secret/data/restricted" {
 """
 
 
-def test_a_policy_as_vault_documents_it() -> None:
+def test_documented_vault_policy_parses() -> None:
     broad, denied, bounded = read(VAULT)
     assert broad.pattern == "secret/data/*"
     assert broad.capabilities == {Capability.CREATE, Capability.READ, Capability.UPDATE}
@@ -45,7 +45,7 @@ def test_a_policy_as_vault_documents_it() -> None:
     assert (bounded.min_wrapping_s, bounded.max_wrapping_s) == (1, 90)
 
 
-def test_json_is_read_too() -> None:
+def test_json_policy_parses() -> None:
     rules = read('{"path": {"secret/*": {"capabilities": ["read"]}, "sys/*": {"capabilities": ["sudo", "read"]}}}')
     assert [rule.pattern for rule in rules] == ["secret/*", "sys/*"]
 
@@ -100,14 +100,14 @@ def test_parse_error_has_position_and_no_policy_text(text: str, where: str, what
     assert "raed" not in refused.value.message
 
 
-def test_a_policy_is_bounded() -> None:
+def test_policy_size_is_limited() -> None:
     with pytest.raises(InvalidArgument, match="KiB"):
         read("#" * 300_000)
     with pytest.raises(InvalidArgument, match="rules"):
         read('path "a" {capabilities=[]}' * 10_001)
 
 
-def test_number_of_many_digits_is_rejected_and_not_read() -> None:
+def test_oversized_number_is_rejected_before_parsing() -> None:
     for number in ("1" * 5000, "-" + "9" * 200_000, "0." + "1" * 5000):
         with pytest.raises(InvalidArgument, match="line 1, column"):
             read(f'path "a" {{ allowed_parameters = {{ "n" = [{number}] }} capabilities = ["read"] }}')

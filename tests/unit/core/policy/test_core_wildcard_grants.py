@@ -142,7 +142,7 @@ async def test_an_encrypting_token_cannot_install_its_own_key() -> None:
         await node.ask("update", "transit/versions/orders", KEY, token=token)
 
 
-async def test_a_cached_decision_ends_with_the_grant_on_the_canonical_route() -> None:
+async def test_cached_decision_is_invalidated_with_canonical_route_grant() -> None:
     node = await transit_node()
     wildcard = rule("transit/+/orders", "update")
     token = await token_with(node, wildcard, rule("transit/keys/orders/rotate", "update"))

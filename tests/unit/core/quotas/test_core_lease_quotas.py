@@ -142,7 +142,7 @@ async def test_failed_request_consumes_no_quota() -> None:
     assert len((await ask_at_once(rig, 3))[0]) == 2
 
 
-async def test_many_leases_are_counted_a_page_at_a_time_and_others_are_served_meanwhile(
+async def test_lease_count_is_paginated_and_does_not_block_requests(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(leases, "PAGE", 20)

@@ -86,7 +86,7 @@ async def test_limited_client_is_blocked_for_block_interval() -> None:
     assert await node.let_in("secret/data/a") == 1
 
 
-async def test_the_most_specific_limit_decides_and_none_counts_all_clients_together() -> None:
+async def test_most_specific_rate_limit_applies_and_group_by_none_is_shared() -> None:
     node = await Limited().bootstrap()
     await node.limit("all", rate=10)
     await node.limit("mount", path="secret/", rate=5, group_by="none")
@@ -97,7 +97,7 @@ async def test_the_most_specific_limit_decides_and_none_counts_all_clients_toget
     assert await node.let_in("secret/data/app/x") == 2
 
 
-async def test_logins_under_a_role_have_a_limit_of_their_own() -> None:
+async def test_role_logins_have_separate_rate_limit() -> None:
     node = await Limited().bootstrap()
     await node.limit("logins", path="auth/userpass", rate=5)
     await node.limit("mallory", path="auth/userpass", role="mallory", rate=1)
@@ -243,7 +243,7 @@ async def test_invalid_limit_is_rejected_and_changes_nothing(members: dict[str, 
         await node.ask("read", "sys/quotas/rate-limit/q")
 
 
-def test_a_client_is_an_ipv4_address_or_a_network_of_ipv6() -> None:
+def test_clients_are_keyed_by_ipv4_address_or_ipv6_prefix() -> None:
     assert client_of("10.0.0.1:99") == client_of("10.0.0.1:98") == client_of("[::ffff:10.0.0.1]:97") == "10.0.0.1"
     assert client_of("[2001:db8::1]:1") == client_of("[2001:db8::2:3]:1") != client_of("[2001:db8:0:1::1]:1")
     assert client_of("unix:/tmp/x") == ""

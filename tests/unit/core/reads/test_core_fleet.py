@@ -129,7 +129,7 @@ async def test_a_full_cache_admits_a_secret_only_when_it_is_read_again() -> None
     assert get.call_count == 0
 
 
-async def test_the_values_that_a_session_was_built_from_do_not_evict_sessions() -> None:
+async def test_session_dependencies_do_not_evict_sessions() -> None:
     node, tokens = await create_fleet("secret/*", [f"n{number}" for number in range(68)], cache_bytes=500_000)
     for _ in range(2):
         with count(Admission, "_load_session") as load:

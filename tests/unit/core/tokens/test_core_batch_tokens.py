@@ -168,7 +168,7 @@ async def test_token_role_sets_token_type() -> None:
         await node.ask("update", "auth/token/roles/x", {"token_type": "batched"})
 
 
-async def test_a_login_gives_a_batch_token_bound_to_its_networks() -> None:
+async def test_login_issues_batch_token_with_bound_cidrs() -> None:
     node = await started()
     await node.ask("update", "sys/auth/userpass")
     user = {"password": "a password", "token_policies": "self", "token_type": "batch"}

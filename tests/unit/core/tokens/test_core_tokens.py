@@ -78,7 +78,7 @@ def test_storage_has_only_salted_token_hash() -> None:
         assert token[4:].encode() not in record
 
 
-def test_every_unknown_token_is_rejected_alike_and_after_the_same_reads() -> None:
+def test_unknown_tokens_have_same_error_and_storage_reads() -> None:
     store, token = made()
     expired = TokenEntry(accessor="a", policies=("root",), created=NOW - timedelta(hours=2), ttl_s=3600)
     store.put(next(p for p in store.records if p.startswith("id/")), msgspec.msgpack.encode(expired))
@@ -144,7 +144,7 @@ async def test_lookup_self_returns_record_without_token() -> None:
     assert node.token not in str(answer)
 
 
-async def test_sys_mounts_shows_the_first_mount() -> None:
+async def test_sys_mounts_lists_default_mounts() -> None:
     node = await CoreNode().bootstrap()
     answer = await node.ask("read", "sys/mounts")
     assert list(answer) == ["secret/", "sys/"]

@@ -51,7 +51,7 @@ async def is_allowed(node: CoreNode, token: str, operation: str, path: str, data
     ],
     ids=["list widens", "list narrows", "template", "sudo"],
 )
-async def test_a_change_of_mode_applies_at_once_everywhere(
+async def test_vault_mode_change_applies_immediately_everywhere(
     policy: str, operation: str, path: str, in_vault_mode: bool
 ) -> None:
     async with audited_node(None) as node:
@@ -96,7 +96,7 @@ def all_plugins() -> CoreNode:
 
 
 @pytest.mark.parametrize("enabled", [False, True])
-async def test_create_and_update(enabled: bool) -> None:
+async def test_vault_mode_changes_create_and_update_authorization(enabled: bool) -> None:
     node = await all_plugins().bootstrap()
     await node.ask("update", MODE, {"enabled": enabled})
     await node.ask("update", "sys/mounts/database", {"type": "database"})

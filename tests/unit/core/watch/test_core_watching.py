@@ -147,7 +147,7 @@ async def test_folder_watch_is_recursive_and_excludes_siblings() -> None:
         ]
 
 
-async def test_namespaces_are_watched_apart_and_a_watch_ends_with_its_namespace() -> None:
+async def test_watch_is_scoped_to_namespace_and_closes_on_its_deletion() -> None:
     async with running() as rig:
         await rig.node.ask("update", "sys/namespaces/team")
         await rig.node.ask("update", "sys/mounts/secret", {"type": "kv"}, namespace="team")
@@ -202,7 +202,7 @@ async def test_watch_requires_read_permission(folder: bool) -> None:
 
 
 @pytest.mark.parametrize("what", ["policy", "token", "parent", "mount", "expiry", "parent's expiry"])
-async def test_a_watch_ends_when_its_permission_does(what: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_watch_closes_when_permission_is_lost(what: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("holdfast.core.watch.watches.PULSE_S", 0.01)
     async with running() as rig:
         rules = """path "secret/data/db" { capabilities = ["read"] }
@@ -267,7 +267,7 @@ async def test_a_token_with_a_limited_number_of_uses_cannot_watch() -> None:
                 pytest.fail("it stands")
 
 
-async def test_watches_end_when_the_node_is_sealed_or_stops() -> None:
+async def test_watches_close_on_seal_or_shutdown() -> None:
     async with running() as rig, rig.watch("db") as watch, rig.watch("db") as other:
         await stands(watch)
         rig.node.sealed = True
@@ -280,7 +280,7 @@ async def test_watches_end_when_the_node_is_sealed_or_stops() -> None:
             assert isinstance(await ends(third), Unavailable)
 
 
-async def test_a_watch_has_to_resynchronize_when_the_state_was_replaced() -> None:
+async def test_watch_requires_resync_after_state_replacement() -> None:
     async with running() as rig, rig.watch("db") as watch:
         await stands(watch)
         rig.watches.disturbed()

@@ -69,7 +69,7 @@ async def test_only_one_concurrent_unwrap_succeeds() -> None:
         assert all(isinstance(answer, dict | HoldfastError) for answer in answers)
 
 
-async def test_a_wrapping_token_does_nothing_else_and_is_used_up_by_the_attempt() -> None:
+async def test_wrapping_token_misuse_is_denied_and_consumes_it() -> None:
     rig = await started()
     for operation, path in (("read", "secret/data/x"), ("update", "auth/token/create"), ("read", "cubbyhole/x")):
         token, _ = await wrapped(rig)
@@ -157,7 +157,7 @@ async def test_unauthenticated_lookup_stores_nothing() -> None:
     assert rig.consensus.records == kept
 
 
-async def test_a_new_token_and_a_lease_are_wrapped_whole() -> None:
+async def test_token_and_lease_responses_are_fully_wrapped() -> None:
     rig = await started()
     answer = await rig.respond("update", "auth/token/create", {"policies": ["default"]}, wrap_ttl_s=60)
     assert answer.auth is None
@@ -204,7 +204,7 @@ async def test_empty_response_and_error_are_not_wrapped() -> None:
         await rig.ask("read", "secret/data/none", wrap_ttl_s=60)
 
 
-async def test_the_policy_of_wrapping_tokens_can_be_read_and_not_changed() -> None:
+async def test_response_wrapping_policy_is_read_only() -> None:
     rig = await started()
     assert "unwrap" in (await rig.ask("read", "sys/policies/acl/response-wrapping"))["policy"]
     for operation, data in (("update", {"policy": 'path "*" { capabilities = ["read"] }'}), ("delete", {})):

@@ -136,7 +136,7 @@ async def test_connection_write_after_lost_response_retains_pending_password() -
     assert driver.tried == ("s3cr3t-first",)
 
 
-async def test_no_two_static_roles_change_the_password_of_one_user() -> None:
+async def test_static_roles_cannot_share_database_user() -> None:
     config = {"plugin_name": "fake", "connection_url": "db", "username": "admin", "password": "s3cr3t"}
     rig = await database_node(
         Connections({"fake": FakeDriver()}), db={**config, "allowed_roles": "*"}, other={**config, "allowed_roles": "*"}

@@ -107,7 +107,7 @@ async def test_a_connection_can_skip_the_first_rotation_of_its_static_roles() ->
 
 
 @pytest.mark.parametrize("parameter", [{"auth_type": "gcp_iam"}, {"self_managed": True}])
-async def test_unsupported_ways_to_log_in_are_rejected_over_vaults_api(parameter: dict[str, Any]) -> None:
+async def test_unsupported_auth_types_are_rejected_over_vault_api(parameter: dict[str, Any]) -> None:
     rig = await database()
     with pytest.raises(InvalidArgument, match=next(iter(parameter))):
         await rig.ask("update", "database/config/db", parameter, lenient=True)

@@ -38,7 +38,7 @@ async def test_a_written_secret_reads_back_with_its_metadata() -> None:
     assert await get(node, "myapp/db") == {"data": {"username": "admin", "password": "x"}, "metadata": written}
 
 
-async def test_json_survives_exactly() -> None:
+async def test_json_round_trips_exactly() -> None:
     node = await CoreNode().bootstrap()
     data = {
         "big": 2**400 + 1,
@@ -102,7 +102,7 @@ async def test_nesting_is_limited_to_100_levels() -> None:
             await put(node, "x", nested(depth))
 
 
-async def test_a_path_never_written_is_not_found() -> None:
+async def test_missing_secret_is_not_found() -> None:
     node = await CoreNode().bootstrap()
     for path in ("secret/data/x", "secret/metadata/x", "secret/subkeys/x"):
         with pytest.raises(NotFound):
@@ -142,7 +142,7 @@ async def test_cas_required_rejects_writes_and_patches_without_it() -> None:
     assert (await get(node, "x"))["data"] == {"a": 1, "b": 2}
 
 
-async def test_patch_merges_as_rfc_7396_says() -> None:
+async def test_patch_follows_rfc_7396() -> None:
     node = await CoreNode().bootstrap()
     await put(node, "x", {"a": "b", "c": {"d": "e", "f": "g"}, "h": [1]})
     answer = await node.ask("patch", "secret/data/x", {"data": {"a": "z", "c": {"f": None}, "h": {"i": None}}})
@@ -163,7 +163,7 @@ async def test_a_patch_may_not_grow_a_secret_over_the_limit() -> None:
     assert refusal.value.field == "data"
 
 
-async def test_soft_delete_hides_data_and_undelete_brings_it_back() -> None:
+async def test_soft_delete_hides_data_and_undelete_restores_it() -> None:
     node = await CoreNode().bootstrap()
     await put(node, "x", {"n": 1})
     await put(node, "x", {"n": 2})
@@ -183,7 +183,7 @@ async def test_soft_delete_hides_data_and_undelete_brings_it_back() -> None:
     assert (await get(node, "x", 1))["metadata"]["deletion_time"] == ""
 
 
-async def test_destroyed_data_is_gone_from_storage_and_does_not_come_back() -> None:
+async def test_destroy_permanently_removes_data_from_storage() -> None:
     node = await CoreNode().bootstrap()
     await put(node, "x", {"n": 1})
     await put(node, "x", {"n": 2})
@@ -227,7 +227,7 @@ async def test_default_retains_ten_versions_and_destroys_oldest() -> None:
     assert len(node.consensus.records) == bodies
 
 
-async def test_a_lowered_maximum_takes_effect_with_the_next_write() -> None:
+async def test_lowered_max_versions_applies_on_next_write() -> None:
     node = await CoreNode().bootstrap()
     for n in range(5):
         await put(node, "x", {"n": n})
@@ -237,7 +237,7 @@ async def test_a_lowered_maximum_takes_effect_with_the_next_write() -> None:
     assert list((await node.ask("read", "secret/metadata/x"))["versions"]) == ["5", "6"]
 
 
-async def test_delete_version_after_hides_new_versions_in_time_and_undelete_starts_it_again() -> None:
+async def test_delete_version_after_expires_new_versions_and_undelete_resets_it() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "secret/metadata/x", {"delete_version_after": "24h"})
     written = await put(node, "x", {"a": 1})
@@ -311,7 +311,7 @@ async def test_settings_out_of_limits_are_rejected_with_the_field_named(member: 
     assert refusal.value.field == member
 
 
-async def test_deleting_metadata_removes_the_secret_whole_and_a_new_one_begins_at_version_one() -> None:
+async def test_metadata_delete_removes_all_versions_and_resets_numbering() -> None:
     node = await CoreNode().bootstrap()
     before = len(node.consensus.records)
     for n in range(3):
@@ -325,7 +325,7 @@ async def test_deleting_metadata_removes_the_secret_whole_and_a_new_one_begins_a
     assert (await put(node, "x", {}))["version"] == 1
 
 
-async def test_list_shows_names_directly_below_and_pages_through_them() -> None:
+async def test_list_returns_direct_children_with_pagination() -> None:
     node = await CoreNode().bootstrap()
     for path in ("a", "a/b", "c/d/e", "f"):
         await put(node, path, {})

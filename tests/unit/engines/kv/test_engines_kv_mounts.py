@@ -128,7 +128,7 @@ NAMES = ["a", "b/c", "b/c/d", "b/e", "b", "z/z/z/z"]
 
 
 @given(st.sets(st.sampled_from(NAMES + [f"many/{n}" for n in range(12)]), min_size=1), st.integers(1, 5))
-def test_a_recursive_list_gives_every_secret_once_whatever_the_pages(names: set[str], limit: int) -> None:
+def test_recursive_list_returns_each_secret_once_for_any_page_size(names: set[str], limit: int) -> None:
     async def scenario() -> None:
         node = await CoreNode().bootstrap()
         for name in names:

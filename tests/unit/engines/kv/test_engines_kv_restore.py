@@ -68,7 +68,7 @@ async def test_keep_newer_leaves_secrets_that_were_created_later() -> None:
     assert await outcomes(rig, "secret/", at, keep_newer=True) == {"a": "unchanged"}
 
 
-async def test_a_value_keeps_its_bytes_form_and_attributes_and_gets_todays_key() -> None:
+async def test_restore_preserves_value_format_and_attributes_under_current_key() -> None:
     rig = await KvNode().bootstrap()
     await rig.write("transit/keys/k")
     await rig.write("secret/data/text", {"text": '{ "a": 1.10 }', "content_type": "application/json"})
@@ -96,7 +96,7 @@ async def test_pruning_needs_confirmation() -> None:
     assert await outcomes(rig, "secret/a", at, prune=True) == {"a": "write"}
 
 
-async def test_check_and_set_is_required_where_it_is_today_and_limits_the_restore() -> None:
+async def test_restore_obeys_current_check_and_set_requirement() -> None:
     rig = await KvNode().bootstrap()
     for name in "ab":
         await rig.put(f"secret/{name}", "1")
@@ -124,7 +124,7 @@ async def test_check_and_set_is_required_where_it_is_today_and_limits_the_restor
         rule("secret/undelete/a", '"deny"'),
     ],
 )
-async def test_a_restore_obeys_todays_policies(restriction: str) -> None:
+async def test_restore_obeys_current_policies(restriction: str) -> None:
     rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
     at = rig.now()
@@ -163,7 +163,7 @@ async def test_secrets_unrecoverable_from_history_are_reported() -> None:
     }
 
 
-async def test_a_page_does_not_depend_on_the_secrets_that_it_leaves_alone() -> None:
+async def test_restore_page_does_not_depend_on_unchanged_secrets() -> None:
     rig = await KvNode().bootstrap()
     for name in ("a", "busy"):
         await rig.put(f"secret/{name}", "1")
@@ -283,7 +283,7 @@ async def test_a_value_that_was_restored_and_then_destroyed_stays_destroyed() ->
     assert await outcomes(rig, "secret/", at, snapshot=first) == {"leaked": "DESTROYED", "other": "write"}
 
 
-async def test_the_history_of_a_moved_secret_is_not_taken_for_that_of_its_new_path() -> None:
+async def test_restore_distinguishes_moved_history_from_destination_history() -> None:
     rig = await KvNode().bootstrap()
     for name in ("production", "staging"):
         await rig.put(f"secret/{name}", name)
@@ -304,7 +304,7 @@ async def test_the_history_of_a_moved_secret_is_not_taken_for_that_of_its_new_pa
     assert await rig.value("secret/production") == "promoted"
 
 
-async def test_a_secret_that_an_older_release_replaced_is_not_taken_for_a_new_one() -> None:
+async def test_secret_replaced_by_older_release_is_not_treated_as_new() -> None:
     rig = await KvNode().bootstrap()
     await rig.put("secret/a", "old")
     at = rig.now()
@@ -331,7 +331,9 @@ async def test_a_secret_that_was_overwritten_before_versioning_was_enabled_comes
 
 
 @pytest.mark.parametrize("cause", ["older release", "full log", "another cluster"])
-async def test_a_value_counts_as_destroyed_if_the_log_cannot_tell(cause: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_value_is_treated_as_destroyed_if_log_is_inconclusive(
+    cause: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     rig = await KvNode().bootstrap()
     await rig.write("secret/config", {"max_versions": 1})
     await rig.put("secret/a", "1")
@@ -368,7 +370,7 @@ async def test_a_snapshot_gives_no_access_to_a_moved_mount_or_an_earlier_namespa
     assert await outcomes(rig, "restricted/", at, recover_destroyed=True) == {"a": "write"}
 
 
-async def test_a_snapshot_reveals_no_names_or_values_that_todays_policies_hide() -> None:
+async def test_snapshot_reveals_nothing_that_current_policies_deny() -> None:
     rig = await KvNode().bootstrap()
     for name in ("closed/hidden", "denied", "guarded"):
         await rig.put(f"secret/{name}", "1")

@@ -220,7 +220,7 @@ async def test_a_pending_value_cannot_send_the_current_password_to_another_serve
     assert not databases.urls
 
 
-async def test_a_cancelled_rotation_begins_again_once_nothing_is_pending() -> None:
+async def test_cancelled_rotation_restarts_without_pending_version() -> None:
     databases = FakeDatabases()
     rig = await rotation_node(databases, type="postgresql", hosts=["db"])
     await rig.ask("update", "secret/data/app", {"data": {"username": "app", "password": "old", "host": "db"}})

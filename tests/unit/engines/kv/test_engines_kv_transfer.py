@@ -88,7 +88,7 @@ async def test_a_moved_secret_keeps_rotating_and_a_copy_does_not(mount: str) -> 
         await move(rig, f"{mount}/b", f"{mount}/c")
 
 
-async def test_restrictions_of_the_source_mount_go_with_the_secret() -> None:
+async def test_transferred_secret_inherits_source_mount_restrictions() -> None:
     rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
     await rig.write("secret/config", {"cas_required": True, "max_versions": 3, "delete_version_after": "1h"})
@@ -97,7 +97,7 @@ async def test_restrictions_of_the_source_mount_go_with_the_secret() -> None:
     assert (metadata["cas_required"], metadata["max_versions"], metadata["delete_version_after"]) == (True, 3, "1h0m0s")
 
 
-async def test_reading_deleting_and_creating_are_the_only_rights_needed() -> None:
+async def test_transfer_needs_only_read_delete_and_create_capabilities() -> None:
     rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1", "2")
     token = await rig.create_token(
@@ -128,7 +128,7 @@ async def test_reading_deleting_and_creating_are_the_only_rights_needed() -> Non
         rule("sys/kv/move", '"deny"'),
     ],
 )
-async def test_a_move_cannot_get_around_a_policy_rule(restriction: str) -> None:
+async def test_move_cannot_bypass_policy_rule(restriction: str) -> None:
     rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1", "2", "3")
     await rig.write("secret/delete/a", {"versions": [1]})
@@ -142,7 +142,7 @@ async def test_a_move_cannot_get_around_a_policy_rule(restriction: str) -> None:
 
 
 @pytest.mark.parametrize("path", ["secret/a", "secret/data/a", "other/b", "other/data/"])
-async def test_a_move_cannot_get_around_a_network_rule(path: str) -> None:
+async def test_move_cannot_bypass_network_rule(path: str) -> None:
     rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
     await rig.write(
@@ -154,7 +154,7 @@ async def test_a_move_cannot_get_around_a_network_rule(path: str) -> None:
 
 
 @pytest.mark.parametrize("action", ["GetSecretValue", "DescribeSecret", "DeleteSecret"])
-async def test_a_move_cannot_get_around_a_resource_policy(action: str) -> None:
+async def test_move_cannot_bypass_resource_policy(action: str) -> None:
     rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
     await rig.write("secret/resource-policy/a", denial(action))
@@ -162,7 +162,7 @@ async def test_a_move_cannot_get_around_a_resource_policy(action: str) -> None:
         await move(rig, "secret/a", "secret/b", token=await rig.create_token(EVERYTHING))
 
 
-async def test_a_move_cannot_get_around_a_recovery_window_or_purge_protection() -> None:
+async def test_move_cannot_bypass_recovery_window_or_purge_protection() -> None:
     rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
     await rig.write("secret/config", {"recovery_window": "1h"})
@@ -229,7 +229,7 @@ async def test_mounts_that_the_token_cannot_use_look_like_missing_ones() -> None
 
 
 @pytest.mark.parametrize("verb", ["move", "copy"])
-async def test_a_folder_reports_failures_and_resumes(verb: str) -> None:
+async def test_folder_transfer_reports_failures_and_resumes(verb: str) -> None:
     rig = await KvNode().bootstrap()
     for name in ("a", "a/b", "c/d/e", "taken", "denied", "closed/x"):
         await rig.put(f"secret/app/{name}", name)
@@ -291,7 +291,7 @@ async def test_a_retry_that_overlaps_its_first_attempt_gets_the_same_response() 
         assert await rig.write(path, data, request_id=request_id(sequence)) == await first
 
 
-async def test_large_secrets_get_pages_of_their_own_and_one_that_is_too_large_stays() -> None:
+async def test_large_secrets_get_separate_pages_and_oversized_secret_is_not_moved() -> None:
     rig = await KvNode().bootstrap()
     for name, versions in (("a", 2), ("b", 2), ("c", 3)):
         await rig.put(f"secret/old/{name}", *["x" * 800_000] * versions)
@@ -302,7 +302,7 @@ async def test_large_secrets_get_pages_of_their_own_and_one_that_is_too_large_st
     assert await rig.names("secret") == ["old/c"]
 
 
-async def test_a_secret_that_would_fill_a_batch_is_moved_after_the_advice_of_its_error() -> None:
+async def test_oversized_secret_moves_after_following_error_hint() -> None:
     rig = await KvNode().bootstrap()
     await rig.put("secret/a", *["x" * 698_000] * 3)  # its records alone fit
     with pytest.raises(InvalidArgument, match=r"1\.9 MiB.*kv destroy"):

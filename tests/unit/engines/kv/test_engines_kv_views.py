@@ -86,7 +86,7 @@ async def test_pending_version_is_read_only_on_request() -> None:
     assert (await read(node, stage="AWSPREVIOUS"))["text"] == "old"
 
 
-async def test_a_version_that_is_named_twice_is_one() -> None:
+async def test_version_selectors_must_identify_same_version() -> None:
     node = await CoreNode().bootstrap()
     await write(node, text="a", version_id=ID)
     await write(node, text="b")
@@ -97,7 +97,7 @@ async def test_a_version_that_is_named_twice_is_one() -> None:
         await read(node, version_id=ID, stage="NONE")
 
 
-async def test_labels_follow_writes_of_any_protocol_and_take_no_room_then() -> None:
+async def test_staging_labels_follow_kv_writes() -> None:
     node = await CoreNode().bootstrap()
     for number in range(3):
         await write(node, data={"n": number})
@@ -116,7 +116,7 @@ async def test_labeled_version_is_not_pruned() -> None:
     assert list(map(int, metadata["versions"])) == [1, *range(4, 14)]
 
 
-async def test_a_write_sent_again_under_its_version_id_changes_nothing() -> None:
+async def test_write_with_same_version_id_is_idempotent() -> None:
     node = await CoreNode().bootstrap()
     first = await write(node, text="a", version_id=ID)
     assert await write(node, text="a", version_id=ID, options={"exists": False}) == first
@@ -139,7 +139,7 @@ async def test_disabled_version_is_unreadable_until_enabled() -> None:
     assert (metadata["content_type"], metadata["expires"][:10]) == ("text/plain", "2030-01-01")
 
 
-async def test_tags_of_the_current_version_are_the_secrets_and_older_ones_keep_theirs() -> None:
+async def test_secret_has_current_version_tags_and_older_versions_keep_theirs() -> None:
     node = await CoreNode().bootstrap()
     await write(node, text="a", tags={"env": "test", "empty": ""})
     await write(node, text="b", tags={"env": "prod"})
@@ -149,7 +149,7 @@ async def test_tags_of_the_current_version_are_the_secrets_and_older_ones_keep_t
     assert (await read(node))["metadata"]["tags"] == {"team": "web"}
 
 
-async def test_a_deleted_secret_is_recovered_whole_until_its_window_is_over() -> None:
+async def test_deleted_secret_is_recoverable_within_recovery_window() -> None:
     node = await CoreNode().bootstrap()
     await write(node, text="a")
     await node.ask("delete", "secret/metadata/app", {"recovery_window": 7 * DAY_S})
@@ -224,14 +224,14 @@ async def test_transit_encrypted_data_requires_key_permission() -> None:
     assert (await node.ask("read", "secret/data/app", token=made.auth["client_token"]))["data"] == {"value": "b"}
 
 
-def test_a_secret_stored_by_the_first_release_opens_with_its_labels() -> None:
+def test_secret_from_first_release_is_readable_with_labels() -> None:
     record = base64.b64decode(RELEASED)
     secret = Secret.decode(record)
     assert (secret.current, secret.labels()) == (3, {"AWSCURRENT": 3, "AWSPREVIOUS": 2})
     assert secret.versions[1].destroyed
 
 
-async def test_a_list_describes_only_secrets_that_the_caller_may_read_or_see_described() -> None:
+async def test_list_details_require_read_or_describe_permission() -> None:
     node = await CoreNode().bootstrap()
     for name in ("hidden", "read", "described"):
         await node.ask("update", f"secret/data/team/{name}", {"text": "a", "tags": {"owner": name}})

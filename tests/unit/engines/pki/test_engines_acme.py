@@ -233,7 +233,7 @@ async def test_invalid_jws_is_rejected() -> None:
         await client.ask(f"{client.directory}/order/secret")
 
 
-async def test_an_account_is_found_by_its_key_changed_and_closed() -> None:
+async def test_acme_account_lookup_update_and_deactivation() -> None:
     made = await node()
     client = AcmeClient(made)
     with pytest.raises(Refused, match="accountDoesNotExist"):
@@ -350,7 +350,7 @@ async def test_forged_certificate_with_same_serial_cannot_revoke() -> None:
         await client.ask(f"{client.directory}/revoke-cert", {"certificate": b64(forged.public_bytes(Encoding.DER))})
 
 
-async def test_directories_are_open_as_they_are_configured() -> None:
+async def test_acme_directory_access_follows_configuration() -> None:
     made = await node({"no_store": True}, default_directory_policy="forbid")
     with pytest.raises(InvalidArgument, match="forbidden"):
         await made.ask("read", "pki/acme/directory", token="")

@@ -241,7 +241,7 @@ async def test_revocations_span_many_pages(monkeypatch: pytest.MonkeyPatch) -> N
     assert {one.serial_number for one in await crl(node)} == serials
 
 
-async def test_a_request_may_name_the_issuer_as_vaults_guides_do() -> None:
+async def test_request_can_select_issuer_as_in_vault_guides() -> None:
     node, other = await pki(issuer_name="first"), {"common_name": "Second", "issuer_name": "second", "ttl": "700h"}
     await node.ask("update", "pki/root/generate/internal", other)
     await node.ask("update", "sys/mounts/below", {"type": "pki"})

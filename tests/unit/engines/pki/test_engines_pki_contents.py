@@ -194,7 +194,7 @@ async def test_a_reissued_or_cross_signed_ca_keeps_its_dn(order: str, dn: str) -
     assert reissued.subject.rfc4514_string() == cross_signed.subject.rfc4514_string() == f"CN=Root,{dn}"
 
 
-async def test_the_csr_and_the_request_complete_each_other() -> None:
+async def test_csr_and_request_values_are_merged() -> None:
     node = await pki({**WEB, "allowed_serial_numbers": "7"})
     leaf = await signed(node, "sign/r", csr("SN=7"), common_name="a.example.com")
     assert [attribute.value for attribute in leaf.subject] == ["a.example.com", "7"]

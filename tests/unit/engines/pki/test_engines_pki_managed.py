@@ -45,7 +45,7 @@ async def test_renewal_reuses_key_when_policy_requires() -> None:
     assert (number, second.public_key()) == (2, first.public_key())
 
 
-async def test_a_renewal_that_fails_is_shown_and_tried_again() -> None:
+async def test_failed_renewal_is_reported_and_retried() -> None:
     node = await pki()
     await node.ask("update", "pki/managed/certificates/web", {**POLICY, "issuer": "r"})
     role = await node.ask("read", "pki/roles/r")
@@ -155,7 +155,7 @@ def store_as_released(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("released", [False, True])
 @pytest.mark.parametrize("change", ["delete", "remap"])
-async def test_a_changed_issuer_does_not_hand_a_renewal_to_another_role(
+async def test_issuer_change_does_not_switch_renewal_role(
     monkeypatch: pytest.MonkeyPatch, change: str, released: bool
 ) -> None:
     if released:

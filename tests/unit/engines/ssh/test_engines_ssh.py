@@ -107,7 +107,7 @@ async def test_rsa_ca_uses_role_signature_algorithm(algorithm: str) -> None:
     assert base64.b64decode(line.split()[1]).count(algorithm.replace("default", "rsa-sha2-512").encode()) == 1
 
 
-async def test_lengths_of_keys_are_allowed_by_type() -> None:
+async def test_allowed_key_lengths_are_enforced_per_type() -> None:
     lengths = {"rsa": [2048, 3072], "ecdsa-sha2-nistp256": 0, "ed25519": 0}
     node = await ssh({**USERS, "allowed_users": "*", "allowed_user_key_lengths": lengths})
     for key_type, bits, allowed in (("rsa", 2048, True), ("rsa", 4096, False), ("ec", 256, True), ("ec", 384, False)):

@@ -134,7 +134,7 @@ async def test_undecodable_value_is_not_encoded() -> None:
             await made.ask("update", "transform/encode/payments", {"value": value})
 
 
-async def test_tweaks_are_supplied_or_generated_and_decide() -> None:
+async def test_supplied_and_generated_tweaks_determine_ciphertext() -> None:
     made = await node(supplied={"type": "fpe"}, generated={"type": "fpe", "tweak_source": "generated"})
     asked = {"value": CARD, "transformation": "supplied"}
     with pytest.raises(InvalidArgument, match="7 bytes"):
@@ -164,7 +164,7 @@ async def test_masking_is_irreversible_and_batch_reports_failures() -> None:
         await made.ask("update", "transform/decode/payments", {"value": "x", "transformation": "hidden"})
 
 
-async def test_a_transformation_is_used_where_it_and_the_role_name_each_other() -> None:
+async def test_transformation_and_role_must_allow_each_other() -> None:
     made = await node(ccn={"type": "fpe", "tweak_source": "internal", "allowed_roles": "others"})
     with pytest.raises(InvalidArgument, match="in its allowed_roles"):
         await made.ask("update", "transform/encode/payments", {"value": CARD})
@@ -197,7 +197,7 @@ async def test_token_decodes_until_expiry_or_deletion() -> None:
     assert await made.ask("update", "transform/tokenized/payments", {"value": CARD}) == {"tokenized": False}
 
 
-async def test_a_convergent_token_is_the_same_each_time_and_found_by_its_value() -> None:
+async def test_convergent_token_is_deterministic_and_searchable_by_value() -> None:
     made = await node(token={"type": "tokenization", "convergent": True})
     ends = "2030-01-01T00:00:00Z"
     forever, again = [

@@ -57,7 +57,7 @@ async def test_vault_output_is_accepted_after_key_import() -> None:
 
 
 @pytest.mark.parametrize("name", [name for name in KEYS if "convergent" in name])
-async def test_convergent_ciphertexts_are_the_very_same_as_vaults(name: str) -> None:
+async def test_convergent_ciphertexts_match_vault(name: str) -> None:
     node = await transit()
     await node.ask("update", f"transit/restore/{name}", {"backup": MADE[name]["backup"]})
     made = [one["data"]["ciphertext"] for one in MADE[name]["made"] if "ciphertext" in one["data"]]

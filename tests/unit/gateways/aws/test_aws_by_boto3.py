@@ -36,7 +36,7 @@ async def test_deleted_secret_error_has_phrase_that_terraform_matches() -> None:
     assert "marked for deletion" in error["Message"]
 
 
-async def test_a_secret_without_a_value_shows_no_versions_and_takes_one_later() -> None:
+async def test_secret_without_value_has_no_versions_until_written() -> None:
     aws = await client()
     await aws("create_secret", Name="app")
     assert "VersionIdsToStages" not in await aws("describe_secret", SecretId="app")
@@ -45,7 +45,7 @@ async def test_a_secret_without_a_value_shows_no_versions_and_takes_one_later() 
     assert (await aws("get_secret_value", SecretId="app"))["SecretString"] == "a"
 
 
-async def test_a_secret_has_fifty_tags_at_most_however_they_come() -> None:
+async def test_secret_is_limited_to_50_tags_in_every_operation() -> None:
     node = CoreNode()
     aws = await client(node)
     tags = [{"Key": f"{number}", "Value": "x"} for number in range(51)]

@@ -171,7 +171,7 @@ async def test_errors_match_moto(emulator: Any) -> None:
     assert await results(aws) == await results(emulator)
 
 
-async def test_errors_use_the_sentences_and_member_names_of_aws() -> None:
+async def test_error_messages_and_field_names_match_aws() -> None:
     node, aws = await start()
     arn = (await aws("create_secret", Name="app", SecretString="a", ClientRequestToken=TOKEN))["ARN"]
     await aws("put_secret_value", SecretId="app", SecretString="b")

@@ -99,7 +99,7 @@ def test_partial_or_stale_signature_is_rejected(
     assert SECRET not in str(refused.value)
 
 
-def test_header_that_is_named_twice_is_rejected(headers: Headers) -> None:
+def test_duplicate_header_is_rejected(headers: Headers) -> None:
     found = [
         (name, value.replace(b"=host;", b"=host;host;").replace(b";host;", b";host;host;")) for name, value in headers
     ]
@@ -114,7 +114,7 @@ def test_signature_for_another_service_is_rejected(headers: Headers) -> None:
 
 
 @pytest.mark.parametrize("name", ["a", "/prod/db", "a//b", "a/", "./..", "...", "a/.b", "a@b.c"])
-def test_every_name_has_a_path_of_its_own(name: str) -> None:
+def test_secret_names_map_to_distinct_paths(name: str) -> None:
     path = path_of(name)
     assert all(part not in ("", ".", "..") for part in path.split("/"))
     assert name_of(path) == name
@@ -205,7 +205,7 @@ async def test_access_key_is_namespaced_and_revoked_with_token() -> None:
     assert await node.core.signer("HFAK", "") is None
 
 
-async def test_a_mount_without_versions_is_not_written_to() -> None:
+async def test_kv_v1_mount_is_not_written() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/mounts/plain", {"type": "kv", "options": {"version": "1"}})
     body = b'{"Name": "app", "SecretString": "a"}'
@@ -299,7 +299,7 @@ def test_aws_client_retry_is_given_maximum_age() -> None:
     assert first.age_ms == 0
 
 
-async def test_the_day_of_the_last_access_costs_one_write_a_day_and_no_read() -> None:
+async def test_last_accessed_date_costs_one_write_per_day_and_no_read() -> None:
     node = await CoreNode().bootstrap()
     refuses = False
 

@@ -105,7 +105,7 @@ async def test_login_issues_token(form: str, path: str, data: dict[str, str]) ->
     assert (asked.path, asked.data, asked.namespace) == (path, data, "prod")
 
 
-async def test_a_login_that_waits_for_a_second_factor_gives_no_empty_token() -> None:
+async def test_login_pending_mfa_returns_no_empty_token() -> None:
     class Waiting(Listening):
         async def handle(self, request: Request) -> Response:
             await super().handle(request)

@@ -49,20 +49,20 @@ def test_a_retry_hint_is_a_duration() -> None:
     assert retry.retry_delay.ToMilliseconds() == 1250
 
 
-def test_a_field_at_fault_is_named() -> None:
+def test_error_names_invalid_field() -> None:
     _, _, rich_status = rich(InvalidArgument("too long", field="path"))
     bad = unpack(rich_status, error_details_pb2.BadRequest)
     assert isinstance(bad, error_details_pb2.BadRequest)
     assert [(v.field, v.description) for v in bad.field_violations] == [("path", "too long")]
 
 
-def test_a_long_message_is_cut_so_that_the_status_fits_a_header() -> None:
+def test_long_error_message_is_truncated_to_fit_header() -> None:
     _, message, _ = rich(InvalidArgument("x" * 100_000, field="path"))
     assert len(message) == MESSAGE_CHARS_MAX
 
 
 @pytest.mark.parametrize("text", ["100 % of 'a/b' in 5\u202fs", "two\r\nlines", "\x00\x7f\u2603"])
-def test_a_message_of_any_characters_passes_as_a_header(text: str) -> None:
+def test_error_message_with_any_characters_is_valid_in_header(text: str) -> None:
     (raw,) = [value for name, value in status_headers(InvalidArgument(text)) if name == b"grpc-message"]
     assert raw.isascii()
     assert raw.decode().isprintable()

@@ -205,7 +205,7 @@ async def test_requests_above_cap_are_rejected_with_retry_hint(tmp_path: Path) -
         await snapshots.cancelled.wait()
 
 
-async def test_a_stop_waits_for_calls_and_ends_endless_streams_at_once(tmp_path: Path) -> None:
+async def test_shutdown_drains_calls_and_closes_open_streams(tmp_path: Path) -> None:
     async with serving(tmp_path) as (front, channel, snapshots):
         stream = channel.unary_stream(SAVE)(b"", metadata=[("x-holdfast-token", "hang")])
         reading = asyncio.create_task(_all(stream))
@@ -222,7 +222,7 @@ async def test_a_stop_waits_for_calls_and_ends_endless_streams_at_once(tmp_path:
         await draining
 
 
-async def test_reflection_knows_services_methods_and_fields_in_both_versions(tmp_path: Path) -> None:
+async def test_reflection_lists_services_methods_and_fields_in_both_versions(tmp_path: Path) -> None:
     async with serving(tmp_path) as (_, channel, __):
         names = [
             SERVICE.full_name,

@@ -57,7 +57,7 @@ async def test_unannounced_health_change_is_detected() -> None:
     await health.stop()
 
 
-async def test_a_watcher_learns_of_every_change_and_of_the_stop() -> None:
+async def test_health_watch_reports_changes_and_shutdown() -> None:
     state = "active"
     health = GrpcHealth(services=["a.Service"], state=lambda: state)
     await health.start()

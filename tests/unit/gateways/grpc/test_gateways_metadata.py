@@ -15,7 +15,7 @@ def parsed(*metadata: tuple[str, str], client: tuple[str, int] = ("127.0.0.1", 5
     return call_of({"headers": headers, "client": client, "extensions": {}}, "id")
 
 
-def test_a_bare_call_has_the_defaults() -> None:
+def test_call_without_metadata_uses_defaults() -> None:
     assert parsed(("user-agent", "x")) == Call(id="id", remote_address="127.0.0.1:5000")
 
 
@@ -57,7 +57,7 @@ def test_malformed_metadata_is_rejected_by_name_without_echo(name: str, value: s
     assert value not in caught.value.message or len(value) < 3
 
 
-def test_key_given_twice_is_rejected() -> None:
+def test_duplicate_metadata_key_is_rejected() -> None:
     with pytest.raises(InvalidArgument, match="given twice"):
         parsed(("x-holdfast-token", "a"), ("x-holdfast-token", "b"))
 
@@ -76,7 +76,7 @@ def test_key_given_twice_is_rejected() -> None:
         ("99999999H", 90.0),
     ],
 )
-def test_the_deadline_is_the_clients_up_to_ninety_seconds(sent: str | None, expected: float) -> None:
+def test_client_deadline_is_capped_at_90_seconds(sent: str | None, expected: float) -> None:
     assert parsed(*([("grpc-timeout", sent)] if sent else [])).timeout_s == expected
 
 
@@ -88,7 +88,7 @@ def test_invalid_deadline_is_rejected(sent: str) -> None:
 
 
 @pytest.mark.parametrize(("client", "expected"), [(("::1", 80), "[::1]:80"), (("10.0.0.1", 9), "10.0.0.1:9")])
-def test_the_callers_address_is_known(client: tuple[str, int], expected: str) -> None:
+def test_client_address_is_captured(client: tuple[str, int], expected: str) -> None:
     assert parsed(client=client).remote_address == expected
 
 
@@ -98,5 +98,5 @@ def test_verified_client_certificates_are_passed_on() -> None:
     assert call.certificates == ("leaf", "issuer")
 
 
-def test_a_call_does_not_show_its_token() -> None:
+def test_call_repr_hides_token() -> None:
     assert "hvs" not in repr(parsed(("x-holdfast-token", "hvs.abc")))

@@ -14,7 +14,7 @@ BAD_PATHS = ["/a", "a/", "a//b", "a/../b", ".", "a/./b", "a\x00b", "a\nb", "a\x7
 
 
 @pytest.mark.parametrize("path", [*BAD_PATHS, "", "p" * 1025, "é" * 513])
-def test_bad_paths_are_rejected_and_not_quoted(path: str) -> None:
+def test_invalid_paths_are_rejected_without_echo(path: str) -> None:
     with pytest.raises(InvalidArgument) as caught:
         v.check_path(path)
     assert caught.value.field == "path"
@@ -22,7 +22,7 @@ def test_bad_paths_are_rejected_and_not_quoted(path: str) -> None:
 
 
 @pytest.mark.parametrize("path", ["a", "my app/db", "a.b/..c", "ключ", "p" * 1024])
-def test_good_paths_are_taken_as_they_are(path: str) -> None:
+def test_valid_paths_are_accepted_unchanged(path: str) -> None:
     assert v.check_path(path) == path
 
 
@@ -56,12 +56,12 @@ def test_bad_versions_are_rejected(versions: list[int]) -> None:
     assert caught.value.field == "versions"
 
 
-def test_versions_may_be_left_out_where_that_means_the_current_one() -> None:
+def test_versions_are_optional_where_they_default_to_current() -> None:
     assert v.check_versions([], empty_ok=True) == []
     assert v.check_versions([3, 1]) == [3, 1]
 
 
-def test_page_sizes() -> None:
+def test_page_size_is_validated() -> None:
     assert v.check_page_size(0) == 1000
     assert v.check_page_size(7) == 7
     with pytest.raises(InvalidArgument):

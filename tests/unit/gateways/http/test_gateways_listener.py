@@ -24,7 +24,7 @@ PATH = "/holdfast.v1.ReplicaService/ReplicaState"
 ANSWER = pb.ReplicaStateResponse(node_id="x").SerializeToString()
 
 
-def test_the_client_port_leaves_half_of_the_files_to_the_stores(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_port_reserves_half_of_file_descriptors_for_storage(monkeypatch: pytest.MonkeyPatch) -> None:
     for files, expected in ((1024, 512), (20_000, 10_000), (resource.RLIM_INFINITY, 12_288)):
         monkeypatch.setattr(resource, "getrlimit", lambda _, files=files: (files, files))
         assert connections_max() == expected
@@ -36,9 +36,7 @@ async def connected(front: Served, protocol: str) -> tuple[asyncio.StreamReader,
     return await asyncio.open_connection("localhost", front.listener.port, ssl=context)
 
 
-async def test_a_connection_above_the_limit_waits_for_the_place_of_one_that_ends(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
+async def test_connection_above_limit_waits_for_free_slot(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(server, "CONNECTIONS_MAX", 3)
     async with asyncio.timeout(60), served(tmp_path, {}) as front:
         opened = [await connected(front, "http/1.1") for _ in range(3)]
@@ -88,7 +86,7 @@ async def test_incomplete_call_holds_little_memory(tmp_path: Path) -> None:
         writer.close()
 
 
-async def test_a_renewed_certificate_is_shown_to_new_connections_and_no_call_is_dropped(tmp_path: Path) -> None:
+async def test_certificate_reload_applies_to_new_connections_without_dropping_calls(tmp_path: Path) -> None:
     held = asyncio.Event()
 
     class Slow:

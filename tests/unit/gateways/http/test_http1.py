@@ -94,7 +94,7 @@ async def test_http_1_0_closes_the_connection_unless_the_client_asks_for_keep_al
         assert wire.ended is ends
 
 
-async def test_a_client_that_closes_its_sending_side_after_its_last_request_gets_the_response() -> None:
+async def test_half_closed_client_gets_response() -> None:
     async with connect() as wire:
         wire.connection.data_received(b"GET / HTTP/1.0\r\n\r\n")
         wire.connection.eof_received()
@@ -142,7 +142,7 @@ async def test_a_line_break_in_a_response_header_is_not_sent() -> None:
         assert b"set-cookie" not in output
 
 
-async def test_a_head_that_arrives_slowly_has_one_deadline() -> None:
+async def test_slow_request_headers_have_single_deadline() -> None:
     async with connect() as wire:
         await wire.send(GET + b"GET / HT")
         deadline = wire.connection.deadline
@@ -167,7 +167,7 @@ async def test_an_idle_connection_is_closed_only_with_http_idle_timeout(timeout:
 
 
 @pytest.mark.parametrize("start", [POST + b"Content-Length: 99999999\r\n\r\n", GET])
-async def test_input_is_not_read_faster_than_the_application_takes_it(start: bytes) -> None:
+async def test_request_body_has_backpressure(start: bytes) -> None:
     async def wait(scope: Scope, receive: Receive, send: Send) -> None:
         await asyncio.Event().wait()
 

@@ -117,7 +117,7 @@ async def test_a_continuation_flood_ends_the_connection(payload: bytes) -> None:
 
 
 @pytest.mark.parametrize("frame", [Frame(PING, 0, 0, bytes(8)), Frame(SETTINGS, 0, 0)])
-async def test_a_flood_whose_replies_are_not_read_is_not_read_either(frame: Frame) -> None:
+async def test_flood_with_unread_replies_causes_backpressure(frame: Frame) -> None:
     async with connect() as wire:
         wire.unread_max = TURN_BYTES
         await wire.send(HTTP2_START + request_frame(1))
@@ -166,7 +166,7 @@ async def test_a_malformed_request_is_reset_without_a_response(field: tuple[str,
         assert [frame.code for frame in wire.take_frames(HEADERS, RST_STREAM)] == [PROTOCOL_ERROR]
 
 
-async def test_a_client_that_exceeds_a_window_is_stopped() -> None:
+async def test_flow_control_window_violation_is_rejected() -> None:
     def fill(stream: int, size: int) -> bytes:
         data = Frame(DATA, 0, stream, bytes(FRAME_BYTES_MAX)).encode()
         return request_frame(stream, flags=0) + data * (size // FRAME_BYTES_MAX)
@@ -181,7 +181,7 @@ async def test_a_client_that_exceeds_a_window_is_stopped() -> None:
         assert wire.ended
 
 
-async def test_a_response_respects_both_windows() -> None:
+async def test_response_respects_stream_and_connection_windows() -> None:
     async with connect(download) as wire:
 
         async def count_bytes_after(frames: bytes) -> int:
@@ -202,7 +202,7 @@ async def test_a_stream_whose_client_neither_reads_nor_sends_is_cancelled(app, f
         assert not wire.connection.server.tasks
 
 
-async def test_shutdown_serves_the_streams_that_were_already_on_their_way() -> None:
+async def test_shutdown_serves_streams_in_flight() -> None:
     async with connect() as wire:
         await wire.send(HTTP2_START)
         wire.connection.shut_down()

@@ -96,7 +96,7 @@ async def fetch(
         (None, ("127.0.0.1",), PROXY_V1, None),
     ],
 )
-async def test_a_proxy_header_counts_only_from_a_trusted_address(
+async def test_proxy_protocol_header_requires_trusted_address(
     tmp_path: Path, behavior: str | None, authorized: tuple[str, ...], header: bytes, client: bytes | None
 ) -> None:
     async with listen(tmp_path, proxy_protocol_behavior=behavior, proxy_protocol_authorized_addrs=authorized) as port:
@@ -104,7 +104,7 @@ async def test_a_proxy_header_counts_only_from_a_trusted_address(
     assert response.endswith(b"\n%b GET / " % client) if client else not response
 
 
-async def test_a_proxy_header_may_arrive_in_parts_and_counts_only_once() -> None:
+async def test_proxy_protocol_header_may_be_fragmented_and_is_parsed_once() -> None:
     async with connect(proxy_protocol_behavior="use_always") as wire:
         await wire.send(PROXY_V2 + GET, 1)
         assert wire.take().endswith(b"2001:db8::7 GET / ")
@@ -135,7 +135,7 @@ LENIENT = dict.fromkeys(STRICT, False)
         (("10.0.0.0/8", "::1"), LENIENT, ["192.0.2.7"], "127.0.0.1 GET"),
     ],
 )
-async def test_x_forwarded_for_counts_only_from_a_trusted_address(
+async def test_x_forwarded_for_requires_trusted_address(
     authorized: tuple[str, ...], settings: dict[str, Any], values: list[str], expected: str
 ) -> None:
     app = apply_rules(echo, ListenerSettings(bind="", x_forwarded_for_authorized_addrs=authorized, **settings))

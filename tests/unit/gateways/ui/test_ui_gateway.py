@@ -35,7 +35,7 @@ async def fetch(ui: UiGateway | None, path: str, method: str = "GET", **headers:
 
 
 @pytest.mark.parametrize("path", ["/ui/", "/ui/secrets/secret/app.js", "/ui/vault/auth/oidc/oidc/callback"])
-async def test_every_screen_gets_the_page_with_a_strict_policy(ui: UiGateway, path: str) -> None:
+async def test_every_ui_route_serves_page_with_strict_csp(ui: UiGateway, path: str) -> None:
     status, headers, body = await fetch(ui, path)
     assert (status, body, headers["cache-control"]) == (200, b"the page", "no-store")
     assert headers["content-security-policy"].startswith("default-src 'none'; script-src 'self';")

@@ -33,7 +33,7 @@ def served(request: Request, outcomes: Sequence[HoldfastError | None]) -> list[R
     return asked
 
 
-def test_a_write_is_sent_again_under_one_id_until_there_is_a_leader() -> None:
+def test_write_is_retried_with_same_request_id_during_election() -> None:
     asked = served(WRITE, [ELECTION, LOST, ELECTION, None])
     assert len(asked) == 4
     assert {(a.request_id.client, a.request_id.sequence) for a in asked if a.request_id} == {(b"\x0f" * 16, 7)}
@@ -42,7 +42,7 @@ def test_a_write_is_sent_again_under_one_id_until_there_is_a_leader() -> None:
     assert asked[-1].timeout_s < asked[0].timeout_s
 
 
-def test_a_read_waits_for_a_leader_too() -> None:
+def test_read_waits_for_leader_election() -> None:
     assert len(served(READ, [ELECTION, None])) == 2
 
 

@@ -63,7 +63,7 @@ def test_a_body_may_be_missing() -> None:
     assert asked("POST").data == {}
 
 
-def test_a_path_is_decoded_once_and_loses_one_slash_at_its_end() -> None:
+def test_path_is_decoded_once_and_one_trailing_slash_is_stripped() -> None:
     assert asked("GET", "/v1/secret/data/na%C3%AFve%2541").path == "secret/data/naïve%41"
     assert asked("LIST", "/v1/secret/metadata/").path == "secret/metadata"
 
@@ -83,7 +83,7 @@ def test_malformed_request_is_rejected(broken) -> None:
         broken()
 
 
-def test_another_method_is_rejected() -> None:
+def test_unsupported_http_method_is_rejected() -> None:
     with pytest.raises(Unimplemented):
         asked("TRACE")
 
@@ -97,7 +97,7 @@ def test_another_method_is_rejected() -> None:
         ({"type": "kv", "options": {"version": "2"}}, "kv", "2"),
     ],
 )
-def test_an_engine_for_secrets_is_enabled_as_vault_names_it(sent, type_, version) -> None:
+def test_secrets_engine_is_enabled_by_vault_type_name(sent, type_, version) -> None:
     data = asked("POST", "/v1/sys/mounts/team/kv", body=json.dumps(sent).encode()).data
     assert (data["type"], data["options"]["version"]) == (type_, version)
 
@@ -122,7 +122,7 @@ def test_namespace_and_wrap_ttl_headers_are_parsed() -> None:
     assert (found.namespace, found.wrap_ttl_s) == ("team/", 300)
 
 
-def test_malformed_token_is_rejected_without_being_quoted() -> None:
+def test_malformed_token_is_rejected_without_echo() -> None:
     with pytest.raises(InvalidArgument) as refused:
         call((b"x-vault-token", b"not a token"))
     assert "not a token" not in refused.value.message
@@ -136,12 +136,12 @@ def test_malformed_token_is_rejected_without_being_quoted() -> None:
         (b"format=json", "application/openmetrics-text", {"format": "json"}),
     ],
 )
-def test_prometheus_is_given_its_own_format(query, accept, data) -> None:
+def test_prometheus_request_selects_prometheus_format(query, accept, data) -> None:
     assert parse_request("GET", "sys/metrics", query, "", b"", accept).data == data
     assert "format" not in parse_request("GET", "secret/data/x", b"", "", b"", accept).data
 
 
-def test_requests_of_ocsp_come_as_bytes_or_in_the_path() -> None:
+def test_ocsp_request_is_read_from_body_or_path() -> None:
     body = asked("POST", "/v1/pki/ocsp", kind="application/ocsp-request", body=b"\x30\xff")
     assert (body.operation, body.data) == (Operation.UPDATE, {"request": "MP8="})
     for path in ("/v1/pki/ocsp/MAT%2F%2F%2F%2F%2F", "/v1/pki/ocsp/MAT/////"):

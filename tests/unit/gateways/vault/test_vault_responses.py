@@ -156,7 +156,7 @@ def test_rejections_have_vaults_statuses(error, status) -> None:
         (NotFound("x"), "auth/token/create/r", 400, "unknown role r"),
     ],
 )
-def test_rejections_have_the_phrases_that_scripts_look_for(error, path, status, phrase) -> None:
+def test_error_messages_contain_vault_phrases(error, path, status, phrase) -> None:
     found, body, *_ = error_response(error, path, "PUT")
     assert (found, json.loads(body)["errors"]) == (status, [f"{phrase}: x"])
 

@@ -60,7 +60,7 @@ def test_missing_certificate_is_a_single_failure(folder: Path) -> None:
     assert "not a PEM" in results(folder)["certificate.api"].detail
 
 
-def test_another_certificates_key_fails(folder: Path) -> None:
+def test_mismatched_private_key_fails(folder: Path) -> None:
     issue_node(folder / "a", "node-2")
     shutil.copy2(folder / "a/node-2.key", folder / "a/node-1.key")
     assert "not the key of" in results(folder)["certificate.api.key"].detail
@@ -80,7 +80,7 @@ def test_missing_or_invalid_key_fails(folder: Path) -> None:
     assert "cannot be read" in results(folder)["certificate.api.key"].detail
 
 
-def test_another_ca_fails(folder: Path) -> None:
+def test_certificate_from_untrusted_ca_fails(folder: Path) -> None:
     shutil.copy2(folder / "b/ca.crt", folder / "a/ca.crt")
     assert results(folder)["certificate.cluster.chain"].result == "fail"
     (folder / "a/ca.crt").unlink()
@@ -104,5 +104,5 @@ def test_another_nodes_certificate_fails_on_the_peer_port(folder: Path) -> None:
         ("example.org:1", "fail"),
     ],
 )
-def test_the_advertised_host_must_be_among_the_names(folder: Path, advertise: str, result: str) -> None:
+def test_advertised_host_must_be_in_certificate_names(folder: Path, advertise: str, result: str) -> None:
     assert results(folder, advertise=advertise)["certificate.api.names"].result == result

@@ -14,7 +14,7 @@ from holdfast.server.diagnose.locks import held_by_a_process
 GIB = 2**30
 
 
-def test_a_folder_of_this_user_passes_and_one_that_others_see_warns(tmp_path: Path) -> None:
+def test_private_data_directory_passes_and_readable_one_warns(tmp_path: Path) -> None:
     folder = tmp_path / "data"
     assert "will be created" in data_folder.check_folder(folder).detail
     folder.mkdir(mode=0o700)
@@ -23,12 +23,12 @@ def test_a_folder_of_this_user_passes_and_one_that_others_see_warns(tmp_path: Pa
     assert data_folder.check_folder(folder).result == "warn"
 
 
-def test_a_file_in_the_folders_place_fails(tmp_path: Path) -> None:
+def test_data_directory_that_is_a_file_fails(tmp_path: Path) -> None:
     (tmp_path / "data").write_text("")
     assert data_folder.check_folder(tmp_path / "data").result == "fail"
 
 
-def test_a_folder_of_another_user_is_reported() -> None:
+def test_data_directory_with_another_owner_is_reported() -> None:
     finding = data_folder.check_folder(Path("/proc/sys"))  # root's, and nobody can write there
     assert finding.result in ("warn", "fail")
 
@@ -42,7 +42,7 @@ def test_a_folder_of_another_user_is_reported() -> None:
         (2**20, 100 * GIB, "fail"),
     ],
 )
-def test_little_space_warns_and_none_fails(free: int, total: int, result: str) -> None:
+def test_low_disk_space_warns_and_full_disk_fails(free: int, total: int, result: str) -> None:
     assert data_folder.judge_space(free, total).result == result
 
 
@@ -57,14 +57,14 @@ def test_volatile_file_system_fails_and_remote_one_warns(kind: str, result: str)
     assert data_folder.check_file_system(kind, Path("/data")).result == result
 
 
-def test_a_sync_is_measured_and_leaves_nothing_behind(tmp_path: Path) -> None:
+def test_fsync_latency_check_cleans_up(tmp_path: Path) -> None:
     assert "ms" in data_folder.check_sync(tmp_path).detail
     assert not list(tmp_path.iterdir())
     assert data_folder.judge_sync(0.001).result == "pass"
     assert data_folder.judge_sync(0.2).result == "warn"
 
 
-def test_a_sync_that_fails_is_a_failure() -> None:
+def test_fsync_error_fails_check() -> None:
     assert data_folder.check_sync(Path("/proc/sys")).result == "fail"
 
 
@@ -82,7 +82,7 @@ def test_held_lock_is_detected_without_acquiring_it(tmp_path: Path) -> None:
         os.close(descriptor)
 
 
-def test_the_hosts_limits() -> None:
+def test_open_file_limit_and_core_dump_checks() -> None:
     assert [judge_files(limit).result for limit in (1024, 16_384, resource.RLIM_INFINITY)] == ["warn", "pass", "pass"]
     assert judge_core_dumps("linux").result == "pass"
     assert judge_core_dumps("darwin").result == "warn"

@@ -45,7 +45,7 @@ def look_at_running(
     return run(main)
 
 
-def test_a_member_passes(certs: Certs) -> None:
+def test_reachable_member_passes_peer_check(certs: Certs) -> None:
     finding = look_at_running(certs, "node-2")
     assert (finding.result, finding.check) == ("pass", "peer.node-2.cluster")
 
@@ -116,12 +116,12 @@ def test_a_client_port_must_have_a_certificate_for_its_address(tmp_path: Path, i
     assert finding.result == result
 
 
-def test_names_that_resolve_and_one_that_does_not() -> None:
+def test_dns_resolution_check() -> None:
     assert ("127.0.0.1", 80) in resolve("localhost:80") or ("::1", 80) in resolve("localhost:80")
     assert isinstance(resolve("no-such-host.invalid:80"), str)
 
 
-def test_ports_that_are_free_taken_or_unexpectedly_free() -> None:
+def test_port_availability_check() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         taken = f"127.0.0.1:{listener.getsockname()[1]}"
         assert check_port("api.bind", taken, running=False).result == "fail"

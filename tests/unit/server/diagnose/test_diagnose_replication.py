@@ -25,7 +25,7 @@ FOLLOWS = {"mode": "secondary", "trouble": "", "whole": True, "activity": "follo
         ({"canary_ms": 90_000}, "warn", "no write has reached the secondary for 90 s"),
     ],
 )
-def test_a_primary_warns_of_secondaries_that_would_lose_much(change: dict, result: str, says: str) -> None:
+def test_primary_warns_of_lagging_secondaries(change: dict, result: str, says: str) -> None:
     (finding,) = judge_replication("dr", {"mode": "primary", "secondaries": [REPORTS | change]})
     assert (finding.check, finding.result) == ("replication.paris", result)
     assert says in finding.detail

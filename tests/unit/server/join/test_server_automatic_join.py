@@ -164,7 +164,7 @@ async def test_a_member_that_lost_its_data_returns_and_cannot_be_initialized(nod
 
 @pytest.mark.parametrize("peer", ["down", "paused", "untrusted", "unresolved"])
 @stops_nodes
-async def test_a_node_founds_no_cluster_while_a_peer_is_silent(
+async def test_init_is_rejected_while_peer_is_unreachable(
     nodes: Nodes, peer: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     silent = "x" * 64 + ":8201" if peer == "unresolved" else nodes.address(1)  # too long for a DNS query
@@ -272,7 +272,7 @@ async def test_a_running_node_renews_its_peer_certificate(nodes: Nodes, age_days
     assert node._network.stats().certificate_not_after_s - first_expiry_s == pytest.approx(age_days * DAY_S, abs=3600)
 
 
-def test_the_ca_of_a_secret_never_changes() -> None:
+def test_ca_derived_from_join_secret_is_stable() -> None:
     fingerprint = derive_authority(SECRET.encode()).certificate.fingerprint(hashes.SHA256())
     assert fingerprint.hex() == "e889f05e01c6a735a1a6cb8bc7b5171744e1a380124e4050a559e5b756735bd7"
 
@@ -291,7 +291,7 @@ def test_a_generated_secret_is_private_and_survives_a_restart(tmp_path: Path) ->
     assert modes == {"cluster-secret": 0o600, "peer-ca.crt": 0o600, "peer.pem": 0o600}
 
 
-def test_an_unusable_secret_is_rejected_without_being_quoted(tmp_path: Path) -> None:
+def test_invalid_join_secret_is_rejected_without_echo(tmp_path: Path) -> None:
     nodes = Nodes(tmp_path)
     with pytest.raises(ConfigError, match="at least 32 characters") as raised:
         preflight.check(nodes.config(0, f"{SECRET}\nhunter2"), file=tmp_path, now=Runtime().now())

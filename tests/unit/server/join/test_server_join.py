@@ -92,7 +92,7 @@ async def redeem(node: CoreNode, token: JoinToken, **changes: Any) -> dict[str, 
     return (await node.core.serve_unauthenticated(request)).data or {}
 
 
-async def test_a_redeemed_token_gives_a_certificate_of_the_nodes_own_key_and_name(joins: Joins) -> None:
+async def test_join_token_yields_certificate_for_node_key_and_name(joins: Joins) -> None:
     node = await joins.start()
     token = await create(node)
     assert token.addresses == ("n1.example.org:8200", "DB:8200")
@@ -118,7 +118,7 @@ async def test_join_token_admits_only_one_machine(joins: Joins) -> None:
     assert sum(isinstance(result, FailedPrecondition) for result in results) == len(results) - 1
 
 
-async def test_two_tokens_do_not_give_two_certificates_in_one_name(joins: Joins) -> None:
+async def test_two_join_tokens_cannot_certify_same_node_name(joins: Joins) -> None:
     node = await joins.start()
     tokens = [await create(node) for _ in range(4)]
     results = await asyncio.gather(*[redeem(node, token) for token in tokens], return_exceptions=True)
@@ -173,7 +173,7 @@ async def test_expired_join_token_is_reported_and_deleted_after_a_day(joins: Joi
         await redeem(node, token)
 
 
-async def test_request_whose_signature_is_another_keys_is_rejected(joins: Joins) -> None:
+async def test_join_request_signed_by_wrong_key_is_rejected(joins: Joins) -> None:
     node = await joins.start()
     token = await create(node)
     forged = bytearray(base64.b64decode(csr()))
@@ -217,7 +217,7 @@ async def test_join_token_requires_api_ca(joins: Joins) -> None:
         await create(node)
 
 
-async def test_the_number_of_tokens_has_a_limit(joins: Joins) -> None:
+async def test_join_token_count_is_limited(joins: Joins) -> None:
     node = await joins.start()
     for _ in range(TOKENS_MAX):
         await create(node)
@@ -252,7 +252,7 @@ async def test_join_output_contains_no_secret(joins: Joins) -> None:
 
 
 @pytest.mark.parametrize("form", [StoredToken, StoredNode])
-def test_a_damaged_record_is_corruption(form: Any) -> None:
+def test_damaged_join_record_raises_corruption(form: Any) -> None:
     with pytest.raises(Corruption):
         decode(b"\x81\xa1x\x01", form)
 
@@ -266,7 +266,7 @@ tokens = st.builds(
 
 
 @given(tokens, st.data())
-def test_a_token_is_one_printable_line_and_no_changed_character_passes(token: JoinToken, data: st.DataObject) -> None:
+def test_join_token_is_printable_and_detects_any_changed_character(token: JoinToken, data: st.DataObject) -> None:
     line = join_token.encode(token)
     assert line.isascii()
     assert line.isprintable()
@@ -287,7 +287,7 @@ def test_malformed_join_token_is_rejected(text: str) -> None:
             join_token.decode(candidate)
 
 
-def test_failed_attempts_are_bounded_by_address_and_together() -> None:
+def test_failed_joins_are_rate_limited_per_address_and_globally() -> None:
     now = [0.0]
     attempts = Attempts(lambda: now[0])
 

@@ -138,7 +138,7 @@ def with_restore(folder: Path, sha256: bytes) -> Path:
     return folder
 
 
-def test_a_survivor_is_not_left_to_wait_alone_for_the_file_of_a_restore(tmp_path: Path) -> None:
+def test_recovery_does_not_leave_survivor_waiting_for_restore_file(tmp_path: Path) -> None:
     file = file_of([(b"c1", b"v"), (b"s1", b"v")])
     sha256 = hashlib.sha256(file).digest()
     name = f"{sha256.hex()}.hfsnap"
@@ -182,7 +182,7 @@ def test_other_restores_cannot_be_abandoned(tmp_path: Path) -> None:
         apply([stopped(tmp_path / "4", "node-4", 5)], [], give_up_restore=True)
 
 
-def test_a_node_that_runs_is_not_recovered(tmp_path: Path) -> None:
+def test_recovery_rejects_running_node(tmp_path: Path) -> None:
     folder = stopped(tmp_path / "4", "node-4", 2)
     with DataFolder(folder), pytest.raises(ConfigError, match="in use"):
         data_folders.inspect(folder)
@@ -248,7 +248,7 @@ def test_command_asks_for_the_clusters_name_and_rejects_wrong_addresses(tmp_path
     assert json.loads(recover("inspect", "--data-dir", folder, "--format", "json").out)["data"]["recoveries"] == 1
 
 
-def test_another_users_folder_is_rejected_before_anything_is_written_there(
+def test_directory_with_another_owner_is_rejected_before_writing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     folder = stopped(tmp_path / "4", "node-4", 1)

@@ -97,7 +97,7 @@ def test_snapshot_that_fails_read_back_is_deleted(target: Target, tmp_path: Path
     assert target.stored(CLUSTER) == []
 
 
-def test_each_upload_has_the_checksum_that_object_lock_asks_for(s3: str, tmp_path: Path) -> None:
+def test_upload_has_checksum_required_by_object_lock(s3: str, tmp_path: Path) -> None:
     target = s3_target(s3, "locked")
     sent: set[tuple[int, str, str]] = set()  # a part may be sent again
 
@@ -160,7 +160,7 @@ def test_invalid_settings_are_rejected_by_name(settings: SnapshotSettings, field
     assert [name for name, _ in problems(settings)] == [field]
 
 
-def test_good_settings_pass_and_paths_begin_at_the_file(tmp_path: Path) -> None:
+def test_valid_settings_pass_and_paths_are_relative_to_config(tmp_path: Path) -> None:
     settings = SnapshotSettings(target="backups", interval="6h", keep_for="30d")
     assert not problems(settings)
     found = resolve_paths(settings, tmp_path)

@@ -90,7 +90,7 @@ async def test_metrics_show_the_nodes_state_in_prometheus_format(tls: TlsFiles) 
         assert "process_resident_memory_bytes" in body
 
 
-async def test_health_has_vaults_codes(tls: TlsFiles) -> None:
+async def test_health_status_codes_match_vault(tls: TlsFiles) -> None:
     async with serving(tls) as rig:
         status, _, body = await rig.get("/healthz")
         assert (status, json.loads(body)["state"]) == (200, "active")

@@ -259,7 +259,7 @@ def test_the_conversion_advises_the_snapshot_import(tmp_path: Path) -> None:
     assert "holdfast migrate vault-snapshot" in convert(tmp_path, CHART.replace("/vault/data", str(tmp_path))).output
 
 
-def test_a_converted_file_means_the_same_as_its_source(tmp_path: Path) -> None:
+def test_converted_config_is_equivalent_to_source(tmp_path: Path) -> None:
     assert convert(tmp_path, with_listener('tls_min_version = "tls13"')).exit_code == 0
     source = load(tmp_path / "vault.hcl")
     assert not source.vault_mode

@@ -118,7 +118,7 @@ async def test_a_batched_read_whose_secret_is_replaced_between_its_records_is_ev
 
 
 @pytest.mark.parametrize("consistency", list(Consistency))
-async def test_a_read_waits_for_changes_that_are_on_their_way_to_the_worker(consistency: Consistency) -> None:
+async def test_worker_read_waits_for_changes_in_flight(consistency: Consistency) -> None:
     async with node_with_workers() as rig:
         worker = rig.workers[0]
         await worker.ask("update", SECRET, value(1))
@@ -210,7 +210,7 @@ async def test_a_sealed_worker_has_no_keys() -> None:
             await read(worker)
 
 
-async def test_a_write_conflicts_with_a_revocation_that_the_worker_has_not_heard_of() -> None:
+async def test_write_conflicts_with_revocation_not_yet_seen_by_worker() -> None:
     async with node_with_workers() as rig:
         worker, node = rig.workers[0], rig
         token = await node.token_by("auth/token/create")
@@ -332,7 +332,7 @@ async def test_a_certificate_is_issued_by_a_worker_unless_it_has_a_lease() -> No
         assert paths(rig) == ["pki/issue/leased"]
 
 
-async def test_use_limits_and_mfa_are_left_to_the_main_process() -> None:
+async def test_use_limits_and_mfa_are_handled_by_main_process() -> None:
     async with node_with_workers() as rig:
         worker, node = rig.workers[0], rig
         await node.ask("update", SECRET, value(1))
@@ -524,7 +524,7 @@ async def test_the_listings_in_the_batch_of_a_worker_are_checked() -> None:
         assert isinstance(await main.submit(payload, 10, is_retried=False), Conflicted)
 
 
-async def test_a_worker_hands_over_the_creation_of_a_name_that_must_be_unique() -> None:
+async def test_worker_delegates_creation_of_unique_name() -> None:
     async with node_with_workers() as rig:
         for number in range(2):
             await rig.workers[0].ask("update", SECRET, value(number), unique_name=True)

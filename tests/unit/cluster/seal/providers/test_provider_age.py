@@ -42,7 +42,7 @@ def test_wrap_round_trips_only_with_same_identity(tmp_path: Path) -> None:
     assert AGE.development
 
 
-def test_a_file_that_cannot_be_used_is_reported(tmp_path: Path) -> None:
+def test_unusable_identity_file_is_reported(tmp_path: Path) -> None:
     path = tmp_path / "a"
     assert failed(provider(path)).health is Health.MISCONFIGURED
     identity(path, mode=0o644)

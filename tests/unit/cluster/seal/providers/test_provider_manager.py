@@ -215,7 +215,7 @@ async def test_provider_changes_are_seen_while_check_hangs() -> None:
         await eventually(lambda: [status.name for status in rig.keeper.statuses] == ["a"])
 
 
-async def test_a_damaged_record_ends_the_node() -> None:
+async def test_corrupt_provider_record_stops_node() -> None:
     async with loaded() as rig:
         await rig.until("b", Health.HEALTHY)
         await rig.consensus.propose(Batch(puts=(Put(PROVIDERS_KEY, b"\x01\xc1"),)), timeout_s=5)
@@ -239,7 +239,7 @@ async def test_status_of_replaced_provider_is_dropped() -> None:
         assert (status.health, status.priority) == (Health.UNCHECKED, 7)
 
 
-async def test_a_check_that_was_overtaken_by_a_later_one_is_not_reported() -> None:
+async def test_superseded_health_check_is_not_reported() -> None:
     async with loaded() as rig:
         await rig.until("b", Health.HEALTHY)
         vault = rig.vaults["a"]
@@ -272,7 +272,7 @@ async def test_seal_cancels_running_checks() -> None:
         await eventually(lambda: len(vault.calls) > asked)
 
 
-async def test_a_sealed_node_retains_nothing_of_a_check_that_had_received_its_key() -> None:
+async def test_seal_discards_key_received_by_health_check() -> None:
     responses: weakref.WeakSet[asyncio.Event] = weakref.WeakSet()
 
     async def wait_for_the_process_to_exit(_request) -> bytes:

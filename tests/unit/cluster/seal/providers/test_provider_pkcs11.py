@@ -59,7 +59,7 @@ def test_missing_token_key_and_module_are_distinguished(hsm: SoftHsm, tmp_path: 
     assert failed(provider(hsm, module=str(tmp_path / "none.so"))).health is Health.MISCONFIGURED
 
 
-def test_a_module_that_was_unplugged_and_came_back_is_found_again(hsm: SoftHsm) -> None:
+def test_module_reconnects_after_unplug(hsm: SoftHsm) -> None:
     one = provider(hsm)
     blob = one.wrap(KEY, BINDING)
     away = hsm.tokens_dir.with_name("unplugged")
@@ -90,7 +90,7 @@ def test_rejected_pin_is_retried_only_after_change(
     assert one.wrap(KEY, BINDING)
 
 
-def test_pin_that_was_rejected_is_remembered_over_a_restart(hsm: SoftHsm, tmp_path: Path) -> None:
+def test_pin_rejection_persists_across_restart(hsm: SoftHsm, tmp_path: Path) -> None:
     pin, memory = tmp_path / "pin", tmp_path / "memory"
     pin.write_text("9999\n")
     pin.chmod(0o600)
@@ -114,7 +114,7 @@ def test_final_pin_attempt_is_never_used(monkeypatch: pytest.MonkeyPatch) -> Non
     assert "next wrong PIN" in error.message
 
 
-def test_a_key_that_may_not_encrypt_is_a_mistake_of_the_configuration(hsm: SoftHsm) -> None:
+def test_key_without_encrypt_permission_is_configuration_error(hsm: SoftHsm) -> None:
     hsm.make_key("reads", only="DECRYPT")
     error = failed(provider(hsm, key="reads"))
     assert error.health is Health.MISCONFIGURED

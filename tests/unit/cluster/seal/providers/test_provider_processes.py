@@ -71,7 +71,7 @@ async def test_wraps_and_errors_cross_process_boundary(identity: Path) -> None:
         "import sys; sys.stdout.buffer.write(bytes(10_000_000))",
     ],
 )
-async def test_a_process_that_crashes_or_prints_is_a_failed_provider_and_nothing_else(
+async def test_process_crash_or_stray_output_fails_only_provider(
     worker: Callable[..., ProviderProcesses], identity: Path, program: str
 ) -> None:
     with pytest.raises(ProviderError) as caught:
@@ -164,7 +164,7 @@ def test_library_exception_is_failure_without_its_text(identity: Path) -> None:
 
 
 @pytest.mark.parametrize("hangs_first", [True, False])
-def test_a_process_that_hangs_holds_up_no_other_one_that_was_started_with_it(
+def test_hanging_process_does_not_block_others(
     worker: Callable[..., ProviderProcesses], identity: Path, tmp_path: Path, hangs_first: bool
 ) -> None:
     program = """

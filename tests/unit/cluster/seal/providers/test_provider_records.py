@@ -32,7 +32,7 @@ def record(name: str = "kms", priority: int = 1) -> ProviderRecord:
     )
 
 
-def test_a_wrap_opens_with_its_wrapping_key_and_holds_neither_key_in_the_clear() -> None:
+def test_wrap_round_trips_and_contains_no_plaintext_key() -> None:
     assert envelope.unseal(WRAP, WRAPPING_KEY, BINDING) == KEY
     assert envelope.sealed_key(WRAP) == b"sealed by the provider"
     assert KEY not in WRAP
@@ -48,13 +48,13 @@ def test_a_wrap_opens_with_its_wrapping_key_and_holds_neither_key_in_the_clear()
         Binding(cluster_id="c-1o", name="ne", type="transit"),
     ],
 )
-def test_a_wrap_that_was_moved_to_another_cluster_provider_or_type_does_not_open(moved: Binding) -> None:
+def test_wrap_is_bound_to_cluster_provider_and_type(moved: Binding) -> None:
     with pytest.raises(ProviderError) as caught:
         envelope.unseal(WRAP, WRAPPING_KEY, moved)
     assert caught.value.health is Health.WRONG_KEY
 
 
-def test_no_changed_bit_of_a_wrap_goes_unnoticed() -> None:
+def test_every_bit_flip_in_wrap_is_detected() -> None:
     for position in range(len(WRAP)):
         for bit in (0, 7):
             changed = bytearray(WRAP)
@@ -70,7 +70,7 @@ def test_malformed_wrap_is_rejected(noise: bytes) -> None:
 
 
 @given(st.binary(max_size=64).filter(lambda key: key != WRAPPING_KEY))
-def test_another_wrapping_key_of_any_length_opens_nothing(key: bytes) -> None:
+def test_wrong_wrapping_key_of_any_length_is_rejected(key: bytes) -> None:
     with pytest.raises(ProviderError):
         envelope.unseal(WRAP, key, BINDING)
 
@@ -104,13 +104,13 @@ def test_providers_are_stored_in_priority_order() -> None:
         b"\x01\x81\xa9providers\x91\xc1",
     ],
 )
-def test_a_damaged_record_is_corruption(broken: bytes) -> None:
+def test_damaged_provider_record_raises_corruption(broken: bytes) -> None:
     with pytest.raises(Corruption):
         records.decode(broken)
 
 
 @given(st.binary(max_size=200))
-def test_noise_is_corruption_or_an_empty_list(noise: bytes) -> None:
+def test_random_bytes_raise_corruption_or_decode_as_empty_list(noise: bytes) -> None:
     with contextlib.suppress(Corruption):
         assert records.decode(b"\x01" + noise).providers == ()
 

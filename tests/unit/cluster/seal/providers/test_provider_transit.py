@@ -65,9 +65,7 @@ def test_rotated_transit_key_decrypts_old_wraps_and_creates_new_ones(server: Tra
     assert one.unwrap(old, BINDING) == one.unwrap(new, BINDING) == KEY
 
 
-def test_a_wrap_of_another_key_or_binding_and_a_tampered_one_are_a_wrong_key(
-    server: TransitServer, tmp_path: Path
-) -> None:
+def test_foreign_or_tampered_wrap_raises_wrong_key(server: TransitServer, tmp_path: Path) -> None:
     one = provider(server, tmp_path)
     blob = one.wrap(KEY, BINDING)
     server.keys.setdefault("other", [os.urandom(32)])
@@ -134,7 +132,7 @@ def test_node_local_address_decides_token_destination(server: TransitServer, tmp
     assert one.unwrap(one.wrap(KEY, BINDING), BINDING) == KEY
 
 
-def test_a_token_file_that_cannot_be_used_is_named_and_not_quoted(server: TransitServer, tmp_path: Path) -> None:
+def test_unusable_token_file_is_reported_without_content(server: TransitServer, tmp_path: Path) -> None:
     one = provider(server, tmp_path)
     (tmp_path / "token").chmod(0o644)
     with pytest.raises(ProviderError, match="chmod 0600") as caught:

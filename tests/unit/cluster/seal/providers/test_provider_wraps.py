@@ -86,7 +86,7 @@ async def loaded() -> AsyncIterator[Rig]:
         await rig.seal.close()
 
 
-async def test_an_added_provider_was_seen_to_unwrap_and_opens_the_cluster() -> None:
+async def test_added_provider_is_verified_and_unseals_cluster() -> None:
     async with loaded() as rig:
         record = await rig.add("a")
         assert rig.vaults["a"].calls == ["wrap", "unwrap"]
@@ -158,7 +158,7 @@ async def test_provider_count_is_limited() -> None:
         await rig.refused(rig.add(names[-1]), FailedPrecondition)
 
 
-async def test_a_provider_is_removed_and_the_shamir_seal_never_is() -> None:
+async def test_provider_is_removable_but_shamir_seal_is_not() -> None:
     async with loaded() as rig:
         await rig.add("a")
         await rig.add("b", 2)
@@ -173,7 +173,7 @@ async def test_a_provider_is_removed_and_the_shamir_seal_never_is() -> None:
         await unsealed(rig.seal, rig.shares)
 
 
-async def test_a_change_of_keys_or_providers_in_between_is_a_conflict(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_concurrent_key_or_provider_change_conflicts(monkeypatch: pytest.MonkeyPatch) -> None:
     async with loaded() as rig:
         vault = rig.vaults["a"]
         for key in (PROVIDERS_KEY, KEYRING_KEY):
@@ -196,7 +196,7 @@ async def test_a_change_of_keys_or_providers_in_between_is_a_conflict(monkeypatc
         assert vault.calls.count("wrap") == 2
 
 
-async def test_a_root_key_that_the_node_has_not_yet_taken_up_is_not_wrapped() -> None:
+async def test_root_key_is_not_wrapped_before_node_adopts_it() -> None:
     async with loaded() as rig:
         replaced = rig.consensus.records[KEYRING_KEY]
         record = Record(replaced.value[:-1] + bytes([replaced.value[-1] ^ 1]), replaced.revision)
@@ -247,7 +247,7 @@ async def test_renewal_rewraps_all_providers_in_one_batch() -> None:
         assert "b" in error.message
 
 
-async def test_damage_is_corruption() -> None:
+async def test_damaged_provider_list_or_missing_keyring_raises_corruption() -> None:
     async with loaded() as rig:
         record = await rig.add("a")
         rig.consensus.records[PROVIDERS_KEY] = Record(b"\x01\xc1", 9)

@@ -53,11 +53,11 @@ def checks() -> list[Callable[[], None]]:
 
 
 @pytest.mark.parametrize("check", checks(), ids=lambda check: check.__name__)
-def test_the_engine_of_the_document_conforms(check: Callable[[], None]) -> None:
+def test_documented_example_engine_conforms(check: Callable[[], None]) -> None:
     check()
 
 
-async def test_the_engine_of_the_document_is_loaded_and_serves(visitors: types.ModuleType) -> None:
+async def test_documented_example_engine_loads_and_serves(visitors: types.ModuleType) -> None:
     assert re.search(r"plugins:\n  - (\S+)", DOCUMENT.read_text())[1] == "visitors:VisitorsEngine"
     loaded = load(["visitors:VisitorsEngine"])[-1]
     assert loaded.version == visitors.__version__
