@@ -20,20 +20,20 @@ from holdfast.core.audit.broker import AuditBroker
 
 pytest_plugins = ["support.prerequisites", "support.no_clouds"]
 
-# The same examples each time, so that a change fails by its own doing. `make test-all` tries many, and
-# --hypothesis-profile=explore others each time.
+# Examples are deterministic, so a new failure is caused by the change under test. `make test-all` runs more examples,
+# and --hypothesis-profile=explore draws random ones.
 settings.register_profile("few", deadline=None, derandomize=True, max_examples=USUALLY)
 settings.register_profile("many", deadline=None, derandomize=True)
 settings.register_profile("explore", deadline=None)
 settings.load_profile("few")
 depend_on_the_test_alone()
 
-# A run in the background of a shell ignores Ctrl-C, and so would the programs that tests start and interrupt.
+# A shell's background job ignores SIGINT, and the programs that tests start and interrupt would inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
-# Many container images set this. Every node and every command that a test starts would compile the whole product anew,
-# which takes longer than the rest of its start.
+# Many container images set this. Every node and command that a test starts would then recompile the product, which
+# takes longer than the rest of its startup.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 
@@ -59,7 +59,7 @@ for _name in [name for name in os.environ if name.startswith(("GOOGLE_APPLICATIO
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Iterator[object]:
-    """What is imported and collected lives as long as the process: the garbage collector need not look at it."""
+    """Exempt imported modules and collected tests from garbage collection: they last as long as the process."""
     gc.disable()
     try:
         return (yield)
@@ -88,18 +88,17 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
 
 
 ENDED_S = 5.0
-"""How long the tasks that a test leaves have to end once they are cancelled, in seconds."""
+"""The timeout, in seconds, for a test's leftover tasks to finish after cancellation."""
 
 _ENDLESS = ("grpc",)
-"""The libraries whose tasks may not end then: calls of grpcio's client."""
+"""The libraries whose tasks may ignore cancellation, such as grpcio's client calls."""
 
 _unended: list[asyncio.Task[Any]] = []
-"""These. The garbage collector would complain of them in the midst of another test, which would fail."""
+"""References to those tasks. If they were garbage collected, the warning would fail an unrelated test."""
 
 
 def _run(test: Coroutine[Any, Any, None]) -> None:
-    """As `asyncio.run`, which waits for ever for a task that does not end when it is cancelled. One of our own fails
-    the test."""
+    """Like `asyncio.run`, but do not hang on a task that ignores cancellation. If the task is ours, the test fails."""
     loop = asyncio.new_event_loop()
     asyncio.set_event_loop(loop)
     try:

@@ -1,4 +1,4 @@
-"""An engine whose credentials are accounts of an outside system, for tests of what acts outside."""
+"""An engine whose credentials are accounts in an external system, for tests of side effects."""
 
 from __future__ import annotations
 
@@ -13,9 +13,11 @@ from holdfast.proto.errors import FailedPrecondition
 
 
 class Outside:
-    """The outside system. befalls: what happens to the next act: "crash before" or "crash after" it, "late": the
-    process stands still, and acts when `wake` is called; "refused": surely nothing was done; "failed": it was done, and
-    the answer lost."""
+    """The external system.
+
+    befalls: the fault for the next side effect. "crash before" and "crash after" crash the process around it; "late"
+    delays it until `wake` is called; "refused" rejects it without effect; "failed" applies it and loses the response.
+    """
 
     def __init__(self) -> None:
         self.accounts: set[str] = set()
@@ -38,13 +40,13 @@ class Outside:
             raise ConnectionResetError("s3cr3t")
 
     def wake(self) -> None:
-        """What stood still acts now."""
+        """Apply the delayed side effects."""
         self.accounts.update(self._late)
         self._late.clear()
 
 
 class AccountsEngine(LeaseEngine):
-    """A LeaseEngine that makes each of its users outside."""
+    """A LeaseEngine that creates each user in the external system."""
 
     revokes_in_view = False
 

@@ -1,4 +1,4 @@
-"""A client of ACME that speaks to a CoreNode, and may sign badly on purpose."""
+"""An ACME client for a CoreNode, which can also send invalid signatures."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ BASE = "https://ca.example.com/v1/pki"
 
 
 class Refused(Exception):
-    """kind: of the problem. headers: of the answer."""
+    """An ACME error. kind: the problem type. headers: the response headers."""
 
     def __init__(self, raw: RawBody) -> None:
         self.headers = dict(raw.headers)
@@ -68,7 +68,7 @@ class AcmeClient:
         return self.nonce
 
     def message(self, url: str, payload: Any, **header: Any) -> dict[str, str]:
-        """A signed request. payload: None to read something. header: in place of what belongs there."""
+        """Return a signed request. payload: None for POST-as-GET. header: overrides for the protected header."""
         named = {"kid": self.account} if self.account else {"jwk": self.jwk}
         whole = {"alg": "ES256", "nonce": self.nonce, "url": url, **named, **header}
         parts = b64(json.dumps(whole).encode()), b64(b"" if payload is None else json.dumps(payload).encode())
@@ -100,7 +100,7 @@ class AcmeClient:
         return await self.ask(f"{self.directory}/new-order", {"identifiers": identifiers, **more})
 
     async def respond(self, order: Any, kind: str = "http-01") -> list[str]:
-        """Have all challenges of an order looked at. Returns how the authorizations are then."""
+        """Trigger validation of all challenges of an order, and return the resulting state of the authorizations."""
         found = []
         for url in order["authorizations"]:
             challenges = (await self.ask(url))["challenges"]
@@ -117,7 +117,7 @@ class AcmeClient:
         return await self.ask(order["finalize"], {"csr": b64(request)})
 
     async def certificate(self, *names: str) -> str:
-        """A certificate for some hosts, and those above it."""
+        """Obtain a certificate for some hosts, with its chain."""
         order = await self.order(*names)
         assert set(await self.respond(order)) == {"valid"}
         done = await self.finalize(order, *names)

@@ -1,4 +1,4 @@
-"""A TCP relay that keeps answers back from a stated moment on, so that what was done is never answered."""
+"""A TCP relay that starts to withhold responses, so that a request takes effect but is never acknowledged."""
 
 import contextlib
 import socket
@@ -7,10 +7,10 @@ from collections.abc import Callable
 
 
 class AnswerRelay:
-    """Listens on a free loopback port and passes sessions on to `target_port`.
+    """Listens on a free loopback port and forwards connections to `target_port`.
 
-    silent: while it is set, nothing is answered. It is set by the first answer that comes when `silenced()` is true.
-    sessions: how many there were.
+    silent: whether responses are withheld. The first response that arrives while `silenced()` is true sets it.
+    sessions: the number of connections so far.
     """
 
     def __init__(self, target_port: int) -> None:
@@ -45,7 +45,7 @@ class AnswerRelay:
             sink.shutdown(socket.SHUT_WR)
 
     def close(self) -> None:
-        """End all sessions."""
+        """Close all connections."""
         for sock in (self._listener, *self._sockets):
             with contextlib.suppress(OSError):
                 sock.shutdown(socket.SHUT_RDWR)

@@ -1,4 +1,4 @@
-"""An HTTP server on loopback whose answers a test gives."""
+"""A stub HTTP server on loopback, whose responses the test supplies."""
 
 import threading
 from collections.abc import Callable, Iterator, Mapping
@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 @dataclass(frozen=True)
 class Asked:
-    """A request that came."""
+    """A received request."""
 
     method: str
     path: str
@@ -19,7 +19,7 @@ class Asked:
 
 @contextmanager
 def answering(answer: Callable[[Asked], tuple[int, bytes]], content_type: str = "") -> Iterator[str]:
-    """The URL of one that answers until the end. answer: HTTP status and body."""
+    """Run a stub server and yield its URL. answer: supplies the HTTP status and body."""
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:

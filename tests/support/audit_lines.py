@@ -1,4 +1,4 @@
-"""What an audit device is given, read back."""
+"""Decodes the lines that an audit device receives."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""AWS's own clients, set up as their users do, for a cluster on loopback and nothing else."""
+"""The official AWS clients, configured to reach only a cluster on loopback."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class AwsAccount:
     """An access key of a cluster, and the environment in which AWS's clients find it and their endpoint."""
 
     def __init__(self, running: Running, policy: str = POLICY, *, name: str = "shop") -> None:
-        """policy: what the key may do; in HCL."""
+        """policy: the access key's policy, in HCL."""
         self.endpoint = f"https://{running.cluster.nodes[0].api_address}"
         self.ca_file = str(running.cluster.ca_file.resolve())
         with running.client() as client:
@@ -32,7 +32,7 @@ class AwsAccount:
         self.accessor = made["accessor"]
 
     def environment(self, home: Path) -> dict[str, str]:
-        """For a process of its own, which finds nothing else there."""
+        """Return an isolated environment for a subprocess."""
         return {
             "PATH": "/usr/bin:/bin",
             "HOME": str(home),
@@ -47,7 +47,7 @@ class AwsAccount:
         }
 
     def client(self, key_id: str = "", secret: str = "", token: str | None = None, attempts: int = 3) -> Any:
-        """boto3's. Whoever's key is given in place of this one's."""
+        """Return a boto3 client, optionally with another access key."""
         return boto3.session.Session(
             aws_access_key_id=key_id or self.key_id,
             aws_secret_access_key=secret or self.secret,
@@ -62,7 +62,7 @@ class AwsAccount:
 
 
 class RotationFunction(ThreadingHTTPServer):
-    """A function as users write it for AWS Lambda, behind an endpoint on loopback. steps: what it was called for."""
+    """A typical AWS Lambda rotation function behind a loopback endpoint. steps: the steps that were invoked."""
 
     def __init__(self, aws: Any) -> None:
         super().__init__(("127.0.0.1", 0), _Invocations)
@@ -71,11 +71,11 @@ class RotationFunction(ThreadingHTTPServer):
 
     @property
     def url(self) -> str:
-        """As AWS's emulator of Lambda has it."""
+        """The invocation URL, in the format of AWS's Lambda emulator."""
         return f"http://127.0.0.1:{self.server_port}/2015-03-31/functions/function/invocations"
 
     def handle_event(self, event: dict[str, str]) -> None:
-        """One of the four steps, with the checks that AWS's own functions make."""
+        """Run one of the four rotation steps, with the same checks as AWS's own functions."""
         arn, token, step = event["SecretId"], event["ClientRequestToken"], event["Step"]
         self.steps.append(step)
         stages = self.aws.describe_secret(SecretId=arn)["VersionIdsToStages"]
@@ -106,4 +106,4 @@ class _Invocations(BaseHTTPRequestHandler):
         self.wfile.write(json.dumps(answer).encode())
 
     def log_message(self, *args: Any) -> None:
-        """Tests have no use for it."""
+        """Log nothing."""

@@ -1,4 +1,4 @@
-"""The sample requests of the AWS engine, for the conformance kit, with an AWS that is a dictionary."""
+"""Conformance samples for the AWS engine, with an in-memory fake of AWS."""
 
 import hashlib
 from collections.abc import Collection, Mapping
@@ -19,7 +19,7 @@ def _key(*seeds: str) -> AccessKey:
 
 
 class FakeAws(AwsClient):
-    """users: the ids of their keys, by name."""
+    """users: the access key IDs, by user name."""
 
     def __init__(self) -> None:
         self.users: dict[str, set[str]] = {"app": set()}

@@ -1,4 +1,4 @@
-"""Azure's own clients, set up as their users do, for a cluster on loopback and nothing else."""
+"""The official Azure clients, configured to reach only a cluster on loopback."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from support.running import Running
 
 
 class AzureClients:
-    """What an application has: the address of its vault, and an identity of its own."""
+    """An application's vault URL and identity."""
 
     def __init__(self, running: Running, policy: str, *, role: str = "shop") -> None:
-        """policy: what the application may do; in HCL."""
+        """policy: the application's policy, in HCL."""
         node = running.cluster.nodes[0]
         self.url = f"https://{node.api_address}"
         self.ca_file = str(running.cluster.ca_file.resolve())
@@ -28,7 +28,7 @@ class AzureClients:
         self.credential = self.logged_in(role_id, secret_id)
 
     def logged_in(self, client_id: str, client_secret: str) -> ClientSecretCredential:
-        """An identity that asks this cluster alone for its tokens."""
+        """Return a credential that requests its tokens only from this cluster."""
         return ClientSecretCredential(
             "adfs",
             client_id,
@@ -39,5 +39,5 @@ class AzureClients:
         )
 
     def make(self, client: type[Any], *more: Any, **options: Any) -> Any:
-        """One of the clients. more: what stands before the credential, where that is not the vault's address."""
+        """Create an SDK client. more: the arguments before the credential; by default, the vault URL."""
         return client(*(more or (self.url,)), self.credential, connection_verify=self.ca_file, **options)

@@ -1,4 +1,4 @@
-"""boto3's client of AWS's gateway without a socket: a request that it would send goes to the gateway as it is."""
+"""A boto3 client that passes its requests directly to the AWS gateway, without a socket."""
 
 from __future__ import annotations
 

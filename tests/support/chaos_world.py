@@ -1,4 +1,4 @@
-"""A chaos cluster on loopback as faults see one (`chaos.world`), without a runner and without a network to break."""
+"""A `chaos.world` cluster on loopback for fault tests, without a runner or network faults."""
 
 import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -18,7 +18,7 @@ from holdfast.client.local_node import LOOPBACK, free_ports
 
 
 class Loopback:
-    """A host that can do nothing to links."""
+    """A host that cannot inject link faults."""
 
     name = "loopback"
 
@@ -50,7 +50,7 @@ class Loopback:
 
 
 class NamedLoopback(Loopback):
-    """Nodes dial each other by name, which each looks up in an /etc/hosts of its own. In a mount namespace only."""
+    """Nodes connect by host name, and each has its own /etc/hosts. Requires a mount namespace."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__(frozenset({Capability.MOUNTS.value}))
@@ -78,7 +78,7 @@ def loopback_world(
     capabilities: frozenset[str] = frozenset(),
     host: Loopback | None = None,
 ) -> Iterator[World]:
-    """A world of nodes that are initialised, unsealed and serve. setup: as a scenario's. config: as `node_config`."""
+    """Yield a world of initialized, unsealed nodes. setup: as in a scenario. config: as in `node_config`."""
     host = host or Loopback(capabilities)
     with contextlib.ExitStack() as stack:
         cluster = ChaosCluster(folder / "cluster", host, count, config or {})
@@ -101,7 +101,7 @@ def loopback_world(
 
 
 def put(world: World, path: str, value: int, **settings: float) -> None:
-    """Write a number, as often as it takes."""
+    """Write a number, retrying until it succeeds."""
 
     def attempt() -> bool:
         with world.cluster.client(**settings) as client:
@@ -111,7 +111,7 @@ def put(world: World, path: str, value: int, **settings: float) -> None:
 
 
 def value(world: World, path: str, *node_ids: str) -> int:
-    """The number that these nodes, or any, have there."""
+    """Read the number from the given nodes, or from any node."""
 
     def attempt() -> list[int]:
         with world.cluster.client(*node_ids) as client:

@@ -1,6 +1,8 @@
-"""Keys and password hashes that tests in this process make without the work that makes them strong: a key of RSA takes
-up to a second, and few tests are about that. The nodes of integration tests are processes of their own and make real
-ones."""
+"""Cheap RSA keys and password hashes for in-process tests.
+
+Generating an RSA key takes up to a second, and few tests depend on it. The nodes of integration tests are separate
+processes and generate real ones.
+"""
 
 from __future__ import annotations
 
@@ -18,21 +20,21 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from holdfast.auth.common import passwords
 
 DIFFERENT = 4
-"""How many keys of a size a test is given before the first comes again."""
+"""The number of distinct keys of each size that a test gets before they repeat."""
 
 _generate = rsa.generate_private_key
 _made: dict[tuple[int, int], dict[int, rsa.RSAPrivateKey]] = defaultdict(dict)
 
 
 def hash_quickly() -> None:
-    """Have passwords hashed with next to no memory, for as long as this process runs."""
+    """Minimize the memory cost of password hashing for the rest of this process."""
     passwords.MEMORY_KIB, passwords.ITERATIONS = 256, 1
     passwords.UNKNOWN = msgspec.structs.replace(passwords.UNKNOWN, memory_kib=256, iterations=1)
 
 
 @contextmanager
 def keys_made_before() -> Iterator[None]:
-    """Have `rsa.generate_private_key` give the keys that it gave in the test before."""
+    """Make `rsa.generate_private_key` reuse the keys that it generated for earlier tests."""
     numbers: dict[tuple[int, int], Iterator[int]] = defaultdict(lambda: itertools.cycle(range(DIFFERENT)))
     one_at_a_time = threading.Lock()
 

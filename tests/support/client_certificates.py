@@ -1,4 +1,4 @@
-"""An authority that gives clients certificates, as a company's own does."""
+"""A private CA that issues client certificates."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ DAY = timedelta(days=1)
 
 
 class Held:
-    """A certificate with its key. chain: it, and those above it up to the root's."""
+    """A certificate with its key. chain: the certificate and its issuers, up to the root."""
 
     def __init__(self, certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey, above: Sequence[str]) -> None:
         self.certificate, self.key = certificate, key
@@ -31,7 +31,7 @@ def name(common_name: str, unit: str = "") -> x509.Name:
 
 
 class Authority:
-    """now: when its certificates begin."""
+    """A test CA. now: the start of its certificates' validity."""
 
     def __init__(self, common_name: str = "Example CA", now: datetime | None = None, above: Any = None) -> None:
         self.now = now or datetime.now(UTC)
@@ -50,12 +50,12 @@ class Authority:
         days: int = 30,
         more: Sequence[x509.ExtensionType] = (),
     ) -> Held:
-        """A client's certificate."""
+        """Issue a client certificate."""
         said = [x509.SubjectAlternativeName(names)] if names else []
         return self._sign(name(common_name, unit), self, (*said, *more), days)
 
     def revoke(self, *revoked: Held, days: int = 7) -> str:
-        """A list of certificates that were taken back, PEM."""
+        """Return a CRL in PEM."""
         found = x509.CertificateRevocationListBuilder().issuer_name(self.held.certificate.subject)
         found = found.last_update(self.now - DAY).next_update(self.now + days * DAY)
         for one in revoked:
@@ -85,7 +85,7 @@ class Authority:
 
 
 def certificate_of(key: rsa.RSAPrivateKey | dsa.DSAPrivateKey) -> str:
-    """One that a key has signed for itself, PEM."""
+    """Return a self-signed certificate in PEM."""
     now, subject = datetime.now(UTC), name("signer")
     made = x509.CertificateBuilder().subject_name(subject).issuer_name(subject).public_key(key.public_key())
     made = made.serial_number(1).not_valid_before(now - DAY).not_valid_after(now + DAY)

@@ -1,7 +1,8 @@
-"""Google Cloud KMS by its published gRPC definitions, over TLS on loopback: Encrypt and Decrypt of symmetric keys.
+"""A fake Google Cloud KMS over TLS on loopback, with symmetric Encrypt and Decrypt from the published gRPC definitions.
 
-No implementation of Google's that has these two runs here (their fakekms has neither), so what it answers is our
-reading of their documents; their own client checks it from the other side."""
+Google's fakekms has neither call, so the responses follow our reading of the documentation. Google's own client
+validates them.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +29,7 @@ SERVICE = "google.cloud.kms.v1.KeyManagementService"
 
 @dataclass
 class CloudKms:
-    """keys: by their whole names."""
+    """keys: by full resource name."""
 
     address: str = ""
     ca_file: Path = Path()
@@ -61,7 +62,7 @@ class CloudKms:
 
 @contextlib.contextmanager
 def cloud_kms(folder: Path) -> Iterator[CloudKms]:
-    """A running one without keys. folder: for its certificate, and the key file of an account that does not exist."""
+    """Run a server without keys. folder: holds its certificate and the key file of a fictitious service account."""
     folder.chmod(0o700)
     ca = create_ca(folder, "cloud-kms")
     files = issue_node(folder, "cloud-kms", ["localhost"], [LOOPBACK], 30)
@@ -87,7 +88,7 @@ def cloud_kms(folder: Path) -> Iterator[CloudKms]:
 
 
 def _service_account(folder: Path) -> Path:
-    """Its client signs its tokens itself, and asks nobody for them; token_uri is a port that nothing listens on."""
+    """The client self-signs its tokens and never requests one. token_uri points to a closed port."""
     key = rsa.generate_private_key(65537, 2048).private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )

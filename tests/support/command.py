@@ -1,4 +1,4 @@
-"""The `holdfast` command as people and scripts type it, run in this process: that spares each line an interpreter."""
+"""Runs the `holdfast` CLI in this process, to avoid starting an interpreter for each command."""
 
 import contextlib
 import io
@@ -22,7 +22,7 @@ from holdfast.server import main as daemon
 
 @dataclass(frozen=True)
 class Ended:
-    """How a command line ended, and what it printed."""
+    """The exit code and output of a command."""
 
     code: int
     out: str
@@ -45,14 +45,16 @@ def _ended(command: Callable[[], int], stdin: str = "") -> Ended:
 
 
 def carry_out(environment: Mapping[str, str], home: Path, line: str, *words: str, stdin: str = "") -> Ended:
-    """Carry out a line without a terminal. Words after it are taken as they are. It tries as often as a program does:
-    a person gives up before a busy machine has another leader."""
+    """Run a command line without a terminal. Further arguments are passed verbatim.
+
+    It uses the retry count for programs, because the interactive one runs out before a busy machine elects a leader.
+    """
     patient = {"HOLDFAST_MAX_RETRIES": str(ClientConfig.max_retries), **environment}
     return _ended(lambda: run([*shlex.split(line), *words], App(patient, home=home)), stdin)
 
 
 def commands(base: Mapping[str, str], home: Path) -> Callable[..., Ended]:
-    """Carries out lines with this environment; exit code 0 is expected unless another is given."""
+    """Return a command runner with this environment. It expects exit code 0 unless another is given."""
 
     def holdfast(line: str, *more: str, code: int = 0, stdin: str = "", **environment: str) -> Ended:
         ended = carry_out({**base, **environment}, home, line, *more, stdin=stdin)
@@ -63,7 +65,7 @@ def commands(base: Mapping[str, str], home: Path) -> Callable[..., Ended]:
 
 
 def holdfastd(*arguments: str) -> Ended:
-    """Carry out a line of the node's command that starts no node."""
+    """Run a `holdfastd` command that starts no node."""
 
     def command() -> int:
         with mock.patch("sys.argv", ["holdfastd", *arguments]), pytest.raises(SystemExit) as ended:
@@ -74,9 +76,10 @@ def holdfastd(*arguments: str) -> Ended:
 
 
 class Holdfast:
-    """Command lines for a running cluster: every node's address, the root token, a home of its own.
+    """Runs CLI commands against a cluster, with every node's address, the root token and a private home directory.
 
-    environment: in place of that, or beside it; a variable that is empty counts as not set."""
+    environment: additional or overriding variables. An empty variable counts as unset.
+    """
 
     def __init__(self, running: Running, home: Path | None = None, **environment: str) -> None:
         self._home = home or Path(tempfile.mkdtemp(dir=running.cluster.directory))
@@ -87,18 +90,21 @@ class Holdfast:
         } | environment
 
     def run(self, line: str, *words: str, stdin: str = "", **environment: str) -> Ended:
-        """Carry out one line, however it ends."""
+        """Run a command without checking its exit code."""
         return carry_out(self._environment | environment, self._home, line, *words, stdin=stdin)
 
     def __call__(self, line: str, *words: str, code: int = 0, stdin: str = "", **environment: str) -> str:
-        """What a line that must end with this code prints: its answer, else what it tells on standard error."""
+        """Run a command, assert its exit code, and return its output or else its standard error."""
         ended = self.run(line, *words, stdin=stdin, **environment)
         assert ended.code == code, (line, *words, ended)
         return (ended.out or ended.err).strip()
 
     def until_known(self, line: str, *words: str, look: Callable[[], bool]) -> Ended:
-        """Carry out a line that the client never sends twice. Where the leader is lost in the midst of it, nobody knows
-        whether it was done: then `look` says whether, and it is typed again if not."""
+        """Run a command that the client never retries.
+
+        If the leader is lost meanwhile, the outcome is unknown. `look` then reports whether the command took effect,
+        and it is repeated if not.
+        """
         while (ended := self.run(line, *words)).code:
             assert "may or may not" in ended.err, (line, *words, ended)
             if look():
@@ -106,5 +112,5 @@ class Holdfast:
         return ended
 
     def json(self, line: str, *words: str, **more: Any) -> Any:
-        """What a line answers with `-format=json`."""
+        """Run a command with `-format=json`, and return the parsed output."""
         return json.loads(self(f"-format=json {line}", *words, **more))

@@ -45,7 +45,7 @@ CLIENT = bytes(range(16))
 
 
 class Unreachable:
-    """A Forwarder that delivers nothing and keeps what it was given."""
+    """A Forwarder that records requests and delivers none."""
 
     def __init__(self) -> None:
         self.forwarded: list[tuple[str, Request]] = []
@@ -56,8 +56,10 @@ class Unreachable:
 
 
 class CoreNode:
-    """One node's core and everything below it. For tests to set: `time` (Unix seconds), `sealed`, `waited_s` (see
-    Core)."""
+    """One node's core and the layers below it.
+
+    Tests may set `time` (Unix seconds), `sealed` and `waited_s` (see Core).
+    """
 
     jobs: LeaderJobs
     """Set by `support.node.engines.engine_node`."""
@@ -160,7 +162,7 @@ class CoreNode:
         return self.barrier
 
     async def bootstrap(self) -> Self:
-        """Initialise the cluster; `token` is then the root token."""
+        """Initialize the cluster, and set `token` to the root token."""
         txn = Transaction(self.consensus, self.barrier)
         self.token = await self.core.bootstrap(txn, replaceable=False)
         await self.consensus.propose(txn.batch(), timeout_s=1)
@@ -168,7 +170,7 @@ class CoreNode:
         return self
 
     def request(self, operation: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Request:
-        """A request with the root token, unless another is given."""
+        """Build a request, by default with the root token."""
         more.setdefault("token", self.token)
         return Request(operation=Operation(operation), path=path, data=data or {}, **more)
 
@@ -177,29 +179,29 @@ class CoreNode:
         return await self.core.handle(self.request(operation, path, data, **more))
 
     async def ask(self, operation: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Any:
-        """The response's data."""
+        """Handle a request, and return the response's data."""
         return (await self.respond(operation, path, data, **more)).data
 
     async def auth(self, path: str, data: dict[str, Any] | None = None, **more: Any) -> dict[str, Any]:
-        """What a write answers of the token that it made or renewed, as a login does."""
+        """Send a write that creates or renews a token, such as a login, and return the response's `auth`."""
         answer = await self.core.handle(self.request("update", path, data, **more))
         assert answer.auth is not None
         return answer.auth
 
     async def token_by(self, path: str, data: dict[str, Any] | None = None, **more: Any) -> str:
-        """That token itself."""
+        """Like `auth`, but return only the client token."""
         return str((await self.auth(path, data, **more))["client_token"])
 
     def housekeeper(self, **more: Any) -> Housekeeper:
         return Housekeeper(self.consensus, barrier=self.open_barrier, runtime=self.runtime, **more)
 
     def periodic_work(self, engine: Engine, **more: Any) -> PeriodicWork:
-        """What one engine or auth method does by itself."""
+        """Return the runner for the periodic work of one engine or auth method."""
         by_type, known = {engine.type: engine}, {"barrier": self.open_barrier, "runtime": self.runtime, **more}
         return PeriodicWork(self.consensus, engines=by_type, methods=by_type, **known)
 
     def before_write(self, act: Callable[[], Awaitable[object]], *, each: bool = False) -> None:
-        """Have something happen between the evaluation of the next write, or of each, and its proposal."""
+        """Run `act` between the evaluation and the proposal of the next write, or of each write."""
         inner = self.consensus.propose
 
         async def propose(batch: Batch, **more: Any) -> Any:
@@ -227,7 +229,7 @@ class CoreNode:
 
 
 async def settled(keeper: Housekeeper) -> None:
-    """Have everything done that is due."""
+    """Run all background work that is due."""
     for _ in range(200):
         if not await keeper.step():
             return
@@ -235,7 +237,7 @@ async def settled(keeper: Housekeeper) -> None:
 
 
 class Recording:
-    """An audit device that keeps what it is given, until it fails."""
+    """An audit device that records its entries, and can be set to fail."""
 
     def __init__(self, name: str = "recording") -> None:
         self.name = name

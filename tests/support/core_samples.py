@@ -1,4 +1,4 @@
-"""The sample requests of the core's own engines whose handlers need nothing but their view, for the conformance kit."""
+"""Conformance samples for the core's built-in engines whose handlers need only their storage view."""
 
 from uuid import UUID
 
@@ -139,7 +139,7 @@ LOCKED_USERS = Conformance(LockedUsersEngine, [Sample("read", ""), Sample("updat
 
 
 def _id(sample: int) -> str:
-    """The id that a sample, by its number, is given for what it makes."""
+    """Return the ID of the object that the sample with this number creates."""
     return str(UUID(bytes=Randomness(f"{sample} 0")(16), version=4))
 
 
@@ -155,7 +155,7 @@ _WITH_THE_WHOLE_TREE = [
     *(f"{operation} oidc/provider/{{name}}/userinfo" for operation in ("read", "update")),
     "update oidc/provider/{name}/token",
 ]
-"""What the identity store does with more than its own view: `test_core_mfa.py` and `test_core_oidc.py`."""
+"""Identity operations that need more than their own view. `test_core_mfa.py` and `test_core_oidc.py` cover them."""
 
 IDENTITY = Conformance(
     IdentityEngine,

@@ -1,4 +1,4 @@
-"""A LocalConsensus whose process can die at a proposal: just before it takes effect, or just after."""
+"""A LocalConsensus that can simulate a crash just before or after a proposal takes effect."""
 
 from __future__ import annotations
 
@@ -9,12 +9,15 @@ from holdfast.storage.batch import Batch
 
 
 class Crash(BaseException):
-    """The process is gone. Not an Exception: nothing that runs in the process may handle it."""
+    """A simulated crash. It is not an Exception, so that the code under test cannot catch it."""
 
 
 class CrashingConsensus(LocalConsensus):
-    """Public for tests: `crash_in`, how many proposals from now the process dies (0: at the next; None: never);
-    `crash_after`, whether that proposal still takes effect."""
+    """Crashes at a chosen proposal.
+
+    crash_in: the number of proposals before the crash; 0 for the next one, None for never.
+    crash_after: whether that proposal still takes effect.
+    """
 
     crash_in: int | None = None
     crash_after = False

@@ -1,4 +1,4 @@
-"""The sample requests of the database engine, for the conformance kit, with a database that is a dictionary."""
+"""Conformance samples for the database engine, with an in-memory fake database."""
 
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,7 @@
-"""Everything that a running core declares, and input that no declaration takes.
+"""Lists every operation that a core declares, and generates invalid input for it.
 
-Values hold SECRET and names and paths hold NAME: errors, logs and reprs may show neither, the audit log, which has
-paths and names of members in the clear, not the first.
+Values contain SECRET, and names and paths contain NAME. Errors, logs and reprs may show neither. The audit log has
+paths and parameter names in plaintext, so it may show only NAME.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ _CAPTURE = re.compile(r"\{[a-z_]+(\.\.\.)?\}")
 
 
 class Recorder:
-    """An audit device that keeps its lines."""
+    """An audit device that records its lines."""
 
     name = "recorder"
 
@@ -66,7 +66,7 @@ class Recorder:
 
 @dataclass(frozen=True)
 class Declared:
-    """An operation of a mounted engine. path: one that its pattern matches. everywhere: each namespace has it."""
+    """An operation of a mounted engine. path: matches its pattern. everywhere: whether it exists in every namespace."""
 
     namespace: str
     path: str
@@ -76,8 +76,11 @@ class Declared:
     everywhere: bool
 
     def share(self, values: Iterable[Any]) -> Iterator[Any]:
-        """Which of these to try here, so that each is tried in one of the namespaces: all of them where a property is
-        tried with a hundred examples, and with fewer that part, another one for each operation."""
+        """Select the inputs to try in this namespace, so that each is tried in one namespace.
+
+        A Hypothesis profile of 100 examples covers all of them. A smaller profile covers a proportional subset, which
+        differs for each operation.
+        """
         first, step = (NAMESPACES.index(self.namespace), len(NAMESPACES)) if self.everywhere else (0, 1)
         parts = 100 // examples(100)
         part = zlib.crc32(f"{self.operation} {self.path}".encode()) % parts
@@ -159,7 +162,7 @@ async def declared(node: CoreNode) -> list[Declared]:
 
 
 def fitting(fields: Mapping[str, Field]) -> dict[str, Any]:
-    """The required members, with something that their forms take."""
+    """Return valid values for the required parameters."""
     return {name: _taken(field, name) for name, field in fields.items() if field.required}
 
 
@@ -187,7 +190,7 @@ def _taken(field: Field, name: str) -> Any:
 
 
 def malformed(field: Field) -> Iterator[Any]:
-    """Values that a member's schema excludes, by its types, its bounds and its lengths."""
+    """Generate values that violate the types, bounds or lengths of a parameter's schema."""
     schema = field.schema()
     if not schema:
         return
@@ -198,7 +201,7 @@ def malformed(field: Field) -> Iterator[Any]:
     if "array" not in types:
         yield [SECRET]
     if types <= {"integer", "boolean"} or "examples" in schema or isinstance(field, Base64) or "enum" in schema:
-        yield f"{SECRET}!"  # without the mark it would be base64
+        yield f"{SECRET}!"  # without the "!" it would be valid base64
         yield f"{SECRET}\x00\x1b[2J"
     if "string" not in types:
         yield f"{SECRET}\ufffe"
@@ -225,7 +228,7 @@ def malformed(field: Field) -> Iterator[Any]:
 
 
 def unfit() -> Iterator[tuple[str, Any]]:
-    """Values that are no JSON that can be kept, and what is wrong with each."""
+    """Generate values that cannot be stored as JSON, each with the reason."""
     deep: Any = SECRET
     for _ in range(300):
         deep = [deep]
@@ -240,12 +243,12 @@ def unfit() -> Iterator[tuple[str, Any]]:
 
 
 def shown(value: Any) -> str:
-    """A value for a message of a test that failed."""
+    """Format a value for a failure message."""
     return reprlib.repr(value)
 
 
 def odd(field: Field, name: str) -> Iterator[Any]:
-    """Values that the form of a member takes, and that nobody sends."""
+    """Generate unusual values that a parameter's schema accepts."""
     schema = field.schema()
     bounds = [schema["minimum"], schema.get("maximum", 2**63 - 1)] if "minimum" in schema else []
     for value in (*_ODD, *bounds, getattr(field, "maximum", None)):

@@ -1,4 +1,4 @@
-"""A DNS server on loopback that answers what a test tells it to."""
+"""A DNS server on loopback that serves the test's records."""
 
 from __future__ import annotations
 
@@ -16,8 +16,13 @@ import dns.rrset
 
 
 class DnsServer:
-    """records: texts by name, without a dot at the end, and type. asked: what for. address: "127.0.0.1:port".
-    published: a file with lines "present NAME TEXT", each a record of type TXT."""
+    """A stub DNS server.
+
+    records: the values, by name (without a trailing dot) and type.
+    asked: the received queries.
+    address: "127.0.0.1:port".
+    published: a file with one line "present NAME TEXT" for each TXT record.
+    """
 
     def __init__(self) -> None:
         self.records: dict[tuple[str, str], list[str]] = defaultdict(list)

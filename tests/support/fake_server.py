@@ -1,7 +1,7 @@
-"""A node for client tests: the real services over real TLS on loopback, a dictionary behind them, and faults on order.
+"""A fake node for client tests: the real services over TLS on loopback, with in-memory data and fault injection.
 
-It keeps the promises of proto/v1 that clients lean on: versions, check-and-set, once-only writes by request id, errors
-with google.rpc details. `faults` are consumed one per call; `calls` records what arrived.
+It provides the proto/v1 guarantees that clients rely on: versions, check-and-set, idempotent writes by request ID, and
+errors with google.rpc details. Each call consumes one of `faults` and is recorded in `calls`.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ SHARES = tuple(f"share-{number}-abcdef" for number in range(1, 6))
 
 @dataclass(frozen=True)
 class Received:
-    """One call as it arrived."""
+    """A received call."""
 
     node: str
     method: str
@@ -56,7 +56,7 @@ class Secret:
 
 @dataclass
 class FakeCluster:
-    """What the nodes of one cluster share. `answers` remembers writes by request id."""
+    """The shared state of a cluster's nodes. `answers` has the responses to writes, by request ID."""
 
     initialized: bool = True
     token: str = TOKEN
@@ -74,11 +74,11 @@ class FakeCluster:
 
 
 Fault = HoldfastError | grpc.StatusCode | Callable[[], None]
-"""An error with details, a bare status, or something to do before the call is served (such as to block)."""
+"""An error with details, a bare status, or a hook that runs before the call is served, for example to block."""
 
 
 class AfterServing(HoldfastError):
-    """As a fault: serve the call, then answer that the outcome is unknown."""
+    """A fault that serves the call and then reports an unknown outcome."""
 
 
 class FakeNode:
@@ -110,7 +110,7 @@ class FakeNode:
         self.stop()
 
     def start(self) -> None:
-        """Listen; at the same port as before when there was one, which no outgoing connection took meanwhile."""
+        """Start listening. A restart reuses the port, which no outgoing connection has taken meanwhile."""
         server = grpc.server(futures.ThreadPoolExecutor(8), options=[("grpc.so_reuseport", 0)])
         server.add_generic_rpc_handlers([_Handler(self)])
         self.port = server.add_secure_port(f"127.0.0.1:{self.port or free_ports(1)[0]}", self._credentials)
@@ -118,13 +118,13 @@ class FakeNode:
         self._server = server
 
     def stop(self) -> None:
-        """Stop listening and break off what is under way, as a killed process does."""
+        """Stop listening and abort the calls in flight, like a killed process."""
         if self._server is not None:
             self._server.stop(0).wait()
             self._server = None
 
     def serve(self, method: str, request: Any, context: grpc.ServicerContext) -> Any:
-        """Answer one call."""
+        """Serve one call."""
         metadata = {key: str(value) for key, value in context.invocation_metadata()}
         with self.cluster.lock:
             self.cluster.calls.append(Received(self.name, method, metadata))
@@ -452,7 +452,7 @@ class _Handler(grpc.GenericRpcHandler):
             for service in module.DESCRIPTOR.services_by_name.values():
                 for method in service.methods:
                     if method.server_streaming:
-                        continue  # as a node that is older than Watch
+                        continue  # like a node that predates Watch
                     request = getattr(module, method.input_type.name)
                     response = getattr(module, method.output_type.name)
                     self._methods[f"/{service.full_name}/{method.name}"] = (method.name, request, response)
@@ -469,7 +469,7 @@ class _Handler(grpc.GenericRpcHandler):
 
 
 def rich_status(error: HoldfastError) -> status_pb2.Status:
-    """An error as a node puts it on the wire."""
+    """Encode an error as a node does."""
     code = getattr(grpc.StatusCode, error.grpc_code).value[0]
     parts: list[Any] = [error_details_pb2.ErrorInfo(reason=error.reason, domain=errors.DOMAIN, metadata=error.details)]
     if error.retry_after_ms is not None:

@@ -1,7 +1,7 @@
-"""Nodes that start in a tenth of the time: forked from a process that has imported the product already.
+"""Starts nodes ten times faster, by forking them from a process that has already imported the product.
 
-Half of what a short-lived node costs is its imports, and the integration tests start hundreds. A node that wants more
-than its configuration (a prefix, another source, variables that an interpreter reads) is started as people start it.
+Imports are half the cost of a short-lived node, and the integration tests start hundreds. A node that needs a command
+prefix, another source tree or interpreter variables is started normally.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _MESSAGE_BYTES = 1 << 20
 _READ_AT_START = ("PYTHON", "LD_", "MALLOC_", "GLIBC_", "SSL", "OPENSSL")
 
 FIRST = 5
-"""How much nicer than the nodes the tests are that start them."""
+"""The nice value of the tests, relative to the nodes that they start."""
 
 _PATIENT = "HOLDFAST_TESTS_PATIENT"
 PATIENT_ENVIRONMENT = {_PATIENT: "1"}
@@ -50,8 +50,10 @@ _spawn = local_node._spawn
 
 
 def patient(nodes: Iterable[local_node.LocalNode]) -> None:
-    """Have these nodes, from their next start on, keep their leader and wait for new connections to each other while a
-    busy machine stalls one of them for seconds. A killed node is noticed as quickly as without this."""
+    """Extend these nodes' election and peer connection timeouts from their next start.
+
+    They then tolerate stalls of several seconds on a busy machine. A killed node is detected as quickly as before.
+    """
     for node in nodes:
         node.environment |= PATIENT_ENVIRONMENT
 
@@ -97,9 +99,9 @@ def _drop_last_chunks(hold_file: Path) -> None:
 
 
 class ForkedNode(subprocess.Popen[bytes]):
-    """A process that the fork server started, with what is used of Popen."""
+    """A process that the fork server started. It implements the part of Popen that tests use."""
 
-    _child_created = False  # it is the server's: nothing to collect when this object goes
+    _child_created = False  # the fork server reaps the process
 
     def __init__(self, server: ForkServer, pid: int) -> None:
         self.pid = pid
@@ -133,7 +135,7 @@ class ForkedNode(subprocess.Popen[bytes]):
 
 
 class ForkServer:
-    """The process that nodes are forked from. It ends with this one."""
+    """The process that nodes are forked from. It exits with the test process."""
 
     def __init__(self) -> None:
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -157,7 +159,7 @@ class ForkServer:
         return json.loads(answer)
 
     def spawn(self, command: list[str], log: int, environment: dict[str, str]) -> subprocess.Popen[bytes]:
-        """In place of `local_node._spawn`."""
+        """Replaces `local_node._spawn`."""
         plain = command[:3] == local_node.daemon_command()
         same = all(
             environment.get(name) == os.environ.get(name)
@@ -169,7 +171,7 @@ class ForkServer:
         return ForkedNode(self, self.ask({"commands": [command[3:]], "environment": environment}, log))
 
     def run(self, *commands: Sequence[str]) -> None:
-        """In place of `local_node._run_daemon`."""
+        """Replaces `local_node._run_daemon`."""
         with tempfile.TemporaryFile() as printed:
             process = ForkedNode(
                 self, self.ask({"commands": commands, "environment": {**os.environ}}, printed.fileno())
@@ -180,8 +182,7 @@ class ForkServer:
 
 
 def _serve(client: socket.socket) -> dict[str, Any] | None:
-    """Fork a process for each that is asked for. Returns in that process, with what it is to do; in this one at the end
-    of who asks."""
+    """Fork a child for each request. A child returns its job; the server returns when its client exits."""
     while True:
         message, files, _flags, _address = socket.recv_fds(client, _MESSAGE_BYTES, 1)
         if not message:
@@ -194,7 +195,7 @@ def _serve(client: socket.socket) -> dict[str, Any] | None:
         if (pid := os.fork()) == 0:
             client.close()
             os.setsid()
-            with contextlib.suppress(PermissionError):  # behind unit tests it would miss heartbeats, and elect
+            with contextlib.suppress(PermissionError):  # unit tests could starve it into an election
                 os.nice(-FIRST)
             for standard in (1, 2):
                 os.dup2(files[0], standard)
@@ -211,7 +212,7 @@ def _main() -> None:
     signal.signal(signal.SIGINT, signal.default_int_handler)
     client = socket.socket(fileno=os.dup(0))
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
-    gc.freeze()  # what is here is shared by all of them, as long as nobody writes to it
+    gc.freeze()  # keep these pages shared (copy-on-write)
     if (job := _serve(client)) is not None:
         os.environ.clear()
         os.environ.update(job["environment"])
@@ -227,7 +228,7 @@ def _main() -> None:
                 if end.code:
                     raise
         sys.stdout.flush()
-        os._exit(0)  # to take an interpreter apart would touch, and so copy, all that the server has imported
+        os._exit(0)  # interpreter shutdown would touch, and so copy, every inherited page
 
 
 if __name__ == "__main__":

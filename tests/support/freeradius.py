@@ -1,4 +1,4 @@
-"""A real RADIUS server (FreeRADIUS) on loopback, with one person."""
+"""A real RADIUS server (FreeRADIUS) on loopback, with one user."""
 
 import subprocess
 from collections.abc import Iterator
@@ -12,7 +12,7 @@ from holdfast.client.local import free_ports
 SECRET = "shared with the server"
 PASSWORD = "correct horse"
 
-# Version 3.2.1 signs answers only when it is told to (Message-Authenticator).
+# Version 3.2.1 adds Message-Authenticator to responses only if configured to.
 _CONFIGURATION = """
 prefix = /usr
 libdir = /usr/lib/freeradius
@@ -68,7 +68,7 @@ server default {{
 
 @contextmanager
 def freeradius(folder: Path) -> Iterator[int]:
-    """The port of one that answers, ended at the end."""
+    """Run a server until the block ends, and yield its port."""
     program = require("freeradius")
     (port,) = free_ports(1)
     (folder / "radiusd.conf").write_text(_CONFIGURATION.format(secret=SECRET, port=port))

@@ -1,5 +1,6 @@
-"""Nodes of one process for tests of the front end: the real services, core, seal and KV engine over LocalConsensus, and
-calls between nodes that stay in memory. Only consensus, TLS and gRPC's own transport are not in it.
+"""In-process nodes for front-end tests: the real services, core, seal and KV engine over LocalConsensus.
+
+Calls between nodes stay in memory. Only consensus, TLS and the gRPC transport are left out.
 """
 
 from __future__ import annotations
@@ -62,7 +63,7 @@ from holdfast.server.telemetry.metrics import Metrics
 
 
 class Refused(Exception):
-    """The status that a call ended with, unpacked."""
+    """The decoded error status of a call."""
 
     def __init__(self, status: status_pb2.Status) -> None:
         super().__init__(status.message)
@@ -120,7 +121,7 @@ async def trusts_everybody(_node_id: str) -> bool:
 
 
 class FrontEndNode:
-    """A node's front end and what is below it. Construct inside a running loop, then `await load()`."""
+    """A node's front end and the layers below it. Construct it in a running loop, then `await load()`."""
 
     def __init__(self, consensus: LocalConsensus, board: Switchboard, *, in_flight_max: int = 100) -> None:
         self.consensus = consensus
@@ -184,7 +185,7 @@ class FrontEndNode:
         self.shares: tuple[str, ...] = ()
 
     def operator_mounts(self) -> list[SystemMount]:
-        """As a node's, but for snapshots and autopilot, which need the real consensus module."""
+        """Return a node's operator mounts, except snapshots and autopilot, which need real consensus."""
         consensus, runtime, nobody = self.consensus, self.runtime, cast("Any", None)
         return [
             *SealPaths(
@@ -252,7 +253,7 @@ class FrontEndNode:
 
 
 async def one_node(**options: int) -> FrontEndNode:
-    """A node that leads, initialised and unsealed."""
+    """Return an initialized, unsealed leader."""
     node = FrontEndNode(LocalConsensus("node-1"), Switchboard(), **options)
     await node.seal.load()
     await open_all(node)
@@ -281,7 +282,7 @@ async def open_all(first: FrontEndNode, *others: FrontEndNode) -> None:
 
 @asynccontextmanager
 async def serving_node(**options: int) -> AsyncIterator[FrontEndNode]:
-    """As `one_node`, closed in the end."""
+    """Like `one_node`, but close the node on exit."""
     node = await one_node(**options)
     try:
         yield node
@@ -291,7 +292,7 @@ async def serving_node(**options: int) -> AsyncIterator[FrontEndNode]:
 
 @asynccontextmanager
 async def serving_nodes() -> AsyncIterator[tuple[FrontEndNode, FrontEndNode]]:
-    """As `two_nodes`, closed in the end."""
+    """Like `two_nodes`, but close the nodes on exit."""
     leader, follower = await two_nodes()
     try:
         yield leader, follower

@@ -1,4 +1,4 @@
-"""Gateways over the real server, with services of a test's own, on a port of loopback; Vault's without one, too."""
+"""Serves a test's services through the real gateways on loopback. The Vault gateway also works without a socket."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from holdfast.server.pki import IssuedFiles, create_ca, issue_node
 
 
 class Meter:
-    """Remembers what the interceptor counted."""
+    """Records the interceptor's metrics."""
 
     def __init__(self) -> None:
         self.done: list[tuple[str, str]] = []
@@ -38,7 +38,7 @@ class Meter:
 
 
 class Served(msgspec.Struct, kw_only=True):
-    """What a test sees of it."""
+    """A handle to a running gateway."""
 
     listener: Listener
     interceptor: Interceptor
@@ -47,9 +47,9 @@ class Served(msgspec.Struct, kw_only=True):
     ca: bytes
 
     def channel(self, **own: bytes) -> grpc.aio.Channel:
-        """A connection of grpcio's client. own: its private_key and certificate_chain."""
+        """Open a grpcio channel. own: the client's private_key and certificate_chain."""
         credentials = grpc.ssl_channel_credentials(self.ca, **own)
-        options = [("grpc.use_local_subchannel_pool", 1)]  # a connection of its own
+        options = [("grpc.use_local_subchannel_pool", 1)]  # do not share connections
         return grpc.aio.secure_channel(f"localhost:{self.listener.port}", credentials, options=options)
 
 
@@ -82,7 +82,7 @@ def _certificates(folder: Path) -> tuple[IssuedFiles, IssuedFiles]:
 async def told(
     handle: Callable[[Request], Awaitable[Response]], method: str, path: str, body: bytes = b"", *, token: str = "mine"
 ) -> tuple[int, Any]:
-    """The status and the JSON that Vault's API answers a request with. handle: core's."""
+    """Send a request to the Vault gateway, and return the status and parsed JSON. handle: the core's handler."""
     status, answer = await answered(handle, method, path, body, token=token)
     return status, json.loads(answer or b"null")
 
@@ -90,7 +90,7 @@ async def told(
 async def answered(
     handle: Callable[[Request], Awaitable[Response]], method: str, path: str, body: bytes = b"", *, token: str = "mine"
 ) -> tuple[int, bytes]:
-    """The same, with the body as it is sent."""
+    """Like `told`, but return the raw body."""
     sent = list[Event]()
 
     async def receive() -> Event:

@@ -1,4 +1,4 @@
-"""The sample requests of the GCP engine, for the conformance kit, with a Google Cloud that is a dictionary."""
+"""Conformance samples for the GCP engine, with an in-memory fake of Google Cloud."""
 
 import json
 from collections.abc import Mapping
@@ -21,7 +21,7 @@ ENGINE = "engine@shop.iam.gserviceaccount.com"
 
 
 class FakeGoogle(GoogleClient):
-    """accounts: the fingerprints of their keys, by email."""
+    """accounts: the key fingerprints, by email."""
 
     def __init__(self) -> None:
         self.accounts: dict[str, set[str]] = {"app@shop.iam.gserviceaccount.com": set(), ENGINE: set()}
@@ -50,7 +50,7 @@ class FakeGoogle(GoogleClient):
     def bind(
         self, api_context: ApiContext, email: str, roles: Bindings, until: Deadline, *, given: bool = True
     ) -> None:
-        """Anybody may do anything."""
+        """Accept any binding."""
 
     def add_key(self, api_context: ApiContext, email: str, certificate: x509.Certificate, until: Deadline) -> str:
         if email not in self.accounts:
@@ -72,12 +72,12 @@ _cached_key = cache(new_key)
 
 
 def one_key(algorithm: str = RSA_2048) -> str:
-    """The same key always, so that two runs can be compared."""
+    """Return a fixed key, so that two runs can be compared."""
     return _cached_key(algorithm)
 
 
 def credentials(email: str = ENGINE, **more: Any) -> str:
-    """What Google gives whoever makes a key."""
+    """Return the credentials that Google issues for a new key."""
     return json.dumps(
         {"type": "service_account", "client_email": email, "private_key": one_key(), "project_id": "shop", **more}
     )

@@ -1,4 +1,4 @@
-"""GF(256) and Shamir a second time, as textbooks have it: logarithm tables over the generator 3, one byte at a time."""
+"""A textbook reference implementation of GF(256) and Shamir: logarithm tables over generator 3, byte by byte."""
 
 from __future__ import annotations
 

@@ -1,10 +1,11 @@
-"""A small Google Cloud on loopback: service accounts with their keys, policies of projects, and OAuth tokens.
+"""A fake Google Cloud on loopback: service accounts and keys, project policies, and OAuth tokens.
 
-There is none of Google's to run. The paths, methods and members are those of its discovery documents (iam v1,
-iamcredentials v1, cloudresourcemanager v3); signatures are checked as Google does. `slow_to_know`: how many requests
-about an account are refused after its making, as it takes Google some seconds to know it everywhere. `slow_keys`: how
-many of the next tokens are refused, as those are that a new key signs for. `stale_keys`: how many of
-the next requests that list or delete keys do not find any.
+Google provides no emulator. Paths, methods and fields follow its discovery documents (iam v1, iamcredentials v1,
+cloudresourcemanager v3), and signatures are verified. Three counters simulate propagation delays:
+
+slow_to_know: how many requests about a new account are rejected.
+slow_keys: how many of the next token requests are rejected, as for a new key.
+stale_keys: how many of the next requests that list or delete keys find none.
 """
 
 import base64
@@ -33,7 +34,7 @@ _ACCOUNT = re.compile(r"/iam/v1/projects/([^/]+)/serviceAccounts/([^/:]+)(?:/key
 
 
 _ANY_TIME = {"verify_exp": False, "verify_iat": False}
-"""The clocks of tests are their own."""
+"""Tests use fake clocks, so token times are not verified."""
 
 
 def _public(key: Any) -> str:
@@ -41,7 +42,7 @@ def _public(key: Any) -> str:
 
 
 def _unconditional(binding: dict[str, Any]) -> dict[str, Any]:
-    """As version 1 of a policy has it."""
+    """Convert to the form of policy version 1."""
     if "condition" not in binding:
         return binding
     return {"role": f"{binding['role']}_withcond_2b17cc25d2cd9e2c54d8", "members": binding["members"]}
@@ -63,24 +64,24 @@ class GoogleCloud:
     lock: threading.RLock = field(default_factory=threading.RLock)
 
     def config(self) -> dict[str, Any]:
-        """Of an engine that asks this one."""
+        """Return the engine configuration for this server."""
         return {
             "credentials": credentials(token_uri=f"{self.url}/token", private_key_id="first"),
             "endpoint": f"{self.url}/{{service}}",
         }
 
     def everything(self) -> dict[str, Any]:
-        """What there is, for comparing."""
+        """Return the whole state, for comparisons."""
         with self.lock:
             members = {name: policy.get("bindings", []) for name, policy in self.policies.items()}
             return json.loads(json.dumps({"accounts": self.accounts, "policies": members}))  # type: ignore[no-any-return]
 
     def who(self, token: str) -> str | None:
-        """Whose token this is."""
+        """Return the account that a token belongs to."""
         return self.tokens.get(token)
 
     def answer(self, method: str, path: str, query: dict[str, list[str]], body: Any, token: str) -> tuple[int, Any]:
-        """Status and JSON."""
+        """Return the status and the JSON body for a request."""
         if path == "/token":
             return self._token(body)
         if self.who(token) is None:
@@ -195,7 +196,7 @@ class GoogleCloud:
 
 @contextmanager
 def google_cloud() -> Iterator[GoogleCloud]:
-    """One that knows the account and the first key of the engine."""
+    """Run a server that has the engine's service account and its first key."""
     cloud = GoogleCloud(
         accounts={ENGINE: {"first": _public(load_pem_private_key(one_key().encode(), None).public_key())}}
     )
@@ -222,7 +223,7 @@ def google_cloud() -> Iterator[GoogleCloud]:
         do_GET = do_POST = do_DELETE = _serve  # noqa: N815
 
         def log_message(self, format: str, *args: Any) -> None:  # noqa: A002
-            """Nothing."""
+            """Log nothing."""
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         cloud.url = f"http://127.0.0.1:{server.server_port}"

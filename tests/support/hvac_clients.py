@@ -1,4 +1,4 @@
-"""hvac, the usual Python client of Vault, for a cluster whose leader a busy machine may change at any time."""
+"""An hvac client that tolerates the leader changes that a busy machine may cause."""
 
 import itertools
 import secrets
@@ -11,8 +11,10 @@ from holdfast.client.local_node import LocalNode
 
 
 class Once(requests.auth.AuthBase):
-    """Has each request take effect once: what is under way while the leader changes is carried over, and not answered
-    with 504 (docs/reference/vault-api.md)."""
+    """Makes requests idempotent, so that one in flight during a leader change is retried instead of returning 504.
+
+    See docs/reference/vault-api.md.
+    """
 
     def __init__(self) -> None:
         self._client, self._numbers = secrets.token_hex(16), itertools.count(1)

@@ -1,4 +1,4 @@
-"""Documents of EC2 instances, signed as AWS does it."""
+"""EC2 instance identity documents, signed as AWS signs them."""
 
 import base64
 import json
@@ -17,25 +17,25 @@ ACCOUNT = "123456789012"
 
 
 class Vouching:
-    """What AWS signs documents with. pem: its certificate."""
+    """A substitute for AWS's signing key. pem: its certificate."""
 
     def __init__(self) -> None:
         self._key = rsa.generate_private_key(65537, 2048)
         self.pem = certificate_of(self._key)
 
     def document(self, instance: str, **said: str) -> dict[str, str]:
-        """The members of a login: a document, and its signature."""
+        """Return login parameters with a document and its signature."""
         text = text_of(instance, **said)
         signature = self._key.sign(text, padding.PKCS1v15(), hashes.SHA256())
         return {"identity": base64.b64encode(text).decode(), "signature": base64.encodebytes(signature).decode()}
 
     def message(self, instance: str, **said: str) -> dict[str, str]:
-        """The same as one message."""
+        """Return login parameters with a PKCS#7 message."""
         return {"pkcs7": base64.encodebytes(message(self._key, text_of(instance, **said))).decode()}
 
 
 def text_of(instance: str, **said: str) -> bytes:
-    """A document."""
+    """Return an identity document."""
     about = {
         "instanceId": instance,
         "accountId": ACCOUNT,
@@ -50,7 +50,7 @@ def text_of(instance: str, **said: str) -> bytes:
 
 
 def message(key: rsa.RSAPrivateKey | dsa.DSAPrivateKey, text: bytes, *how: str) -> bytes:
-    """A PKCS#7 message by OpenSSL, which leaves lengths open, as AWS does."""
+    """Sign a PKCS#7 message with OpenSSL, using indefinite lengths as AWS does."""
     with TemporaryDirectory() as folder:
         signer = Path(folder, "signer.pem")
         secret = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()

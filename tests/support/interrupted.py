@@ -1,7 +1,7 @@
-"""Credentials whose making is cut off or held up between any two steps outside: nothing is left on the real server.
+"""Interrupts credential creation at each external step, and checks that nothing is orphaned on the real server.
 
-An act asks its deadline right before each step. So that is where a process stands still here until
-another one has undone the act. Then it takes that one step all the same.
+A side effect checks its deadline just before each step. The process is paused at that check until its successor has
+rolled the side effect back, and then still performs that one step.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ STEPS_MAX = 30
 
 
 class Cut(Deadline):
-    """A deadline at whose `step`-th question the process stands still until `woken` is set; `stands` is set then."""
+    """A deadline whose `step`-th check sets `stands` and blocks until `woken` is set."""
 
     __slots__ = ("_asked", "_step", "stands", "woken")
 
@@ -58,12 +58,15 @@ async def nothing_is_left(
     *,
     leased: bool = True,
 ) -> int:
-    """Ask for a credential again and again, held up at each step in turn, until there is none left. written: see
-    mount_engine. ask: operation, path below the mount, data. outside: what there is in the outside system. leased:
-    whether it comes with a lease; else periodic work undoes it, once nothing can come late. Returns how many steps
-    there are."""
+    """Request a credential repeatedly, pausing at each step in turn, and return the number of steps.
+
+    written: see `mount_engine`.
+    ask: the operation, the path below the mount, and the data.
+    outside: returns the state of the external system.
+    leased: whether the credential has a lease. If not, periodic work rolls it back once no late step is possible.
+    """
     before = outside()
-    for step in range(2, STEPS_MAX):  # the first question is the core's own
+    for step in range(2, STEPS_MAX):  # the first check is the core's own
         monkeypatch.setattr(side_effects, "Deadline", Deadline)
         rig, cuts = await mounted_node(engine(), written, CrashingConsensus()), list[Cut]()
         monkeypatch.setattr(side_effects, "Deadline", lambda _, n=step, cuts=cuts: cuts.append(Cut(n)) or cuts[-1])

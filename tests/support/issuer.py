@@ -1,4 +1,4 @@
-"""Somebody who signs tokens and shows the keys, on loopback."""
+"""A JWT issuer on loopback that publishes its keys."""
 
 import json
 import threading
@@ -13,8 +13,13 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 
 class Issuer:
-    """keys: by id; the newest signs. asked: how often the keys were fetched. status: of its answers.
-    id_token: what it gives for a code."""
+    """A JWT issuer.
+
+    keys: by ID; the newest one signs.
+    asked: how often the keys were fetched.
+    status: the HTTP status of its responses.
+    id_token: the token that it exchanges for an authorization code.
+    """
 
     def __init__(self) -> None:
         self.keys: dict[str, ec.EllipticCurvePrivateKey] = {}
@@ -25,11 +30,11 @@ class Issuer:
         self.rotate()
 
     def rotate(self) -> None:
-        """From now on another key signs, and the old ones are gone."""
+        """Replace all keys with a new signing key."""
         self.keys = {f"key-{len(self.keys) + self.asked + 1}": ec.generate_private_key(ec.SECP256R1())}
 
     def token(self, **claims: Any) -> str:
-        """What somebody shows."""
+        """Return a signed JWT."""
         ((key_id, key),) = self.keys.items()
         return jwt.encode(claims, key, "ES256", headers={"kid": key_id})
 
@@ -39,7 +44,7 @@ class Issuer:
         return key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
 
     def answer(self, path: str) -> bytes:
-        """What it says at a path."""
+        """Return the response for a path."""
         if path == "/.well-known/openid-configuration":
             places = {"jwks_uri": "keys", "authorization_endpoint": "login", "token_endpoint": "token"}
             return json.dumps(
@@ -55,7 +60,7 @@ class Issuer:
 
 @contextmanager
 def issuer() -> Iterator[Issuer]:
-    """One that can be asked until the end."""
+    """Run an issuer until the block ends."""
     found = Issuer()
 
     class Handler(BaseHTTPRequestHandler):

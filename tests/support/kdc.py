@@ -1,4 +1,4 @@
-"""A real Kerberos server (MIT's) on loopback, with one person and one service."""
+"""A real MIT Kerberos KDC on loopback, with one user and one service."""
 
 import os
 import subprocess
@@ -17,14 +17,14 @@ PASSWORD = "correct horse"
 
 @dataclass(frozen=True)
 class Kerberos:
-    """environment: of programs that are to use its tickets. keytab: with the service's key. settings: krb5.conf."""
+    """environment: for client programs. keytab: has the service's key. settings: krb5.conf."""
 
     environment: Mapping[str, str]
     keytab: bytes
     settings: Path
 
     def run(self, command: str, stdin: str = "") -> str:
-        """Carry out one of its programs."""
+        """Run a Kerberos program."""
         name, *words = command.split()
         program = require(name)
         ended = subprocess.run(
@@ -40,13 +40,13 @@ class Kerberos:
         return ended.stdout
 
     def kinit(self, principal: str = "ada", password: str = PASSWORD) -> None:
-        """Get somebody's first ticket, which later ones are got with."""
+        """Obtain a user's ticket-granting ticket."""
         self.run(f"kinit {principal}", stdin=f"{password}\n")
 
 
 @contextmanager
 def kerberos(folder: Path) -> Iterator[Kerberos]:
-    """One that answers, ended at the end."""
+    """Run a KDC until the block ends."""
     (port,) = free_ports(1)
     settings = folder / "krb5.conf"
     settings.write_text(f"""[libdefaults]

@@ -1,5 +1,8 @@
-"""A server that answers what Azure Key Vault documents of its secrets, over TLS on loopback. No implementation of it
-runs here, so this is our reading of the documents, which Azure's own client checks from the other side."""
+"""A fake of Azure Key Vault's secrets API, over TLS on loopback.
+
+No implementation runs locally, so the responses follow our reading of the documentation. Azure's own client validates
+them.
+"""
 
 import contextlib
 import json
@@ -21,8 +24,11 @@ PAGE = 3
 
 @dataclass
 class KeyVault:
-    """secrets: by name, the versions, oldest first, each with `value` and what else the API shows of it. busy: how many
-    requests are answered 429 yet."""
+    """The state of the fake vault.
+
+    secrets: the versions by name, oldest first, each with `value` and its other API fields.
+    busy: how many of the next requests get status 429.
+    """
 
     address: str
     ca_file: Path
@@ -85,7 +91,7 @@ class _Handler(BaseHTTPRequestHandler):
 
 @contextlib.contextmanager
 def key_vault(folder: Path) -> Iterator[KeyVault]:
-    """A running one without secrets. folder: for its certificate."""
+    """Run a server without secrets. folder: holds its certificate."""
     create_ca(folder, "key-vault")
     files = issue_node(folder, "key-vault", ["localhost"], [LOOPBACK], 30)
     server = ThreadingHTTPServer((LOOPBACK, 0), type("Handler", (_Handler,), {}))

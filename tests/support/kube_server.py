@@ -1,4 +1,4 @@
-"""A real Kubernetes API server on loopback, with etcd below it and nothing else: it makes and reviews tokens."""
+"""A real Kubernetes API server with etcd on loopback, to issue and review tokens. No other component runs."""
 
 import base64
 import json
@@ -22,13 +22,13 @@ ADMIN = "admin-of-the-cluster"
 
 @dataclass(frozen=True)
 class KubeServer:
-    """ca_pem: whom to trust in asking it."""
+    """ca_pem: the CA that verifies the server."""
 
     url: str
     ca_pem: str = field(repr=False)
 
     def ask(self, path: str, body: dict[str, Any] | None = None, token: str = ADMIN) -> dict[str, Any]:
-        """As its administrator, unless another's token is given."""
+        """Send a request, by default with the administrator's token."""
         return dict(json.loads(self.read(path, body, token)))
 
     def read(self, path: str, body: dict[str, Any] | None = None, token: str = ADMIN, method: str = "") -> bytes:
@@ -55,13 +55,13 @@ class KubeServer:
         return file
 
     def token(self, account: str, audience: str = "") -> str:
-        """One of a service account in the namespace default, which is made first."""
+        """Create a service account in the default namespace, and return a token for it."""
         accounts = "/api/v1/namespaces/default/serviceaccounts"
         try:
             self.ask(accounts, {"metadata": {"name": account}})
         except urllib.error.HTTPError as error:
             error.close()
-            if error.code != 409:  # it is there
+            if error.code != 409:  # it already exists
                 raise
         spec = {"audiences": [audience]} if audience else {}
         made = self.ask(f"{accounts}/{account}/token", {"spec": spec})
@@ -70,7 +70,7 @@ class KubeServer:
 
 @contextmanager
 def kube_server(folder: Path) -> Iterator[KubeServer]:
-    """One that answers, ended at the end."""
+    """Run a server until the block ends."""
     etcd, apiserver = require("etcd"), require("kube-apiserver")
     client, peer, port = free_ports(3)
     subprocess.run(["openssl", "genrsa", "-out", folder / "accounts.key", "2048"], check=True, capture_output=True)

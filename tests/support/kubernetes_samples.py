@@ -1,4 +1,4 @@
-"""The sample requests of the Kubernetes engine, for the conformance kit, with a cluster that is a set."""
+"""Conformance samples for the Kubernetes engine, with an in-memory fake cluster."""
 
 from holdfast.core.plugin.conformance import Conformance, Sample
 from holdfast.core.plugin.side_effects import Deadline
@@ -12,7 +12,7 @@ class FakeCluster(KubernetesClient):
         self.accounts: set[str] = set()
 
     def check(self, config: Config, until: Deadline) -> None:
-        """Everything is fine."""
+        """Always succeed."""
 
     def token(
         self, config: Config, account: Account, audiences: tuple[str, ...], ttl_s: int, selector: str, until: Deadline

@@ -1,10 +1,10 @@
-"""A node that has yet to hear what its cluster has committed: a deposed leader, or a slow follower."""
+"""A node that lags behind its cluster's commits, such as a deposed leader or a slow follower."""
 
 from support.local_consensus import LocalConsensus
 
 
 def lag_behind(node: LocalConsensus, leader: LocalConsensus) -> None:
-    """Have `node` apply what `leader` proposes from now on only when somebody waits for a read barrier."""
+    """Delay the leader's further writes on `node` until a request waits for a read barrier."""
     if node in leader._followers:
         leader._followers.remove(node)
     known, barrier = len(leader.proposed), node.read_barrier

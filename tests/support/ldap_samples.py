@@ -1,4 +1,4 @@
-"""The sample requests of the LDAP engine, for the conformance kit, with a directory that is a dictionary."""
+"""Conformance samples for the LDAP engine, with an in-memory fake directory."""
 
 from collections.abc import Mapping, Sequence
 

@@ -1,5 +1,7 @@
-"""How late leases were taken back, held against the documented bound: SLOT_S + TICK_S, the leader's own write, and the
-queue before it, counted in time in which somebody could take them back. How fast the queue goes is what was observed.
+"""Checks the delay of lease revocations against the documented bound.
+
+The bound is SLOT_S + TICK_S, plus the leader's write and the queue ahead of it at the observed rate. Only time in which
+a leader could revoke leases counts.
 """
 
 from __future__ import annotations
@@ -13,23 +15,26 @@ from holdfast.core.leases.revocation import PROPOSE_S
 from holdfast.core.leases.times import SLOT_S
 
 SOON_S = SLOT_S + TICK_S
-"""How late a lease is that nothing held up, at most, in seconds."""
+"""The maximum revocation delay without a queue, in seconds."""
 
 PIECE_S = PROPOSE_S
-"""How long a write of the leader may take, in seconds. Over pieces of time as long the speed of the queue is taken."""
+"""The maximum duration of a leader's write, in seconds. It is also the window for measuring the queue's rate."""
 
 
 @dataclass(frozen=True)
 class Ended:
-    """A lease that is over and was taken back. ended_s: the latest moment that its time may have been over at; taken_s:
-    when the engine took it back. Both Unix time."""
+    """An expired and revoked lease.
+
+    ended_s: its latest possible expiry, in Unix time.
+    taken_s: when the engine revoked it, in Unix time.
+    """
 
     ended_s: float
     taken_s: float
 
 
 class Led:
-    """A clock that stands still while nobody could take leases back. absences: from when until when, Unix time."""
+    """A clock that stops while no leader can revoke leases. absences: those intervals, in Unix time."""
 
     def __init__(self, absences: Iterable[tuple[float, float]]) -> None:
         self._ends: list[float] = []
@@ -54,10 +59,14 @@ class Led:
 
 @dataclass(frozen=True)
 class Lateness:
-    """What was seen. late_s: sorted; as the clock on the wall says. over_s: by how much the worst lease passed its
-    bound; negative when none did. queued_max: how many waited at once. rate_per_s, slowest_per_s: how many were taken
-    back a second while any waited, on average and in the slowest piece of PIECE_S; 0 when the queue was never as
-    long."""
+    """The measured revocation delays.
+
+    late_s: the wall-clock delays, sorted.
+    over_s: the largest excess over the bound; negative if there is none.
+    queued_max: the peak queue length.
+    rate_per_s, slowest_per_s: revocations per second while the queue was not empty, on average and in the slowest
+    window of PIECE_S; 0 if the queue never lasted that long.
+    """
 
     late_s: Sequence[float]
     over_s: float
@@ -67,7 +76,7 @@ class Lateness:
 
 
 def lateness(leases: Sequence[Ended], led: Led) -> Lateness:
-    """Hold leases against the bound. All that were taken back have to be among them."""
+    """Compare leases with the bound. They must include every revoked lease."""
     due = sorted(led(lease.ended_s) + SOON_S for lease in leases)
     taken = sorted(led(lease.taken_s) for lease in leases)
 
@@ -84,7 +93,7 @@ def lateness(leases: Sequence[Ended], led: Led) -> Lateness:
     over = float("-inf")
     for lease in leases:
         ended, took = led(lease.ended_s), led(lease.taken_s)
-        # Those of one slot are taken back in any order, so all of the lease's own slot may be before it.
+        # Leases in one slot are revoked in any order, so the whole slot may be ahead of this lease.
         before = bisect.bisect_right(due, ended + SOON_S + SLOT_S) - bisect.bisect_right(taken, ended)
         queue_s = max(0, before) / slowest if slowest else 0.0
         over = max(over, took - ended - (SOON_S + PIECE_S + queue_s))

@@ -1,4 +1,4 @@
-"""Clients that are given leases while nodes are killed, and somebody who watches when there was a leader at all."""
+"""Clients that obtain leases while nodes are killed, and a monitor that records periods without a leader."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ROLES = ("ends", "renewed", "kept", "revoked")
 
 @dataclass
 class Given:
-    """One lease. before_s, after_s: Unix time around the call that gave it, or renewed it last."""
+    """One lease. before_s, after_s: Unix time around the call that issued or last renewed it."""
 
     lease_id: str
     number: str
@@ -30,7 +30,7 @@ class Given:
 
 @dataclass
 class Holders:
-    """Threads that are given `count` leases; every fourth is renewed once, to live for ttl_s more."""
+    """Threads that obtain `count` leases. Every fourth lease is renewed once, for another ttl_s."""
 
     running: Running
     count: int
@@ -86,12 +86,11 @@ class Holders:
             assert answer.lease_duration_s == self.ttl_s
             given.before_s = before_s
         finally:
-            given.after_s = time.time()  # a renewal whose answer was lost may have taken effect
+            given.after_s = time.time()  # a renewal whose response was lost may have taken effect
 
 
 class LeaderWatch:
-    """Notes from when until when nobody may have taken leases back: while no leader was known or another began to lead,
-    and for the grace after it."""
+    """Records when leases could not be revoked: without a leader, during a leader change, and in the grace period."""
 
     def __init__(self, running: Running) -> None:
         self.absences: list[tuple[float, float]] = []
@@ -110,7 +109,7 @@ class LeaderWatch:
         self._thread.join(timeout=60)
 
     def away(self, since_s: float) -> None:
-        """Nobody led from then until now, or nobody that has keys."""
+        """Record that there was no unsealed leader from the given time until now."""
         self.absences.append((since_s, time.time() + GRACE_S + TICK_S))
 
     def _run(self) -> None:

@@ -1,9 +1,9 @@
-"""A Consensus of one node in memory, for tests of everything above the consensus module.
+"""An in-memory, single-node Consensus for tests of the layers above it.
 
-Faithful where the protocol makes a promise: preconditions, revisions, request records and their 120 s of cluster
-time, the batch limit, listing, listeners, roles, readiness. It gives the event loop a turn before and after each apply,
-as the real one does, so that races between callers show. Faults are injected by name; `attach` makes another
-LocalConsensus follow this one, for tests with several nodes.
+It provides the protocol's guarantees: preconditions, revisions, request records for 120 s of cluster time, the batch
+limit, listing, listeners, roles and readiness. Like the real one, it yields to the event loop before and after each
+apply, which exposes races between callers. Faults are injected by name. For tests with several nodes, `attach` adds a
+follower.
 """
 
 from __future__ import annotations
@@ -49,9 +49,9 @@ REQUEST_RECORD_LIFE_MS = 120_000
 
 
 class Fault(enum.Enum):
-    """What befalls the next `propose`.
+    """A fault to inject into the next `propose`.
 
-    NOT_LEADER, OVERLOADED: refused, nothing appended. LOST_PROPOSAL: OutcomeUnknown, and it never takes effect.
+    NOT_LEADER, OVERLOADED: rejected, nothing appended. LOST_PROPOSAL: OutcomeUnknown, and it never takes effect.
     LOST_REPLY: it takes effect, and the caller gets OutcomeUnknown. LATE: OutcomeUnknown, and it takes effect at
     `deliver_late()`.
     """
@@ -69,12 +69,15 @@ def written(batch: Batch) -> list[bytes]:
 
 
 class LocalConsensus:
-    """One node that is the whole cluster; a ready leader unless told otherwise.
+    """A single-node cluster, by default a ready leader. Tests may use these attributes:
 
-    Public for tests: `records` (physical key -> Record), `applied_index`, `cluster_time_ms` (advance it freely),
-    `eligible`, `overdue_turns` (for how many turns of the event loop it is to go first), `stopped` (every call then
-    raises Unavailable), `faults` (what befalls the next proposals, in order), `proposed` (every batch `propose` was
-    given), `most_at_once` (how many were on their way together).
+    records: each Record by its physical key.
+    applied_index, cluster_time_ms, eligible: the node's state; tests may advance the time freely.
+    overdue_turns: the number of event loop iterations for which consensus has priority.
+    stopped: if set, every call raises Unavailable.
+    faults: the faults for the next proposals, in order.
+    proposed: every batch passed to `propose`.
+    most_at_once: the peak number of concurrent proposals.
     """
 
     def __init__(self, node_id: str = "node-1", *, role: Role = Role.LEADER, leader_id: str | None = None) -> None:
@@ -110,10 +113,10 @@ class LocalConsensus:
         self._role_listeners: list[RoleListener] = []
         self._followers: list[LocalConsensus] = []
 
-    # --- what only tests use
+    # --- test controls
 
     def set_role(self, role: Role, *, leader_id: str = "", ready: bool | None = None) -> None:
-        """Change role, known leader and readiness, and tell the role listeners."""
+        """Change role, known leader and readiness, and notify the role listeners."""
         self._role = role
         self._leader_id = self.node_id if role is Role.LEADER else leader_id
         self._ready = role is Role.LEADER if ready is None else ready
@@ -123,7 +126,7 @@ class LocalConsensus:
             listener(status)
 
     def attach(self, follower: LocalConsensus) -> None:
-        """Everything this node applies from now on, `follower` applies too."""
+        """Replicate all further writes to `follower`."""
         self._followers.append(follower)
 
     def fail_next(self, *faults: Fault) -> None:
@@ -131,7 +134,7 @@ class LocalConsensus:
         self.faults.extend(faults)
 
     def deliver_late(self) -> list[Outcome]:
-        """Apply the proposals that met `Fault.LATE`."""
+        """Apply the proposals that `Fault.LATE` delayed."""
         late, self._late = self._late, []
         return [self.apply(batch) for batch in late]
 
@@ -147,23 +150,23 @@ class LocalConsensus:
         return fresh
 
     def rewind(self, records: dict[bytes, Record]) -> None:
-        """Have the state be what a copy of `records` held; indexes go on."""
+        """Reset the state to a copy of `records`. Indexes keep increasing."""
         gone = [key for key in self.records if key not in records]
         self._names.write([(key, b"") for key in records if key not in self.records], gone)
         self.records = dict(records)
 
     def restore(self, records: dict[bytes, Record]) -> None:
-        """Have a snapshot's records replace the state, as a RESTORE entry does: each is as young as the entry."""
+        """Replace the state with a snapshot's records, as a RESTORE entry does. Each gets the entry's revision."""
         self.applied_index += 1
         self.restored_index = self.applied_index
         self.rewind({key: Record(record.value, self.applied_index) for key, record in records.items()})
 
     def corrupt(self, key: bytes, value: bytes) -> None:
-        """Replace a stored value behind the state machine's back, keeping its revision."""
+        """Replace a stored value directly, without changing its revision."""
         self.records[key] = Record(value, self.records[key].revision)
 
     def apply(self, batch: Batch) -> Outcome:
-        """Append and apply a batch as the cluster would, whoever proposed it."""
+        """Append and apply a batch as the cluster would, regardless of its proposer."""
         self.applied_index += 1
         self._digest.update(msgspec.msgpack.encode(batch))
         outcome = self._evaluate(batch)
@@ -335,7 +338,7 @@ class LocalConsensus:
         self.applied_index += 1
         return self.applied_index
 
-    # --- parts
+    # --- helpers
 
     def _evaluate(self, batch: Batch) -> Outcome:
         if batch.request is not None:

@@ -1,5 +1,7 @@
-"""The in-memory twin of the RocksDB home, for tests and the simulation. A copy has two files, so that chunks cross a
-boundary between files. `on_step` may raise, as a process dies: the home is then used again through `crash`.
+"""An in-memory StateHome for tests and the simulation.
+
+A copy has two files, so that chunks cross a file boundary. `on_step` may raise to simulate a crash; call `crash` to use
+the home afterwards.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ _Held = TypeVar("_Held", bound="MemoryCopy | MemoryReception")
 
 
 class MemoryHome:
-    """A StateHome that forgets."""
+    """A StateHome in memory."""
 
     def __init__(self, store: MemoryStore | None = None) -> None:
         self._store = store or MemoryStore()
@@ -25,7 +27,7 @@ class MemoryHome:
         self.installs = 0
         self._open: list[MemoryCopy | MemoryReception] = []
         self.available_bytes: Callable[[], float] = lambda: math.inf
-        """What is free on the disk, for what is received."""
+        """The free disk space for incoming snapshots."""
 
     @property
     def store(self) -> MemoryStore:
@@ -58,12 +60,12 @@ class MemoryHome:
 
     @property
     def received_bytes(self) -> int:
-        """What takes room beside the state. (A copy of it takes none: it is made of links.)"""
+        """The disk space used in addition to the state. Local copies are hard links and use none."""
         return sum(len(copy._data) for copy in self._open if isinstance(copy, MemoryReception) and not copy.gone)
 
     @property
     def open_copies(self) -> int:
-        """How many copies were made or received, and neither installed nor discarded."""
+        """How many copies were created or received, and neither installed nor discarded."""
         self._open = [copy for copy in self._open if not copy.gone]
         return sum(copy.held for copy in self._open)
 
@@ -85,12 +87,12 @@ class MemoryHome:
         self._store.close()
 
     def crash(self, *, unsynced_kept: int = 0) -> MemoryHome:
-        """The home after a loss of power."""
+        """Return the home as it is after a power loss."""
         return MemoryHome(self._store.crash(unsynced_kept=unsynced_kept))
 
 
 class MemoryCopy:
-    """A StateCopy in memory. held: takes up room. gone: is discarded."""
+    """A StateCopy in memory. held: uses disk space. gone: was discarded."""
 
     held, gone = True, False
 
@@ -117,7 +119,7 @@ class MemoryCopy:
 
 
 class MemoryReception:
-    """A Reception in memory. held: takes up room. gone: is installed or discarded."""
+    """A Reception in memory. held: uses disk space. gone: was installed or discarded."""
 
     held, gone = False, False
     available_bytes: Callable[[], float] = staticmethod(lambda: math.inf)

@@ -1,6 +1,7 @@
-"""The in-memory twin of the RocksDB store, for tests and the simulator. It models what a disk does to a machine that
-loses power: `crash` gives a store with everything synced and, of what was written since, only a leading part, whole
-writes at a time, as a write-ahead log does. A sync can be made to fail.
+"""An in-memory Store for tests and the simulator, which models power loss and failed syncs.
+
+`crash` returns a store with all synced writes and a prefix of the unsynced ones. As in a write-ahead log, each write is
+atomic.
 """
 
 from __future__ import annotations
@@ -18,8 +19,11 @@ _Change = tuple[Sequence[tuple[bytes, bytes]], Sequence[bytes]]
 
 
 class MemoryStore:
-    """A Store that forgets. `fail_next_sync`: the next `sync` raises StorageFailed and makes nothing durable; the store
-    then refuses everything, as a node must not carry on with it."""
+    """A Store in memory.
+
+    fail_next_sync: the next `sync` raises StorageFailed and makes nothing durable. The store then rejects every call,
+    because a node must not continue with it.
+    """
 
     def __init__(self) -> None:
         self._table: dict[bytes, bytes] = {}
@@ -133,12 +137,11 @@ class MemoryStore:
         self._closed = True
 
     def reopened(self) -> MemoryStore:
-        """The store as a process finds it that starts after this one ended without the machine losing power."""
+        """Return the store as it is after a process restart without a power loss."""
         return self.crash(unsynced_kept=len(self._unsynced))
 
     def crash(self, *, unsynced_kept: int = 0) -> MemoryStore:
-        """The store as it is after a loss of power: what was synced and the first `unsynced_kept` writes since. This
-        one is closed."""
+        """Simulate a power loss: close this store, and return one that has only `unsynced_kept` unsynced writes."""
         survivor = dict(self._durable)
         for change in self._unsynced[:unsynced_kept]:
             _apply(survivor, change)
@@ -147,22 +150,22 @@ class MemoryStore:
 
     @property
     def count(self) -> int:
-        """How many entries there are."""
+        """The number of entries."""
         return len(self._table)
 
     @property
     def size_bytes(self) -> int:
-        """What all entries take up."""
+        """The total size of the entries."""
         return sum(map(len, self._order)) + sum(map(len, self._table.values()))
 
     @property
     def unsynced_writes(self) -> int:
-        """How many writes a loss of power now could take."""
+        """The number of writes that a power loss could discard."""
         return len(self._unsynced)
 
     @property
     def durable(self) -> dict[bytes, bytes]:
-        """What is on the disk."""
+        """The synced entries."""
         return dict(self._durable)
 
     @classmethod
@@ -187,8 +190,10 @@ class MemoryStore:
 
 
 class _Scan:
-    """A position in a store's entries. Before they change, `detach` copies what is left, so that the scan goes on with
-    the entries as of its beginning; a store without a scan under way copies nothing."""
+    """An iterator with snapshot isolation.
+
+    Before the store changes, `detach` copies the remaining entries. A store without an open scan copies nothing.
+    """
 
     def __init__(self, order: list[bytes], table: dict[bytes, bytes], index: int, end: bytes | None) -> None:
         self._order = order

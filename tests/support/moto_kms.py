@@ -1,4 +1,4 @@
-"""AWS KMS as moto's server speaks it, and ways to lose it."""
+"""AWS KMS on moto's server, with simulated outages."""
 
 import contextlib
 import signal
@@ -15,7 +15,7 @@ from holdfast.client.local_node import LOOPBACK
 
 @dataclass
 class MotoKms:
-    """endpoint: where it is to be asked; behind a relay, so that it can be cut off. client: speaks to it directly."""
+    """endpoint: the address of a relay that can be cut. client: bypasses the relay."""
 
     process: subprocess.Popen[bytes]
     relay: CuttableRelay
@@ -37,7 +37,7 @@ class MotoKms:
 
 @contextlib.contextmanager
 def moto_kms() -> Iterator[MotoKms]:
-    """A running server, ended at the end."""
+    """Run a server until the block ends."""
     with moto_server() as server:
         relay = CuttableRelay(server.port)
         try:

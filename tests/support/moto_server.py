@@ -1,4 +1,4 @@
-"""Moto's server, which speaks AWS's APIs, in a process of its own on loopback."""
+"""Moto's AWS emulator in a separate process on loopback."""
 
 import contextlib
 import os
@@ -28,7 +28,7 @@ REGION = "eu-central-1"
 
 @dataclass(frozen=True)
 class MotoServer:
-    """A running one."""
+    """A running moto server."""
 
     process: subprocess.Popen[bytes]
     port: int
@@ -38,7 +38,7 @@ class MotoServer:
         return f"http://{LOOPBACK}:{self.port}"
 
     def client(self, service: str, key: str = "", secret: str = "", token: str | None = None) -> Any:
-        """boto3's client for a service of it. key, secret, token: of whom, if not of the one who owns it."""
+        """Return a boto3 client for a service. key, secret, token: the credentials; by default, the owner's."""
         return boto3.session.Session().client(
             service,
             endpoint_url=self.endpoint,
@@ -46,13 +46,13 @@ class MotoServer:
             aws_access_key_id=key or ENVIRONMENT["AWS_ACCESS_KEY_ID"],
             aws_secret_access_key=secret or ENVIRONMENT["AWS_SECRET_ACCESS_KEY"],
             aws_session_token=token,
-            config=Config(read_timeout=240),  # who sends again what is being done has it done twice
+            config=Config(read_timeout=240),  # a retry after a timeout would run the request twice
         )
 
 
 @contextlib.contextmanager
 def moto_server() -> Iterator[MotoServer]:
-    """One that answers, ended at the end."""
+    """Run a server until the block ends."""
     (port,) = free_ports(1)
     command = [str(Path(sys.executable).with_name("moto_server")), "-H", LOOPBACK, "-p", str(port)]
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -69,5 +69,5 @@ def moto_server() -> Iterator[MotoServer]:
                 time.sleep(0.1)
         yield server
     finally:
-        process.kill()  # it takes its time to end by itself
+        process.kill()  # a graceful shutdown is slow
         process.wait()

@@ -1,5 +1,4 @@
-"""The identity store a second time, as dictionaries that are searched from end to end, to compare `core/identity`
-with."""
+"""A reference model of `core/identity`, with dictionaries and linear searches."""
 
 from __future__ import annotations
 
@@ -8,7 +7,7 @@ from dataclasses import dataclass, field
 
 
 class Refused(Exception):
-    """The operation is refused and changes nothing."""
+    """The operation is rejected and changes nothing."""
 
 
 @dataclass
@@ -30,7 +29,7 @@ class Group:
 
 @dataclass
 class NaiveIdentity:
-    """Entities and groups by id; `merged`: where those that are gone went."""
+    """Entities and groups by ID. merged: the target of each merged entity."""
 
     entities: dict[str, Somebody] = field(default_factory=dict)
     groups: dict[str, Group] = field(default_factory=dict)
@@ -45,7 +44,7 @@ class NaiveIdentity:
         return id_ if id_ in self.entities else None
 
     def policies(self, id_: str) -> set[str] | None:
-        """What a token of an entity gains; None when it is refused."""
+        """Return the policies that an entity adds to its tokens, or None if they are rejected."""
         found = self.resolve(id_)
         if found is None or self.entities[found].disabled:
             return None
@@ -79,7 +78,7 @@ class NaiveIdentity:
         self.entities[to].aliases[mount] = name
 
     def login(self, mount: str, name: str, groups: list[str] | None, made: str) -> str:
-        """made: the id of the entity if there is none."""
+        """made: the ID to use if a new entity is created."""
         id_ = self.known_as(mount, name)
         if id_ is None:
             id_ = made

@@ -1,8 +1,8 @@
-"""Whether a request is allowed, by the documentation alone: what users know of Vault, and core/DESIGN.md.
+"""A reference model of authorization, written only from Vault's documented behavior and core/DESIGN.md.
 
-One question after the other, in the order of the documentation: is the path one, whose namespace is it, who asks, is it
-locked, is there such a thing, do the policies allow it. Nothing is indexed, kept or compiled, so that what the product
-does for speed is seen through. Refusals are the product's error classes. `naive_system.py` says what there is.
+The checks run in the documented order: path syntax, namespace, token, namespace lock, route, policies. Nothing is
+indexed, cached or compiled, so that bugs in the product's optimizations show. Rejections use the product's error
+classes. `naive_system.py` defines the routes.
 """
 
 from __future__ import annotations
@@ -41,12 +41,12 @@ DEFAULT: Rules = [
     {"path": "sys/internal/ui/mounts", "capabilities": ["read"]},
     {"path": "cubbyhole/*", "capabilities": ["create", "read", "update", "delete", "list"]},
 ]
-"""The policy default, as far as the model has its paths."""
+"""The default policy, limited to the paths in the model."""
 
 
 @dataclass(eq=False, repr=False)
 class Entity:
-    """Somebody who has logged in. id: as the product told it."""
+    """A user who has logged in. id: as the product returned it."""
 
     id: str = ""
     policies: set[str] = field(default_factory=set)
@@ -56,7 +56,7 @@ class Entity:
 
 @dataclass(eq=False, repr=False)
 class Mount:
-    """type: "kv" (without versions), "notes", or "door", an auth method. people: who has logged in, by name."""
+    """type: "kv" (version 1), "notes", or the auth method "door". people: the logged-in entities, by name."""
 
     type: str
     records: Records = field(default_factory=dict)
@@ -78,9 +78,15 @@ class Space:
 
 @dataclass(eq=False, repr=False)
 class Token:
-    """ends, longest: when it ends, and when it does however it is renewed, in Unix seconds. ttl: what it was made with.
-    uses: that are left; None for any number. login: the auth method that it came of. role: the token role that
-    it was made by. text, accessor: as the product told them."""
+    """A token in the model.
+
+    ends, longest: its expiry and the limit for renewals, in Unix seconds.
+    ttl: its creation TTL.
+    uses: the remaining uses; None for unlimited.
+    login: the auth method that issued it.
+    role: the token role that created it.
+    text, accessor: as the product returned them.
+    """
 
     space: Space
     policies: set[str]
@@ -101,10 +107,15 @@ class Token:
 
 @dataclass
 class Path:
-    """What a path is. exists: whether what it is about is there; None where a write is an update in any case. takes:
-    the members that it knows; None for any. refusal: why this token can do nothing here. otherwise: what other
-    operations are refused with. caseless: whether it must be allowed in lower case, too. imports: the
-    operation that only a snapshot import may use."""
+    """A route in the model.
+
+    exists: whether its object exists; None if a write is always an update.
+    takes: the accepted parameters; None for any.
+    refusal: the error for every operation with this token.
+    otherwise: the error for unsupported operations.
+    caseless: whether the lowercase path must be allowed too.
+    imports: the operation that only a snapshot import may use.
+    """
 
     operations: Mapping[str, Callable[[], Any]]
     exists: bool | None = None
@@ -125,15 +136,15 @@ class Gate:
         self.tokens = [Token(self.spaces[""], {"root"})]
 
     def find(self, who: Token, space: Space, path: str, data: dict[str, Any]) -> Path | None:
-        """What a path of a namespace is; None when it is nothing."""
+        """Return the route for a path in a namespace, or None."""
         raise NotImplementedError
 
     def log_in(self, space: Space, path: str) -> Callable[[], Any] | None:
-        """What lets somebody in at a path; None when it is not open to whoever has no token."""
+        """Return the login handler for a path, or None if the path requires a token."""
         raise NotImplementedError
 
     def ask(self, who: Token | None, header: str, operation: str, path: str, data: dict[str, Any]) -> Any:
-        """What is answered. Raises what the request is refused with. header: the path of a namespace."""
+        """Return the response to a request, or raise its error. header: the path of a namespace."""
         named = path.removesuffix("/") if operation == "list" else path
         if any(name in ("", ".", "..") for name in named.split("/")):
             raise InvalidArgument("no path")
@@ -149,7 +160,7 @@ class Gate:
             return self._ask(who, space, operation, below, data, missing=missing)
         finally:
             is_free = (operation, below, missing) == ("read", _MOUNT_LIST, False) and not data
-            if who.uses and not is_free:  # whatever came of it
+            if who.uses and not is_free:  # regardless of the outcome
                 who.uses -= 1
 
     def _ask(self, who: Token, space: Space, operation: str, path: str, data: dict[str, Any], *, missing: bool) -> Any:
@@ -160,7 +171,7 @@ class Gate:
         self.check_lock(space, path)
         found = None if missing else self.find(who, space, path, data)
         refusal = _refusal(found, operation, data)
-        if found is None or refusal is not None:  # who may not do it is not told why it cannot be done
+        if found is None or refusal is not None:  # an unauthorized caller does not learn the reason
             self.check_allowed(who, space, operation, path, data)
             raise refusal or AssertionError
         if operation == found.imports and not data:
@@ -174,7 +185,7 @@ class Gate:
         return found.operations["update" if operation == "create" else operation]()
 
     def locate(self, header: str, path: str) -> tuple[Space, str, bool]:
-        """The namespace that a request is for, the path in there, and whether one was named that is not there."""
+        """Return a request's namespace, the path within it, and whether it named a missing namespace."""
         if header not in self.spaces:
             above = max((path for path in self.spaces if header.startswith(path)), key=len)
             return self.spaces[above], header.removeprefix(above) + path, True
@@ -184,7 +195,7 @@ class Gate:
         return self.spaces[header], path, False
 
     def lives(self, token: Token) -> bool:
-        """Whether a token is valid: itself, all those above it, and what they came of."""
+        """Return whether a token, its ancestors and their auth methods are still valid."""
         if token.revoked or token.uses == 0 or token.ends <= self.now or token.space.gone:
             return False
         if token.login is not None and token.login not in token.space.mounts.values():
@@ -192,13 +203,13 @@ class Gate:
         return token.parent is None or self.lives(token.parent)
 
     def check_lock(self, space: Space, path: str) -> None:
-        """Nothing of a locked namespace, or of one in it, is served but its unlocking."""
+        """Reject every request except an unlock in a locked namespace and its descendants."""
         above = [other for other in self.spaces.values() if space.path.startswith(other.path)]
         if any(other.locked for other in above) and not f"{path}/".startswith("sys/namespaces/api-lock/unlock/"):
             raise NamespaceLocked("locked")
 
     def rules(self, who: Token) -> Rules:
-        """What a token's policies and its entity's say now, their templates filled."""
+        """Return the current rules of a token and its entity, with templates expanded."""
         facts = {} if who.entity is None else {"identity.entity.id": who.entity.id}
         names = who.policies | (set() if who.entity is None else who.entity.policies)
         texts = [who.space.policies.get(name, DEFAULT if name == "default" else []) for name in names]
@@ -208,18 +219,18 @@ class Gate:
     def allows(
         self, who: Token, space: Space, operation: str, path: str, data: dict[str, Any], *, sudo: bool = False
     ) -> bool:
-        """Whether the policies allow a request. They are about paths as seen from the token's namespace."""
+        """Return whether the policies allow a request. Their paths are relative to the token's namespace."""
         asked = space.path.removeprefix(who.space.path) + path + ("/" if operation == "list" else "")
         return "root" in who.policies or naive_policy.allowed(self.rules(who), asked, operation, data, sudo, None)
 
     def check_allowed(self, *request: Any, sudo: bool = False) -> None:
-        """Refuse what the policies do not allow."""
+        """Deny a request that the policies do not allow."""
         if not self.allows(*request, sudo=sudo):
             raise PermissionDenied("no rule allows it")
 
 
 def _refusal(found: Path | None, operation: str, data: dict[str, Any]) -> HoldfastError | None:
-    """Why a request cannot be done, whoever asks."""
+    """Return the error that a request gets regardless of its caller."""
     if found is None:
         return NotFound("there is no such path")
     if ("update" if operation == "create" else operation) not in found.operations:

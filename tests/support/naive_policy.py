@@ -1,7 +1,7 @@
-"""Vault's policy meanings a second time, slowly and without cleverness, to compare `core/policy` with.
+"""A reference model of Vault's policy semantics, to compare with `core/policy`.
 
-Written from Vault's documentation and the behaviour of vault/acl.go: every rule is looked at for every request,
-patterns become regular expressions, priorities are compared pair by pair.
+It is written from Vault's documentation and the behavior of vault/acl.go. Every rule is evaluated for every request,
+patterns become regular expressions, and priorities are compared pairwise.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""What there is to ask for, in plain dictionaries: mounts, policies, tokens, namespaces, entities, and what is stored.
+"""A reference model of mounts, policies, tokens, namespaces, entities and stored data, in plain dictionaries.
 
-Written from core/DESIGN.md and Vault's documentation; who may ask is decided in `naive_permissions.py`.
+It is written from core/DESIGN.md and Vault's documentation. `naive_permissions.py` handles authorization.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ SECRETS, METHODS = ("kv", "notes"), ("door",)
 LONGEST_S = 768 * 3600
 
 ANY = object()
-"""An answer that the model does not foretell."""
+"""A response that the model does not predict."""
 
 ROLE_MEMBERS = ("allowed_policies", "disallowed_policies", "orphan")
 
@@ -104,7 +104,7 @@ class Model(Gate):
     # --- mounts
 
     def enable(self, space: Space, at: str, data: dict[str, Any]) -> None:
-        """A new mount is empty, whatever stood there before."""
+        """Create an empty mount, even if the path was used before."""
         self.check_free(space, at)
         if data["type"] not in (METHODS if at.startswith("auth/") else SECRETS):
             raise InvalidArgument("no such engine")
@@ -128,13 +128,13 @@ class Model(Gate):
         return {"migration_id": ANY}
 
     def check_free(self, space: Space, at: str) -> None:
-        """Mounts do not stand in one another."""
+        """Reject nested mounts."""
         self.check_no_space(space, at)
         if any(at.startswith(other) or other.startswith(at) for other in space.mounts):
             raise AlreadyExists("taken")
 
     def check_no_space(self, space: Space, at: str) -> None:
-        """No mount's path begins with the name of a namespace beside it."""
+        """Reject a mount path that begins with the name of a child namespace."""
         if f"{space.path}{at.split('/')[0]}/" in self.spaces:
             raise AlreadyExists("a namespace")
 
@@ -146,7 +146,7 @@ class Model(Gate):
         return None
 
     def let_in(self, space: Space, mount: Mount, name: str) -> Token:
-        """Everybody is let in, and gets the policy p0."""
+        """Accept any login, and grant the policy p0."""
         entity = mount.people.get(name)
         if entity is not None and entity.disabled and not entity.gone:
             raise PermissionDenied("disabled")
@@ -161,11 +161,11 @@ class Model(Gate):
     # --- policies
 
     def write_policy(self, space: Space, name: str, data: dict[str, Any]) -> None:
-        """It counts for every token that has it, from now on."""
+        """Store a policy. It applies immediately to every token that has it."""
         space.policies[name] = self.written[data["policy"]]
 
     def capabilities(self, who: Token, space: Space, data: dict[str, Any]) -> Any:
-        """What the policies say of one path."""
+        """Return the capabilities on one path."""
         if "root" in who.policies:
             return {"capabilities": ["root"]}
         asked, rules = space.path.removeprefix(who.space.path) + data["paths"][0], self.rules(who)
@@ -195,7 +195,7 @@ class Model(Gate):
     # --- namespaces
 
     def make_space(self, at: str) -> Any:
-        """Nothing that is outside is in it."""
+        """Create a namespace, which inherits nothing."""
         above = at[: at.rstrip("/").rfind("/") + 1]
         name = at.removeprefix(above)
         if at in self.spaces:
@@ -209,7 +209,7 @@ class Model(Gate):
         return ANY
 
     def remove_space(self, at: str) -> None:
-        """Everything of it goes, its tokens too."""
+        """Delete a namespace and its contents, including its tokens."""
         if at not in self.spaces:
             return
         self.check_lock(self.spaces[at], "")
@@ -218,7 +218,7 @@ class Model(Gate):
         self.spaces.pop(at).gone = True
 
     def lock(self, who: Token, at: str, verb: str) -> Any:
-        """A root token unlocks without the key, and nobody else does."""
+        """Only a root token can unlock without the key."""
         if not at:
             raise InvalidArgument("the root is never locked")
         if at not in self.spaces:
@@ -252,7 +252,7 @@ class Model(Gate):
         return None
 
     def make_token(self, who: Token, space: Space, path: str, data: dict[str, Any], role_name: str = "") -> Token:
-        """A token gives no more than it has, unless its policies give it sudo; and what it made ends with it."""
+        """Create a token. Without sudo, its policies are limited to its parent's. It is revoked with its parent."""
         sudo = self.allows(who, space, "update", f"auth/token/{path}", data, sudo=True)
         orphan = path == "create-orphan" or data.get("no_parent", False)
         if who.batch or who.uses is not None:
@@ -293,12 +293,12 @@ class Model(Gate):
         return token
 
     def look_up(self, who: Token) -> dict[str, Any]:
-        """What a token is told of itself."""
+        """Return the response of lookup-self."""
         left = 0 if who.ends == math.inf else int(who.ends - self.now)
         return {"policies": sorted(who.policies), "ttl": left, "orphan": who.parent is None}
 
     def renew(self, who: Token, data: dict[str, Any]) -> Any:
-        """A token lives on from now, and never beyond its longest life."""
+        """Extend a token from now, up to its maximum TTL."""
         if who.batch or not who.ttl:
             raise FailedPrecondition("not renewable")
         if who.role and who.role not in who.space.roles:
@@ -307,7 +307,7 @@ class Model(Gate):
         return ANY
 
     def revoke(self, space: Space, token: Token | None, *, orphaning: bool = False) -> None:
-        """All below it end with it, unless they are orphaned. Batch tokens cannot be."""
+        """Revoke a token and its descendants, or orphan them. A batch token cannot be revoked or orphaned."""
         if token is not None and token.batch:
             raise FailedPrecondition("a batch token ends by itself")
         if token is None or not self.lives(token) or token.space is not space:
@@ -325,7 +325,7 @@ def _read(there: bool) -> Any:
 
 
 def _by_role(role: dict[str, Any], asked: set[str], held: set[str]) -> set[str]:
-    """A role that names policies decides, whatever its user has. Root is allowed by its name only."""
+    """A role's allowed policies override the caller's. The root policy must be allowed by name."""
     allowed, forbidden = set(role["allowed_policies"]), set(role["disallowed_policies"])
     chosen = asked or allowed or held
     others = chosen - {"default"}
@@ -361,7 +361,7 @@ def _change_entity(entity: Entity | None, data: dict[str, Any]) -> Any:
 
 
 def _stored(records: Records, path: str, data: dict[str, Any]) -> Path:
-    """Objects by path, as kv without versions and the cubbyhole keep them."""
+    """Objects by path, as KV version 1 and the cubbyhole store them."""
 
     def read() -> dict[str, Any]:
         if path not in records:
@@ -380,7 +380,7 @@ def _stored(records: Records, path: str, data: dict[str, Any]) -> Path:
         records[path] = data
 
     if not path:
-        return Path({"list": names}, otherwise=NotFound)  # a mount is listed, and is no secret
+        return Path({"list": names}, otherwise=NotFound)  # a mount's root is not a secret
     operations = {"read": read, "update": write, "delete": lambda: records.pop(path, None) and None, "list": names}
     return Path(operations, path in records, takes=None)
 

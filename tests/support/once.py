@@ -1,4 +1,4 @@
-"""Work for the conformance kit whose result differs each time, since the library has randomness of its own."""
+"""Makes computations repeatable for the conformance kit when a library uses its own randomness."""
 
 import functools
 from collections.abc import Callable
@@ -19,7 +19,7 @@ async def _once(function: Callable[..., Any], /, *args: Any) -> Any:
 
 
 def worked_out_once(ctx: HandlerContext) -> HandlerContext:
-    """What a node does for one request, this does for all: the same work gives the same result."""
+    """Memoize computations across all requests, as a node does within one request."""
     return msgspec.structs.replace(ctx, compute=_once)
 
 
@@ -28,5 +28,5 @@ async def _everything(operation: Operation, path: str) -> bool:
 
 
 def asked_by_an_operator(ctx: HandlerContext) -> HandlerContext:
-    """The same for somebody whose policies allow everything."""
+    """Like `worked_out_once`, for a caller whose policies allow everything."""
     return msgspec.structs.replace(ctx, compute=_once, allows=_everything)

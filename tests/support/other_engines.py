@@ -1,4 +1,4 @@
-"""Engines of somebody else's, as a configuration may name them."""
+"""Third-party engines that a configuration can load."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -11,7 +11,7 @@ LOGIN_S = 600
 
 
 class NotesEngine:
-    """Keeps one text a name."""
+    """Stores one text for each name."""
 
     type = "notes"
 
@@ -36,7 +36,7 @@ class NotesEngine:
 
 
 class DoorMethod:
-    """Lets everybody in, under the name that they give, for LOGIN_S seconds and with the policy p0."""
+    """Accepts a login under any name, and grants the policy p0 for LOGIN_S seconds."""
 
     type = "door"
     kind = "auth"

@@ -1,4 +1,4 @@
-"""A cluster whose nodes reach each other through relays that can be cut: partitions, without touching the network."""
+"""A cluster whose nodes connect through relays, so that tests can partition it without changing the network."""
 
 import contextlib
 import socket
@@ -14,7 +14,7 @@ from holdfast.client.local_node import LOOPBACK, LocalNode
 
 
 class CuttableRelay:
-    """Passes TCP sessions on to a port of this machine, until it is cut: then it ends them and takes no others."""
+    """Forwards TCP connections to a local port. When cut, it closes them and rejects new ones."""
 
     def __init__(self, target_port: int) -> None:
         self._target_port = target_port
@@ -26,19 +26,19 @@ class CuttableRelay:
         threading.Thread(target=self._accept, daemon=True).start()
 
     def cut(self) -> None:
-        """Nothing gets through any more."""
+        """Block all traffic."""
         with self._lock:
             self._cut = True
             for sock in self._sockets:
                 _shut(sock)
 
     def heal(self) -> None:
-        """Whoever dials again gets through."""
+        """Accept new connections again."""
         with self._lock:
             self._cut = False
 
     def close(self) -> None:
-        """End everything."""
+        """Close the listener and all connections."""
         self.cut()
         _shut(self._listener)
         self._listener.close()
@@ -84,14 +84,16 @@ def _shut(sock: socket.socket) -> None:
 
 
 class Partition:
-    """The relays in front of the nodes' peer ports. A node that nothing reaches hears no leader and gets no votes or
-    acknowledgements: that isolates it, whatever it sends."""
+    """The relays in front of the nodes' peer ports.
+
+    Blocking inbound traffic is enough to isolate a node: it receives no heartbeats, votes or acknowledgements.
+    """
 
     def __init__(self) -> None:
         self._relays: dict[str, CuttableRelay] = {}
 
     def prepare(self, cluster: LocalCluster, seal: Mapping[str, Any], **sections: Any) -> None:
-        """Put the relays into the nodes' configurations, a seal section, and others. Before the nodes start."""
+        """Add the relays, a seal section and other sections to the nodes' configurations, before they start."""
         self._relays = {node.node_id: CuttableRelay(node.cluster_port) for node in cluster.nodes}
         for node in cluster.nodes:
             config = yaml.safe_load(node.config_file.read_text())
@@ -102,17 +104,17 @@ class Partition:
             node.config_file.write_text(yaml.safe_dump(config | sections))
 
     def isolate(self, nodes: Iterable[LocalNode]) -> None:
-        """Each of these nodes is alone."""
+        """Isolate each of these nodes from all others."""
         for node in nodes:
             self._relays[node.node_id].cut()
 
     def heal(self) -> None:
-        """Everyone reaches everyone."""
+        """Heal all partitions."""
         for relay in self._relays.values():
             relay.heal()
 
     def close(self) -> None:
-        """End the relays."""
+        """Close the relays."""
         for relay in self._relays.values():
             relay.close()
 
@@ -124,7 +126,11 @@ class Partition:
 def partitionable_cluster(
     count: int, seal: Mapping[str, Any], prepare=lambda _cluster: None, **sections: Any
 ) -> Iterator[tuple[Running, Partition]]:
-    """A running, unsealed cluster that can be parted. seal, sections: of node.yaml. prepare: see `started_cluster`."""
+    """A running, unsealed cluster that can be partitioned.
+
+    seal, sections: of node.yaml.
+    prepare: see `started_cluster`.
+    """
     partition = Partition()
 
     def prepare_all(cluster: LocalCluster) -> None:

@@ -1,4 +1,4 @@
-"""Peer networks on loopback with real certificates, and strangers to annoy them."""
+"""Peer networks on loopback with real certificates, and misbehaving clients and servers."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ PATIENCE_S = 20.0
 
 
 def patient(**limits: Any) -> PeerLimits:
-    """Limits by which no session ends because this machine is busy."""
+    """Return limits under which no session times out on a busy machine."""
     patience = {
         "connect_timeout_s": PATIENCE_S,
         "handshake_timeout_s": PATIENCE_S,
@@ -83,7 +83,7 @@ class Certs:
         return PeerTls(folder / f"{node_id}.crt", folder / f"{node_id}.key", self.good / "ca.crt")
 
     def context(self, node_id: str, kind: Kind | None, directory: Path | None = None, *, server: bool = False) -> Any:
-        """A TLS context as another program would make it, with no checks of its own unless it serves."""
+        """Return a TLS context like a third-party program's. It verifies the peer only as a server."""
         folder = directory or self.good
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server else ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
@@ -96,7 +96,7 @@ class Certs:
 
 @dataclass
 class Node:
-    """A peer network and what it told its consensus module."""
+    """A peer network and the events that it reported to consensus."""
 
     network: PeerNetwork
     node_id: str
@@ -133,7 +133,7 @@ async def node(
 
 @contextlib.asynccontextmanager
 async def cluster(certs: Certs, *node_ids: str, limits: PeerLimits | None = None) -> AsyncIterator[list[Node]]:
-    """Started nodes that all have each other for peers and are all connected."""
+    """Start a fully connected set of nodes."""
     async with contextlib.AsyncExitStack() as stack:
         nodes = [await stack.enter_async_context(node(certs, node_id, limits=limits)) for node_id in node_ids]
         addresses = {made.node_id: made.network.address for made in nodes}
@@ -148,7 +148,7 @@ async def cluster(certs: Certs, *node_ids: str, limits: PeerLimits | None = None
 
 @dataclass
 class Stranger:
-    """A connection made by hand."""
+    """A raw connection to a peer port."""
 
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter
@@ -189,7 +189,7 @@ async def stranger(
 
 @contextlib.asynccontextmanager
 async def impostor(context: ssl.SSLContext, serve: Callable[[Stranger], Awaitable[None]]) -> AsyncIterator[str]:
-    """A hand-made server in a peer's place; gives its address."""
+    """Run a fake server in place of a peer, and yield its address."""
     tasks: set[asyncio.Task[None]] = set()
 
     async def session(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -208,7 +208,7 @@ async def impostor(context: ssl.SSLContext, serve: Callable[[Stranger], Awaitabl
         yield f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
     finally:
         server.close()
-        # Connections accepted last, whose handshakes asyncio goes on with in tasks of its own.
+        # asyncio continues the handshakes of the last accepted connections in its own tasks.
         accepting = {task for task in asyncio.all_tasks() if "_accept_connection2" in repr(task.get_coro())}
         if accepting:
             await asyncio.wait(accepting)
@@ -219,5 +219,5 @@ async def impostor(context: ssl.SSLContext, serve: Callable[[Stranger], Awaitabl
 
 
 def closed_port() -> str:
-    """An address on which nobody listens."""
+    """Return the address of a closed port."""
     return f"127.0.0.1:{free_ports(1)[0]}"

@@ -1,4 +1,4 @@
-"""People who ask for what a rule wants a code or approval for, and those who approve it."""
+"""Requesters and approvers, for tests of MFA and control groups."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def rule(condition: str, path: str = "secret/data/*", capabilities: str = '"read
 
 
 class People:
-    """A cluster with Ada, who asks, and others who approve."""
+    """A cluster with the requester Ada and several approvers."""
 
     def __init__(self, node: CoreNode) -> None:
         self.node = node
@@ -41,7 +41,7 @@ class People:
         return await self.node.core.handle(self.node.request(operation, path, data, token=self.tokens[name], **more))
 
     async def waiting(self, *request: Any, **more: Any) -> dict[str, Any]:
-        """What stands for the answer to a request that takes approval."""
+        """Send a request that needs approval, and return its `wrap_info`."""
         answer = await self.ask(*request, **more)
         assert answer.wrap_info is not None
         return answer.wrap_info
@@ -55,7 +55,7 @@ class People:
         return bool(answer.data["approved"])
 
     async def phone(self, name: str) -> tuple[str, Key]:
-        """The second factor "phone", and its key for one of them."""
+        """Create the MFA method "phone", and return one user's key."""
         node, made = self.node, {"issuer": "A", "method_name": "phone"}
         method = (await node.ask("update", "identity/mfa/method/totp", made))["method_id"]
         asked = {"method_id": method, "entity_id": self.entities[name]}

@@ -1,4 +1,4 @@
-"""The sample requests of the PKI engine, for the conformance kit, and a request to sign."""
+"""Conformance samples for the PKI engine, and a CSR."""
 
 from collections.abc import Sequence
 
@@ -20,7 +20,7 @@ def request(common_name: str, *dns: str, kind: str = "ec", bits: int = 256) -> s
 
 
 def authority(common_name: str) -> tuple[str, str]:
-    """An authority's certificate and its key, in PEM."""
+    """A CA certificate and its key, in PEM."""
     private = keys.new_key("ec", 256)
     plan = certificates.CertificateTemplate(
         public=keys.public_of(private),
@@ -49,7 +49,7 @@ _REQUEST = request("web.example.com")
 _ID = f"1-{'0' * 32}"
 _BY_ACME = ("new-account", "account/1", "key-change", "new-order", "orders", f"order/{_ID}", f"order/{_ID}/finalize",
            f"order/{_ID}/cert", f"authorization/{_ID}", f"challenge/{_ID}/http-01", "revoke-cert")  # fmt: skip
-"""Refused for want of a signature; what they do is tried with a client of ACME."""
+"""The samples for these paths are unsigned and are rejected. Tests with an ACME client cover them."""
 
 _BUNDLES = ("issuers/import/cert", "issuers/import/bundle", "config/ca")
 _ROOT = {"common_name": "Root", "key_type": "ec", "issuer_name": "first"}
@@ -100,7 +100,7 @@ MANAGED = [
 
 
 class OneDirectory(PkiEngine):
-    """With one directory of ACME: the others have the same handlers, and four times as many samples would take long."""
+    """Has only one ACME directory. The others share its handlers, and would quadruple the samples."""
 
     def paths(self) -> Sequence[PathSpec]:
         return [path for path in super().paths() if "/acme/" not in path.pattern]

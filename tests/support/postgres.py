@@ -1,4 +1,4 @@
-"""A PostgreSQL server on loopback in a folder of its own. Its tests fail where it is missing."""
+"""A PostgreSQL server on loopback, in a temporary folder."""
 
 from __future__ import annotations
 
@@ -46,12 +46,12 @@ class Postgres:
 
     @property
     def url(self) -> str:
-        """As it is configured."""
+        """The connection_url."""
         return f"postgresql://{{{{username}}}}:{{{{password}}}}@{self._address}:{self.port}/postgres?sslmode=disable"
 
     @property
     def config(self) -> dict[str, object]:
-        """What is written to config/<name>."""
+        """The parameters of config/<name>."""
         connection = {"plugin_name": "postgresql-database-plugin", "connection_url": self.url}
         return {**connection, "allowed_roles": "*", "username": ADMIN, "password": PASSWORD}
 
@@ -68,7 +68,7 @@ class Postgres:
         self._run("pg_ctl", "stop", "-w", "-m", "immediate", "-D", f"{self._folder}/data")
 
     def cpu_s(self) -> float:
-        """The processor time that it has used so far, sessions that have ended included, in seconds."""
+        """Return the server's CPU time in seconds, including closed sessions."""
         pid = int((self._folder / "data/postmaster.pid").read_text().split()[0])
         ticks = 0
         for process in family([pid]):
@@ -85,13 +85,13 @@ class Postgres:
         )  # fmt: skip
 
     def sql(self, text: str, *, user: str = ADMIN, password: str = PASSWORD) -> Sequence[tuple[object, ...]]:
-        """What a user gets. Raises OperationalError for one who may not log in."""
+        """Run SQL as a user and return the result. Raises OperationalError if the user may not log in."""
         with self.connect(user, password) as connection:
             cursor = connection.execute(text.encode())
             return cursor.fetchall() if cursor.description else ()
 
     def users(self) -> set[str]:
-        """Those that the engine made."""
+        """Return the users that the engine created."""
         return {str(name) for (name,) in self.sql("SELECT rolname FROM pg_roles WHERE rolname LIKE 'v-%'")}
 
     def log(self) -> str:
@@ -108,7 +108,7 @@ class Postgres:
 
 @contextlib.contextmanager
 def postgres(address: str = "127.0.0.1", port: int = 0, *, tls: bool = False) -> Iterator[Postgres]:
-    """A server that runs, and is gone at the end. port: 0 for one that is free."""
+    """Run a server, and remove it afterwards. port: 0 for any free port."""
     folder = Path(tempfile.mkdtemp(prefix="holdfast-postgres-"))
     try:
         server = Postgres(folder, address, port or free_ports(1)[0], tls=tls)

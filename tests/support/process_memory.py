@@ -1,4 +1,4 @@
-"""Looks for bytes in the memory of another process: what a debugger, a core dump or a swapped page would give away.
+"""Searches another process's memory for bytes that a debugger, a core dump or swap would expose.
 
 Reading the memory of a process that is not dumpable needs CAP_SYS_PTRACE, which root has.
 """
@@ -11,8 +11,10 @@ _UNTOUCHED = bytes(CHUNK_BYTES)
 
 
 def find(pid: int, needles: Mapping[str, bytes]) -> dict[str, int]:
-    """How often each needle, which is not all zeros, is found, by name. Raises PermissionError when the memory may not
-    be read."""
+    """Count the occurrences of each needle, by name.
+
+    A needle must not be all zeros. Raises PermissionError if the memory cannot be read.
+    """
     overlap = max(len(needle) for needle in needles.values()) - 1
     found = dict.fromkeys(needles, 0)
     with Path(f"/proc/{pid}/mem").open("rb", buffering=0) as memory:
@@ -36,7 +38,7 @@ def find(pid: int, needles: Mapping[str, bytes]) -> dict[str, int]:
 
 
 def _count(window: bytes, needle: bytes, seen: int) -> int:
-    """Occurrences that do not lie wholly in the first `seen` bytes, which were looked at before."""
+    """Count the occurrences that extend beyond the first `seen` bytes, which were already searched."""
     count, at = 0, window.find(needle)
     while at >= 0:
         count += at + len(needle) > seen

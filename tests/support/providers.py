@@ -1,4 +1,4 @@
-"""What tests of seal providers share."""
+"""Shared helpers for tests of seal providers."""
 
 import asyncio
 import itertools
@@ -23,7 +23,7 @@ def binding_of(kind: str, *, cluster_id: str = "c-1", name: str = "one") -> Bind
 
 
 def failure_of(provider: Provider, binding: Binding, blob: bytes | None = None, *, secret: str = "") -> ProviderError:
-    """How wrapping fails, or with a blob, unwrapping it. No message holds the secret."""
+    """Return the error from wrapping, or from unwrapping a blob. Its message must not contain the secret."""
 
     def attempt() -> bytes:
         return provider.wrap(KEY, binding) if blob is None else provider.unwrap(blob, binding)
@@ -35,10 +35,12 @@ def failure_of(provider: Provider, binding: Binding, blob: bytes | None = None, 
 
 
 class Vault:
-    """A provider that a test holds in its hand: XOR under a key. It keeps no secret; who is asked when is what counts.
+    """A fake provider for testing which calls happen when. It uses XOR and is not secure.
 
-    key: changes what it opens. failing: raised instead of an answer. gate: when set, its calls wait for it. answering:
-    takes the place of the answer to that operation.
+    key: determines which blobs it can unwrap.
+    failing: raised instead of a response.
+    gate: if set, calls wait for it.
+    answering: overrides the response to an operation.
     """
 
     def __init__(self) -> None:
@@ -125,7 +127,7 @@ def spec(name: str, priority: int = 1) -> Spec:
 
 
 async def eventually(condition: Callable[[], bool]) -> None:
-    """Wait until something is so; whoever calls has a deadline."""
+    """Wait for a condition. The caller sets the deadline."""
     for _ in itertools.count():
         if condition():
             return

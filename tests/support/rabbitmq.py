@@ -27,7 +27,7 @@ class RabbitMq:
     url: str
 
     def ask(self, path: str, user: str = ADMIN, password: str = PASSWORD) -> Any:
-        """What is at a path of the API; None for what is not there. Raises PermissionError."""
+        """Return the management API's response for a path, or None if it is not found. Raises PermissionError."""
         shown = b64encode(f"{user}:{password}".encode()).decode()
         request = urllib.request.Request(f"{self.url}/api/{path}", headers={"Authorization": f"Basic {shown}"})
         try:
@@ -45,7 +45,7 @@ class RabbitMq:
 
 @contextmanager
 def rabbitmq(folder: Path) -> Iterator[RabbitMq]:
-    """One that answers, ended at the end."""
+    """Run a broker until the block ends."""
     program = require("rabbitmq-server")
     installed = Path(program).parents[1]
     amqp, web, between, names = free_ports(4)
@@ -68,7 +68,7 @@ def rabbitmq(folder: Path) -> Iterator[RabbitMq]:
         "RABBITMQ_CONFIG_FILE": f"{folder}/rabbitmq.conf", "RABBITMQ_ENABLED_PLUGINS_FILE": f"{folder}/plugins",
         "RABBITMQ_MNESIA_BASE": f"{folder}/data", "RABBITMQ_LOG_BASE": f"{folder}/log",
         "RABBITMQ_NODENAME": f"rabbit{web}@localhost", "RABBITMQ_DIST_PORT": str(between),
-        # Erlang's name server, which would otherwise be a daemon on all addresses, and stay.
+        # Erlang's name server would otherwise daemonize, listen on all addresses and outlive the test.
         "ERL_EPMD_ADDRESS": "127.0.0.1", "ERL_EPMD_PORT": str(names),
         "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1} +S 2:2",
     }  # fmt: skip

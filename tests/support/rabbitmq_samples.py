@@ -1,4 +1,4 @@
-"""The sample requests of the RabbitMQ engine, for the conformance kit, with a broker that is a set."""
+"""Conformance samples for the RabbitMQ engine, with an in-memory fake broker."""
 
 from holdfast.core.plugin.conformance import Conformance, Sample
 from holdfast.core.plugin.side_effects import Deadline, NothingDone

@@ -1,4 +1,4 @@
-"""RaftNodes in one event loop, joined by links that deliver in the next turn of the loop."""
+"""RaftNodes in one event loop, connected by links that deliver in the next loop iteration."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class LoopLinks:
 
 
 class LoopNetwork:
-    """Who can reach whom."""
+    """The connectivity between the nodes."""
 
     def __init__(self) -> None:
         self.ends: dict[str, LoopLinks] = {}
@@ -62,7 +62,7 @@ class LoopNetwork:
             end.on_message(sender, payload)
 
     def settle(self) -> None:
-        """Bring sessions up and down as the nodes' wishes and the cuts say, in the next turn of the loop."""
+        """Open and close sessions to match the peer lists and partitions, in the next loop iteration."""
         if not self._settling:
             self._settling = True
             asyncio.get_running_loop().call_soon(self._settle)
@@ -75,7 +75,7 @@ class LoopNetwork:
                     self._settle_session(self.ends[a], b)
 
     def _settle_session(self, dialler: LoopLinks, peer: str) -> None:
-        """A session carries one way: from who dials to a node that knows the dialler or is in no cluster yet."""
+        """A session is one-way. Its receiver must know the sender or not belong to a cluster yet."""
         receiver = self.ends[peer]
         welcome = dialler.node_id in receiver.wanted or not receiver.wanted
         wanted = peer in dialler.wanted and welcome and not {peer, dialler.node_id} & self.cut
@@ -87,7 +87,7 @@ class LoopNetwork:
             dialler.on_disconnected(peer)
 
     def isolate(self, *node_ids: str) -> None:
-        """Cut these nodes off from everyone; nobody when none is named."""
+        """Isolate these nodes from all others. Without arguments, heal the partition."""
         self.cut = set(node_ids)
         self.settle()
 
@@ -131,7 +131,7 @@ class LoopCluster:
         return node
 
     def runtime(self, node_id: str) -> Runtime:
-        """What a node is given of the outside world."""
+        """Return a node's Runtime."""
         return Runtime(
             monotonic=asyncio.get_running_loop().time,
             rng=random.Random(node_id),
@@ -143,7 +143,7 @@ class LoopCluster:
             await self.start(member.node_id)
 
     async def kill(self, node_id: str) -> None:
-        """End a node as a loss of power does."""
+        """Stop a node with a simulated power loss."""
         node = self.nodes.pop(node_id)
         self.network.gone(node_id)
         await node.stop()
@@ -167,8 +167,10 @@ class LoopCluster:
         return found[0]
 
     async def leader_that_reached(self, *names: str) -> RaftNode:
-        """The leader, once these nodes, or all others, could take over from it: a transfer and the removal of a member
-        are refused before."""
+        """Return the leader once these nodes, or all others, could take over.
+
+        Until then, leadership transfers and member removals are rejected.
+        """
         leader = await self.leader()
         wanted = set(names) or {name for name, node in self.nodes.items() if node is not leader}
 
@@ -182,7 +184,7 @@ class LoopCluster:
         return leader
 
     async def write(self, batch: Batch) -> None:
-        """As a client does it: once more when a busy machine has had the nodes elect another leader meanwhile."""
+        """Write like a client, retrying if a busy machine causes a leader change."""
 
         async def written() -> bool:
             await (await self.leader()).propose(batch, timeout_s=DEADLINE_S)
@@ -226,7 +228,7 @@ async def until_async(condition: Callable[[], Awaitable[bool]]) -> None:
 
 @asynccontextmanager
 async def running(initial: str = "abc", **options: Any) -> AsyncIterator[LoopCluster]:
-    """A new cluster, stopped in the end."""
+    """Run a new cluster until the block ends."""
     cluster = LoopCluster(initial, **options)
     await cluster.start_all()
     try:
@@ -237,7 +239,7 @@ async def running(initial: str = "abc", **options: Any) -> AsyncIterator[LoopClu
 
 @asynccontextmanager
 async def healthy(initial: str = "abc", **options: Any) -> AsyncIterator[LoopCluster]:
-    """A new cluster, in which no node may meet a fatal error."""
+    """Run a new cluster, and fail if any node has a fatal error."""
     async with running(initial, **options) as cluster:
         yield cluster
         assert not cluster.fatal

@@ -1,4 +1,4 @@
-"""One consensus machine alone with the test, which plays its peers, its clock and its disk."""
+"""A single Raft machine whose peers, clock and disk the test controls."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ M = TypeVar("M")
 
 
 def member(node_id: str, *, voter: bool = True) -> Member:
-    """A member with made-up addresses."""
+    """A member with placeholder addresses."""
     return Member(
         node_id=node_id, cluster_address=f"{node_id}.test:8201", api_address=f"{node_id}.test:8200", voter=voter
     )
@@ -96,10 +96,11 @@ class RecordingLinks:
 
 
 class Alone:
-    """Machine "a" of a cluster whose other members are played by the test.
+    """Machine "a" of a cluster whose other members the test simulates.
 
-    Syncs happen when the test says `sync()`, unless `auto_sync`. fresh: its disk has lived through nothing yet.
-    just_started: it holds its votes back still, as it does after every start.
+    auto_sync: sync without waiting for `sync()`.
+    fresh: the disk is new.
+    just_started: the node still withholds its votes, as after every start.
     """
 
     def __init__(
@@ -164,30 +165,30 @@ class Alone:
             on_done(None)
 
     def sync(self) -> None:
-        """Let the disk finish everything it has been given."""
+        """Complete all pending disk jobs."""
         jobs, self.jobs = self.jobs, []
         for job, on_done in jobs:
             job()
             on_done(None)
 
     def tick(self, *, times: int = 3) -> None:
-        """As many ticks as what has happened needs, as when some time has passed between them."""
+        """Run as many ticks as the pending events need, as if time passed between them."""
         for _ in range(times):
             self.machine._request_maintenance()
             self.machine.doTick()
 
     def advance(self, seconds: float) -> None:
-        """Let time pass in one go, then tick."""
+        """Advance the clock in one step, then tick."""
         self.now_s += seconds
         self.tick()
 
     def hear(self, peer: str, message: Message) -> None:
-        """A message from a peer, then ticks."""
+        """Deliver a message from a peer, then tick."""
         self.transport.receive(peer, messages.encode(message))
         self.tick()
 
     def take(self, kind: type[M], peer: str | None = None) -> list[M]:
-        """The messages of one kind sent so far (to a peer); they are forgotten."""
+        """Remove and return the sent messages of one type, optionally only those to one peer."""
         taken = [m for to, m in self.links.sent if isinstance(m, kind) and peer in (None, to)]
         self.links.sent = [(to, m) for to, m in self.links.sent if not (isinstance(m, kind) and peer in (None, to))]
         return taken
@@ -199,7 +200,7 @@ class Alone:
         return taken[0]
 
     def restarted(self, *, journal_kept: int = 0, state_kept: int = 0, **options: Any) -> Alone:
-        """The node after a loss of power."""
+        """Return the node as it is after a power loss."""
         return Alone(
             journal_store=self.journal_store.crash(unsynced_kept=journal_kept),
             state_store=self.home.store.crash(unsynced_kept=state_kept),
@@ -207,10 +208,10 @@ class Alone:
             **options,
         )
 
-    # Short stories
+    # Common sequences
 
     def become_leader(self) -> None:
-        """Win an election with b's votes, then forget what was sent. The no-op is not acknowledged yet."""
+        """Win an election with b's votes, then clear the sent messages. The no-op is not acknowledged yet."""
         self.advance(2.0)
         asked = self.take(messages.PreVote, "b")[-1]
         self.hear("b", messages.PreVoteReply(self.machine.term, asked.term, granted=True))
@@ -260,7 +261,7 @@ class Alone:
         )
 
     def prove_contact(self, leader: str = "b") -> None:
-        """Answer the question with which a follower makes sure that what it hears is not old."""
+        """Respond to the probe with which a follower verifies that the leader's messages are fresh."""
         for asked in self.take(ReadIndex, leader):
             self.hear(leader, ReadIndexReply(self.machine.term, asked.question, 0))
 

@@ -1,6 +1,4 @@
-"""One seed's life of a simulated cluster: clients that write and read, everything that goes wrong meanwhile, and what
-must be true in the end (tests/simulation/DESIGN.md).
-"""
+"""One seeded run of a simulated cluster: clients, faults and final checks (tests/simulation/DESIGN.md)."""
 
 from __future__ import annotations
 
@@ -18,22 +16,22 @@ from holdfast.cluster.raft.timing import Limits, Timing
 __all__ = ["SECONDS", "Story", "Violation"]
 
 SECONDS = 6.0
-"""How long trouble lasts in the schedules of `make check` and `make simulate`."""
+"""The duration of the fault phase in `make check` and `make simulate`."""
 
 LONG_SECONDS = 40.0
-"""How long it lasts in one life of fifty, in which disks hang for long as well."""
+"""The duration in one run of fifty, which also has long disk stalls."""
 
 LONG_GRACE_S = 100.0
-"""How long nodes keep their keys without a quorum in one life of seven: an operator may have them keep them."""
+"""The quorum-loss grace period in one run of seven, because an operator may configure nodes to stay unsealed."""
 
 CONVERGES_S = 20.0
-"""How soon a cluster in which everything works again agrees on everything."""
+"""The time limit for a healed cluster to converge."""
 
 SERVES_S = 5.0
-"""How soon such a cluster answers a write and a read at every member."""
+"""The time limit for a healed cluster to serve a write, and a read on every member."""
 
 RUNS_S = 0.3
-"""How long a process that was stopped must have run before it counts as running."""
+"""How long a resumed process must run before it counts as running."""
 
 SMALL = Limits(
     log_tail=8,
@@ -65,10 +63,10 @@ TIMES = Timing(
 
 
 class Story:
-    """One seed's life of a cluster."""
+    """One seeded simulation run."""
 
     def __init__(self, seed: int, *, hashed: bool = False, grace_s: float | None = None) -> None:
-        """grace_s: how long nodes keep their keys without a quorum; None for what the seed says."""
+        """grace_s: the quorum-loss grace period; None to derive it from the seed."""
         self.seed = seed
         self._grace_s = grace_s or (LONG_GRACE_S if seed % 7 == 6 else GRACE_S)
         self.seconds = LONG_SECONDS if seed % 50 == 9 else SECONDS
@@ -101,14 +99,14 @@ class Story:
 
     @property
     def reads(self) -> int:
-        """Linearizable reads that were answered."""
+        """The completed linearizable reads."""
         return self.clients.reads
 
     def _started(self, world: World, process: Process) -> None:
         self.fronts[process.node_id] = Front(world, process, grace_s=self._grace_s)
 
     def _unseal(self) -> None:
-        """Somebody unseals the nodes, one now and one then."""
+        """Unseal the nodes at different times, as an operator would."""
         for front in list(self.fronts.values()):
             process = front.process
             if process.alive and front.keys.sealed and (not self.faults.active or self.world.random.random() < 0.5):
@@ -116,7 +114,7 @@ class Story:
         self.world.after(0.08, self._unseal)
 
     def play(self, *, seconds: float | None = None) -> None:
-        """Let it all happen, heal, and check. Raises Violation."""
+        """Run the workload and faults, heal, and check. Raises Violation."""
         self.world.after(0.5, self.clients.begin)
         self.world.after(1.0, self.faults.begin)
         self.world.run(self.seconds if seconds is None else seconds)
@@ -134,8 +132,10 @@ class Story:
         self._check_history()
 
     def _lose_a_minority(self) -> None:
-        """Some nodes are dead for good, and every membership that may be in force keeps a majority that can vote: a
-        disk that no leader has reached yet gives no vote (cluster/raft/DESIGN.md, "Replaced disks")."""
+        """Kill some nodes permanently, leaving a voting majority in every membership that may be in force.
+
+        A node whose disk no leader has reached yet cannot vote (cluster/raft/DESIGN.md, "Replaced disks").
+        """
         world = self.world
         voter_sets: set[tuple[str, ...]] = set()
         for process in world.processes.values():
@@ -153,7 +153,7 @@ class Story:
         world.gone = frozenset(gone)
 
     def _living(self, leader: Process) -> list[str]:
-        """The members that are not dead for good."""
+        """The members that were not killed permanently."""
         return [name for name in leader.machine.log.configurations.peers if name not in self.world.gone]
 
     def _come_together(self) -> None:
@@ -194,7 +194,7 @@ class Story:
         if not self.world.run(SERVES_S, until=taken):
             raise Violation(f"no write was taken {SERVES_S} s after everything was mended")
         for node_id in self._living(leader):
-            for _ in range(2):  # a node that notices late that it had lost the quorum refuses once, and is unsealed
+            for _ in range(2):  # a node that detects a quorum loss late rejects one request, and is then unsealed
                 answers = [self.clients.read(node_id, register) for register in REGISTERS]
                 if self.world.run(SERVES_S / 2, until=lambda waited=answers: all(waited)):  # type: ignore[misc]
                     break
@@ -216,10 +216,10 @@ class Story:
         if len(digests) != 1:
             raise Violation("state digests differ")
 
-    # For whoever reads a failure
+    # Failure reports
 
     def told(self, error: BaseException, *, last: int = 60) -> str:
-        """What happened before an error, and how to see it again."""
+        """Describe the events before an error, and how to reproduce it."""
         lines = self.world.trace.lines(last)
         return "\n".join(
             [
@@ -232,7 +232,7 @@ class Story:
 
 
 def lived(seed: int, **options: Any) -> Story:
-    """A seed's life. Raises AssertionError with its trace when it breaks a promise."""
+    """Run one seed. Raises AssertionError with the trace if an invariant is violated."""
     story = Story(seed, **options)
     try:
         story.play()

@@ -1,7 +1,7 @@
-"""A world for the consensus machine: virtual time, a seeded network, disks that forget, processes that stop.
+"""The Raft simulator: virtual time, a seeded network, disks that lose unsynced writes, and process faults.
 
-The machines, journals and state machines are the product's own; only time, links, disks and the worker thread are
-played. Everything is drawn from one seeded generator, so a seed replays exactly.
+Consensus machines, journals and state machines are the product's. Only time, links, disks and the worker thread are
+simulated. All randomness comes from one seeded generator, so a seed replays exactly.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ from holdfast.proto.errors import Diverged, Fatal, OutcomeUnknown
 __all__ = ["CLOCK_SPREAD", "Chance", "Clock", "Died", "Process", "Queue", "Violation", "World"]
 
 CLOCK_SPREAD = CLOCK_ERROR
-"""How much faster or slower than the world a node's clock may run: as much as a lease allows for."""
+"""The maximum drift of a node's clock, which is the drift that a leader lease tolerates."""
 
 
 BEGINS_S = 100.0
-"""The time at which every world begins."""
+"""The start time of every simulation."""
 
 
 class Died(BaseException):
@@ -48,7 +48,7 @@ class Died(BaseException):
 
 
 class Clock:
-    """A node's monotonic clock: its own beginning, its own speed."""
+    """A node's monotonic clock, with its own offset and rate."""
 
     def __init__(self, world: World, *, begins_s: float, rate: float) -> None:
         self._world = world
@@ -60,13 +60,13 @@ class Clock:
         return self._own_s + (self._world.now_s - self._then_s) * self.rate
 
     def drift(self, rate: float) -> None:
-        """Run at another speed from now on."""
+        """Change the clock's rate."""
         self._own_s, self._then_s = self(), self._world.now_s
         self.rate = rate
 
 
 class Queue(enum.Enum):
-    """Where something waits for a process that is stopped."""
+    """A queue of events for a paused process."""
 
     PEERS = "sockets of members, and the worker's pipe"
     CLIENTS = "sockets of clients"
@@ -75,8 +75,11 @@ class Queue(enum.Enum):
 
 @dataclass
 class Process:
-    """One life of a node. sessions: by receiver, the number of the session to it. waiting: what a stopped process will
-    do when it runs again."""
+    """A node's process, from start to crash.
+
+    sessions: the session number for each receiver.
+    waiting: the events that a paused process handles when it resumes.
+    """
 
     node_id: str
     machine: Raft
@@ -94,15 +97,16 @@ class Process:
 
     @property
     def name(self) -> str:
-        """By which others know it. The copy of a machine has the name of the first (see `World.copy_machine`)."""
+        """The node ID that peers see. A clone has the ID of its original (see `World.copy_machine`)."""
         return self.node_id.lower()
 
 
 class World:
     """Nodes, network, disks and time. `pool` names all nodes that may exist, `initial` the first members.
 
-    released: nodes that run the released version still; each may be upgraded whenever it starts again.
-    on_start: told of every process that begins. clock_spread: see CLOCK_SPREAD; 0 gives every node the world's time.
+    released: nodes that still run the released version; each may be upgraded at any restart.
+    on_start: called for every new process.
+    clock_spread: see CLOCK_SPREAD; 0 gives every node the world's time.
     tolerances_s: each start of a node draws its `Timing.silence_tolerance_s` from these.
     """
 
@@ -151,7 +155,7 @@ class World:
         self.slow_disks: dict[str, float] = {}
         self.stuck_disks: set[str] = set()
         self.gone: frozenset[str] = frozenset()
-        """Nodes that stay dead, whoever wants to start them."""
+        """The nodes that are permanently down and cannot be restarted."""
         self.processes: dict[str, Process] = {}
         self.stores = {node_id: (MemoryStore(), MemoryHome()) for node_id in pool}
         self.contents: dict[bytes, list[tuple[bytes, bytes]]] = {}
@@ -161,11 +165,11 @@ class World:
             self.start(node_id)
         self.after(0.0, self.network.keep_sessions)
 
-    # What the parts hold
+    # Component state
 
     @property
     def chance(self) -> Chance:
-        """How badly the network behaves."""
+        """The network's fault probabilities."""
         return self.network.chance
 
     @chance.setter
@@ -174,7 +178,7 @@ class World:
 
     @property
     def blocked(self) -> set[tuple[str, str]]:
-        """Directions in which nothing arrives."""
+        """The blocked link directions."""
         return self.network.blocked
 
     @blocked.setter
@@ -183,12 +187,12 @@ class World:
 
     @property
     def applied(self) -> dict[int, tuple[Entry, list[Outcome]]]:
-        """What was applied at each index."""
+        """The applied entry at each index."""
         return self.checks.applied
 
     @property
     def leaders(self) -> dict[int, str]:
-        """Who led in each term."""
+        """The leader of each term."""
         return self.checks.leaders
 
     def check_logs(self) -> None:
@@ -199,7 +203,7 @@ class World:
     # Time
 
     def after(self, delay_s: float, event: Callable[[], None]) -> None:
-        """Do something later."""
+        """Schedule a callback."""
         self._at(self.now_s + delay_s, event)
 
     def _at(self, time_s: float, event: Callable[[], None]) -> None:
@@ -207,7 +211,7 @@ class World:
         heapq.heappush(self._events, (time_s, self._sequence, event))
 
     def run(self, seconds: float, *, until: Callable[[], bool] = lambda: False) -> bool:
-        """Let time pass. True when `until` came about."""
+        """Advance time, and return whether `until` became true."""
         end = self.now_s + seconds
         while self._events and self._events[0][0] <= end:
             self.now_s, _, event = heapq.heappop(self._events)
@@ -261,9 +265,10 @@ class World:
         self.after(self.random.random() * 0.01, lambda: self._timer(process))
 
     def copy_machine(self, node_id: str) -> str:
-        """Start an image of a machine beside it: the same disk, name and certificate at another address. It dials the
-        members; they dial the address that they know, which is the first one's. Returns what the copy is called
-        here."""
+        """Start a clone with the same disk, name and certificate at another address, and return its simulator name.
+
+        The clone connects to the members, which still connect to the original.
+        """
         copy = node_id.upper()
         journal_store, home = self.stores[node_id]
         self.stores[copy] = MemoryStore.of(journal_store.durable), MemoryHome(MemoryStore.of(home.store.durable))
@@ -282,11 +287,11 @@ class World:
         return ReleasedRaft if node_id in self.released else Raft
 
     def clock_rate(self) -> float:
-        """How fast a clock may run."""
+        """Draw a clock rate."""
         return 1.0 + self.clock_spread * (2.0 * self.random.random() - 1.0)
 
     def crash(self, node_id: str) -> None:
-        """A loss of power: what was not synced may be lost, whole writes at a time; all of it where a sync failed."""
+        """Simulate a power loss. Unsynced writes may be lost, each atomically. After a failed sync, all are lost."""
         process = self.processes.pop(node_id)
         process.alive = False
         self.trace.note(node_id, "loses power")
@@ -301,7 +306,7 @@ class World:
         )
 
     def _install_step(self, node_id: str, step: str) -> None:
-        """Between the steps of an install the power may go."""
+        """Possibly inject a power loss between the steps of a snapshot install."""
         self.installs += 1
         if step == "after":
             self.trace.count("snapshot installed", node_id)
@@ -328,8 +333,10 @@ class World:
             self._step(process, step)
 
     def _resume(self, process: Process) -> None:
-        """What waited is done, each queue in the order in which it came. Which socket is read first is anybody's guess,
-        and timers come after sockets, as in asyncio's loop."""
+        """Process the queued events, each queue in order.
+
+        Sockets are read in random order and before timers, as in asyncio.
+        """
         if process.paused_until_s > self.now_s:
             self._at(process.paused_until_s, lambda: self._resume(process))
             return
@@ -350,7 +357,7 @@ class World:
         self.checks.look(process)
 
     def _ended(self, process: Process, error: Fatal) -> None:
-        """The machine gave up, and its process ends: it must have a reason."""
+        """Stop the process after a fatal error, which must have a legitimate cause."""
         if isinstance(error.__cause__, Violation):
             raise error.__cause__
         self.stopped[process.node_id] = error
@@ -362,7 +369,7 @@ class World:
         self.after(self.random.random(), lambda: self._start_again(process.node_id))
 
     def _start_again(self, node_id: str) -> None:
-        """The service manager starts what has ended; a node that was condemned refuses."""
+        """Restart an exited node, as a service manager would. A condemned node does not start."""
         if node_id not in self.processes and node_id not in self.gone:
             try:
                 self.start(node_id)
@@ -384,7 +391,7 @@ class World:
         self._rest(process)
 
     def _rest(self, process: Process) -> None:
-        """Have the timer go off when the machine needs it, or a little later."""
+        """Schedule the timer for the machine's next deadline, or slightly later."""
         due_s = process.machine.due_s
         if process.alive and due_s < process.timer_due_s:
             process.timer_due_s = due_s
@@ -393,7 +400,7 @@ class World:
             self.after(wait_s, lambda: self._timer_of(process, due_s))
 
     def _timer_of(self, process: Process, due_s: float) -> None:
-        if due_s == process.timer_due_s:  # else an earlier one took its place
+        if due_s == process.timer_due_s:  # otherwise an earlier timer replaced it
             self._timer(process)
 
     def _wake(self, process: Process) -> None:
@@ -407,14 +414,16 @@ class World:
         self._rest(process)
 
     def free_disk(self, node_id: str) -> None:
-        """A disk that hung works again."""
+        """Resume a stalled disk."""
         self.stuck_disks.discard(node_id)
         if node_id in self.processes:
             self.processes[node_id].worker.go_on()
 
     def provide(self, process: Process, sha256: bytes) -> None:
-        """Prepare the records of a snapshot file (`contents`) beside a node's state, for a restore. Refused while an
-        entry waits for other ones, as `cluster/snapshot` does. A step of the process."""
+        """Stage a snapshot's records (`contents`) on a node for a restore, as a step of its process.
+
+        As in `cluster/snapshot`, this is rejected while an entry waits for another snapshot.
+        """
         if process.machine.restores.wanted not in (b"", sha256):
             return
         if (earlier := process.machine.restores.drop()) is not None:
@@ -427,7 +436,7 @@ class World:
         process.machine.prepare_content(sha256, content)
 
     def leader(self) -> Process | None:
-        """A process that believes that it leads, the one of the highest term."""
+        """Return the process with the highest term among those that consider themselves leader."""
         leaders = [p for p in self.processes.values() if p.machine.role is Role.LEADER]
         return max(leaders, key=lambda p: p.machine.term, default=None)
 

@@ -1,4 +1,4 @@
-"""A TCP relay that records every byte it passes on: what a listener on the network between two nodes would see."""
+"""A TCP relay that records all traffic, as an eavesdropper between two nodes would see it."""
 
 import contextlib
 import socket

@@ -1,4 +1,4 @@
-"""Whether all replicas of a cluster hold the same: read from the state folders of nodes that were just killed."""
+"""Compares a cluster's replicas by reading the state folders of killed nodes."""
 
 import hashlib
 from dataclasses import dataclass
@@ -15,9 +15,12 @@ ATTEMPTS = 5
 
 @dataclass(frozen=True)
 class Replica:
-    """index, log_digest: of the last entry applied. state_digest: over the outcomes of all batches and
-    all records. contents: over every record. (Remembered request ids are not compared: each node tidies old ones away
-    when it likes.)"""
+    """The state of one replica. Request IDs are not compared, because each node prunes them independently.
+
+    index, log_digest: those of the last applied entry.
+    state_digest: covers all batch outcomes and records.
+    contents: covers every record.
+    """
 
     index: int
     log_digest: str
@@ -27,7 +30,7 @@ class Replica:
 
 
 def read(data_dir: Path) -> Replica:
-    """The state of a node that does not run."""
+    """Read the state of a stopped node."""
     home = RocksHome.open(data_dir / "state")
     try:
         machine = StateMachine(home.store)
@@ -44,7 +47,7 @@ def read(data_dir: Path) -> Replica:
 
 
 def names(data_dir: Path) -> frozenset[bytes]:
-    """What the records of a node that does not run are stored under."""
+    """Return the storage keys of a stopped node."""
     home = RocksHome.open(data_dir / "state")
     try:
         return frozenset(key for key, _ in home.store.scan(DATA, successor(DATA)))

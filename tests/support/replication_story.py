@@ -1,7 +1,7 @@
-"""One life of two clusters that replicate to each other: nodes end, links are cut, secondaries are promoted, and old
-primaries come back. What clients were told is held against what is there.
+"""One simulation run of two replicating clusters, with crashes, partitions, promotions and returning primaries.
 
-Production code is everything but sockets, disks and keys: consensus with its driver, feed, copy, epochs, promotion.
+Acknowledged writes are checked against the stored state. Only sockets, disks and keys are simulated. Consensus and its
+driver, the feed, copies, epochs and promotion are production code.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from holdfast.proto.errors import HoldfastError, OutcomeUnknown
 
 KEYS = 12
 PACE = 0.8
-"""Faults a second."""
+"""Faults per second."""
 
 
 @dataclass(frozen=True)
@@ -44,10 +44,10 @@ class Story:
         self.written: list[Written] = []
         self.seen: Counter[str] = Counter()
         self.over = False
-        self.reported: Counter[str] = Counter()  # the highest revision that each epoch's primary was told of
+        self.reported: Counter[str] = Counter()  # the highest revision reported to each epoch's primary
 
     async def live(self, steps: int) -> None:
-        """Faults and promotions, then everything is mended and compared."""
+        """Inject faults and promotions, then heal and compare the clusters."""
         await follow(self.b, self.a)
         writers = [asyncio.ensure_future(self._write(cluster)) for cluster in (self.a, self.b)]
         watcher = asyncio.ensure_future(self._watch())
@@ -87,7 +87,7 @@ class Story:
             await asyncio.sleep(self.random.uniform(0, 0.2))
 
     async def _watch(self) -> None:
-        """What a primary would show people of its secondary."""
+        """Sample the status that a primary reports for its secondary."""
         while True:
             for cluster in (self.a, self.b):
                 for part in cluster.parts.values():
@@ -98,7 +98,7 @@ class Story:
                             self.reported[epoch] = max(self.reported[epoch], heard.report.revision)
             await asyncio.sleep(0.2)
 
-    # What happens
+    # Faults
 
     async def _kill(self) -> None:
         cluster = self.random.choice((self.a, self.b))
@@ -121,7 +121,7 @@ class Story:
         self.a.world.loss = self.random.choice((0.05, 0.3))
 
     async def _forget(self) -> None:
-        """What a node has applied of late is forgotten, as by a restart."""
+        """Discard the primary's backlog of recently applied entries, as a restart does."""
         for cluster in (self.a, self.b):
             for part in cluster.parts.values():
                 standing = part.state_tracker.current
@@ -154,7 +154,7 @@ class Story:
             return
 
     async def _promote_in_a_copy(self) -> None:
-        """The primary is lost while the secondary is sent what it missed."""
+        """Lose the primary while the secondary is catching up."""
         await self._cut()
         await asyncio.sleep(1)
         await self._forget()
@@ -173,7 +173,7 @@ class Story:
         for cluster in (self.a, self.b):
             await self._revive(cluster)
 
-    # What must be so in the end
+    # Final checks
 
     async def _compare(self) -> None:
         def roles() -> list[Role | None]:
@@ -208,14 +208,14 @@ class Story:
 
 
 def check_twins(state: StateMachine) -> None:
-    """What one batch wrote is there together, or the state is of two moments."""
+    """Check that each batch is present completely or not at all."""
     for number in range(KEYS):
         one, other = state.get(secret_key(f"{number}")), state.get(secret_key(f"twin of {number}"))
         assert one == other, "half of a write is there"
 
 
 async def story(seed: int, *, steps: int) -> Counter[str]:
-    """Live one life. Returns what happened. A copy is sent in small parts, so that faults come in between."""
+    """Run one seed and return its event counts. Copies use small chunks, so that faults can interrupt them."""
     async with clusters("A", "B", seed=seed, nodes="abc") as (a, b):
         with pytest.MonkeyPatch.context() as patched:
             patched.setattr(ranges, "RANGE_RECORDS", 2)

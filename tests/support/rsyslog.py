@@ -1,4 +1,4 @@
-"""A real rsyslogd of its own: no system socket, its files in a folder. Its tests fail where it is missing."""
+"""A private rsyslogd with its files in one folder. It does not use the system socket."""
 
 import contextlib
 import socket
@@ -26,7 +26,7 @@ template(name="whole" type="string" string="%timestamp:::date-rfc3339% %hostname
 
 @dataclass
 class Rsyslog:
-    """socket: where programs of this machine log. port: TCP and UDP on 127.0.0.1. messages: what arrived."""
+    """socket: the Unix socket. port: TCP and UDP on 127.0.0.1. messages: the file of received messages."""
 
     folder: Path
     port: int
@@ -59,7 +59,7 @@ class Rsyslog:
             self.process = None
 
     def listens(self) -> bool:
-        """Whether it takes messages."""
+        """Whether the daemon accepts messages."""
         with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.port), timeout=5):
             return self.socket.exists()
         return False
@@ -68,7 +68,7 @@ class Rsyslog:
 @contextlib.contextmanager
 def rsyslog(folder: Path) -> Iterator[Rsyslog]:
     """A daemon that ends with the block. Wait until it `listens`."""
-    [port] = free_ports(1)  # one that no outgoing connection takes while it does not run
+    [port] = free_ports(1)  # no outgoing connection takes this port while the daemon is down
     daemon = Rsyslog(folder, port)
     daemon.start()
     try:

@@ -1,4 +1,4 @@
-"""A running cluster for integration tests: real processes, initialised and unsealed, and writers to put load on it."""
+"""An initialized, unsealed cluster of real processes for integration tests, and writers that generate load."""
 
 import contextlib
 import ssl
@@ -44,14 +44,14 @@ with_leases = configured(plugins=["holdfast.core.plugin.conformance.leasing:Leas
 
 @dataclass
 class Running:
-    """A cluster with the keys that initialising it gave."""
+    """A cluster with its key shares and root token."""
 
     cluster: LocalCluster
     shares: Sequence[str]
     token: str
 
     def config(self, *addresses: str, **settings: Any) -> ClientConfig:
-        """Of a client for these addresses, by default every node's; with the root token, unless another is given."""
+        """Return a client configuration, by default with every node's address and the root token."""
         reached = {"addresses": addresses or self.cluster.addresses, "ca_file": self.cluster.ca_file}
         return ClientConfig(**{**reached, "token": self.token, **settings})
 
@@ -61,7 +61,7 @@ class Running:
     def writers(
         self, name: str, count: int = 1, *, nodes: Sequence[LocalNode] = (), timeout_s: float = 60
     ) -> "list[Writer]":
-        """So many writers, at work, by way of these nodes or of all."""
+        """Start writers against the given nodes, or against all."""
         config = self.config(*(node.api_address for node in nodes), timeout_s=timeout_s)
         writers = [Writer(config, f"{name}-{number}") for number in range(count)]
         for writer in writers:
@@ -76,18 +76,18 @@ class Running:
             return client.sys.seal_status()
 
     def metrics(self, node: LocalNode) -> str:
-        """What a node shows at its metrics port."""
+        """Scrape a node's metrics."""
         trusted = ssl.create_default_context(cafile=str(self.cluster.ca_file))
         with urllib.request.urlopen(f"https://{node.metrics_address}/metrics", context=trusted, timeout=30) as answer:
             return str(answer.read().decode())
 
     def metric(self, node: LocalNode, name: str) -> float | None:
-        """The value of one of them, whose labels belong to its name; None when it is not there."""
+        """Return a metric's value, or None if it is absent. The name includes the labels."""
         lines = self.metrics(node).splitlines()
         return next((float(line.rpartition(" ")[2]) for line in lines if line.startswith(f"{name} ")), None)
 
     def kill_and_start(self, *nodes: LocalNode) -> None:
-        """These, or all, are killed before one starts again. They are sealed then, unless something unseals them."""
+        """Kill these nodes, or all, and then restart them. They stay sealed unless they unseal automatically."""
         for node in nodes or self.cluster.nodes:
             node.kill()
         for node in nodes or self.cluster.nodes:
@@ -95,7 +95,7 @@ class Running:
         self.cluster.wait_listening()
 
     def join(self, node: LocalNode, *, by: Sequence[str] = ()) -> None:
-        """Start a node, and have the cluster take it in. It is to be unsealed. by: the addresses of who is asked."""
+        """Start a node and add it to the cluster, still sealed. by: the addresses that receive the request."""
         node.start()
         self.cluster.nodes.append(node)
         self.cluster.wait_listening()
@@ -119,8 +119,7 @@ class Running:
 
 @contextlib.contextmanager
 def started_cluster(count: int = 3, prepare=lambda _cluster: None) -> Iterator[LocalCluster]:
-    """A cluster without keys in a temporary folder, removed at the end. `prepare` may change its files before it
-    starts."""
+    """Yield an uninitialized cluster in a temporary folder. `prepare` may change its files before it starts."""
     with (
         tempfile.TemporaryDirectory(prefix="holdfast-test-") as folder,
         LocalCluster.create(Path(folder), count) as cluster,
@@ -133,7 +132,7 @@ def started_cluster(count: int = 3, prepare=lambda _cluster: None) -> Iterator[L
 
 @contextlib.contextmanager
 def running_cluster(count: int = 3, prepare=lambda _cluster: None) -> Iterator[Running]:
-    """A cluster that serves. See `started_cluster`."""
+    """Yield an initialized and unsealed cluster. See `started_cluster`."""
     with started_cluster(count, prepare) as cluster:
         made = cluster.initialize()
         running = Running(cluster, made.shares, made.root_token)
@@ -145,11 +144,11 @@ def running_cluster(count: int = 3, prepare=lambda _cluster: None) -> Iterator[R
             yield running
         finally:
             for node in cluster.nodes:
-                node.kill()  # to end in good order takes a cluster seconds, and nobody needs this one any more
+                node.kill()  # a graceful shutdown takes seconds, and the cluster is discarded
 
 
 def own_cluster(count: int = 3, prepare=lambda _cluster: None) -> Any:
-    """A fixture of a module that has a cluster to itself."""
+    """A fixture for a module that needs a dedicated cluster."""
 
     @pytest.fixture(scope="module")
     def running() -> Iterator[Running]:
@@ -160,7 +159,7 @@ def own_cluster(count: int = 3, prepare=lambda _cluster: None) -> Any:
 
 
 def as_new(running: Running) -> None:
-    """Take away what was written and configured since the cluster was made, but for tokens and settings of nodes."""
+    """Reset the cluster's data and configuration, except for tokens and node settings."""
     with running.client() as client:
 
         def names(path: str) -> list[str]:
@@ -191,7 +190,7 @@ def as_new(running: Running) -> None:
 
 
 def eventually(condition, what: str, deadline_s: float = DEADLINE_S, *, every_s: float = 0.05):
-    """Wait until `condition()` is truthy; its value. Errors of the cluster count as not yet."""
+    """Wait until `condition()` is truthy, and return its value. Cluster errors are retried."""
     end = time.monotonic() + deadline_s
     last: Exception | None = None
     while time.monotonic() < end:
@@ -205,8 +204,10 @@ def eventually(condition, what: str, deadline_s: float = DEADLINE_S, *, every_s:
 
 
 def eventually_passes(check: Callable[[], object], what: str) -> None:
-    """Run `check` until none of its assertions fails. For those that compare several answers: a busy machine may elect
-    another leader between two of them."""
+    """Retry `check` until its assertions pass.
+
+    Use it to compare several responses, because a busy machine may elect another leader between them.
+    """
     failed: list[AssertionError] = []
 
     def passes() -> bool:
@@ -235,7 +236,7 @@ def read_files(folder: Path, pattern: str = "*") -> dict[str, bytes]:
 
 
 def remove_peer(client: Client, node_id: str) -> None:
-    """Remove a member as soon as that is allowed: a new leader refuses until it has reached the others."""
+    """Remove a member, with retries: a new leader rejects the removal until it has reached the others."""
 
     def gone() -> bool:
         if any(peer.node_id == node_id for peer in client.raft.list_peers().peers):
@@ -246,13 +247,13 @@ def remove_peer(client: Client, node_id: str) -> None:
 
 
 def put_kept(running: Running) -> None:
-    """For `await_serving`."""
+    """Write the secret that `await_serving` reads."""
     with running.client() as client:
         client.kv.put("kept", {"value": "kept"})
 
 
 def await_serving(running: Running, nodes: Iterable[LocalNode]) -> None:
-    """Each of these nodes gives what `put_kept` wrote."""
+    """Wait until each of these nodes serves the secret that `put_kept` wrote."""
     for node in nodes:
         with running.client(node.api_address) as client:
             got = eventually(lambda client=client: client.kv.get("kept"), f"{node.node_id} serves")
@@ -306,8 +307,10 @@ class Writer(threading.Thread):
 
 
 def assert_nothing_lost(running: Running, writers: Sequence[Writer]) -> int:
-    """Stop writers. Every acknowledged write is there, under the version it was acknowledged with, and versions have no
-    gaps. How many were compared."""
+    """Stop the writers, and assert that every acknowledged write has its version and that versions have no gaps.
+
+    Returns the number of compared writes.
+    """
     for writer in writers:
         writer.stop()
     with running.client() as client:

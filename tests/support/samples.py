@@ -1,4 +1,4 @@
-"""The sample requests of the engines that the build brings, for the conformance kit."""
+"""Conformance samples for the built-in engines."""
 
 from support.client_certificates import Authority
 from support.issuer import Issuer
@@ -175,7 +175,7 @@ JWT = Conformance(
     ],
 )
 
-KUBERNETES = Conformance(  # test_kubernetes_login.py asks a real API server
+KUBERNETES = Conformance(  # test_kubernetes_login.py uses a real API server
     KubernetesMethod,
     [
         Sample("read", "config", rejected=NotFound),
@@ -197,7 +197,7 @@ KUBERNETES = Conformance(  # test_kubernetes_login.py asks a real API server
 
 _AUTHORITY = Authority()
 
-CERT = Conformance(  # test_certificate_login.py shows certificates
+CERT = Conformance(  # test_certificate_login.py presents certificates
     CertMethod,
     [
         Sample("read", "config", answers={"disable_binding": False}),
@@ -215,7 +215,7 @@ CERT = Conformance(  # test_certificate_login.py shows certificates
     ],
 )
 
-AWS = Conformance(  # test_aws_login.py asks moto's server
+AWS = Conformance(  # test_aws_login.py uses moto's server
     AwsMethod,
     [
         Sample("update", "config/rotate-root", rejected=FailedPrecondition),
@@ -313,7 +313,7 @@ GCP = Conformance(  # as above
     ],
 )
 
-RADIUS = Conformance(  # test_radius_login.py asks a real server
+RADIUS = Conformance(  # test_radius_login.py uses a real server
     RadiusMethod,
     [
         Sample("read", "config", rejected=NotFound),
@@ -329,7 +329,7 @@ RADIUS = Conformance(  # test_radius_login.py asks a real server
     ],
 )
 
-GITHUB = Conformance(  # test_auth_github.py answers as GitHub's API
+GITHUB = Conformance(  # test_auth_github.py fakes GitHub's API
     GithubMethod,
     [
         Sample("read", "config", rejected=NotFound),
@@ -373,7 +373,7 @@ KERBEROS = Conformance(  # test_kerberos_login.py has tickets of a real server
     ],
 )
 
-LDAP = Conformance(  # test_ldap_login.py asks a real directory
+LDAP = Conformance(  # test_ldap_login.py uses a real directory
     LdapMethod,
     [
         Sample("update", "config/rotate-root", rejected=FailedPrecondition),

@@ -1,4 +1,4 @@
-"""What tests of the seal share: repeatable randomness, a clock, and a manager over a consensus in memory."""
+"""Shared helpers for seal tests: deterministic randomness, a fake clock, and a manager over in-memory consensus."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ BOOTSTRAP_VALUE = b"put by the bootstrap"
 
 
 def stream(seed: object) -> Callable[[int], bytes]:
-    """An endless stream of repeatable bytes; every call takes the next ones."""
+    """Return an endless source of deterministic bytes."""
     drawn = 0
 
     def take(count: int) -> bytes:
@@ -32,7 +32,7 @@ def stream(seed: object) -> Callable[[int], bytes]:
 
 
 class Clock:
-    """A wall clock that stands still until it is told otherwise."""
+    """A wall clock that only the test advances."""
 
     def __init__(self, now_s: float = 1_800_000_000.0) -> None:
         self.now_s = now_s
@@ -42,7 +42,7 @@ class Clock:
 
 
 async def bootstrap(transaction: Transaction) -> str:
-    """A small bootstrap: one record, one answer."""
+    """A minimal bootstrap that writes one record and returns one result."""
     transaction.put(BOOTSTRAP_PATH, BOOTSTRAP_VALUE)
     return "bootstrapped"
 
@@ -50,7 +50,7 @@ async def bootstrap(transaction: Transaction) -> str:
 async def manager_of(
     consensus: LocalConsensus, *, seed: object = "manager", fatal: list[Fatal] | None = None, **options: object
 ) -> SealManager:
-    """A loaded manager of a node. Close it when done. fatal: takes its fatal errors."""
+    """Return a node's loaded seal manager, which the caller must close. fatal: receives its fatal errors."""
     runtime = Runtime(random_bytes=stream(seed), wall_clock=Clock())
     manager = SealManager(
         consensus,
@@ -70,7 +70,7 @@ async def initialized(manager: SealManager, *, shares: int = 5, threshold: int =
 
 
 async def unsealed(manager: SealManager, shares: Shares) -> None:
-    """Give as many shares as it takes."""
+    """Submit key shares until the node is unsealed."""
     for text in shares.texts[: shares.threshold]:
         await manager.unseal(text)
     assert not manager.sealed
@@ -89,7 +89,7 @@ async def sealed_node() -> AsyncIterator[tuple[LocalConsensus, SealManager, Shar
 
 @asynccontextmanager
 async def open_node() -> AsyncIterator[tuple[LocalConsensus, SealManager, Shares]]:
-    """The same, unsealed."""
+    """Like `sealed_node`, but unsealed."""
     async with sealed_node() as (consensus, manager, shares):
         await unsealed(manager, shares)
         yield consensus, manager, shares

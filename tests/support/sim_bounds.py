@@ -1,5 +1,6 @@
-"""What a node of a simulated world may hold on to, whatever happens to the others: memory, open copies, its disk.
-Asserted at every trouble, so that nothing grows without end unseen.
+"""Resource bounds for a simulated node: memory, open state copies and disk space.
+
+They are asserted at every fault, to detect unbounded growth.
 """
 
 from __future__ import annotations
@@ -12,17 +13,17 @@ from support.sim_checks import Violation
 Process = World = Any  # of raft_world, which imports this module
 
 OBJECTS_MAX = 1500
-"""How many things the consensus machine may remember, its log and its state aside."""
+"""The maximum number of objects in the consensus machine, apart from its log and state."""
 
 REQUESTS_MAX = 800
-"""How many records of requests a state may hold: they live for seconds here (`PACE`)."""
+"""The maximum number of request records in a state. They expire within seconds here (`PACE`)."""
 
 OPEN_MAX = 3
 """How many copies of the state a node may have open: one that it sends, one that it receives, one for a restore."""
 
 
 class Bounds:
-    """Holds the processes of a world to their bounds. most: the highest that was seen of each."""
+    """Checks the bounds of every process. most: the peak of each measure."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -30,7 +31,7 @@ class Bounds:
         self._looks = 0
 
     def look(self) -> None:
-        """At every node; at what takes long to count, now and then at one of them."""
+        """Check every node. Expensive measures are sampled on one node at a time."""
         processes = list(self._world.processes.values())
         for process in processes:
             self._look(process)
@@ -54,7 +55,7 @@ class Bounds:
 
 
 def remembered(root: object) -> int:
-    """How many members the containers have that belong to an object of the consensus module and to its parts."""
+    """Count the items in the containers of a consensus object and its components."""
     count = 0
     seen: set[int] = set()
     waiting: list[Any] = [root]

@@ -1,7 +1,7 @@
-"""What must hold in a simulated world at every step, whatever happens: Raft's properties (Raft paper, figure 3), what a
-node may say before its disk is sure, and what it may claim about its quorum.
+"""The invariants of every simulation step: Raft's safety properties (Raft paper, figure 3), durability before
+acknowledgement, and accurate reports of quorum contact.
 
-The disks are asked, not the machines: what a node believes to be durable is part of what is tested.
+The checks read the disks directly, because a node's own view of durability is under test.
 """
 
 from __future__ import annotations
@@ -32,25 +32,27 @@ _APPEND_REPLY, _TIMEOUT_NOW, _VOTE_REPLY = 6, 8, 4
 
 
 PACE = 60.0
-"""Requests age so much faster than real ones, by every clock that measures it: what lasts a minute in the product lasts
-one second, so that a life is longer than request ids are remembered."""
+"""The factor by which requests age faster, on every clock.
+
+A minute in the product lasts one second, so that a run outlasts the retention of request IDs.
+"""
 
 WINDOW_MS = int(REQUEST_WINDOW_MS / PACE)
-"""For how much cluster time request ids are remembered."""
+"""The retention of request IDs, in cluster time."""
 
 LOG_SLACK = 100
-"""How many entries may wait for a quorum, and come in before those are trimmed that may go."""
+"""The allowance for entries that await a quorum or arrive before the next trim."""
 
 LOG_SLACK_BYTES = 80_000
 """The same in bytes of payload."""
 
 
 class Violation(AssertionError):
-    """A promise was broken."""
+    """An invariant was violated."""
 
 
 class WatchedJournal(Journal):
-    """The product's journal, which also tells what is appended, truncated and trimmed."""
+    """The product's journal, instrumented to report appends, truncations and trims."""
 
     def __init__(self, checks: Checks, node_id: str, store: MemoryStore, *, initial: Configuration | None) -> None:
         self._checks = checks
@@ -74,7 +76,7 @@ class WatchedJournal(Journal):
 
 
 class WatchedMachine(StateMachine):
-    """The product's state machine, which also tells what it applies."""
+    """The product's state machine, instrumented to report applied entries."""
 
     request_window_ms = WINDOW_MS
 
@@ -96,10 +98,11 @@ class WatchedMachine(StateMachine):
 
 
 class Checks:
-    """The memory of a world's history, against which each step is held.
+    """Records a simulation's history and checks each step against it.
 
-    applied: what was applied at each index. leaders: who led in each term. committed: the digest of the log up to each
-    index that anyone took for committed; `commit` is the highest of them.
+    applied: the applied entry at each index.
+    leaders: the leader of each term.
+    committed: the log digest at each index that any node considered committed; `commit` is the highest such index.
     """
 
     def __init__(self, world: World) -> None:
@@ -130,7 +133,7 @@ class Checks:
             self._restores[entry.index, entry.term] = entry
 
     def truncated(self, node_id: str, from_index: int) -> None:
-        """What is committed is never taken back."""
+        """Check that no committed entry is truncated."""
         self.trace.count("log truncated", node_id, f"from {from_index}")
         process = self._world.processes.get(node_id)
         if process is not None and from_index <= process.machine.commit:
@@ -152,14 +155,13 @@ class Checks:
         self.trace.count("learner promoted" if promoted else "membership changed", "", ",".join(configuration.voters))
 
     def applied_chunk(self, node_id: str, index: int, digest: bytes) -> None:
-        """However entries fall into chunks, equal positions are equal states; and after a crash the state is a point on
-        the log."""
+        """Check that equal log positions have equal states for any batching, and that a crash leaves such a state."""
         if not self.holds_durably(node_id, index):
             raise Violation(f"{node_id} applies {index}, which its disk does not have")
         self._same_state(node_id, index, digest)
 
     def adopted(self, node_id: str, at: Position, digest: bytes) -> None:
-        """The state of a disk, a snapshot or a restore is taken over as it stands."""
+        """Record a state that was loaded from a disk, a snapshot or a restore."""
         restore = self._restores.get((at.index, at.term))
         if restore is not None:
             if at.index not in self.applied:
@@ -168,7 +170,7 @@ class Checks:
         self._same_state(node_id, at.index, digest)
 
     def restored_between(self, after: int, until: int) -> bool:
-        """Whether an entry above `after` and up to `until` replaced the state, with which requests are forgotten."""
+        """Whether an entry in (`after`, `until`] replaced the state, which discards the request records."""
         return any(after < index <= until and index in self.applied for index, _ in self._restores)
 
     def _same_state(self, node_id: str, index: int, digest: bytes) -> None:
@@ -178,7 +180,7 @@ class Checks:
     # Every step
 
     def look(self, process: Process) -> None:
-        """After each step of a process."""
+        """Check a process after each of its steps."""
         machine = process.machine
         role, term, commit = machine.role, machine.term, machine.commit
         seen = self._seen.get(process.node_id)
@@ -192,7 +194,7 @@ class Checks:
         self._seen[process.node_id] = (machine, role, term, machine.leader_id, commit)
 
     def _bounded(self, process: Process) -> None:
-        """The log is in memory: whatever happens to others, it does not grow without end."""
+        """Check that the in-memory log stays bounded, regardless of the other nodes."""
         log, limits = process.machine.log, self._world.limits
         held = log.last_index - log.base.index
         if held > limits.log_lag + limits.log_tail + limits.trim_step + LOG_SLACK:
@@ -222,7 +224,7 @@ class Checks:
                     raise Violation(f"{process.node_id} is elected while {other.node_id} holds a lease")
 
     def reads_under_lease(self, process: Process) -> None:
-        """A node reads without asking anybody: none leads in a later term, and nothing is committed that it lacks."""
+        """Check a lease read: no later term has a leader, and the node has every committed entry."""
         self.trace.count("read under the lease", process.node_id)
         machine = process.machine
         if machine.term < max(self.leaders):
@@ -260,8 +262,10 @@ class Checks:
             self._durable_on_quorum(process, commit)
 
     def _durable_on_quorum(self, process: Process, index: int) -> None:
-        """Law 4, asked of the disks. A change of members may have been appended in the same step, so that the
-        configuration before it counts, too."""
+        """Check law 4 against the disks.
+
+        The previous configuration also counts, because the same step may have appended a membership change.
+        """
         configurations = process.machine.log.configurations
         self.voter_sets.add(configurations.voters)
         digest = self.committed[index]
@@ -286,11 +290,10 @@ class Checks:
         stored = self._world.stores[node_id][0]._durable.get(b"m")
         return msgspec.msgpack.decode(stored) if stored is not None else [0, 0, None, [0], 0]
 
-    # What is said
+    # Messages
 
     def sends(self, process: Process, receiver: str, payload: bytes) -> None:
-        """A message leaves. Acknowledgements and votes are of what the disk has; a node whose disk has failed is
-        silent."""
+        """Check that votes and acknowledgements are durable when sent, and that a node with a failed disk is silent."""
         if process.worker.told:
             raise Violation(f"{process.node_id} speaks after its disk has failed")
         if payload[1] == _APPEND_REPLY:
@@ -314,7 +317,7 @@ class Checks:
         if meta[1] < term or (meta[1] == term and meta[2] != candidate):
             raise Violation(f"{node_id} votes in term {term}, and its disk has term {meta[1]}, vote {meta[2]!r}")
 
-    # At leisure
+    # Occasional checks
 
     def logs(self) -> None:
         """Log Matching once more, over whole logs."""

@@ -1,6 +1,6 @@
-"""Clients of a simulated world: they write, update and read registers, and remember what they were told. Whether, when
-and how a write is sent again under its request id is decided by the product's client (`client/retry.py`). `history`
-says what all of it amounts to.
+"""Simulated clients that write, update and read registers, and record the responses.
+
+The product's client (`client/retry.py`) decides on retries under the same request ID. `history` checks the result.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ MACHINES = 4
 
 @dataclass
 class Attempt:
-    """One evaluation of a write: what it saw, and what it would store."""
+    """One evaluation of a write: the value that it read, and the value that it would store."""
 
     seen: bytes | None
     stored: bytes | None
@@ -39,8 +39,12 @@ class Attempt:
 
 @dataclass
 class Write:
-    """A client's write. session: how the product's client goes about it. attempts: by the value stored, which no two
-    have in common (a deletion stores None). acknowledged: the outcome that the client was told, once."""
+    """A client's write.
+
+    session: the retry state of the product's client.
+    attempts: by stored value, which is unique (a deletion stores None).
+    acknowledged: the single outcome that was returned to the client.
+    """
 
     request: bytes
     register: bytes
@@ -56,8 +60,11 @@ class Write:
 
 
 class Clients:
-    """All clients of a world. fronts: of the processes that are alive. told: the highest index of which anyone was told
-    anything, which no later read may fall short of."""
+    """All clients of a simulation.
+
+    fronts: the front ends of the running processes.
+    told: the highest index in any response, which is a lower bound for later reads.
+    """
 
     def __init__(self, world: World, fronts: dict[str, Front]) -> None:
         self._world = world
@@ -71,7 +78,7 @@ class Clients:
         self.told = 0
 
     def begin(self) -> None:
-        """Requests come from now on, until `active` is taken away."""
+        """Send requests until `active` is cleared."""
         self.active = True
         self._next()
 
@@ -87,7 +94,7 @@ class Clients:
             self._world.after(self._random.expovariate(1 / 0.016), self._next)
 
     def _at(self, node_id: str, step: Callable[[Front], None], otherwise: Callable[[HoldfastError], None]) -> bool:
-        """Put a request to a node. False when nobody is there."""
+        """Send a request to a node. Return False if it is down."""
         front = self._fronts.get(node_id)
         if front is None or not front.process.alive:
             return False
@@ -97,7 +104,7 @@ class Clients:
     # Writes
 
     def suspend(self, seconds: float) -> None:
-        """One machine is suspended for so long, just when it has sent something."""
+        """Suspend a client's machine just after it has sent a request."""
         machine = self._random.choice(self.machines)
         for _ in range(3):
             self.write(machine=machine)
@@ -129,7 +136,7 @@ class Clients:
         return write
 
     def _send(self, write: Write) -> None:
-        """The next attempt, as the product's client makes it."""
+        """Send the next attempt, as the product's client would."""
         if write.acknowledged is not None:
             return
         try:
@@ -157,7 +164,7 @@ class Clients:
     def _enter(
         self, front: Front, write: Write, number: int, age_ms: int, failed: Callable[[HoldfastError], None]
     ) -> None:
-        """At the node that the client chose, which hands the write on to its leader."""
+        """Receive a write at the node that the client chose, and forward it to the leader."""
         age_ms = front.accept(age_ms)
         leader_id = front.leader()
         if leader_id == front.process.node_id:
@@ -228,7 +235,7 @@ class Clients:
             self._world.after(late_s * self._random.random(), lambda: self._send_once_more(write))
 
     def _send_once_more(self, write: Write) -> None:
-        """A client that keeps no time sends again what took effect, and says truly how old it is."""
+        """Resend an applied write with its true age, like a client that ignores the retry window."""
         self._world.trace.count("acknowledged write sent again")
         age_ms = round(PACE * (self._world.now_s - write.called_s) * 1000)
 
@@ -241,7 +248,7 @@ class Clients:
         self._at(self._leader(), lambda front: self._evaluate(front, write, number, age_ms, failed), failed)
 
     def _leader(self) -> str:
-        """A node that believes that it leads."""
+        """Return a node that considers itself leader."""
         leaders = [p.node_id for p in self._world.processes.values() if p.machine.role is Role.LEADER]
         return self._random.choice(leaders or self._world.pool)
 
@@ -264,7 +271,7 @@ class Clients:
     # Reads
 
     def read(self, node_id: str | None = None, register: bytes | None = None) -> list[Operation]:
-        """A linearizable read at any node. What it saw is put into the list once it is answered."""
+        """Start a linearizable read at any node. The result is appended to the list on completion."""
         answer: list[Operation] = []
         where = register or self._random.choice(list(REGISTERS))
         called_s, floor = self._world.now_s, self.told
@@ -301,7 +308,7 @@ class Clients:
 
     @staticmethod
     def _whole(found: Found, register: bytes) -> bytes | None:
-        """The one value of a register. Law 3: what is written together is seen together."""
+        """Return a register's value, and check law 3: a batch is visible atomically."""
         records = [found[key] for key in REGISTERS[register]]
         if any(record != records[0] for record in records):
             raise Violation(f"{register!r} was seen torn: {records}")

@@ -1,4 +1,4 @@
-"""A process's disk in a simulated world: one worker, whose syncs take their time, hang, or fail for good."""
+"""A simulated disk: one worker whose syncs can be slow, hang, or fail permanently."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from holdfast.proto.errors import HoldfastError, NoSpace, StorageFailed
 Process = World = Any  # of raft_world, which imports this module
 
 QUEUE_S_MAX = 5.0
-"""A job that waits for longer is done at the usual speed: a disk that was slow when it came is not so for ever."""
+"""A job that waits longer runs at normal speed, so that a slow disk eventually recovers."""
 
 
 class Worker:
-    """Jobs run one after another, and end in the order in which they came.
+    """Runs disk jobs one at a time, in order.
 
-    What a job makes durable, it makes so at some moment between its beginning and its end: what is written after that
-    moment is not covered, and a crash may find a job done that nobody was told of.
+    A sync takes effect at some moment during its job. It does not cover later writes, and a crash may come after it
+    took effect but before its completion was reported.
     """
 
     def __init__(self, world: World, node_id: str) -> None:
@@ -28,9 +28,9 @@ class Worker:
         self._held: list[Callable[[], None]] = []
         self.process: Process | None = None
         self.failed = False
-        """Whether a sync has failed in this life."""
+        """Whether a sync has failed since the process started."""
         self.told = False
-        """Whether the machine was told so."""
+        """Whether that failure was reported to the machine."""
 
     def run(self, job: Job, on_done: OnJobDone) -> None:
         """See RunJob."""
@@ -73,7 +73,7 @@ class Worker:
             step()
 
     def go_on(self) -> None:
-        """The disk hangs no more: what waited for it is done, in its order."""
+        """Resume a stalled disk, and run the queued jobs in order."""
         held, self._held = self._held, []
         for step in held:
             step()

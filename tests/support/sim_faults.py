@@ -1,5 +1,7 @@
-"""Everything that goes wrong in a simulated world. To add a fault: write a method here, name it in `_FAULTS` with its
-weight, and name what it counts in `tests/simulation/test_raft_simulation.py`.
+"""The faults of the Raft simulation.
+
+To add a fault: write a method here, name it in `_FAULTS` with its weight, and name what it counts in
+`tests/simulation/test_raft_simulation.py`.
 """
 
 from __future__ import annotations
@@ -21,8 +23,10 @@ _QUICK_DISK_S = 0.0005
 
 
 class Faults:
-    """One world's troubles, one every 0.2 seconds or so, until `active` is taken away. Each seed draws which of them it
-    sees and how the rest is weighted, so that worlds differ in kind and not only in order."""
+    """Injects a fault about every 0.2 seconds, until `active` is cleared.
+
+    Each seed draws its own subset and weights (swarm testing), so that runs differ in more than their order.
+    """
 
     def __init__(
         self,
@@ -48,13 +52,13 @@ class Faults:
         self._kinds = [kind for kind in kinds for _ in range(weights[kind])]
 
     def begin(self) -> None:
-        """Trouble from now on."""
+        """Start injecting faults."""
         self.active = True
         self._world.death_in_install = 0.3
         self._next()
 
     def end(self) -> None:
-        """Everything is mended: links, disks, power, keys. Stopped processes run on when their time is up."""
+        """Heal all links and disks, and restart and unseal the nodes. Paused processes resume on schedule."""
         world = self._world
         self.active = False
         world.death_in_install = 0.0
@@ -84,7 +88,7 @@ class Faults:
     def _count(self, what: str, node_id: str = "", detail: str = "") -> None:
         self._world.trace.count(f"fault: {what}", node_id, detail)
 
-    # Whom it meets
+    # Target selection
 
     def _victim(self) -> str:
         leader = self._world.leader()
@@ -101,13 +105,13 @@ class Faults:
     # Processes
 
     def crash(self) -> None:
-        """A node loses its power; a later fault starts it."""
+        """Cut a node's power. A later fault restarts it."""
         if victim := self._living_victim():
             self._count("crash", victim)
             self._world.crash(victim)
 
     def crash_all(self) -> None:
-        """The room loses its power."""
+        """Cut the power of all nodes."""
         self._count("crash of all nodes")
         for node_id in sorted(self._world.processes):
             self._world.crash(node_id)
@@ -115,7 +119,7 @@ class Faults:
             self._world.after(0.3 * self._random.random(), lambda node_id=node_id: self._start(node_id))  # type: ignore[misc]
 
     def start(self) -> None:
-        """A node that is down is started."""
+        """Restart a node that is down."""
         down = [node_id for node_id in self._world.pool if node_id not in self._world.processes]
         if down:
             self._start(self._random.choice(down))
@@ -125,14 +129,14 @@ class Faults:
             self._world.start(node_id)
 
     def absence(self) -> None:
-        """A node is down long enough for the others to trim what it misses."""
+        """Keep a node down until the others have trimmed the entries that it lacks."""
         if victim := self._living_victim():
             self._count("long absence", victim)
             self._world.crash(victim)
             self._world.after(0.8, lambda: self._start(victim))
 
     def copied_machines(self) -> None:
-        """Images of one machine, or of the whole cluster, run beside the machines for a while and reach them."""
+        """Run clones of one node, or of all, that can reach the originals for a while."""
         running = [node_id for node_id in self._world.pool if node_id in self._world.processes]
         if not running or any(node_id.isupper() for node_id in self._world.processes):
             return
@@ -147,7 +151,7 @@ class Faults:
             self._world.crash(copy)
 
     def quick_restart(self) -> None:
-        """A member no longer hears the leader, and when it may be about to stand, another one is started anew."""
+        """Cut a member off from the leader, and restart another just before the first may start an election."""
         leader = self._world.leader()
         others = [node_id for node_id in sorted(self._world.processes) if leader and node_id != leader.node_id]
         if leader is None or len(others) < 2:
@@ -163,14 +167,14 @@ class Faults:
             self._world.after(0.01, lambda: self._start(node_id))
 
     def pause(self) -> None:
-        """A process is stopped, for less or more than the time after which it must seal itself."""
+        """Pause a process for less or more than the quorum-loss grace period."""
         if victim := self._living_victim():
             seconds = self._random.choice([0.1, 0.3, 0.6, 1.0, 1.6, 2.5]) * (0.7 + 0.6 * self._random.random())
             self._count("pause", victim, f"for {seconds:.3f} s")
             self._world.pause(victim, seconds)
 
     def cut_off_while_stopped(self) -> None:
-        """A process is stopped, and what it finds in its sockets when it runs again is the last that it gets."""
+        """Pause and isolate a process, so that it receives only its buffered messages when it resumes."""
         if victim := self._living_victim():
             self._count("cut off while stopped", victim)
             self._world.pause(victim, 0.8 + self._random.random())
@@ -181,14 +185,14 @@ class Faults:
             self._world.network.separate({node_id})
 
     def clock(self) -> None:
-        """A clock changes its speed."""
+        """Change a clock's rate."""
         if victim := self._living_victim():
             process = self._world.processes[victim]
             process.clock.drift(self._world.clock_rate())
             self._count("clock drift", victim, f"to {process.clock.rate:.4f}")
 
     def suspend_client(self) -> None:
-        """A client's machine sleeps, for less or more than its requests may last, and then goes on where it was."""
+        """Suspend a client's machine for less or more than its request deadline."""
         seconds = self._random.choice((0.3, 1.5, 2.5, 4.0)) * (0.7 + 0.6 * self._random.random())
         self._count("suspended client", "", f"for {seconds:.3f} s")
         self._clients.suspend(seconds)
@@ -196,7 +200,7 @@ class Faults:
     # Network
 
     def partition(self) -> None:
-        """One node, or two of more than three, are cut off."""
+        """Partition off one node, or two if there are more than three."""
         side = {self._victim()}
         if len(self._world.pool) > 3 and self._random.random() < 0.5:
             side.add(self._random.choice(self._world.pool))
@@ -204,7 +208,7 @@ class Faults:
         self._world.network.separate(side)
 
     def one_way(self) -> None:
-        """A node is not heard by some, and does not hear others."""
+        """Create an asymmetric partition around one node."""
         victim = self._victim()
         self._count("one-way partition", victim)
         for other in self._world.pool:
@@ -218,11 +222,11 @@ class Faults:
         self._world.network.bridge(middle)
 
     def heal(self) -> None:
-        """Partitions end."""
+        """Heal all partitions."""
         self._world.network.heal()
 
     def bad_network(self) -> None:
-        """Messages are lost, doubled, reordered, held back."""
+        """Drop, duplicate, reorder and delay messages."""
         self._count("bad network")
         self._world.chance = Chance(
             drop=0.1 * self._random.random(),
@@ -233,7 +237,7 @@ class Faults:
         )
 
     def good_network(self) -> None:
-        """The network is well again."""
+        """Make the network reliable again."""
         self._world.chance = Chance()
 
     # Disks
@@ -257,7 +261,7 @@ class Faults:
             self._world.after(1.5 * self._random.random(), lambda: self._world.slow_disks.pop(victim, None))
 
     def stuck_disk(self) -> None:
-        """A disk hangs for long, and its node goes on talking."""
+        """Stall a disk for a long time while its node keeps sending messages."""
         if not self._world.stuck_disks and (victim := self._living_victim()):
             self._count("stuck disk", victim)
             self._world.stuck_disks.add(victim)
@@ -274,7 +278,7 @@ class Faults:
     # Leadership, keys, members
 
     def transfer(self) -> None:
-        """An operator wants another leader."""
+        """Request a leadership transfer."""
         leader = self._world.leader()
         leadership = None if leader is None else leader.machine.leadership
         if leader is not None and leadership is not None and leadership.successors():
@@ -282,7 +286,7 @@ class Faults:
             self._count("leadership transfer", leader.node_id, f"to {target}")
             self._world.guard(leader, lambda: self._transfer(leader, target))
             if self._random.random() < 0.3:
-                # It hears nothing of its successor, and believes for a while longer that it leads.
+                # The old leader does not learn of its successor, and still considers itself leader for a while.
                 self._count("handover in the dark", leader.node_id)
                 self._world.blocked |= {(other, leader.node_id) for other in self._world.pool}
 
@@ -363,7 +367,7 @@ class Faults:
 
 @dataclass
 class Restore:
-    """A restore that an operator asked for, and when he was told that it was done."""
+    """A requested restore, and the time at which it was acknowledged."""
 
     sha256: bytes
     records: dict[bytes, bytes]
@@ -400,4 +404,4 @@ _FAULTS: dict[Fault, int] = {
 _MEMBER_FAULTS: dict[Fault, int] = {Faults.change_members: 5}
 _LASTING_FAULTS: dict[Fault, int] = {Faults.stuck_disk: 3}
 _ALWAYS = (Faults.stuck_disk, Faults.start, Faults.heal, Faults.good_network, Faults.slow_disks, Faults.change_members)
-"""Without these a world stays broken."""
+"""Without these, a cluster never recovers."""

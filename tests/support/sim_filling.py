@@ -1,6 +1,7 @@
-"""Disks that fill together: equal ones, and a client that stores without end. The product's rule
-(`server/disk_room.py`) keeps a reserve free, and no disk may ever be full: a node whose disk is full ends. Whoever is
-refused deletes, and the cluster must then take writes again by itself.
+"""Simulates equal disks that fill at the same time under continuous writes.
+
+The product's disk space check must keep a reserve free, because a node with a full disk exits. When a write is
+rejected, the client deletes data, and the cluster must then accept writes again without intervention.
 """
 
 from __future__ import annotations
@@ -17,18 +18,17 @@ from holdfast.storage.batch import Batch, Put, RequestRecord
 
 DISK_BYTES = 220_000
 RESERVE_BYTES = 140_000
-"""Whoever was away receives a second copy of the state (docs/operations/members.md), so the reserve has room for
-one."""
+"""The reserve has room for the snapshot that a lagging node receives (docs/operations/members.md)."""
 
 LOOK_S = 0.05
-"""How often a node looks at its disk."""
+"""The interval between a node's disk space checks."""
 
 STORE_S = 0.02
 VALUE_BYTES = 1800
 
 
 class Filling:
-    """The disks of one world, and the client that fills them. active: until then it stores."""
+    """The disks of one simulation, and the client that fills them. active: whether the client is still writing."""
 
     def __init__(self, world: World, fronts: dict[str, Front]) -> None:
         self._world = world
@@ -49,7 +49,7 @@ class Filling:
         return DISK_BYTES - journal_store.size_bytes - home.store.size_bytes - home.received_bytes
 
     def _look(self) -> None:
-        """Every node looks at its disk, and a leader at what the others have told it."""
+        """Check each node's disk space and, on a leader, the followers' reports."""
         world = self._world
         for process in list(world.processes.values()):
             free_bytes = self._free_bytes(process.node_id)
@@ -66,7 +66,7 @@ class Filling:
     # The client
 
     def _store(self) -> None:
-        """One more secret; where there is no room, all that there are go."""
+        """Write another secret, or delete all secrets if there is no space."""
         number = self._stored
         put = Put(b"bulk-%d" % number, bytes(VALUE_BYTES))
         if self._rejected or not self.active:

@@ -1,5 +1,6 @@
-"""A node's front in a simulated world: its keys, the product's quorum guard over them, and the way of a request through
-both, as `core` goes it. The keys are a flag; what is tested is when they go and what is answered meanwhile.
+"""A simulated node's front end: its keys, the product's quorum guard, and a request path like that of `core`.
+
+The keys are only a flag. The simulation tests when the node seals and which responses it returns meanwhile.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ GRACE_S = 0.8
 _SLACK_S = 0.1
 
 LOOK_S = 0.06
-"""How often a node looks whether it stood still: less than what counts as a standstill at the pace of requests."""
+"""The interval of pause detection. It is below the pause threshold at the simulation's request pace."""
 
 READ_S = 1.0
 WRITE_S = 0.6
@@ -37,10 +38,10 @@ Found = dict[bytes, tuple[int, bytes] | None]
 """By key, the revision and the value of a record."""
 
 OnFound = Callable[[Found | HoldfastError, int], None]
-"""Told the records, and the index up to which the node had applied."""
+"""Receives the records and the node's applied index."""
 
 OnWritten = Callable[[Outcome | HoldfastError], None]
-"""Told the outcome."""
+"""Receives the outcome."""
 
 
 @dataclass(frozen=True)
@@ -49,7 +50,7 @@ class _Changed:
 
 
 class Keys:
-    """A node's keys, as far as the guard sees them: held or not."""
+    """A node's keys as the guard sees them: sealed or unsealed."""
 
     def __init__(self, on_change: Callable[[bool, str], None]) -> None:
         self._told = on_change
@@ -66,7 +67,7 @@ class Keys:
         self._turn(sealed=True, reason=reason)
 
     def open(self) -> None:
-        """The keys are here."""
+        """Unseal the node."""
         self._turn(sealed=False, reason="")
 
     def _turn(self, *, sealed: bool, reason: str) -> None:
@@ -112,10 +113,10 @@ class Front:
         self._suspension.poll()
         self._call_later(LOOK_S, self._poll)
 
-    # What the guard is given
+    # The guard's dependencies
 
     def contact(self) -> tuple[float, bool]:
-        """See Consensus. What it says of its quorum is held against what it can know."""
+        """See Consensus. The reported quorum contact is checked against the oracle."""
         own_age_s, alone = self.process.machine.contact()
         world = self._world
         age_s = own_age_s / (1.0 - world.clock_spread)
@@ -129,7 +130,7 @@ class Front:
 
     @property
     def _patience_s(self) -> float:
-        """What a stop shorter than the quorum timeout can hide from a follower (DESIGN.md, "Pauses")."""
+        """The time that a pause below the quorum timeout can hide from a follower (DESIGN.md, "Pauses")."""
         return self._world.timing.quorum_timeout_s / (1.0 - self._world.clock_spread) + _SLACK_S
 
     def _call_later(self, delay_s: float, callback: Callable[[], None]) -> _Timer:
@@ -153,8 +154,10 @@ class Front:
     # Requests
 
     def unseal(self) -> None:
-        """Whoever holds the keys gives them to a node that is in contact. (One that was opened without may serve
-        stale reads until it has had some: see QuorumWatch.)"""
+        """Unseal a node that has quorum contact.
+
+        A node that is unsealed without it may serve stale reads until its first contact; see QuorumWatch.
+        """
         self.guard.check()
         watch = self.guard._watch
         recent = self.process.machine.quorum_contact_age_s() <= self._grace_s / 2
@@ -162,22 +165,25 @@ class Front:
             self.keys.open()
 
     def accept(self, age_ms: int) -> int:
-        """How old a write counts that the client says is so old. Raises Sealed, FailedPrecondition, Unavailable."""
+        """Return a write's effective age from its reported age. Raises Sealed, FailedPrecondition, Unavailable."""
         self._gate()
         request_id = RequestId(client=bytes(idempotency.CLIENT_BYTES), sequence=0, age_ms=age_ms)
         idempotency.check(request_id)
         return idempotency.aged(request_id, self._suspension.waited_s()).age_ms
 
     def leader(self) -> str:
-        """Who leads, as far as this node knows. Raises Sealed, NoLeader."""
+        """Return the leader that this node knows. Raises Sealed, NoLeader."""
         self._gate()
         if not self.process.machine.leader_id:
             raise NoLeader("no leader is known")
         return self.process.machine.leader_id
 
     def write(self, batch: Batch, age_ms: int, on_done: OnWritten) -> None:
-        """Propose, as core does. age_ms: how old the client says that the request is, which ages as `PACE` says. Raises
-        Sealed, NotLeader, Overloaded, FailedPrecondition, NoSpace."""
+        """Propose, as core does.
+
+        age_ms: the request's age as the client reports it, scaled by `PACE`. Raises Sealed, NotLeader, Overloaded,
+        FailedPrecondition, NoSpace.
+        """
         age_ms = self.accept(age_ms)
         if batch.puts:
             self.room.check(self.process.machine.log.configurations.voters)
@@ -186,7 +192,7 @@ class Front:
         self._call_later(min(WRITE_S, left_s), proposal.abandon)
 
     def evaluate(self, keys: Sequence[bytes]) -> Found:
-        """What a write sees that is evaluated here: this leader's own state. Raises Sealed, NotLeader."""
+        """Read this leader's local state to evaluate a write. Raises Sealed, NotLeader."""
         self._gate()
         if not self.process.machine.ready:
             raise NotLeader("not the leader, or not ready")
@@ -210,7 +216,7 @@ class Front:
         self._call_later(READ_S, lambda: barrier.resolve(NoLeader("the time is up")))
 
     def read_stale(self, keys: Sequence[bytes], on_found: OnFound) -> None:
-        """A read of what is here. Raises Sealed."""
+        """Read the local state. Raises Sealed."""
         self._answer(keys, on_found)
 
     def _gate(self) -> None:
@@ -220,8 +226,7 @@ class Front:
             raise Sealed("this node holds no keys")
 
     def _answer(self, keys: Sequence[bytes], on_found: OnFound) -> None:
-        """Evaluate a read, have its answer audited, which may take its time, and give it unless the keys have gone
-        since (core does both)."""
+        """Evaluate a read, wait for its audit entry, and respond unless the node has sealed meanwhile, as core does."""
         try:
             self._gate()
         except Sealed as error:
@@ -235,7 +240,7 @@ class Front:
             self._give(found, applied, on_found)
 
     def _still_open(self) -> bool:
-        """Whether an answer may leave that was evaluated before."""
+        """Whether a response that was evaluated earlier may still be sent."""
         try:
             self._gate()
         except Sealed:
@@ -266,7 +271,7 @@ class Front:
 
 
 def unless_fatal(step: Callable[[], None], otherwise: Callable[[HoldfastError], None]) -> None:
-    """Run a step; what a client is to be told is handed on, what ends the process is raised."""
+    """Run a step. Pass request errors to the client, and raise fatal errors."""
     try:
         step()
     except Fatal:

@@ -1,6 +1,4 @@
-"""The end of a simulated life: what clients were told, the log that the nodes agreed on, and the nodes' states are one
-story.
-"""
+"""The final check of a simulation run: client responses, the committed log and the nodes' states must agree."""
 
 from __future__ import annotations
 
@@ -32,10 +30,10 @@ class Effect:
 
 
 class Model:
-    """The second version of the state machine, as simple as it can be.
+    """A minimal reference model of the state machine.
 
-    restores: by the SHA-256 of its file. effects: by request, in the order of the log; more than one where a restore
-    came in between, with which the earlier one is forgotten.
+    restores: by the SHA-256 of the snapshot file.
+    effects: by request, in log order. A request can have several if a restore discarded its record in between.
     """
 
     def __init__(self, restores: Iterable[Restore]) -> None:
@@ -46,7 +44,7 @@ class Model:
         self._remembered: dict[bytes, int] = {}
 
     def replay(self, applied: AppliedLog) -> None:
-        """Everything that was applied, held against the outcomes there were."""
+        """Replay all applied entries, and compare the outcomes with the recorded ones."""
         if sorted(applied) != list(range(1, len(applied) + 1)):
             raise Violation("the applied history has a hole")
         for index in sorted(applied):
@@ -84,20 +82,20 @@ class Model:
         return Applied(index)
 
     def check_state(self, node_id: str, machine: StateMachine) -> None:
-        """A node holds what the model holds."""
+        """Check that a node's state equals the model's."""
         for key in KEYS:
             record = machine.get(key)
             if (None if record is None else (record.revision, record.value)) != self.records.get(key):
                 raise Violation(f"{node_id} holds something else under {key!r} than the model")
 
     def value(self, register: bytes) -> bytes | None:
-        """What a register holds in the end."""
+        """Return a register's final value."""
         record = self.records.get(REGISTERS[register][0])
         return None if record is None else record[1]
 
 
 def check_clients(clients: Clients, model: Model, now_s: float) -> None:
-    """What was acknowledged is there, once; and everything that clients saw is linearizable."""
+    """Check that acknowledged writes were applied exactly once, and that the history is linearizable."""
     for write in clients.writes:
         _check_write(write, model.effects)
     for register in REGISTERS:
@@ -134,7 +132,7 @@ def _writes(writes: Iterable[Write], register: bytes, effects: Mapping[bytes, Se
 
 
 def _write(write: Write, effect: Effect, *, first: bool) -> Operation:
-    """One effect of a write. The client was told of it if it was told of this one or of a later one."""
+    """One effect of a write. It counts as acknowledged if this effect or a later one was."""
     told = write.acknowledged
     until = told.revision if isinstance(told, Applied) else math.inf
     returned_s = write.returned_s if first or effect.index <= until < math.inf else math.inf

@@ -1,5 +1,6 @@
-"""The machines on which clients of a simulated world run. They may be suspended, which the product's clients count
-(`common/clock.py`), and they keep what was read in the product's own cache.
+"""The machines of simulated clients, which use the product's cache.
+
+They can be suspended, and the product's clock counts that time (`common/clock.py`).
 """
 
 from __future__ import annotations
@@ -16,11 +17,11 @@ if TYPE_CHECKING:
     from support.raft_world import World
 
 CACHED_S = 0.3
-"""How long what was read may be used."""
+"""The maximum age of a cached read."""
 
 
 class ClientMachine:
-    """One machine. Its clients do nothing while it is suspended; what comes for them waits."""
+    """One machine. While it is suspended, its clients do nothing and their events are queued."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -29,44 +30,44 @@ class ClientMachine:
         self._read_s: dict[int, float] = {}
 
     def clock(self) -> float:
-        """What `elapsed_s` tells the product's client: seconds, those of suspension among them."""
+        """Return `elapsed_s` for the product's client, including suspended time."""
         return PACE * self._world.now_s
 
     def suspend(self, seconds: float) -> None:
-        """For so long nothing happens here."""
+        """Suspend the machine for a duration."""
         self._awake_s = max(self._awake_s, self._world.now_s + seconds)
 
     def wake(self) -> None:
-        """It runs again."""
+        """Resume the machine."""
         self._awake_s = self._world.now_s
 
     def awake(self, step: Callable[[], None]) -> None:
-        """Do something now, or when the machine runs again."""
+        """Run a callback now, or when the machine resumes."""
         if self._awake_s > self._world.now_s:
             self._world.after(self._awake_s - self._world.now_s, lambda: self.awake(step))
         else:
             step()
 
     def hear(self, answer: Callable[[], None]) -> None:
-        """An answer comes. Of those that come while the machine is suspended, half find no connection any more."""
+        """Deliver a response. Half of those that arrive during a suspension lose their connection."""
         if self._awake_s <= self._world.now_s or self._world.random.random() < 0.5:
             self.awake(answer)
 
     def after(self, delay_s: float, step: Callable[[], None]) -> None:
-        """Do something later."""
+        """Schedule a callback."""
         self._world.after(delay_s, lambda: self.awake(step))
 
-    # What was read
+    # The cache
 
     def keep(self, register: bytes, called_s: float) -> None:
-        """A read that was asked for at `called_s` was answered."""
+        """Cache the response to a read that started at `called_s`."""
         number = len(self._read_s)
         self._read_s[number] = called_s
         secret = KvSecret(version=number, created_time=None, data={})
         self._cache.keep(Key("secret", register.decode(), 0), secret, PACE * called_s, self._cache.generation)
 
     def use(self, register: bytes) -> None:
-        """A client takes what was read before, if it is fresh enough."""
+        """Read from the cache, if the entry is fresh enough."""
         found = self._cache.fresh(Key("secret", register.decode(), 0), self.clock())
         if found is not None:
             self._world.trace.count("read from a client's cache")

@@ -1,8 +1,7 @@
-"""The network of a simulated world: sessions that carry one way, links that lose, delay, double and reorder, blocked
-directions, and messages of an old session that turn up late.
+"""The simulated network: one-way sessions, asymmetric partitions, and lost, delayed, duplicated or reordered messages.
 
-Harsher than `cluster.peer`, which keeps the order within a session and mutes an old one: consensus must be safe without
-either.
+It is harsher than `cluster.peer`, which preserves order within a session and drops late messages of an old session.
+Consensus must be safe without either guarantee.
 """
 
 from __future__ import annotations
@@ -18,13 +17,15 @@ Process = World = Any  # of raft_world, which imports this module
 SESSIONS_EVERY_S = 0.02
 
 TAKES_OVER = 0.25
-"""How probable it is each time that a node whose copy has taken its session dials again: it waits 50 to 100 ms."""
+"""The probability per check that a node reconnects after its clone took its session. It waits 50 to 100 ms."""
 
 
 @dataclass
 class Chance:
-    """How badly the network behaves: probabilities, and delays in seconds. late: a message is held back for up to two
-    seconds, so that the session it was sent on is an old one when it comes."""
+    """Network fault probabilities, and delays in seconds.
+
+    late: a message is delayed by up to two seconds, so that it arrives after its session was replaced.
+    """
 
     drop: float = 0.0
     duplicate: float = 0.0
@@ -42,7 +43,7 @@ class WorldLinks:
         self._early: set[str] = set()
 
     def attach(self, process: Process) -> None:
-        """The process whose end this is; its machine has dialled already."""
+        """Attach the owning process, whose machine has already set its peers."""
         self.process = process
         process.wanted = self._early
 
@@ -62,7 +63,7 @@ class WorldLinks:
 
 
 class Network:
-    """Who reaches whom, and how. blocked: directions (from, to) in which nothing arrives."""
+    """The connectivity between nodes. blocked: the directions (from, to) in which nothing arrives."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -108,7 +109,7 @@ class Network:
         now = world.processes.get(sender.node_id)
         if now is not sender or sender.sessions.get(receiver) != session:
             world.trace.count("message of an old session", receiver, f"from {sender.node_id}")
-        # What the receiver may believe: that the message was sent when it reached the socket, not when it is read.
+        # The receiver may assume that the message was sent when it reached the socket, but not when it is read.
         late_s = world.now_s - sent_s
 
         def hear() -> None:
@@ -149,7 +150,7 @@ class Network:
             self._world.guard(dialler, lambda: dialler.transport.connected(b))
 
     def _takes_over(self, dialler: Process, receiver: str) -> bool:
-        """The newest session of a name ends the one before it, so a machine and its copy take it from each other."""
+        """A node's newest session replaces its previous one, so a machine and its clone displace each other."""
         twin = self._world.processes.get(dialler.node_id.swapcase())
         if twin is not None and receiver in twin.sessions:
             if self._world.random.random() > TAKES_OVER:
@@ -164,7 +165,7 @@ class Network:
             self._world.trace.note(node_id, f"session to {peer} down")
             self._world.guard(process, lambda: process.transport.disconnected(peer))
 
-    # Who is cut off from whom
+    # Partitions
 
     def separate(self, side: Iterable[str]) -> None:
         """A symmetric partition between these nodes and all others."""
@@ -184,5 +185,5 @@ class Network:
                     self.blocked.add((a, b))
 
     def heal(self) -> None:
-        """Everyone reaches everyone."""
+        """Heal all partitions."""
         self.blocked.clear()

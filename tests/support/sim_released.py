@@ -1,4 +1,4 @@
-"""The consensus machine of commit 4d218e3, as far as its votes and answers differ: upgrades go node by node."""
+"""Emulates the votes and responses of the Raft machine in commit 4d218e3, to simulate rolling upgrades."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from holdfast.cluster.raft.raft import Raft
 
 
 class ReleasedRaft(Raft):
-    """It votes at once after a restart, promises nothing, and reads under no lease."""
+    """Votes immediately after a restart, and neither grants nor uses leader leases."""
 
     def __init__(self, node_id: str, **options: Any) -> None:
         options["timing"] = replace(options["timing"], leader_lease=False, silence_tolerance_s=0.0)
@@ -25,4 +25,4 @@ class ReleasedRaft(Raft):
         return msgspec.structs.replace(super()._append_reply(message, accepted=accepted, index=index), votes_held_ms=0)
 
     def _record_lost_entries(self, index: int) -> None:
-        """It does not know that its disk forgot something."""
+        """Do nothing: this release does not detect lost entries."""

@@ -1,4 +1,4 @@
-"""Many seeds: which are chosen, what their lives add up to, and what must have occurred in them."""
+"""Runs many seeds, sums their event counts, and checks that every expected event occurred."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ EXPECTED = (
     "stopped by a failed sync", "sync failed", "unsealed", "write acknowledged", "write conflicted",
     "write sent again",
 )  # fmt: skip
-"""What occurs, by the names under which a trace counts it. Every fault and every event that a check is about."""
+"""The trace counters that must be nonzero: every fault, and every event that a check depends on."""
 
 
 def chosen(seeds: str) -> range:
@@ -36,17 +36,17 @@ def chosen(seeds: str) -> range:
 
 
 def part_of(seeds: range, part: int, parts: int) -> range:
-    """One of `parts` runs of neighbouring seeds that together are all of them."""
+    """Split the seeds into `parts` consecutive ranges, and return one."""
     return seeds[len(seeds) * part // parts : len(seeds) * (part + 1) // parts]
 
 
 def quiet() -> None:
-    """Thousands of elections are no news."""
+    """Suppress logging, which would report thousands of elections."""
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(50))
 
 
 def live(seeds: Iterable[int]) -> Counter[str]:
-    """Play these seeds. Raises AssertionError, with the trace, at the first that breaks a promise."""
+    """Run these seeds. Raises AssertionError with the trace at the first invariant violation."""
     total: Counter[str] = Counter()
     with _collected_between_lives():
         for number, seed in enumerate(seeds, 1):
@@ -60,7 +60,7 @@ def live(seeds: Iterable[int]) -> Counter[str]:
 
 
 LIVES_IN_MEMORY = 10
-"""How many are lived before their garbage is collected, which makes each a tenth cheaper. A few MB each."""
+"""The number of runs between garbage collections. Batching saves a tenth of the time, and a run holds a few MB."""
 
 
 @contextmanager
@@ -76,12 +76,12 @@ def _collected_between_lives() -> Iterator[None]:
 
 
 def missing(total: Counter[str]) -> list[str]:
-    """What should have occurred and did not."""
+    """Return the expected events that did not occur."""
     return [what for what in EXPECTED if not total[what]]
 
 
 def summary(total: Counter[str]) -> list[str]:
-    """One line for each thing that was counted: schedules first, then faults, then the rest."""
+    """Return one line for each counter: schedules first, then faults, then the rest."""
     heads = ["schedules", "virtual seconds"]
     faults = sorted(what for what in total if what.startswith("fault: "))
     rest = sorted(what for what in total if what not in heads and what not in faults)

@@ -1,6 +1,4 @@
-"""What happened in a simulated world: the last events for whoever reads a failure, counts of everything, and a hash by
-which two runs of one seed can be compared.
-"""
+"""A simulation's trace: recent events for failure reports, event counts, and a hash to compare runs of one seed."""
 
 from __future__ import annotations
 
@@ -12,11 +10,11 @@ from holdfast.cluster.raft import messages
 from holdfast.cluster.raft.messages import Append
 
 KEPT_MAX = 20_000
-"""How many events a trace remembers."""
+"""The maximum number of events in a trace."""
 
 
 class Trace:
-    """Events in the order of their virtual time. Text is made only when somebody asks for it.
+    """Events in the order of their virtual time. They are formatted only on demand.
 
     hashed: keep `digest` up to date, which costs time.
     """
@@ -35,13 +33,13 @@ class Trace:
             self._hash.update(repr(event).encode())
 
     def count(self, what: str, node_id: str = "", detail: str = "") -> None:
-        """A fault, or an event worth counting; it is noted, too."""
+        """Count and record a fault or a notable event."""
         self.counts[what] += 1
         self.note(node_id, f"{what} {detail}".rstrip())
 
     @property
     def digest(self) -> str:
-        """Over every event so far."""
+        """The hash of all events so far."""
         assert self._hash is not None, "this trace is not hashed"
         return self._hash.hexdigest()
 

@@ -1,4 +1,4 @@
-"""A real directory server (OpenLDAP) on loopback, with two people and two groups."""
+"""A real directory server (OpenLDAP) on loopback, with two users and two groups."""
 
 import socket
 import subprocess
@@ -23,7 +23,7 @@ SCHEMA = Path("/etc/ldap/schema")
 
 @dataclass(frozen=True)
 class Slapd:
-    """plain: without TLS, where starttls can be asked for. certificate: whom to trust, in PEM."""
+    """plain: the endpoint without TLS, which supports StartTLS. certificate: the trust anchor, in PEM."""
 
     plain: str
     secure: str

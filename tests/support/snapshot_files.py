@@ -1,4 +1,4 @@
-"""Snapshot files made by hand."""
+"""Builds snapshot files without a cluster."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def metadata_of(content_of: Sequence[tuple[bytes, bytes]], **changes: object) ->
 
 
 def file_of(content_of: Sequence[tuple[bytes, bytes]], *, per_block: int = 2, **changes: object) -> bytes:
-    """A file with these records, which are in order."""
+    """Return a snapshot file with these records, which must be sorted."""
     writer = SnapshotWriter()
     head = writer.head(metadata_of(content_of, **changes))
     blocks = [

@@ -1,4 +1,4 @@
-"""A token of SoftHSM 2 with an AES key in it, in a folder of its own."""
+"""A SoftHSM 2 token with an AES key, in its own folder."""
 
 import os
 import subprocess
@@ -32,7 +32,7 @@ with pkcs11.lib(module).get_token(token_label=token).open(user_pin=pin) as sessi
 
 @dataclass(frozen=True)
 class SoftHsm:
-    """environment: what a process needs to find it."""
+    """environment: the variables with which a process finds the token."""
 
     module: str
     token: str
@@ -49,7 +49,7 @@ class SoftHsm:
         )
 
     def locked_keys(self, prefix: str) -> list[bool]:
-        """Of each key whose label begins so: whether nobody can read it, nor the secret beside it."""
+        """For each key with this label prefix, return whether it and its associated secret are unreadable."""
         asked = subprocess.run(
             [sys.executable, "-c", _LOCKED, self.module, self.token, PIN, prefix],
             env={**os.environ, **self.environment},

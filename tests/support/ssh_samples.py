@@ -1,4 +1,4 @@
-"""The sample requests of the SSH engine, for the conformance kit."""
+"""Conformance samples for the SSH engine."""
 
 from support.once import asked_by_an_operator
 

@@ -1,4 +1,4 @@
-"""A machine that is suspended, as its clocks tell: CLOCK_BOOTTIME goes on, CLOCK_MONOTONIC stands."""
+"""Simulates a system suspend: CLOCK_BOOTTIME advances while CLOCK_MONOTONIC does not."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import pytest
 
 
 class Suspension:
-    """Suspends this machine for whoever reads CLOCK_BOOTTIME."""
+    """Simulates a suspend for code that reads CLOCK_BOOTTIME."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self._away_s = 0.0
@@ -20,5 +20,5 @@ class Suspension:
         monkeypatch.setattr(time, "clock_gettime", read)
 
     def last(self, seconds: float) -> None:
-        """The machine was suspended for so long."""
+        """Simulate a suspend of this duration."""
         self._away_s += seconds

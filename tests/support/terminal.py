@@ -1,4 +1,4 @@
-"""Somebody at a terminal: a command that asks, and what is typed unseen."""
+"""Runs a command in a pseudo-terminal, to test prompts and hidden input."""
 
 import os
 import pty
@@ -11,8 +11,10 @@ from collections.abc import Callable, Mapping, Sequence
 def typed(
     command: Sequence[str], environment: Mapping[str, str], answers: Sequence[tuple[str, str | Callable[[], str]]]
 ) -> tuple[int, str]:
-    """Run a command at a terminal and answer its questions, each once its words are there. Returns its exit code and
-    all that the terminal showed."""
+    """Run a command in a terminal, and reply to each prompt when it appears.
+
+    Returns the exit code and all terminal output.
+    """
     mine, its = pty.openpty()
     process = subprocess.Popen(
         command, env=dict(environment), stdin=its, stdout=its, stderr=its, start_new_session=True, close_fds=True

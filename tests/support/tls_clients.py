@@ -1,4 +1,4 @@
-"""What each outbound TLS client makes of good and bad certificates, served on loopback.
+"""Checks how each outbound TLS client handles valid and invalid certificates on loopback.
 
 It needs only a node's dependencies, so that another Python can run it: `python -m support.tls_clients` prints
 `deviations()` and exits with 1 if there are any.

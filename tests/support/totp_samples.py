@@ -1,4 +1,4 @@
-"""The sample requests of the TOTP engine, for the conformance kit."""
+"""Conformance samples for the TOTP engine."""
 
 from cryptography.hazmat.primitives.hashes import SHA1
 from cryptography.hazmat.primitives.twofactor.hotp import HOTP
@@ -15,7 +15,7 @@ URL = f"otpauth://totp/Example:alice@example.com?secret={KEY}&issuer=Example&dig
 
 _PERIOD = int(START.timestamp()) // 30
 CODE = HOTP(b"12345678901234567890", 8, SHA1()).generate(_PERIOD).decode()
-"""The code of the half minute in which the samples are asked."""
+"""The code for the 30-second period in which the samples run."""
 
 TOTP = Conformance(
     TotpEngine,

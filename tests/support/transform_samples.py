@@ -1,4 +1,4 @@
-"""The sample requests of the transform engine, for the conformance kit."""
+"""Conformance samples for the transform engine."""
 
 from holdfast.core.plugin.conformance import Conformance, Sample
 from holdfast.engines.transform import TransformEngine

@@ -1,4 +1,4 @@
-"""What the tests of the transit engine share."""
+"""Shared helpers for tests of the transit engine."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from holdfast.engines.transit.key_types import private_key, public_pem
 
 
 def exported_as(key_type: str) -> str:
-    """What the keys of a type are exported as."""
+    """Return the export type for a key type."""
     if key_type == "hmac":
         return "hmac-key"
     return "signing-key" if key_type.startswith(("ecdsa", "ed25519", "ml-dsa")) else "encryption-key"
 
 
 def imported(exported: str, wrapping_key: str) -> str:
-    """An exported key, wrapped for being imported: what `vault transit import` does on its user's machine."""
+    """Wrap an exported key for import, as `vault transit import` does on the client."""
     if exported.startswith("-----"):
         key = _pkcs8(serialization.load_pem_private_key(exported.encode(), None))
     else:
@@ -49,14 +49,14 @@ def _pkcs8(key) -> bytes:
 
 
 def wrapping_key() -> tuple[bytes, str]:
-    """A fixed key of 4096 bits, which takes seconds to make: as a mount keeps it, and its public half in PEM."""
+    """Return a fixed 4096-bit key in its stored form, and its public key in PEM. Generating one takes seconds."""
     backup = json.loads(GOLDEN.read_text())["keys"]["rsa-4096"]["backup"]
     _, key, secrets_of = decode_backup(backup, "")
     return secrets_of[1].key, public_pem(key.kind, key.versions[1].public)
 
 
 def certified(name: str) -> str:
-    """A certificate of the first version of a key that Vault made, signed by itself."""
+    """Return a self-signed certificate for the first version of a key that Vault generated."""
     _, key, secrets_of = decode_backup(json.loads(GOLDEN.read_text())["keys"][name]["backup"], "")
     signer, names = private_key(key.kind, secrets_of[1].key), x509.Name([])
     made = (

@@ -1,4 +1,4 @@
-"""The sample requests of the transit engine, for the conformance kit."""
+"""Conformance samples for the transit engine."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def _prepare(view: MemoryView) -> None:
 
 
 def _sealed_backup() -> str:
-    """Of a key that is called "sealed", under the key that `_prepare` keeps."""
+    """Return a backup of the key "sealed", encrypted with the key that `_prepare` stores."""
     view = MemoryView()
     _prepare(view)
     context = HandlerContext(

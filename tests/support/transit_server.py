@@ -1,5 +1,8 @@
-"""A server that speaks the encrypt and decrypt of Vault's transit engine over TLS, with real AES-256-GCM keys in
-versions, Vault's error bodies and status codes. A test may rotate, seal, revoke, redirect, silence."""
+"""A fake of Vault's transit encrypt and decrypt endpoints, over TLS.
+
+It has versioned AES-256-GCM keys, and Vault's error bodies and status codes. A test can rotate keys, seal the server,
+revoke its token, or make it redirect or hang.
+"""
 
 import base64
 import contextlib
@@ -22,7 +25,8 @@ _PATH = re.compile(r"/v1/(?P<mount>[\w/-]+)/(?P<operation>encrypt|decrypt)/(?P<k
 
 class TransitServer:
     """Public for tests: `token`, `namespace`, `keys` (name -> list of AES keys, version 1 first), `sealed`,
-    `answer_with` (a status and a body instead of the real answer), `silent`, `requests` (paths with their headers)."""
+    `answer_with` (a status and a body instead of the real response), `silent`, `requests` (paths with their headers).
+    """
 
     def __init__(self, folder: Path, *, token: str = "s.token", mount: str = "transit") -> None:
         create_ca(folder, "transit")
@@ -54,7 +58,7 @@ class TransitServer:
         self._httpd.server_close()
 
     def answer(self, path: str, headers: dict[str, str], body: dict[str, str]) -> tuple[int, object]:
-        """What Vault answers."""
+        """Return the response that Vault would send."""
         if self.sealed:
             return 503, {"errors": ["Vault is sealed"]}
         if headers.get("x-vault-token") != self.token:
@@ -116,7 +120,7 @@ class TransitServer:
 
 @contextlib.contextmanager
 def transit_server(folder: Path, key: str = "holdfast") -> Iterator[TransitServer]:
-    """A server with one key, ended at the end."""
+    """Run a server with one key until the block ends."""
     server = TransitServer(folder)
     server.rotate(key)
     try:

@@ -1,4 +1,4 @@
-"""Clusters whose log is trimmed early, so that a member that was away needs a snapshot."""
+"""Clusters whose log is trimmed early, so that a member that was offline needs a snapshot."""
 
 import json
 from concurrent.futures import ThreadPoolExecutor

@@ -1,4 +1,4 @@
-"""A real Vault in development mode on loopback, with an empty home, for whoever moves away from it."""
+"""A real Vault dev server on loopback, with an empty home directory."""
 
 import contextlib
 import os
@@ -21,7 +21,7 @@ TOKEN = "root-of-the-source"
 
 @dataclass(frozen=True)
 class VaultServer:
-    """client: with the root token. environment: what Vault's users set."""
+    """client: has the root token. environment: the variables for Vault's clients."""
 
     address: str
     client: hvac.Client = field(repr=False)
@@ -38,7 +38,7 @@ def vault_command() -> str:
 
 @contextlib.contextmanager
 def vault_server(plugin_directory: Path | None = None) -> Iterator[VaultServer]:
-    """A running one, ended at the end."""
+    """Run a server until the block ends."""
     (port,) = free_ports(1)
     # Vault also listens on port + 1, which belongs to another test process. So each server has its own IP address.
     address = f"127.82.{port // 256}.{port % 256}:{port}"

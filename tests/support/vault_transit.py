@@ -1,5 +1,7 @@
-"""Values made by Vault's own transit engine, and how they were made: `python -m support.vault_transit ADDRESS TOKEN`
-asks a server for them (`vault server -dev`) and writes `vault_transit.json`."""
+"""Test vectors from Vault's transit engine, and their generator.
+
+`python -m support.vault_transit ADDRESS TOKEN` requests them from `vault server -dev` and writes `vault_transit.json`.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +36,7 @@ KEYS: dict[str, dict[str, Any]] = {
 
 
 def uses(name: str) -> list[tuple[str, str, dict[str, Any], dict[str, Any]]]:
-    """What can be done with a key and undone: path and members, then path and members besides what the first gave."""
+    """List a key's reversible operations: a path and parameters, then the inverse's path and extra parameters."""
     context = {"context": CONTEXT} if KEYS[name].get("derived") else {}
     plain, kind = {"plaintext": TEXT, **context}, KEYS[name]["type"]
     found = []
@@ -57,7 +59,7 @@ def uses(name: str) -> list[tuple[str, str, dict[str, Any], dict[str, Any]]]:
 
 
 def ask(address: str, token: str, method: str, path: str, data: dict[str, Any] | None = None) -> tuple[int, Any]:
-    """Status and answer of a request to Vault's API."""
+    """Send a request to Vault's API, and return the status and the response."""
     body = None if data is None else json.dumps(data).encode()
     request = urllib.request.Request(f"{address}/v1/{path}", body, {"X-Vault-Token": token}, method=method)
     try:
@@ -77,7 +79,7 @@ Ask = Callable[[str, str, dict[str, Any] | None], tuple[int, Any]]
 
 
 def answers(ask: Ask) -> list[list[Any]]:
-    """What a server answers to these: the status, and the data without what is random."""
+    """Return a server's status and data for each request, without random values."""
     found, last = [], {}
     for method, path, body in requests():
         for name, value in last.items():
@@ -90,7 +92,7 @@ def answers(ask: Ask) -> list[list[Any]]:
 
 
 def shape(value: Any) -> Any:
-    """Data with kinds in place of what differs each time."""
+    """Replace nondeterministic values with their types."""
     if isinstance(value, dict):
         return {name: "..." if name == "error" else shape(one) for name, one in sorted(value.items())}
     if isinstance(value, list):
@@ -104,7 +106,7 @@ def shape(value: Any) -> Any:
 
 
 def record(address: str, token: str) -> dict[str, Any]:
-    """A backup of each key with two versions, what was made with the first, and how that is undone."""
+    """Record a backup of each key with two versions, the outputs of the first version, and their inverse requests."""
     found: dict[str, Any] = {}
     for name, settings in KEYS.items():
         wanted = {**settings, "exportable": True, "allow_plaintext_backup": True}

@@ -1,5 +1,7 @@
-"""An event loop in which time passes only while nobody has anything to do, and then at once: hours in seconds. What
-runs in it must wait for nothing but the loop: no threads, and no sockets except pairs with both ends in the loop."""
+"""An event loop on virtual time: the clock jumps ahead whenever no task is ready.
+
+Code in it must wait only for the loop: no threads, and no sockets except pairs with both ends in the loop.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,7 @@ T = TypeVar("T")
 
 
 class _Skipping(selectors.SelectSelector):
-    """Takes a wait for over."""
+    """A selector that advances the clock instead of waiting."""
 
     skipped_s = 0.0
 
@@ -53,7 +55,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
 
 class LoopWorker:
-    """In place of the thread in which a node's jobs run: the loop does them, a moment later."""
+    """Replaces a node's worker thread: the event loop runs each job a moment later."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
@@ -90,7 +92,7 @@ def _elapsed_time_of(loop: asyncio.AbstractEventLoop) -> AbstractContextManager[
 
 
 def run_in_virtual_time(main: Coroutine[Any, Any, T]) -> T:
-    """What a coroutine gives, in a loop of its own."""
+    """Run a coroutine in a new virtual-time loop, and return its result."""
     before, node.Worker = node.Worker, LoopWorker  # type: ignore[misc, assignment]
     try:
         with asyncio.Runner(loop_factory=VirtualLoop) as runner, _elapsed_time_of(runner.get_loop()):
@@ -100,7 +102,7 @@ def run_in_virtual_time(main: Coroutine[Any, Any, T]) -> T:
 
 
 def virtual(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
-    """Has a test run so."""
+    """Decorate a test to run on virtual time."""
 
     @wraps(test)
     def run(**arguments: Any) -> None:

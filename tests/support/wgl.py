@@ -1,8 +1,8 @@
-"""Whether what clients of a register saw can be explained: by one order of all operations in which each takes effect
-between its call and its return, and every read gives what was written last (Herlihy and Wing 1990).
+"""A linearizability checker for a register (Herlihy and Wing 1990).
 
-The search is that of Wing and Gong (1993) with Lowe's memory of configurations: depth first over which write comes
-next. A read that fits may always be taken at once, so that only writes branch.
+It looks for an order in which each operation takes effect between its call and its return, and each read returns the
+last write. The search is that of Wing and Gong (1993) with Lowe's memoization: depth first over the next write. A
+matching read can always be taken immediately, so only writes branch.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 CONFIGURATIONS_MAX = 200_000
-"""How many configurations a search may look at before it gives up."""
+"""The maximum number of configurations that a search visits."""
 
 
 class Kind(enum.Enum):
-    """What an operation does to a register."""
+    """The type of a register operation."""
 
     READ = "read"
     WRITE = "write"
@@ -26,11 +26,11 @@ class Kind(enum.Enum):
 
 @dataclass(frozen=True)
 class Operation:
-    """An operation. Times in seconds; returned_s is infinite while nobody was told.
+    """An operation. Times are in seconds, and returned_s is infinite if there was no response.
 
-    READ returned `seen`. WRITE stored `stored`. UPDATE found `seen` and stored `stored` in one step.
-    hint: where it probably stands in the order; decides only what is tried first.
-    certain: whether it took effect. One that may have, or not, and may still, needs no place in the order.
+    READ returned `seen`. WRITE stored `stored`. UPDATE found `seen` and stored `stored` atomically.
+    hint: its likely position, which affects only the search order.
+    certain: whether it is known to have taken effect. An uncertain operation may be left out of the order.
     """
 
     kind: Kind
@@ -43,7 +43,7 @@ class Operation:
 
 
 class Undecided(Exception):
-    """The search was given up: too many orders are possible."""
+    """The search was abandoned because too many orders are possible."""
 
 
 def linearizable(operations: Sequence[Operation], *, initial: object = None) -> bool:
@@ -81,7 +81,7 @@ def _fits(operation: Operation, value: object) -> bool:
 
 
 def _with_reads(waiting: Sequence[Operation], done: int, value: object) -> tuple[int, object]:
-    """The configuration after all reads that may come now and fit."""
+    """Return the configuration after all eligible reads that match the current value."""
     while True:
         fit = [at for at in _first(waiting, done) if waiting[at].kind is Kind.READ and waiting[at].seen == value]
         if not fit:
@@ -91,7 +91,7 @@ def _with_reads(waiting: Sequence[Operation], done: int, value: object) -> tuple
 
 
 def _first(waiting: Sequence[Operation], done: int) -> list[int]:
-    """The operations that may come next: called before any other one that is left has returned."""
+    """Return the operations that may come next: those called before any remaining one returned."""
     first: list[int] = []
     returned_s = math.inf
     at = (~done & (done + 1)).bit_length() - 1

@@ -31,7 +31,7 @@ from holdfast.storage.keys import CLEAR_NAMES_END
 from holdfast.storage.transaction import Transaction
 
 JOIN_PATH = "cluster/join/nodes/a"
-"""A record that every cluster has for itself."""
+"""A record that is local to each cluster."""
 
 
 class _OwnPolicyKeyManager(KeyManager):

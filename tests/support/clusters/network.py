@@ -11,8 +11,11 @@ from holdfast.proto.errors import OutcomeUnknown, Unavailable
 
 
 class World:
-    """The links between clusters. cut: pairs between which nothing passes. loss: which part of the calls is lost, and
-    of the answers."""
+    """The links between clusters.
+
+    cut: the partitioned pairs.
+    loss: the fraction of requests and responses that is lost.
+    """
 
     def __init__(self, seed: int = 0) -> None:
         self.random = random.Random(seed)
@@ -34,7 +37,7 @@ class World:
 
 
 class End:
-    """OtherClusters of one node. A cluster's authority is its name."""
+    """Implements OtherClusters for one node. A cluster's name serves as its CA."""
 
     def __init__(self, world: World, authority: str, node_id: str) -> None:
         self.world, self.authority, self.node_id = world, authority, node_id
@@ -52,7 +55,7 @@ class End:
 
 
 class Way:
-    """OtherCluster."""
+    """Implements OtherCluster."""
 
     def __init__(self, end: End, authority: str, nodes: Mapping[str, str]) -> None:
         self._end, self._authority, self._nodes = end, authority, nodes
@@ -71,4 +74,4 @@ class Way:
             raise OutcomeUnknown("no answer in time") from None
 
     async def close(self) -> None:
-        """Nothing is kept open."""
+        """Do nothing: there is no connection."""

@@ -32,7 +32,7 @@ def secret_key(name: str) -> bytes:
 
 
 class ReplicatingCluster(LoopCluster):
-    """Nodes a, b and c with their part in the replication."""
+    """Nodes a, b and c, each with a replication component."""
 
     def __init__(self, name: str, world: World, initial: str = "abc") -> None:
         super().__init__(initial)
@@ -77,7 +77,7 @@ class ReplicatingCluster(LoopCluster):
         await super().stop()
 
     async def found(self) -> None:
-        """Start, and make what stands for the cluster's keys."""
+        """Start the cluster, and store placeholder keys."""
         await self.start_all()
         config = SealConfig(
             cluster_id=f"id of {self.name}",
@@ -103,13 +103,15 @@ class ReplicatingCluster(LoopCluster):
         return None
 
     async def leading(self) -> Replication:
-        """The part of the node that leads."""
+        """Return the leader's replication component."""
         leader = await self.leader()
         return next(part for name, part in self.parts.items() if self.nodes[name] is leader)
 
     async def write(self, name: str, value: bytes, *, request: bytes | None = None, twin: str = "") -> Applied:
-        """Write a record as the barrier does: it expects the keyring of now. twin: another one with the same value.
-        Raises as a node's consensus, and what a batch is refused with."""
+        """Write a record with a precondition on the current keyring, as the barrier does.
+
+        twin: a second record that gets the same value. Raises consensus errors, and the error of a rejected batch.
+        """
         part, leader = await self.leading(), await self.leader()
         keyring = leader.state.revision(KEYRING_KEY)
         batch = Batch(
@@ -124,16 +126,16 @@ class ReplicatingCluster(LoopCluster):
         return outcome
 
     async def fill(self, count: int) -> None:
-        """Write records named by numbers, all at once."""
+        """Write numbered records, all at once."""
         puts = tuple(Put(secret_key(f"{number}"), bytes(100)) for number in range(count))
         await (await self.leader()).propose(Batch(puts=puts), timeout_s=10)
 
     async def snapshot(self) -> list[tuple[bytes, bytes]]:
-        """All records, as a snapshot file has them."""
+        """Return all records in the form of a snapshot file."""
         return [(key, stored[8:]) for key, stored in (await self.leader()).state.records()]
 
     async def restore(self, records: list[tuple[bytes, bytes]]) -> None:
-        """Put the records of a snapshot in the place of the state."""
+        """Replace the state with the records of a snapshot."""
         sha256 = hashlib.sha256(repr(records).encode()).digest()
         for node in self.nodes.values():
             content = node.stage_content()
@@ -144,17 +146,17 @@ class ReplicatingCluster(LoopCluster):
         await (await self.leader()).restore(Restoration(sha256, replace_keys=False), timeout_s=60)
 
     async def value(self, name: str) -> bytes | None:
-        """What the leader has."""
+        """Return a record's value on the leader."""
         record = (await self.leader()).state.get(secret_key(name))
         return None if record is None else record.value
 
     async def total(self) -> bytes:
-        """What all replicated records amount to."""
+        """Return the digest of all replicated records."""
         return (await self.leading()).total.now()
 
 
 async def until(condition: Callable[[], object], what: str) -> None:
-    """Wait for a condition in the loop's time."""
+    """Wait for a condition, by the event loop's clock."""
     loop = asyncio.get_running_loop()
     end = loop.time() + DEADLINE_S
     while not condition():
@@ -179,7 +181,7 @@ async def follow(secondary: ReplicatingCluster, primary: ReplicatingCluster, mod
 
 
 async def in_step(secondary: ReplicatingCluster, primary: ReplicatingCluster) -> None:
-    """Wait until the secondary has everything and its digests were found to be the primary's."""
+    """Wait until the secondary has caught up and its digests are verified against the primary's."""
     loop = asyncio.get_running_loop()
     end = loop.time() + DEADLINE_S
     while True:
@@ -196,11 +198,11 @@ async def in_step(secondary: ReplicatingCluster, primary: ReplicatingCluster) ->
 
 
 async def copy(secondary: ReplicatingCluster, primary: ReplicatingCluster, mode: Mode = Mode.DR) -> None:
-    """Make one cluster a secondary of the other, and wait until it is what the other is."""
+    """Make one cluster a secondary of the other, and wait until it is in sync."""
     await follow(secondary, primary, mode)
     await in_step(secondary, primary)
 
 
 def role_of(part: Replication) -> Role | None:
-    """What a node takes its cluster for."""
+    """Return the cluster's replication role as a node sees it."""
     return None if part.state_tracker.current is None else part.state_tracker.current.role

@@ -1,4 +1,4 @@
-"""What the commands share."""
+"""Shared definitions for the script commands."""
 
 from __future__ import annotations
 
@@ -6,17 +6,17 @@ from support.golden.stage import Actor, Stage
 
 
 class ScriptError(AssertionError):
-    """A command that makes no sense, or an expectation that does not hold."""
+    """An invalid command or a failed expectation."""
 
 
 def options(words: list[str]) -> tuple[list[str], dict[str, str]]:
-    """Plain words, and those of the form key=value."""
+    """Split arguments into positional words and key=value options."""
     plain = [word for word in words if "=" not in word]
     return plain, dict(word.split("=", 1) for word in words if "=" in word)
 
 
 class Commands:
-    """Commands on a stage."""
+    """The base class of the commands that act on a Stage."""
 
     def __init__(self) -> None:
         self.stage = Stage()

@@ -1,4 +1,4 @@
-"""Commands of those who use the cluster: writes, reads, membership changes, transfers."""
+"""Client commands: writes, reads, membership changes and leadership transfers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from holdfast.proto.errors import HoldfastError
 
 @dataclass
 class Call:
-    """A client's call and its outcome. floor: the highest index that was acknowledged to anyone before it was made."""
+    """A client's call and its outcome. floor: the highest index acknowledged to any client before the call."""
 
     floor: int = 0
     outcome: str = "pending"
@@ -47,8 +47,11 @@ class ClientCommands(Commands):
         return name, call
 
     def propose(self, words: list[str]) -> None:
-        """`propose a k=v`, with `rev=3` as a precondition and `id=q` as the request's id; `garbage` for what no state
-        machine can read. `quietly`: messages are not shown."""
+        """`propose a k=v`, with `rev=3` as a precondition and `id=q` as the request's id; `garbage` for an undecodable
+        payload.
+
+        `quietly`: messages are not shown.
+        """
         self.stage.quiet = "quietly" in words
         actor = self._actor(words[0])
         _, fields = options(words[1:])
@@ -82,7 +85,7 @@ class ClientCommands(Commands):
             done(error)
 
     def read(self, words: list[str]) -> None:
-        """A linearizable read at a node: answered when the node's own state holds all that was acknowledged before."""
+        """Start a linearizable read. It completes when the node has applied all previously acknowledged writes."""
         actor = self._actor(words[0])
         name, call = self._new_call("r")
 

@@ -1,6 +1,4 @@
-"""The language of the scripts: what each command does on the stage. `Scene.COMMANDS` is all of it; the README beside
-the scripts describes it.
-"""
+"""The script interpreter. `Scene.COMMANDS` lists the commands, and the README beside the scripts describes them."""
 
 from __future__ import annotations
 
@@ -27,7 +25,7 @@ class Scene(LinkCommands, ClientCommands):
     """One script's run: commands in, lines of trace out."""
 
     def run(self, command: str) -> list[str]:
-        """Run a command; its output. Raises ScriptError and Violation."""
+        """Run a command and return its output. Raises ScriptError and Violation."""
         name, *words = command.split()
         handler = self.COMMANDS.get(name)
         if handler is None:
@@ -40,7 +38,7 @@ class Scene(LinkCommands, ClientCommands):
             raise ScriptError(f"{command!r} makes no sense here: {error!r}") from error
         return self.stage.lines
 
-    # The cast
+    # Nodes
 
     def nodes(self, words: list[str]) -> None:
         self.stage.found([word for word in words if word != "fresh"], fresh="fresh" in words)
@@ -54,8 +52,10 @@ class Scene(LinkCommands, ClientCommands):
         self.stage.timing = replace(self.stage.timing, **{key: float(value) for key, value in values.items()})
 
     def history(self, words: list[str]) -> None:
-        """A disk as earlier terms left it: the founding entry, then one entry of each term. Where index and term agree,
-        two such logs are the same, as Raft has it; unless one has `other=3`: another entry 3 than it should have."""
+        """Prepare a log with the bootstrap entry, then one entry for each given term.
+
+        Two such logs satisfy Log Matching, unless one has `other=3`, which gives it a conflicting entry 3.
+        """
         (node_id, *voters), given = options(words)
         self.stage.prepare_disk(node_id)
         journal = Journal(self.stage.disks[node_id], initial=membership.initial(members("".join(voters))))
@@ -109,7 +109,7 @@ class Scene(LinkCommands, ClientCommands):
             self.stage.act(actor, actor.machine.doTick)
 
     def elect(self, words: list[str]) -> None:
-        """a campaigns, everything is delivered, and only how it ended is shown."""
+        """Start an election, deliver all messages, and show only the outcome."""
         self.campaign(words)
         self.stage.settle()
         self.stage.lines = []
@@ -131,7 +131,7 @@ class Scene(LinkCommands, ClientCommands):
         self.stage.pass_time(int(words[0].removesuffix("ms")), deliver=False)
 
     def leap(self, words: list[str]) -> None:
-        """Time passes while nobody takes a step."""
+        """Advance time without stepping any node."""
         self.stage.now_ms += int(words[0].removesuffix("ms"))
 
     def live(self, words: list[str]) -> None:
@@ -159,7 +159,7 @@ class Scene(LinkCommands, ClientCommands):
             self.stage.act(actor, lambda: None)
 
     def break_disk(self, words: list[str]) -> None:
-        """What the disk is asked for next, it refuses: `log` to sync the log, `state` to write the state."""
+        """Fail the next disk operation: `log` for a log sync, `state` for a state write."""
         node_id, what = words
         if what == "log":
             self.stage.disks[node_id].fail_next_sync = True
@@ -168,14 +168,14 @@ class Scene(LinkCommands, ClientCommands):
         else:
             raise ScriptError(f"no disk {what!r}")
 
-    # What there is to see
+    # Inspection
 
     def status(self, words: list[str]) -> None:
         for node_id in words or sorted(self.stage.actors):
             self.stage.say(f"{node_id}: {summary(self._actor(node_id).machine)}")
 
     def followers(self, words: list[str]) -> None:
-        """What a leader knows of the others."""
+        """Show a leader's view of its followers."""
         leadership = self._actor(words[0]).machine.leadership
         if leadership is None:
             raise ScriptError(f"{words[0]} does not lead")
@@ -187,8 +187,9 @@ class Scene(LinkCommands, ClientCommands):
             self.stage.say(f"{node_id}: {terms(self._actor(node_id).machine)}")
 
     def expect(self, words: list[str]) -> None:
-        """`expect a role=leader term=2` (`facts.py` names what can be asked), `expect w1 pending`,
-        `expect a holds k=v`, `expect a lacks k`, `expect no leader`, `expect same a b c` (the same applied state)."""
+        """`expect a role=leader term=2` (`facts.py` lists the properties), `expect w1 pending`, `expect a holds k=v`,
+        `expect a lacks k`, `expect no leader`, `expect same a b c` (the same applied state).
+        """
         subject, *rest = words
         if subject in self.calls:
             self._must(self.calls[subject].outcome == " ".join(rest), f"{subject} is: {self.calls[subject].outcome}")

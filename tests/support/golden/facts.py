@@ -1,4 +1,4 @@
-"""What a script can ask about a node, by name."""
+"""The node properties that a script can query by name."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from holdfast.cluster.raft.raft import Raft
 
 
 def summary(machine: Raft) -> str:
-    """A node on one line."""
+    """Describe a node in one line."""
     log = machine.log
     return (
         f"{Stage.state_of(machine)}; log {log.base.index + 1} to {trace.place(log.last)}, durable to {log.synced}, "
@@ -25,13 +25,13 @@ def terms(machine: Raft) -> str:
 
 
 def record(machine: Raft, key: str) -> str:
-    """What a node's own state holds under a key."""
+    """Return a key's value in a node's local state."""
     found = machine.machine.get(key.encode())
     return "nothing" if found is None else found.value.decode()
 
 
 def fact(stage: Stage, node_id: str, key: str) -> str:
-    """A fact about a node. `running` and the facts of its disk hold for a node that is down, too."""
+    """Return a node's property. `running` and the disk properties are also available while it is down."""
     if key == "running":
         return "yes" if node_id in stage.actors else "no"
     if key.startswith("disk-"):

@@ -1,4 +1,4 @@
-"""Commands about messages: what arrives, what is lost, what comes twice, what was forged."""
+"""Commands that deliver, drop, duplicate or forge messages."""
 
 from __future__ import annotations
 
@@ -21,8 +21,10 @@ class LinkCommands(Commands):
         return sender, receiver
 
     def _choose(self, words: list[str]) -> list[tuple[tuple[str, str], bytes]]:
-        """`a->b`: all that is on its way now. Each word more narrows it: a kind of message, `#n` (from 1), `last`, or
-        how many."""
+        """Select messages.
+
+        `a->b` selects all in flight; a message type, `#n` (from 1), `last` or a count narrows that.
+        """
         link = self._link(words[0])
         chosen = list(self.stage.in_flight.get(link, []))
         for word in words[1:]:
@@ -44,7 +46,7 @@ class LinkCommands(Commands):
         for word in links:
             for link, payload in self._choose([word, *rest]):
                 if payload not in self.stage.in_flight.get(link, []):
-                    continue  # an earlier one has cost the session
+                    continue  # an earlier message closed the session
                 if self._actor(link[1]).paused:
                     raise ScriptError(f"{link[1]} is paused")
                 self.stage.in_flight[link].remove(payload)
@@ -56,12 +58,12 @@ class LinkCommands(Commands):
             self.stage.say(f"{link[0]} x> {link[1]}  {trace.message(messages.decode(payload))}")
 
     def duplicate(self, words: list[str]) -> None:
-        """A copy of each chosen message, behind everything else on its way."""
+        """Append a copy of each selected message to its link's queue."""
         for link, payload in self._choose(words):
             self.stage.in_flight[link].append(payload)
 
     def damage(self, words: list[str]) -> None:
-        """Flip a bit of a snapshot's chunk. `secretly`: its own checksum does not show it."""
+        """Flip a bit in a snapshot chunk. `secretly`: keep the chunk's checksum valid."""
         for link, payload in self._choose([word for word in words if word != "secretly"]):
             chunk = messages.decode(payload)
             if not isinstance(chunk, SnapshotChunk):
@@ -74,7 +76,7 @@ class LinkCommands(Commands):
             )
 
     def forge(self, words: list[str]) -> None:
-        """A message that no node sent, or sent long ago: `forge b->a VoteReply term=1 granted=yes`."""
+        """Inject a forged or stale message: `forge b->a VoteReply term=1 granted=yes`."""
         link, kind = self._link(words[0]), getattr(messages, words[1])
         _, fields = options(words[2:])
         values = {key: self._value(value) for key, value in fields.items()}

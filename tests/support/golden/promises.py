@@ -1,8 +1,8 @@
-"""What must hold in every scene, whatever its script expects: checked at every step, against the disks themselves.
+"""The invariants of every scenario, checked against the disks at every step.
 
-The safety properties of the Raft paper's figure 3, and three that the paper assumes: no promise leaves a node before
-it is durable there, nothing is applied that a majority does not hold durably, and a read sees what was acknowledged
-before it was asked.
+They are the safety properties in figure 3 of the Raft paper, and three that the paper assumes: votes and
+acknowledgements are durable before they are sent, an entry is durable on a majority before it is applied, and a read
+sees all previously acknowledged writes.
 """
 
 from __future__ import annotations
@@ -21,16 +21,20 @@ from holdfast.cluster.raft.raft import Raft
 
 
 class Violation(AssertionError):
-    """A promise was broken."""
+    """An invariant was violated."""
 
 
 def durable(store: MemoryStore) -> Journal:
-    """The log that a loss of power would leave, had it come now."""
+    """Return the log that would survive a power loss now."""
     return Journal(MemoryStore.of(store.durable), initial=None)
 
 
 class Promises:
-    """Of one scene. disks: the log store of each node, up or down. broken: the script has made logs differ itself."""
+    """The invariant checker of one scenario.
+
+    disks: the log store of each node, up or down.
+    broken: whether the script deliberately created conflicting logs.
+    """
 
     def __init__(self, disks: Mapping[str, MemoryStore]) -> None:
         self._disks = disks
@@ -54,7 +58,7 @@ class Promises:
             raise Violation(f"{node_id} leads in a term that its disk does not know")
 
     def sends(self, node_id: str, to: str, message: Message) -> None:
-        """No vote and no acknowledgement leaves before it is durable."""
+        """Check that votes and acknowledgements are durable before they are sent."""
         if isinstance(message, VoteReply) and message.granted:
             disk = durable(self._disks[node_id])
             kept = disk.getCurrentTerm(), disk.getVotedForNodeId()
@@ -68,17 +72,17 @@ class Promises:
                 raise Violation(f"{node_id} acknowledges entry {message.index}; its disk ends at {last}")
 
     def moves(self, node_id: str, *, before: tuple[int, int], after: tuple[int, int]) -> None:
-        """Within one life, term and commit index never fall. before, after: both."""
+        """Check that term and commit index never decrease between restarts. before, after: pairs of both."""
         if after[0] < before[0] or after[1] < before[1]:
             raise Violation(f"{node_id} goes back in term or commit index, from {before} to {after}")
 
     def stands(self, node_id: str, index: int, digest: bytes) -> None:
-        """Equal positions are equal states, however entries fell into chunks."""
+        """Check that equal log positions have equal states, however the entries were batched."""
         if self._states.setdefault(index, digest) != digest:
             raise Violation(f"the state of {node_id} at {index} differs from another node's")
 
     def applies(self, node_id: str, voters: tuple[str, ...], entry: Entry, outcomes: list[Outcome]) -> None:
-        """State machine safety, a durable majority, and each request once."""
+        """Check state machine safety, durability on a majority, and that no request is applied twice."""
         known = self.applied.get(entry.index)
         if known is None:
             self.applied[entry.index] = (entry, outcomes)

@@ -1,5 +1,6 @@
-"""Script files: commands, each followed by its expected output, indented by four spaces. Comments and empty lines stay
-as they are when the expected output is written anew.
+"""Script files: commands, each followed by its expected output, indented by four spaces.
+
+Comments and empty lines are preserved when the expected output is regenerated.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ INDENT = "    "
 
 @dataclass(frozen=True)
 class Line:
-    """A line of a script: a command, with what is expected of it, or a comment or an empty line. number: from 1."""
+    """A command with its expected output, a comment, or an empty line. number: starts at 1."""
 
     number: int
     text: str
@@ -27,7 +28,7 @@ class Line:
 
 
 class Mismatch(AssertionError):
-    """A command did something else than its script says."""
+    """A command's output differs from the script."""
 
 
 def parse(text: str) -> list[Line]:

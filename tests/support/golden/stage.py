@@ -1,8 +1,7 @@
-"""A stage for the consensus machine: every message waits until the script delivers it, every disk syncs when it is
-told, and time stands still until it is told to pass. Journals, state machines and machines are the product's own.
+"""A deterministic Raft environment in which the script controls message delivery, disk syncs and time.
 
-A node's step is followed by the ticks that it asked for and, unless its disk is slow, by the jobs it gave its worker.
-What the step changed is written to the trace.
+Journals, state machines and consensus machines are the product's. After each step, a node runs the ticks that it
+requested and, unless its disk is slow, its worker's jobs. The changes are written to the trace.
 """
 
 from __future__ import annotations
@@ -33,14 +32,14 @@ from holdfast.cluster.raft.transport import LinksTransport
 from holdfast.proto.errors import Fatal, OutcomeUnknown
 
 TURNS_MAX = 2000
-"""Ticks after one input, and messages in one `settle`: more means that something never comes to rest."""
+"""The limit on ticks after one input, and on messages in one `settle`. Exceeding it indicates a livelock."""
 
 _QUIET_EVENTS = {"members"}
 _QUIET_FIELDS = {"event", "level", "advice", "message"}
 
 
 class Dice(random.Random):
-    """Chance that the script decides: `share` says where between its bounds an election timeout falls."""
+    """Scripted randomness: `share` places an election timeout between its bounds."""
 
     def __init__(self) -> None:
         super().__init__(0)
@@ -57,7 +56,7 @@ class Dice(random.Random):
 
 @dataclass
 class Seen:
-    """What the trace has shown of a node."""
+    """A node's state as last shown in the trace."""
 
     state: str = ""
     log: list[Entry] = field(default_factory=list)
@@ -70,7 +69,7 @@ class Seen:
 
 
 class Actor:
-    """One life of a node. slow: its disk works only when told. paused: as SIGSTOP does it."""
+    """A node's process, from start to crash. slow: disk jobs run only on command. paused: as by SIGSTOP."""
 
     def __init__(self, stage: Stage, node_id: str) -> None:
         self.stage = stage
@@ -101,7 +100,7 @@ class Actor:
             limits=stage.limits,
         )
         self.machine.eligible = True
-        self.machine._votes_held_until_s = stage.now_s  # a scene goes on when a node has been up for a moment
+        self.machine._votes_held_until_s = stage.now_s  # skip the vote delay after startup
 
     def _wake(self) -> None:
         self.woken = True
@@ -178,7 +177,7 @@ class Stage:
         raise structlog.DropEvent
 
     def _observe(self, actor: Actor) -> None:
-        """Show what changed, and check what must hold."""
+        """Trace the changes and check the invariants."""
         machine, seen, name = actor.machine, actor.seen, actor.node_id
         state = self.state_of(machine)
         if state != seen.state:
@@ -222,7 +221,7 @@ class Stage:
 
     @staticmethod
     def state_of(machine: Raft) -> str:
-        """Role, term and vote of a machine, and whom it follows."""
+        """Describe a machine's role, term, vote and leader."""
         role = machine.role.value
         if machine.role is Role.FOLLOWER and machine.leader_id:
             role = f"follower of {machine.leader_id}"
@@ -232,8 +231,10 @@ class Stage:
     # Nodes
 
     def found(self, node_ids: Sequence[str], *, fresh: bool) -> None:
-        """Start the cluster's first members. fresh: on new disks; otherwise on disks of a cluster that has a history,
-        so that elections go as the paper has them."""
+        """Start the initial members.
+
+        fresh: use new disks. Otherwise the disks have a history, so that elections follow the Raft paper.
+        """
         self.initial = tuple(node_ids)
         for node_id in node_ids:
             if node_id not in self.disks:
@@ -272,7 +273,7 @@ class Stage:
         self.keep_sessions()
 
     def crash(self, node_id: str, *, journal_kept: int, state_kept: int) -> None:
-        """A loss of power. *_kept: how many of the writes that were not synced the disk has all the same."""
+        """Simulate a power loss. *_kept: the number of unsynced writes that survive."""
         actor = self.actors.pop(node_id)
         self._gone(node_id)
         actor.machine.fail_all(lambda: OutcomeUnknown("the process ended"))
@@ -286,7 +287,7 @@ class Stage:
         self.keep_sessions()
 
     def act(self, actor: Actor, step: Callable[[], object]) -> None:
-        """One step of a node and all that follows from it there, a tick of its timer included."""
+        """Run one step of a node and its local consequences, including a timer tick."""
         self._step(actor, step)
         actor.woken = True
         for _ in range(TURNS_MAX):
@@ -316,7 +317,7 @@ class Stage:
         self._step(actor, lambda: on_done(error))
 
     def _step(self, actor: Actor, step: Callable[[], object]) -> None:
-        """As the driver does it: a Fatal ends the process, and everyone who waits is told."""
+        """Run a step as the driver does: a Fatal stops the process and notifies all waiting callers."""
         self._acting = actor.node_id
         try:
             step()
@@ -347,7 +348,7 @@ class Stage:
         return True
 
     def deliver(self, link: tuple[str, str], payload: bytes) -> None:
-        """A message arrives. What is malformed costs the session."""
+        """Deliver a message. A malformed one closes the session."""
         receiver = self.actors[link[1]]
         if not self.quiet:
             self.say(f"{link[0]} => {link[1]}  {trace.message(messages.decode(payload))}")
@@ -368,7 +369,7 @@ class Stage:
         return waits and receiver is not None and not receiver.paused
 
     def settle(self) -> None:
-        """Deliver everything, in turn, until nothing is on its way."""
+        """Deliver messages until none is in flight."""
         for _ in range(TURNS_MAX):
             link = next((link for link in sorted(self.in_flight) if self.can_deliver(link)), None)
             if link is None:
@@ -380,7 +381,7 @@ class Stage:
         raise Violation("the messages never come to an end")
 
     def keep_sessions(self) -> None:
-        """A session carries one way: from who dials to who knows the dialler or hears no leader."""
+        """Update the sessions. Each is one-way, and its receiver must know the sender or have no leader."""
         for a, dialler in sorted(self.actors.items()):
             for b, receiver in sorted(self.actors.items()):
                 link = (a, b)
@@ -395,7 +396,7 @@ class Stage:
                 self._break(link)
 
     def _break(self, link: tuple[str, str]) -> None:
-        """A session breaks: what was on its way is lost."""
+        """Close a session and drop its messages in flight."""
         if link not in self.sessions:
             return
         self.sessions.discard(link)
@@ -407,7 +408,7 @@ class Stage:
     # Time
 
     def pass_time(self, ms: int, *, deliver: bool, tick_ms: int = 10) -> None:
-        """Let time pass in ticks of every node that is not paused."""
+        """Advance time, ticking every node that is not paused."""
         end = self.now_ms + ms
         while self.now_ms < end:
             self.now_ms = min(end, self.now_ms + tick_ms)

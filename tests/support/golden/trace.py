@@ -1,5 +1,6 @@
-"""How messages, entries and states look in a script's expected output. Short enough to be compared by eye: what no
-scene turns on (digests, trim hints, ages, the size of the state) is left out.
+"""Formats messages, entries and states for a script's expected output.
+
+For readability, it omits fields that no scenario depends on: digests, trim hints, ages and the state size.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ def members(configuration: Configuration) -> str:
 
 
 def batch(written: Batch) -> str:
-    """What a batch does."""
+    """Format a batch's operations."""
     parts = [f"{put.key.decode()}={put.value.decode()}" for put in written.puts]
     parts += [f"{p.key.decode()}@{p.revision}?" for p in written.preconditions]
     if written.request is not None:
@@ -50,7 +51,7 @@ def batch(written: Batch) -> str:
 
 
 def entry(one: Entry) -> str:
-    """An entry and what it holds."""
+    """Format an entry and its payload."""
     if one.kind is Kind.NOOP:
         return f"{place(one)} no-op"
     if one.kind is Kind.MEMBERSHIP:
@@ -69,7 +70,7 @@ def entries(several: Iterable[Entry]) -> str:
 
 
 def round_of(stamp: int) -> str:
-    """A round's stamp as the scene's time in milliseconds; rounds of the same millisecond differ in what follows."""
+    """Format a round's stamp as scenario time in milliseconds. A suffix separates rounds in the same millisecond."""
     return f"{stamp / 1000:.3f}".rstrip("0").rstrip(".")
 
 

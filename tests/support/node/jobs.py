@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Counts:
-    """An Observer that counts. waiting, queue: what it was told last."""
+    """An Observer that counts revocations. waiting, queue: the last reported values."""
 
     def __init__(self) -> None:
         self.revocations: Counter[str] = Counter()

@@ -1,4 +1,4 @@
-"""A node with an authority, for tests of the PKI engine."""
+"""A node with a CA, for tests of the PKI engine."""
 
 from typing import Any
 
@@ -29,7 +29,7 @@ async def issued(node: CoreNode, name: str = "a.example.com", **data: Any) -> x5
 
 
 async def work(node: CoreNode) -> None:
-    """What the engine does by itself, to its end."""
+    """Run the engine's periodic work to completion."""
     engine = PkiEngine()
     periodic = node.periodic_work(engine)
     await periodic.step()  # a mount's first period begins
