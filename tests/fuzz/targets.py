@@ -72,7 +72,7 @@ def _parse_form(data: bytes) -> None:
 
 
 def _route_url(data: bytes) -> None:
-    """What the gateways do with a request line before they know who sent it."""
+    """Process a request line as the gateways do before authentication."""
     raw_path, _, query = data.partition(b"?")
     decoded = forms.unquote(raw_path).decode(errors="replace")
     login_page.is_login_page({"method": "GET", "path": decoded})

@@ -1,4 +1,4 @@
-"""Holdfast as people install it: from a wheel and from Git, at the version bounds, and on the newest Python.
+"""Installs Holdfast from a wheel and from Git, at the version bounds, and on the newest Python.
 
 Every environment comes from a lock file, so no result depends on what was published later.
 """
@@ -25,7 +25,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 class Environment:
-    """A fresh virtual environment, without anything of this process's."""
+    """A fresh virtual environment that inherits nothing from this process."""
 
     def __init__(self, folder: Path, python: str = sys.executable) -> None:
         self.folder = folder
@@ -45,7 +45,7 @@ class Environment:
         assert done.returncode == 0, done.stderr
 
     def protobuf_major(self) -> int:
-        """Of the runtime that the client is imported with. A warning fails."""
+        """Return the major version of the protobuf runtime that the client imports. A warning fails the test."""
         code = "import holdfast.client, holdfast.proto.v1.kv_pb2_grpc, google.protobuf as p; print(p.__version__)"
         done = self.run("python", "-W", "error", "-c", code)
         assert done.returncode == 0, done.stderr
@@ -102,7 +102,7 @@ class Environment:
 
 @pytest.fixture(scope="module")
 def wheels(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Path]:
-    """What `make wheels` leaves in dist/, by distribution."""
+    """The output of `make wheels` in dist/, by distribution."""
     folder = tmp_path_factory.mktemp("dist")
     here = f"{sys.prefix}/.run"  # this environment, as it is
     subprocess.run(["make", "-s", "wheels", f"DIST={folder}", f"VENV={sys.prefix}", "-o", here], cwd=ROOT, check=True)
@@ -150,7 +150,7 @@ def test_server_wheel_runs_node_and_client_only_install_connects(wheels: dict[st
 @pytest.mark.exhaustive
 @pytest.mark.requires("git")
 def test_client_works_with_minimum_dependency_versions_and_git_installs_work(tmp_path: Path) -> None:
-    """What is committed, since that is what Git gives."""
+    """An install from Git has only the committed files."""
     whole = Environment(tmp_path / "whole")
     whole.install("run", f"holdfast-secrets @ git+file://localhost{ROOT}", "server")
     oldest = Environment(tmp_path / "oldest")

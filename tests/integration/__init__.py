@@ -1,1 +1,1 @@
-"""Tests with real processes. A package, so that the cluster which they share ends with the last of them."""
+"""Tests with real processes. This is a package so that their shared cluster stops after the last of them."""

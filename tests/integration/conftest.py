@@ -1,11 +1,9 @@
-"""One cluster for all modules that need a healthy one and no more: with `pytest --dist loadfile`, one in each worker.
+"""One cluster for all modules that only need a healthy one. With `pytest --dist loadfile`, each worker has its own.
 
-A module that kills or pauses nodes, makes new keys, restores a state or wants settings of its own has a fixture
-`running` of its own, which then takes the place of this one. To seal a node and to unseal it again is allowed here, and
-so is moving the leadership.
+A module that kills or pauses nodes, changes keys, restores a snapshot or needs other settings overrides the `running`
+fixture. Tests may seal and unseal a node of the shared cluster, and transfer its leadership.
 
-It costs processor time even when nobody asks it for anything, so it lives no longer than it must: the modules that
-share it come behind the others, and it ends with the package.
+The cluster uses CPU even when idle, so the modules that share it run last, and it stops with the package.
 """
 
 from collections.abc import Iterator
@@ -45,8 +43,7 @@ def servers() -> Iterator[Servers]:
 
 @pytest.fixture(scope="package")
 def shared_cluster() -> Iterator[Running]:
-    """Its leader changes when a test wants it to, and hardly ever by itself: what was under way then, clients of other
-    makers send again as something new, or give up."""
+    """A cluster with a stable leader, because third-party clients duplicate or abandon requests during an election."""
 
     def prepare(cluster: LocalCluster) -> None:
         with_leases(cluster)
@@ -58,7 +55,7 @@ def shared_cluster() -> Iterator[Running]:
 
 @pytest.fixture(scope="module")
 def running(shared_cluster: Running) -> Iterator[Running]:
-    """The cluster that modules share, each as if it were new."""
+    """The shared cluster, reset for each module."""
     processes = [node.pid for node in shared_cluster.cluster.nodes]
     yield shared_cluster
     assert [node.pid for node in shared_cluster.cluster.nodes] == processes, (

@@ -1,4 +1,4 @@
-"""Mistakes that clients see: stale reads, writes that take effect twice or over somebody else's."""
+"""Client-visible bugs: stale reads, duplicate writes and lost updates."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant, raft, safety, scene, unit

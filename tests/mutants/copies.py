@@ -1,4 +1,4 @@
-"""Mistakes in replication between clusters: copies that lack something, two primaries, writes that nobody has."""
+"""Bugs in replication between clusters: incomplete copies, split-brain and lost writes."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant
@@ -10,12 +10,12 @@ def clusters(name: str) -> str:
 
 
 def copies(name: str) -> str:
-    """One in which a secondary is sent what differs."""
+    """A scenario in which a secondary receives a differential copy."""
     return f"tests/unit/cluster/replication/test_replication_copies.py::test_{name}"
 
 
 def chains(name: str) -> str:
-    """One with a secondary of a secondary."""
+    """A scenario with chained secondaries."""
     return f"tests/unit/cluster/replication/test_replication_chains.py::test_{name}"
 
 
@@ -25,7 +25,7 @@ def fencing(name: str) -> str:
 
 
 def performance(name: str) -> str:
-    """One with a secondary that serves."""
+    """A scenario with a performance secondary."""
     return f"tests/unit/cluster/replication/test_replication_performance.py::test_{name}"
 
 

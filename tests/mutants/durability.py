@@ -1,4 +1,4 @@
-"""Mistakes about what is on the disk: promises that a loss of power breaks."""
+"""Durability bugs: guarantees that a power loss breaks."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant, raft, safety, scene, unit

@@ -1,4 +1,4 @@
-"""Mistakes in elections: two leaders in a term, leaders that lack what was committed, leaders deposed for nothing."""
+"""Election bugs: two leaders in a term, leaders without committed entries, and needless leader changes."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant, raft, safety, scene, unit

@@ -1,4 +1,4 @@
-"""Mistakes in what is asked for beside a password or a token: codes, conditions, approval."""
+"""Bugs in additional access checks: MFA codes, conditions and approvals."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant

@@ -1,4 +1,4 @@
-"""Mistakes in a failover: data that a promotion destroys, a cluster that cannot be promoted, two active primaries."""
+"""Failover bugs: data that a promotion destroys, a cluster that cannot be promoted, two active primaries."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant

@@ -1,5 +1,4 @@
-"""Mistakes in what watches over the members: autopilot removes or promotes the wrong one, the divergence alarm is
-silent or stops the wrong replica."""
+"""Health check bugs: autopilot removes or promotes the wrong member, or divergence is missed or misattributed."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant, raft, unit

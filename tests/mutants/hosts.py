@@ -1,4 +1,4 @@
-"""Mistakes about the machines that nodes and clients run on: clocks, disks that fill or hang, folders that go."""
+"""Bugs in handling host faults: clocks, full or stalled disks, and missing folders."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant, raft, unit

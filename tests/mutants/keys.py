@@ -1,4 +1,4 @@
-"""Mistakes with keys in clusters that replicate: records that nobody can decrypt any more."""
+"""Key management bugs in replicating clusters, which leave undecryptable records."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant

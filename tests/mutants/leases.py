@@ -1,4 +1,4 @@
-"""Mistakes in the leader lease: a deposed leader answers from an old state."""
+"""Leader lease bugs: a deposed leader serves stale reads."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant, raft, scene, unit

@@ -1,4 +1,4 @@
-"""Mistakes in logins of machines."""
+"""Bugs in machine logins."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant

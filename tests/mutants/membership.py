@@ -1,4 +1,4 @@
-"""Mistakes in membership: majorities that do not overlap."""
+"""Membership bugs: majorities that do not overlap."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant, raft, safety, scene, unit

@@ -1,4 +1,4 @@
-"""What a mutant is, and how its tests are named."""
+"""Defines a mutant, and helpers that build the IDs of its tests."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Mutant:
 
 
 def scene(name: str) -> str:
-    """The test that plays a golden scene."""
+    """The test that runs a scenario script."""
     return f"tests/simulation/test_raft_scripts.py::test_scenario_matches_its_script[{name}]"
 
 

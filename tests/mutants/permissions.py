@@ -1,4 +1,4 @@
-"""Mistakes in what decides who may do what."""
+"""Authorization bugs."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant

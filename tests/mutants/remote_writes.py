@@ -1,4 +1,4 @@
-"""Mistakes in the writes that a follower or a worker evaluates."""
+"""Bugs in the writes that a follower or a worker evaluates."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant

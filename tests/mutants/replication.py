@@ -1,4 +1,4 @@
-"""Mistakes in replication: acknowledged entries lost, others committed, histories that differ unnoticed."""
+"""Log replication bugs: lost acknowledged entries, wrong commits and undetected divergence."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant, raft, safety, scene, unit

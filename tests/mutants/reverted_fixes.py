@@ -45,7 +45,7 @@ REVERTED_FIXES: dict[str, tuple[Edit, ...]] = {
             "None",
         ),
     ),
-    # After a demotion and a second promotion, the former primary is never told.
+    # After a demotion and a second promotion, the former primary is never notified.
     "demotion_forgets_the_former_primary": (
         Edit(
             _TRANSITIONS,

@@ -32,13 +32,17 @@ SIMULATION = ("tests/simulation/test_raft_simulation.py",)
 ALL = ("tests/unit/cluster/raft", "tests/property/cluster/raft", *SCENES, *SIMULATION)
 TIMEOUT_S = 300
 PASSED, FAILED = 0, 1
-"""Pytest's exit codes. Another one is no verdict: the mutant does not even load."""
+"""Pytest's exit codes. Any other code is inconclusive, because the mutant did not load."""
 
 
 @dataclass
 class Verdict:
-    """What became of a mutant. caught_by: the first test that noticed it; empty when none did. named: whether that is
-    one of those named for it. scenes, simulation: whether these alone notice it; None when not asked."""
+    """The result for a mutant.
+
+    caught_by: the first test that detected it; empty if none did.
+    named: whether the mutant lists that test.
+    scenes, simulation: whether each of these suites detects it alone; None if not run.
+    """
 
     mutant: Mutant
     caught_by: str
@@ -61,7 +65,7 @@ class Copy:
             ".git", ".venv", "__pycache__", ".*_cache", ".demo", ".hypothesis", "*.egg-info"
         )
         shutil.copytree(ROOT, self.root, symlinks=True, ignore=ignored)
-        # Compiled once, and compared by content from then on: a mutant may come and go within the same second.
+        # Compile once and invalidate by hash, because a mutant may be applied and reverted within one second.
         mode = py_compile.PycInvalidationMode.CHECKED_HASH
         compileall.compile_dir(self.root, quiet=2, invalidation_mode=mode)
         paths = [str(self.root / "src"), str(self.root / "tests")]
@@ -74,7 +78,7 @@ class Copy:
         self._environment.pop("HOLDFAST_REWRITE_SCRIPTS", None)
 
     def first_failure(self, tests: tuple[str, ...]) -> str:
-        """Run tests until one fails; its id, empty when all pass."""
+        """Return the ID of the first failing test, or an empty string if all pass."""
         command = [sys.executable, "-m", "pytest", "-x", "-q", "-rfE", "--tb=no", "-p", "no:cacheprovider"]
         command += ["--timeout", str(TIMEOUT_S // 3), *tests]
         try:
@@ -97,7 +101,7 @@ class Copy:
         return failed.group(1)
 
     def judge(self, mutant: Mutant, *, each: bool) -> Verdict:
-        """Put a mutant in, run the tests, take it out."""
+        """Apply a mutant, run the tests, and revert it."""
         source = self.root / mutant.edit.file
         text = source.read_text()
         source.write_text(mutant.edit.applied(text))
@@ -117,7 +121,7 @@ class Copy:
 
 
 def judged(mutants: list[Mutant], *, each: bool, jobs: int, seeds: int) -> Iterator[Verdict]:
-    """The verdicts, as they come."""
+    """Yield the verdicts as they complete."""
     waiting: queue.SimpleQueue[Mutant | None] = queue.SimpleQueue()
     verdicts: queue.SimpleQueue[Verdict | Exception] = queue.SimpleQueue()
     for mutant in [*mutants, *[None] * jobs]:

@@ -1,4 +1,4 @@
-"""Mistakes about keys: a node that holds them without a quorum, a key that is used for too long."""
+"""Seal bugs: a node that stays unsealed without a quorum, or a key that is used for too long."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant

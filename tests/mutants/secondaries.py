@@ -1,4 +1,4 @@
-"""Mistakes on performance secondaries: writes that mean less than at the primary, and watches that miss changes."""
+"""Bugs on performance secondaries: writes with weaker guarantees than at the primary, and missed watch events."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant

@@ -1,4 +1,4 @@
-"""Mistakes with snapshots: state that is damaged, that goes back, or that vouches for a log that was never compared."""
+"""Snapshot bugs: corrupt or regressed state, and trust in a log that was never compared."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant, raft, scene, unit

@@ -1,4 +1,4 @@
-"""Mistakes in worker processes."""
+"""Bugs in worker processes."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant

@@ -19,7 +19,7 @@ Some appear only on the leader, or only with replication or a seal provider.
 
 
 class Placeholder(float):
-    """Stands in for all node state, so that a collector declares its metrics without a running node."""
+    """Replaces all node state, so that a collector declares its metrics without a running node."""
 
     def __getattr__(self, name: str) -> Self:
         return self

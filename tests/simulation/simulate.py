@@ -1,7 +1,6 @@
-"""Run many simulated lives, in several processes: `make simulate SEEDS=20000`, or SEEDS=17:17 for one.
+"""Run the Raft simulation in several processes: `make simulate SEEDS=20000`, or SEEDS=17:17 for one seed.
 
-Progress is printed as it goes. The first seed that breaks a promise ends the run with its trace (exit 1); otherwise a
-summary says what occurred.
+Prints progress and a summary of events. The first invariant violation stops the run with its trace and exit code 1.
 """
 
 from __future__ import annotations
@@ -21,12 +20,12 @@ REPORT_EVERY_S = 5.0
 
 
 def _prepare() -> None:
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is the parent's
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C
     quiet()
 
 
 def _task(first: int, last: int) -> tuple[Counter[str], str]:
-    """What a few seeds add up to, or the trace of the first that fails."""
+    """Return the event counts of some seeds, or the trace of the first failure."""
     try:
         return live(range(first, last)), ""
     except AssertionError as error:

@@ -1,4 +1,4 @@
-"""Members that come back to a cluster that has changed, in simulated worlds."""
+"""Simulates members that return after the membership has changed."""
 
 from collections.abc import Callable, Iterator
 
@@ -39,7 +39,7 @@ def write(world: World, key: bytes) -> None:
 
 
 def change(world: World, changed: Callable[[Configuration], Configuration]) -> None:
-    """A membership change, until it is settled and everyone added is promoted."""
+    """Change the membership, and wait until the change is committed and all new members are promoted."""
     results: list[int | HoldfastError] = []
     assert world.run(5.0, until=lambda: ready(world))
     leader = world.leader()
@@ -56,7 +56,7 @@ def change(world: World, changed: Callable[[Configuration], Configuration]) -> N
 
 
 def replaced_while_away(seed: int) -> World:
-    """Voter c is down while a and b give way to d and e, one of which then leads."""
+    """Voter c is down while a and b are replaced by d and e, one of which then leads."""
     world = World(seed, initial="abc", pool="abcde", limits=Limits())
     assert world.run(5.0, until=lambda: ready(world))
     world.run(0.5)
@@ -112,7 +112,7 @@ def test_a_voter_whose_every_peer_was_replaced_votes_for_a_candidate_it_does_not
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_node_removed_while_offline_does_not_disrupt_cluster(seed: int) -> None:
-    """It campaigns for ever; the members keep leader and term."""
+    """The removed node campaigns forever, and the leader and term do not change."""
     world = replaced_while_away(seed)
     leader = world.leader()
     assert leader is not None

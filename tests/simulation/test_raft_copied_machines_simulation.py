@@ -1,5 +1,6 @@
-"""Images of machines that run beside them and reach them: one node's, or a whole cluster's (a restored backup, a test
-environment made of clones). The first cluster serves on, and nothing that it acknowledged is lost.
+"""Clones of one node or of a whole cluster, such as a restored backup or a test environment, reach the originals.
+
+The original cluster stays available and loses no acknowledged write.
 """
 
 from collections.abc import Iterator
@@ -18,7 +19,7 @@ from holdfast.proto.errors import HoldfastError
 SEEDS = range(2)
 SECONDS = 5.0
 PAUSE_S = 2.0
-"""For how long no write may be acknowledged."""
+"""The longest allowed interval without an acknowledged write."""
 
 
 @pytest.fixture(autouse=True)
@@ -29,8 +30,11 @@ def quiet() -> Iterator[None]:
 
 
 class Writer:
-    """Counts in one record, each number when the one before is settled. acknowledged: the last that was.
-    pauses_s: between acknowledgements."""
+    """Increments a counter, one write at a time.
+
+    acknowledged: the last acknowledged value.
+    pauses_s: the intervals between acknowledgements.
+    """
 
     def __init__(self, world: World) -> None:
         self._world = world

@@ -1,4 +1,4 @@
-"""One replica's state is wrong in a simulated world: that one stops, whatever its role, and the others go on."""
+"""A simulated replica whose state has diverged stops, in any role, and the others continue."""
 
 import contextlib
 from collections.abc import Iterator, Sequence
@@ -27,7 +27,7 @@ def quiet() -> Iterator[None]:
 
 
 class Scene:
-    """A cluster of three that is written to all the time."""
+    """A three-node cluster under continuous writes."""
 
     def __init__(self, seed: int) -> None:
         self.world = World(seed, initial="abc", pool="abc", limits=SMALL)
@@ -58,7 +58,7 @@ class Scene:
         return leader.node_id if leads else self.world.random.choice(others)
 
     def alter(self, node_id: str, key: bytes) -> None:
-        """A record changes where it lies, under checksums that fit."""
+        """Alter a stored record and keep its checksums valid."""
         store = self.world.stores[node_id][1].store
         stored = store.get(DATA + key)
         if stored is not None:
@@ -82,7 +82,7 @@ def test_digest_comparison_detects_divergence_after_records_are_overwritten(lead
         scene = Scene(seed)
         victim = scene.victim(leads=leads)
         for process in scene.world.processes.values():
-            process.machine.scrub._due_s = float("inf")  # no pass but one that a comparison asks for
+            process.machine.scrub._due_s = float("inf")  # scrub only when a comparison requests it
         for key in KEYS:
             scene.alter(victim, key)
         scene.only_this_one_stops(victim, Diverged, Corruption)

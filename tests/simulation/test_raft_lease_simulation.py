@@ -1,8 +1,9 @@
-"""Lives in which everything turns on the leader lease: clocks at the ends of what it allows for, members that do not
-hear the leader, voters that start anew at that moment, handovers in the dark, leaders that are slow or stopped, old
-versions.
+"""Simulations that stress the leader lease.
 
-Whenever somebody is elected nobody may hold a lease, and a read under one finds what is committed (`sim_checks.py`).
+They use maximum clock drift, members that are cut off from the leader, voter restarts at that moment, unacknowledged
+leadership transfers, slow or paused leaders, and old versions.
+
+No node may hold a lease when a leader is elected, and a lease read must see every commit (`sim_checks.py`).
 """
 
 from collections.abc import Callable, Iterator
@@ -36,7 +37,7 @@ def quiet() -> Iterator[None]:
 
 
 class Life:
-    """One seed's life. reads: how many were answered under a lease."""
+    """One seeded run. reads: the number of reads served under a lease."""
 
     def __init__(self, seed: int, tolerances_s: tuple[float, ...] = ()) -> None:
         self.reads = 0
@@ -58,7 +59,7 @@ class Life:
         process.clock.drift(1.0 + world.random.choice((-1, 1)) * CLOCK_SPREAD)
 
     def _use(self) -> None:
-        """Clients everywhere, all the time."""
+        """Send client requests to all nodes continuously."""
         for process in list(self.world.processes.values()):
             self.world.guard(process, lambda process=process: self._use_one(process))  # type: ignore[misc]
         self.world.after(0.008, self._use)
@@ -94,8 +95,10 @@ class Life:
         return leader if leader is not None else self._settled()
 
     def _restart(self, leader: Process, deaf: str, other: str) -> None:
-        """When one that does not hear the leader may be about to stand, the other one starts anew, as deaf. Nobody
-        writes, so that either may win."""
+        """Just before a follower that is cut off from the leader campaigns, restart the other one, also cut off.
+
+        There are no writes, so either may win.
+        """
         self._writes = False
         self.world.run(0.1)
         self.world.blocked.add((leader.node_id, deaf))
@@ -108,7 +111,7 @@ class Life:
         self._writes = True
 
     def _hand_over(self, leader: Process, deaf: str, other: str) -> None:
-        """The leader, whose disk is slow, hears nothing of its successor."""
+        """Transfer leadership from a leader that has a slow disk and does not learn of its successor."""
         self.world.slow_disks[leader.node_id] = 0.03
         self.world.run(0.1)
         leads = leader.machine.leadership

@@ -1,4 +1,4 @@
-"""Disks that are replaced, and clusters that are being founded, in simulated worlds."""
+"""Simulates disk replacement and cluster bootstrap."""
 
 import copy
 import itertools
@@ -46,7 +46,7 @@ def everywhere(world: World, key: bytes) -> bool:
 
 
 def whole(world: World) -> bool:
-    """Every node has everything."""
+    """Return whether every node has caught up."""
     machines = [process.machine for process in world.processes.values()]
     return ready(world) and len({machine.applied for machine in machines}) == 1
 
@@ -85,7 +85,7 @@ def test_replaced_disk_elects_no_leader_without_acknowledged_writes(seed: int) -
 @pytest.mark.parametrize("dies", ["at once", "later"])
 @pytest.mark.parametrize("seed", SEEDS)
 def test_disk_rollback_loses_no_write(seed: int, dies: str) -> None:
-    """Two of three nodes serve on, with one of them on an old image; then the one that had everything dies."""
+    """Two of three nodes keep serving, one from an old disk image. Then the up-to-date node dies."""
     world = World(seed, initial="abc", pool="abc", limits=Limits())
     assert world.run(5.0, until=lambda: ready(world))
     world.run(0.5)
@@ -152,7 +152,7 @@ def test_bootstrap_survives_loss_of_either_first_voter(seed: int, lost_leader: b
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_periodic_disk_replacement_loses_no_write(seed: int) -> None:
-    """One disk at a time, and the next only when the cluster is whole again."""
+    """Disks are replaced one at a time, each after the cluster has recovered."""
     world = World(seed, initial="abcde", pool="abcde", limits=Limits())
     keys = [b"turn-%d" % turn for turn in range(6)]
     for turn, key in enumerate(keys, start=1):

@@ -1,7 +1,7 @@
-"""Scenes of the Raft paper and of its thesis, played by the product's own consensus machine: tests/simulation/scripts.
+"""Runs scenarios from the Raft paper and thesis (tests/simulation/scripts) on the product's consensus machine.
 
-Each script shows what must happen, message by message. HOLDFAST_REWRITE_SCRIPTS=1 writes the traces anew (read the
-difference before you keep it); what a script expects by name is checked in any case.
+Each script has the expected trace, message by message. HOLDFAST_REWRITE_SCRIPTS=1 regenerates the traces; review the
+diff before you commit it. Explicit expectations are checked in both modes.
 """
 
 import os
@@ -20,7 +20,7 @@ def test_scenario_matches_its_script(path: Path) -> None:
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
 def test_every_script_has_description_and_named_expectation(path: Path) -> None:
-    """A trace alone could be rewritten without a thought."""
+    """A trace alone could be regenerated without review."""
     text = path.read_text()
     assert text.startswith("# ")
     assert "\nexpect " in text

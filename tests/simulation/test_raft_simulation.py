@@ -1,6 +1,7 @@
-"""Consensus in simulated worlds: one seed, one life of a cluster in which everything goes wrong (DESIGN.md).
+"""The Raft simulation: each seed is one run of a cluster under random faults (DESIGN.md).
 
 HOLDFAST_SIM_SEEDS="count" or "first:last" chooses other seeds. A failing seed replays exactly:
+
 HOLDFAST_SIM_SEEDS=17:17 pytest tests/simulation -k seed_breaks, or make simulate SEEDS=17:17.
 """
 
@@ -27,7 +28,7 @@ def quiet() -> Iterator[None]:
 
 @pytest.mark.parametrize("part", range(PARTS))
 def test_no_seed_breaks_an_invariant(part: int) -> None:
-    """Too few lives to ask that everything occurs in them; `make simulate` does."""
+    """These runs are too few to require every event. `make simulate` does require that."""
     sim_runs.live(sim_runs.part_of(sim_runs.chosen(os.environ.get("HOLDFAST_SIM_SEEDS", SEEDS)), part, PARTS))
 
 
@@ -42,7 +43,7 @@ print(story.world.trace.digest)
 
 
 def test_seed_is_deterministic_across_processes() -> None:
-    """Whatever order Python gives its sets in."""
+    """The result must not depend on Python's set order."""
     digests = []
     for hash_seed in ("1", "2"):
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": os.pathsep.join(sys.path)}

@@ -1,4 +1,4 @@
-"""A node that was stopped finds writes in its sockets that are as old as its standstill, and say that they are new."""
+"""A resumed node finds buffered writes that are as old as its pause, but report that they are new."""
 
 from collections.abc import Iterator
 
@@ -20,9 +20,11 @@ def quiet() -> Iterator[None]:
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_write_buffered_in_paused_node_is_not_applied_twice(seed: int) -> None:
-    """The client had its answer from another node long ago, and somebody has written something newer since. The node
-    keeps its keys, as it does where it is not to seal itself."""
-    story = Story(seed * 4, grace_s=LONG_GRACE_S)  # three members that stay
+    """Another node acknowledged the write long ago, and a newer write has followed.
+
+    The node stays unsealed, as it does when sealing on quorum loss is disabled.
+    """
+    story = Story(seed * 4, grace_s=LONG_GRACE_S)  # three members, without membership changes
     world, clients = story.world, story.clients
     assert world.run(3.0, until=lambda: all(story._serves(node_id) for node_id in "abc") and world.leader() is not None)
     world.run(0.5)

@@ -1,4 +1,4 @@
-"""The simulator's own eyes: what is broken on purpose is seen. (The catalogue in tests/mutants breaks far more.)"""
+"""The simulator detects injected bugs. The catalog in tests/mutants has many more."""
 
 from collections.abc import Callable, Iterator
 
@@ -24,7 +24,7 @@ from holdfast.proto.errors import Fatal
 from holdfast.server.disk import DiskRoom
 
 SEEDS = 60
-"""Within how many lives it must be seen."""
+"""The number of seeds within which a bug must be detected."""
 
 
 @pytest.fixture(autouse=True)
@@ -84,7 +84,7 @@ def what_waited_in_a_socket_counts_as_contact(patch: pytest.MonkeyPatch) -> None
 
 
 def _leaves_suspension_out(patch: pytest.MonkeyPatch) -> None:
-    """As CLOCK_MONOTONIC does."""
+    """Ignore suspended time, as CLOCK_MONOTONIC does."""
     slept: dict[ClientMachine, float] = {}
     suspend, clock = ClientMachine.suspend, ClientMachine.clock
 
@@ -130,7 +130,7 @@ SEEN_BY = {
     a_suspended_client_sends_a_write_again_that_is_forgotten: 5, copies_of_the_state_stay: 4,
     a_failed_sync_is_ignored: 1, votes_for_older_logs: 1,
 }  # fmt: skip
-"""A life that sees it, where the first does not. It is lived first, and the others when it sees it no longer."""
+"""A seed that detects each bug that the first seed misses. It runs first, and the other seeds are the fallback."""
 
 COMMON = [
     a_failed_sync_is_ignored, votes_leave_before_they_are_durable, votes_for_older_logs, retried_requests_count_again,

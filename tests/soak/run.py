@@ -98,7 +98,7 @@ def run(cluster: LocalCluster, workload: Workload, rounds: int, output: TextIO) 
     print(f"The highest value of any node:\n{'round':>11} {'minutes':>7}", *(f"{name:>15}" for name in TOLERANCES))
     for number in range(1, rounds + 1):
         time.sleep(max(0.0, due - time.monotonic()))
-        due = max(due + ROUND_S, time.monotonic() - 10 * ROUND_S)  # a short delay is made up for
+        due = max(due + ROUND_S, time.monotonic() - 10 * ROUND_S)  # catch up after a short delay
         try:
             workload.run_round(number)
         except (RequestFailed, OSError, http.client.HTTPException, errors.HoldfastError) as error:

@@ -1,4 +1,4 @@
-"""Audit on three nodes: whatever is served is recorded, sealing too, and what was recorded can be proved whole."""
+"""The file audit device on three nodes: requests and seal events are logged, and the hash chain can be verified."""
 
 import json
 import shutil

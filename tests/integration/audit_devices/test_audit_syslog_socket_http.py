@@ -1,4 +1,4 @@
-"""Audit over syslog, a socket and HTTP from real nodes to real receivers, and the chains proved there."""
+"""The syslog, socket and HTTP audit devices, with real nodes and receivers, including hash chain verification."""
 
 import socketserver
 import threading

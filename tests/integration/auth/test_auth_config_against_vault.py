@@ -1,4 +1,4 @@
-"""Auth methods are configured by the same requests as a real Vault, and answer the same about it."""
+"""Auth methods accept the same configuration requests as a real Vault, and return the same responses."""
 
 import json
 from collections.abc import Iterator
@@ -75,7 +75,7 @@ REQUESTS: tuple[tuple[str, str, dict[str, Any] | None], ...] = (
     ("POST", "kerberos/groups/ops", {"policies": "a"}),
     ("GET", "kerberos/groups/ops", None),
     ("POST", "cert/config", {"disable_binding": True}),
-    ("POST", "cert/config", {"enable_identity_alias_metadata": True}),  # what a write does not name stays
+    ("POST", "cert/config", {"enable_identity_alias_metadata": True}),  # omitted parameters are preserved
     ("GET", "cert/config", None),
     ("POST", "aws/config/identity", {"iam_alias": "full_arn", "iam_metadata": "canonical_arn"}),
     ("POST", "aws/config/identity", {"ec2_alias": "instance_id", "ec2_metadata": "default"}),
@@ -91,7 +91,7 @@ REQUESTS: tuple[tuple[str, str, dict[str, Any] | None], ...] = (
 )
 
 OWN = {"role_id", "display_name", "read_timeout"}
-"""Members whose values are made by each, or have other defaults."""
+"""Fields whose values each server generates, or whose defaults differ."""
 
 
 @pytest.fixture(scope="module")
@@ -101,7 +101,7 @@ def vault() -> Iterator[hvac.Client]:
 
 
 def plain(value: Any) -> Any:
-    """None, an empty list and an empty text are one to clients."""
+    """Normalize None, an empty list and an empty string, which clients treat alike."""
     return value or None
 
 

@@ -1,4 +1,4 @@
-"""Documents of EC2 instances as one message each, which OpenSSL has signed."""
+"""EC2 instance identity documents as PKCS#7 messages signed by OpenSSL."""
 
 import base64
 import functools
@@ -16,7 +16,7 @@ NEWER = rsa.generate_private_key(65537, 2048)
 
 @functools.cache
 def older() -> dsa.DSAPrivateKey:
-    """Made when it is asked for, since it takes half a second."""
+    """Generated on demand, because that takes half a second."""
     return dsa.generate_private_key(1024)
 
 

@@ -1,4 +1,4 @@
-"""Logins of principals and instances of AWS, beside moto's server, which judges signatures as AWS does."""
+"""AWS IAM and EC2 logins against moto's server, which verifies signatures as AWS does."""
 
 import asyncio
 import base64
@@ -31,18 +31,18 @@ BODY = "Action=GetCallerIdentity&Version=2011-06-15"
 
 @dataclass(frozen=True)
 class Amazon:
-    """keys: by the name of who has them."""
+    """keys: by owner name."""
 
     server: MotoServer
     keys: dict[str, Credentials]
 
     def judge(self, *, signatures: bool) -> None:
-        """Whether signatures and permissions count from here on."""
+        """Enable or disable the checks of signatures and permissions."""
         free = b"0" if signatures else b"1000"
         requests.post(f"{self.server.endpoint}/moto-api/reset-auth", data=free, timeout=30)
 
     def assume(self, name: str, session: str, account: str = ACCOUNT) -> Credentials:
-        """A session of a role."""
+        """Assume a role."""
         arn = f"arn:aws:iam::{account}:role/shop/{name}"
         found = self.server.client("sts").assume_role(RoleArn=arn, RoleSessionName=session)["Credentials"]
         return Credentials(found["AccessKeyId"], found["SecretAccessKey"], found["SessionToken"])
@@ -77,7 +77,7 @@ def amazon() -> Iterator[Amazon]:
 
 @dataclass(frozen=True)
 class Machine:
-    """An instance that runs, with the profile of the role Web, of which it has a session."""
+    """A running instance with the instance profile of the role Web, and a session of that role."""
 
     id: str
     image: str
@@ -99,7 +99,7 @@ def machine(amazon: Amazon) -> Machine:
 
 
 def signed(key: Credentials, host: str = "sts.amazonaws.com", body: str = BODY, **headers: str) -> dict[str, Any]:
-    """What `vault login -method=aws` sends."""
+    """Return the parameters that `vault login -method=aws` sends."""
     more = {name.replace("_", "-"): value for name, value in headers.items()}
     request = AWSRequest("POST", f"https://{host}/", data=body, headers={"Host": host, **more})
     SigV4Auth(key, "sts", "us-east-1").add_auth(request)
@@ -135,7 +135,7 @@ async def login(node: CoreNode, data: dict[str, Any], role: str = "web") -> dict
 
 
 async def refused(node: CoreNode, data: dict[str, Any], role: str = "web") -> str:
-    """What the log says."""
+    """Return the logged reason for a rejected login."""
     with pytest.raises(Unauthenticated, match="AWS identity could not be verified"), capture_logs() as logs:
         await login(node, data, role)
     (reason,) = [line["reason"] for line in logs if line["event"] == "login_refused"]
@@ -257,7 +257,7 @@ async def test_only_get_caller_identity_for_this_server_is_forwarded(amazon: Ama
         await login(node, {"iam_http_request_method": "POST"})
 
 
-@pytest.mark.slow  # moto takes seconds to know EC2
+@pytest.mark.slow  # moto takes seconds to load EC2
 async def test_ec2_login_with_identity_document_and_nonce(amazon: Amazon, machine: Machine) -> None:
     node, aws = await node_with(amazon), Vouching()
     await bind(node, auth_type="ec2", bound_account_id=ACCOUNT, bound_region=REGION, bound_ami_id=machine.image)

@@ -1,4 +1,4 @@
-"""Logins with client certificates over real TLS, at every node of a cluster, by the clients that people have."""
+"""Client certificate logins over real TLS, on every node and with standard clients."""
 
 import os
 import subprocess

@@ -1,4 +1,4 @@
-"""Logins with tickets of a real Kerberos server, by the clients that people have."""
+"""Kerberos logins with a real KDC and standard clients."""
 
 import asyncio
 import json
@@ -52,14 +52,14 @@ async def login(node: CoreNode, ticket: bytes | None = None) -> dict[str, Any]:
 
 
 async def refused(node: CoreNode, ticket: bytes | None = None) -> str:
-    """What the log says."""
+    """Return the logged reason for a rejected login."""
     with pytest.raises(Unauthenticated, match="ticket is missing"), capture_logs() as logs:
         await login(node, ticket)
     return str(next(line["reason"] for line in logs if line["event"] == "login_refused"))
 
 
 def unwrapped(token: bytes) -> bytes:
-    """The token of Kerberos in one of SPNEGO."""
+    """Extract the Kerberos token from a SPNEGO token."""
     begins = token.index(bytes.fromhex("06092a864886f712010202 0100")) - 4
     assert token[begins : begins + 2] == b"\x60\x82"
     return token[begins : begins + 4 + int.from_bytes(token[begins + 2 : begins + 4], "big")]

@@ -1,4 +1,4 @@
-"""Pods log in with the tokens of their service accounts, which a real API server makes and judges."""
+"""Kubernetes logins with service account tokens that a real API server issues and reviews."""
 
 from collections.abc import Iterator
 from pathlib import Path

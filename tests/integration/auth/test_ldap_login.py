@@ -1,4 +1,4 @@
-"""Logins by a real directory server: who gets in, as what, and what a wrong configuration says."""
+"""LDAP logins against a real directory server: authentication, policies and configuration errors."""
 
 import asyncio
 import ssl
@@ -84,7 +84,7 @@ async def test_alternative_connection_and_bind_settings(directory: Slapd, how: s
         ("ada)(uid=*", "correct horse"),
         ("a*", "x"),
         ("ada ", "correct horse"),
-        ("\uff41da", "correct horse"),  # a wide a
+        ("\uff41da", "correct horse"),  # a fullwidth "a"
     ],
 )
 async def test_invalid_logins_get_identical_errors(directory: Slapd, name: str, password: str) -> None:
@@ -104,14 +104,14 @@ async def test_bind_password_is_not_sent_to_another_server(directory: Slapd) -> 
 
 
 async def test_other_bind_errors_look_like_wrong_password(directory: Slapd) -> None:
-    """This directory takes no names in the form of Active Directory, and says so."""
+    """This directory rejects Active Directory principal names with a distinct error."""
     node = await node_with(searching(directory, binddn="", bindpass="", upndomain="example.com"))
     with pytest.raises(Unauthenticated, match="invalid username or password"):
         await login(node, "ada")
 
 
 async def test_empty_password_is_rejected(directory: Slapd) -> None:
-    """Directories answer a bind without a password with success, for nobody in particular."""
+    """Directories treat a bind without a password as a successful anonymous bind."""
     node = await node_with(searching(directory, binddn="", bindpass="", groupdn=""))
     with pytest.raises((Unauthenticated, InvalidArgument)):
         await login(node, "ada", "")
@@ -122,7 +122,7 @@ async def test_directory_errors_omit_passwords(directory: Slapd) -> None:
     with pytest.raises(Unavailable, match="rejected binddn") as wrong:
         await login(node, "ada")
     assert "not that" not in str(wrong.value)
-    other = searching(directory, url=directory.secure)  # whose certificate nobody here trusts
+    other = searching(directory, url=directory.secure)  # its certificate is untrusted
     with pytest.raises(Unavailable, match="cannot be reached"):
         await login(await node_with(other), "ada")
     assert (await login(await node_with({**other, "insecure_tls": True}), "ada"))["client_token"]

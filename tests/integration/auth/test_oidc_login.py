@@ -1,4 +1,4 @@
-"""A login in a browser, with a real OpenID provider: the pages are followed as a browser follows them."""
+"""OIDC logins with a real OpenID provider and a simulated browser."""
 
 import asyncio
 import os
@@ -27,7 +27,7 @@ PROVIDER = Path(__file__).parents[2] / "clients/node/provider.js"
 
 @pytest.fixture(scope="module")
 def provider() -> Iterator[str]:
-    """Its URL."""
+    """Run the provider and yield its URL."""
     (port,) = free_ports(1)
     node = require("node")
     require("node-modules")
@@ -60,7 +60,7 @@ async def node_with(provider: str, **role: Any) -> CoreNode:
 
 
 def followed(url: str, name: str, back_at: str = COMMAND_URI) -> dict[str, str]:
-    """What the browser brings back when somebody has typed a name and agreed."""
+    """Log in and consent as a browser would, and return the callback's parameters."""
     with requests.Session() as browser:
         answer = browser.get(url, allow_redirects=False)
         for _ in range(20):
@@ -98,7 +98,7 @@ async def test_provider_login_gets_role_policies(provider: str) -> None:
     assert found["policies"] == ["default", "staff"]
     assert found["metadata"] == {"role": "staff"}
     with pytest.raises(Unauthenticated):
-        await back(node, brought)  # the code counts once
+        await back(node, brought)  # the code is single-use
 
 
 async def test_foreign_or_expired_login_is_rejected(provider: str) -> None:
@@ -114,9 +114,7 @@ async def test_foreign_or_expired_login_is_rejected(provider: str) -> None:
 
 async def test_redirect_uri_must_be_allowed_by_role(provider: str) -> None:
     node = await node_with(provider)
-    assert "localhost%3A9999" in await begun(
-        node, redirect_uri="http://localhost:9999/oidc/callback"
-    )  # any port of one's own
+    assert "localhost%3A9999" in await begun(node, redirect_uri="http://localhost:9999/oidc/callback")  # any local port
     for data in (
         {"redirect_uri": "https://evil.example.com/oidc/callback"},
         {"redirect_uri": "http://localhost:8250/x"},
@@ -130,7 +128,7 @@ async def test_redirect_uri_must_be_allowed_by_role(provider: str) -> None:
 
 
 def typed_elsewhere(url: str, name: str) -> None:
-    """What a browser on another device does, until there is nothing more to send."""
+    """Complete the device flow's forms, as a browser on another device would."""
     with requests.Session() as browser:
         answer = browser.get(url)
         for _ in range(20):
@@ -165,7 +163,7 @@ async def test_device_flow_login(provider: str) -> None:
     found = await poll()
     assert found["policies"] == ["default", "staff"]
     with pytest.raises(Unauthenticated):
-        await poll()  # the code counts once
+        await poll()  # the code is single-use
 
 
 @pytest.mark.parametrize("mode", ["client", "device"])

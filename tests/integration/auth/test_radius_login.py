@@ -1,4 +1,4 @@
-"""Logins by a real RADIUS server."""
+"""Logins against a real RADIUS server."""
 
 from collections.abc import Iterator
 from typing import Any

@@ -1,4 +1,4 @@
-"""Auth methods as an operator and their users have them, on three nodes: by command and by client, at followers too."""
+"""Userpass and AppRole on three nodes, through the CLI and the client, including on followers."""
 
 import json
 from concurrent.futures import ThreadPoolExecutor

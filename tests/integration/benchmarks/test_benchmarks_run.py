@@ -1,4 +1,4 @@
-"""The benchmark runners work and tell what they promise; what they measure is nobody's business here."""
+"""The benchmark runners complete and produce their reports. The measured values are not checked."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""The bugs that nodes can be given show their effect, and only on the nodes that have them."""
+"""Each injected bug has its intended effect, and only on the nodes that have it."""
 
 import contextlib
 import itertools
@@ -50,7 +50,7 @@ def test_ack_before_commit_loses_an_acknowledged_write(tmp_path: Path) -> None:
         paths = (f"lost/{number}" for number in itertools.count())
 
         def alone() -> tuple[str, Injection, str] | None:
-            """The leader that has acknowledged a write by itself, those that were killed before, and the path."""
+            """Return the leader that acknowledged a write alone, the nodes that were killed before, and the path."""
             leader, path = eventually(world.cluster.leader, "a node leads"), next(paths)
             others = kill([node_id for node_id in world.cluster.nodes if node_id != leader]).inject(world)
             try:
@@ -85,7 +85,7 @@ def test_read_without_barrier_serves_reads_without_quorum(tmp_path: Path) -> Non
 
 
 def test_keep_keys_on_quorum_loss_leaves_a_node_unsealed(tmp_path: Path) -> None:
-    grace = {"seal": {"quorum_loss_grace": "3s"}}  # none that a busy machine makes a node seal itself by
+    grace = {"seal": {"quorum_loss_grace": "3s"}}  # long enough not to expire on a busy machine
     with loopback_world(tmp_path, 3, broken("keep-keys-on-quorum-loss", "node-1"), config=grace) as world:
         world.cluster.kill("node-3")
         world.cluster.pause("node-2")

@@ -1,4 +1,4 @@
-"""Faults on the disks, clocks and processes of real nodes do what they say, and a cluster lives through them."""
+"""Disk, clock and process faults have their intended effect on real nodes, and the cluster survives them."""
 
 import time
 from collections.abc import Iterator
@@ -151,7 +151,7 @@ def test_clock_drift_changes_clock_rate(world: World) -> None:
 
 
 def test_disks_that_ignore_fsync_lose_acknowledged_writes_on_power_loss(world: World, tmp_path) -> None:
-    """What the harness's checkers must notice; and that the model of a power loss takes back what was acknowledged."""
+    """The simulated power loss discards acknowledged writes here, which the harness's checkers must detect."""
     with loopback_world(tmp_path, 1, prepare_disks) as alone:
         put(alone, "kept", 1)
         lie: Injection = lying_sync("all").inject(alone)

@@ -1,4 +1,4 @@
-"""The faults beside the network work where the harness runs nodes: in the enclosure, in namespaces, dialled by name."""
+"""Non-network faults work in the harness's sandbox, where nodes run in namespaces and connect by host name."""
 
 import os
 import subprocess

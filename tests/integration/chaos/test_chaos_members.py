@@ -1,4 +1,4 @@
-"""Members that go, come, fall behind, come back from an old disk or with damaged files; limits; new unseal keys."""
+"""Chaos faults on members: replacement, lag, old disk images, corrupt files, resource limits and rekeying."""
 
 import resource
 from collections.abc import Iterator
@@ -131,7 +131,7 @@ def test_dns_fault_skips_node_without_own_hosts_file(world: World) -> None:
 
 
 def test_replacement_member_becomes_voter(world: World) -> None:
-    """The last test: the cluster is another one afterwards."""
+    """This test must run last, because it changes the cluster's membership."""
     put(world, "members", 1)
     injection = replace_member("follower").inject(world)
     old, new = injection.targets

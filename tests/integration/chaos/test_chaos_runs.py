@@ -1,4 +1,4 @@
-"""`holdfast-chaos` as people use it: a run with its report, and nothing left behind, however it ends."""
+"""`holdfast-chaos` end to end: a run writes its report and cleans up, however it ends."""
 
 import contextlib
 import json

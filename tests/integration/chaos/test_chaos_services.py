@@ -1,4 +1,4 @@
-"""What nodes depend on dies: unseal provider, audit device, certificates, the room on their disks."""
+"""Chaos faults on a node's dependencies: unseal provider, audit device, certificates and disk space."""
 
 import json
 import os
@@ -56,7 +56,7 @@ def test_auto_unseal_requires_reachable_provider(world: World) -> None:
     for fault in (PROVIDER.gone(), PROVIDER.hanging(), PROVIDER.failing()):
         injection = fault.inject(world)
         restart(world)
-        time.sleep(1)  # that nothing happens cannot be waited for
+        time.sleep(1)  # there is no event to wait for
         assert sealed(world), fault.name
         injection.heal()
         eventually(lambda: not sealed(world), f"the node is unsealed once this is over: {fault.name}")
@@ -90,7 +90,7 @@ def test_expired_certificate_blocks_clients_until_renewal(world: World) -> None:
     eventually(lambda: not sealed(world), "the node serves")
 
     def expired_in_use() -> Injection | None:
-        """A node that stalls until the certificate has expired refuses to load it."""
+        """A node that stalls until the certificate has expired does not load it."""
         injection = expiring_certificate("all", 3).inject(world)
         expiry_s = _expiry_s(certificate_file(world, "node-1"))
         eventually(lambda: expiry_s < time.time(), "the certificate expires")
@@ -165,7 +165,7 @@ print("done")
 
 
 def enclosed(script: str, folder: Path) -> None:
-    """Run it in a mount namespace of its own, as the harness is."""
+    """Run in a private mount namespace, as the harness does."""
     require("namespaces")
     namespace = ["unshare", "--mount", *([] if os.geteuid() == 0 else ["--user", "--map-root-user"])]
     done = subprocess.run(

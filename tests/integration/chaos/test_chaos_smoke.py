@@ -1,6 +1,4 @@
-"""The scenarios with the tag `smoke`: a cluster that is parted and whose leader is killed, and clusters with known
-bugs, which the harness must notice.
-"""
+"""The `smoke` scenarios: a partition with a leader kill, and injected bugs that the harness must detect."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""A drill from the command line to its report, while another cluster is configured, which notices next to nothing."""
+"""An operator drill from the command line to its report, without disturbing the configured cluster."""
 
 import json
 import os
@@ -25,7 +25,7 @@ HOLDFAST = [sys.executable, "-m", "holdfast.client.cli.main"]
 
 @pytest.fixture
 def production(tmp_path: Path) -> Iterator[FakeNode]:
-    """The cluster that the person's terminal is configured for."""
+    """The cluster that the operator's terminal is configured for."""
     with FakeNode(tmp_path / "ca") as node:
         yield node
 
@@ -53,7 +53,7 @@ def hold(production: FakeNode, tmp_path: Path, *arguments: str, stdin: str = "")
 @pytest.mark.slow
 @pytest.mark.exhaustive
 def test_operator_resolves_drill_without_reaching_configured_cluster(production: FakeNode, tmp_path: Path) -> None:
-    plain = " ".join(HOLDFAST)  # not the drill's own command, which refuses before it says anything
+    plain = " ".join(HOLDFAST)  # the drill's own command would fail before sending a request
     script = f"""
         holdfast status
         holdfast operator drill -hint

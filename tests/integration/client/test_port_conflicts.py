@@ -1,4 +1,4 @@
-"""A port that another program takes after it was chosen: a new demonstration draws again, others name the port."""
+"""Port conflicts after port selection: a new demo cluster retries with other ports, and others report the port."""
 
 import socket
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The examples of docs/reference/python.md, as they are printed there."""
+"""Runs the examples in docs/reference/python.md verbatim."""
 
 import os
 import re

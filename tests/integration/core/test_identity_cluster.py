@@ -1,5 +1,4 @@
-"""Who somebody is, on three nodes: a user of two auth mounts is one entity, with the policies of its groups and a place
-of its own by a template."""
+"""Identity on three nodes: a user of two auth mounts is one entity, with group policies and a templated path."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""A lease quota on real nodes: it holds whoever is asked and whoever leads, and lets in what has room again."""
+"""A lease quota on real nodes holds across nodes and leaders, and admits requests again when leases end."""
 
 from concurrent.futures import ThreadPoolExecutor
 
@@ -34,7 +34,7 @@ def test_lease_quota_holds_during_leader_kills(running: Running) -> None:
         begin(client, "stormy")
         for _ in range(2):
             with ThreadPoolExecutor(1) as asking:
-                under_way = asking.submit(  # again where all come before what has ended is counted
+                under_way = asking.submit(  # retry if all arrive before the ended leases are counted
                     lambda: eventually(lambda: ask(running, 60, "stormy"), "some of those who ask are given one")
                 )
                 eventually(lambda: live(client, "stormy") > 0, "the first leases are given")
@@ -60,8 +60,10 @@ def live(client: Client, mount: str) -> int:
 
 
 def fill(running: Running, client: Client, mount: str) -> list[str]:
-    """Ask until as many live as may, and once more. Which of those who ask at once are given a lease is chance: some
-    may come before what has ended is counted."""
+    """Request leases until the quota is full, and then one more.
+
+    Which concurrent requests succeed is random, because some may arrive before the ended leases are counted.
+    """
     given: list[str] = []
 
     def full() -> bool:
@@ -76,14 +78,14 @@ def fill(running: Running, client: Client, mount: str) -> list[str]:
 
 
 def ask(running: Running, count: int, mount: str) -> list[str]:
-    """The ids of the leases that are given to so many who ask at once, each a node of its own and only once."""
+    """Send concurrent requests, each to one node and without retries, and return the IDs of the issued leases."""
 
     def one(number: int) -> str:
         node = running.cluster.nodes[number % len(running.cluster.nodes)]
         with running.client(node.api_address, max_retries=0) as client:
             try:
                 return client.logical.read(f"{mount}/creds/r").lease_id
-            except (errors.Overloaded, errors.Unavailable, errors.OutcomeUnknown):  # refused, or a node was killed
+            except (errors.Overloaded, errors.Unavailable, errors.OutcomeUnknown):  # rejected, or a node was killed
                 return ""
 
     eventually(lambda: running.cluster.leader(), "a node leads")

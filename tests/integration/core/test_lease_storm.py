@@ -1,7 +1,8 @@
-"""Database users whose leases all end at once are dropped at a bounded rate, while reads go on as before.
+"""Database users whose leases expire together are dropped at a bounded rate, without slowing reads.
 
-LEASES=100000 sets how many there are (`make storm`), RATE how many a second are revoked at most. They end in ROUNDS,
-with some quiet before each, so that what else the machine does falls on both."""
+LEASES=100000 sets their number (`make storm`), and RATE the maximum revocations per second. They expire in ROUNDS, each
+after a quiet period, so that background load affects both measurements.
+"""
 
 import contextlib
 import os
@@ -33,7 +34,7 @@ SHARES = {"p50": 0.5, "p95": 0.95, "p99": 0.99}
 
 CREATION = """SET LOCAL password_encryption = 'md5';
     CREATE ROLE "{{name}}" WITH LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}' IN ROLE readers"""
-"""With the older kind of password, whose hash costs PostgreSQL a tenth of making the user."""
+"""Uses the older password hash, which costs PostgreSQL a tenth of the user's creation."""
 
 
 def limited(cluster: LocalCluster) -> None:
@@ -71,21 +72,22 @@ for line in sys.stdin:
         pass
     print(flush=True)
 """
-"""Answers after a millisecond's work. What it takes longer in a storm is not the leader's doing, but that of a machine
-which three nodes and a database share."""
+"""A control process that responds after 1 ms of work.
+
+Its slowdown during a storm is caused by the machine that three nodes and a database share, not by the leader.
+"""
 
 
 @dataclass
 class Taken:
-    """How long answers took, in seconds."""
+    """Response latencies, in seconds."""
 
     reads: list[float] = field(default_factory=list)
     bystander: list[float] = field(default_factory=list)
 
     @contextlib.contextmanager
     def noted(self, client: Client, bystander: subprocess.Popen[bytes]) -> Iterator[None]:
-        """Meanwhile read a secret, and ask the bystander, at a steady pace, whatever the answers take. Each counts from
-        its time on."""
+        """Read a secret and query the control process at a fixed rate. Latency counts from the scheduled time."""
         stopped = threading.Event()
 
         def ask_bystander() -> None:
@@ -131,7 +133,7 @@ def p95(taken_s: list[float]) -> float:
 
 
 def give(running: Running, count: int) -> None:
-    """Have as many users made, by some clients at once."""
+    """Create this many users with concurrent clients."""
     left, lock = iter(range(count)), threading.Lock()
 
     def ask() -> None:
@@ -159,7 +161,7 @@ def test_mass_lease_expiry_does_not_slow_reads(
     give(running, COUNT)
     given_s = time.time() - began_s
     count = len(server.users())
-    assert count >= COUNT  # an answer that was lost, and asked for again, left a user of its own
+    assert count >= COUNT  # a retry after a lost response creates an extra user
     leader = eventually(running.cluster.leader, "a node leads")
     nodes = [leader, *(node for node in running.cluster.nodes if node is not leader)]
     before, during, took_s, cost_s = Taken(), Taken(), 0.0, [0.0] * (len(nodes) + 1)
@@ -176,7 +178,7 @@ def test_mass_lease_expiry_does_not_slow_reads(
             client.logical.write(f"sys/leases/revoke-prefix/database/creds/reader-{number}", {})
             storm_s = time.time()
             with during.noted(client, bystander):
-                # Seldom, since this process measures: fewer reads meet it than p95 leaves out.
+                # Poll rarely, because this process measures latency. Too few reads are affected to change the p95.
                 count_left = f"SELECT count(*) FROM pg_roles WHERE rolname LIKE 'v-root-reader-{number}-%'"
                 eventually(
                     lambda sql=count_left: server.sql(sql) == [(0,)],

@@ -1,7 +1,8 @@
-"""Leases are given, renewed, left to end and revoked while nodes are killed with SIGKILL: none is lost, none ends
-before its time, and none outlives it by more than the bound that the documentation gives.
+"""Leases are issued, renewed, expired and revoked while nodes are killed with SIGKILL.
 
-LEASES=100000 sets how many are given (`make leases`)."""
+None is lost, expires early, or outlives its TTL by more than the documented bound. LEASES=100000 sets their number
+(`make leases`).
+"""
 
 import os
 import time
@@ -21,7 +22,7 @@ COUNT = int(os.environ.get("LEASES", "240"))
 KILLS = 3
 TTL_S = 20
 GIVEN_PER_S_MIN = 10
-"""A run that is given fewer leases a second than this ends with an error: everything has an end."""
+"""A run that issues fewer leases per second fails, which bounds its duration."""
 
 TOLD_EVERY_S = 15.0
 
@@ -30,7 +31,7 @@ running = own_cluster(prepare=with_leases)
 
 
 def numbers(client: Client, what: str) -> dict[str, Any]:
-    """All credentials of the engine that live, or are gone, and what it noted of each."""
+    """Return the engine's live or revoked credentials, with its record of each."""
     found: dict[str, Any] = {}
     after = ""
     while True:
@@ -44,7 +45,7 @@ def numbers(client: Client, what: str) -> dict[str, Any]:
 
 @dataclass
 class Progress:
-    """Says how far a long run is, now and then."""
+    """Periodically prints the progress of a long run."""
 
     capsys: pytest.CaptureFixture[str]
     began_s: float = field(default_factory=time.monotonic)
@@ -55,7 +56,7 @@ class Progress:
             print(f"\n{time.monotonic() - self.began_s:5.0f} s: {text}", end="", flush=True)
 
     def wait(self, condition: Callable[[], object], what: str, told: Callable[[], str], deadline_s: float) -> None:
-        """As `eventually`; told: how far it is."""
+        """Like `eventually`. told: describes the progress."""
 
         def done() -> object:
             if time.monotonic() - self.told_s > TOLD_EVERY_S:
@@ -81,7 +82,7 @@ def none_below(client: Client, path: str) -> bool:
 
 
 def kill_and_bring_back(running: Running, watch: LeaderWatch, number: int) -> float:
-    """Kill the leader, or every node, with SIGKILL. Returns for how long nobody led, at most, in seconds."""
+    """Kill the leader, or every node, with SIGKILL. Return an upper bound on the seconds without a leader."""
     nodes = running.cluster.nodes
     victims = list(nodes) if number == KILLS - 1 else [eventually(running.cluster.leader, "a node leads")]
     began_s = time.time()
@@ -126,7 +127,7 @@ def test_leases_survive_node_kills_and_expire_on_time(running: Running, capsys: 
         client.logical.write("sys/leases/revoke-prefix/lease/creds/revoked", {})
         asked_s = time.time()
         outages_s.append(kill_and_bring_back(running, watch, 0))
-        for role in ("revoked", "ends", "renewed"):  # those whose answers were lost have leases too, and end as well
+        for role in ("revoked", "ends", "renewed"):  # lost responses leave leases too, which must also end
             progress.wait(
                 lambda role=role: none_below(client, f"lease/creds/{role}"),
                 "all that end are taken back",
@@ -187,7 +188,7 @@ def test_cli_looks_up_renews_and_revokes_leases(holdfast: Holdfast) -> None:
 
 
 def holdfast_list(holdfast: Holdfast) -> str:
-    """What listing the leases of the mount says; no more than an error when there is none."""
+    """Return the output of listing the mount's leases, which is only an error if there are none."""
     try:
         return holdfast("list", "sys/leases/lookup/cli/creds/web", code=2)
     except AssertionError:

@@ -1,5 +1,4 @@
-"""People with a second factor, programs with an agent, applications that log people in here, and approval by others:
-what they type and configure, on a real cluster."""
+"""Login MFA, the agent, the OIDC provider and control groups, end to end on a real cluster."""
 
 import contextlib
 import json
@@ -30,7 +29,7 @@ PASSWORD = "correct horse battery"
 
 
 class Phone:
-    """An app that shows codes, each once: that of now, then the next one, which is taken already."""
+    """A TOTP authenticator that returns each code once: the current one, then the next, which is already valid."""
 
     def __init__(self, owner: str, url: str) -> None:
         data = from_url(url)
@@ -53,7 +52,7 @@ class Phone:
 
 @pytest.fixture(scope="module")
 def method(running: Running) -> str:
-    """Who logs in with a password has to show a code as well."""
+    """Require a TOTP code for password logins."""
     holdfast = Holdfast(running)
     holdfast("auth enable userpass")
     made = holdfast("write -field=method_id identity/mfa/method/totp issuer=Acme method_name=phone")
@@ -64,7 +63,7 @@ def method(running: Running) -> str:
 
 @pytest.fixture
 def phone(holdfast: Holdfast, method: str, request: pytest.FixtureRequest) -> Phone:
-    """Of somebody new."""
+    """Return a new user's authenticator."""
     name = f"ada{abs(hash(request.node.name))}"
     holdfast(f"write auth/userpass/users/{name}", f"password={PASSWORD}")
     accessor = holdfast.json("read sys/auth")["data"]["userpass/"]["accessor"]
@@ -153,7 +152,7 @@ def test_agent_auto_auth_updates_file_and_child_process(running: Running, holdfa
         holdfast("kv put secret/app/db password=pw-2")
         eventually(lambda: out.read_text() == "pw-1\npw-2\n", "the program was started anew")
         eventually(lambda: password.read_text() == "pw-2", "the file follows")
-        holdfast(f"token revoke {token}")  # an operator takes it away: the agent logs in again
+        holdfast(f"token revoke {token}")  # the agent then logs in again
         holdfast("kv put secret/app/db password=pw-3")
         eventually(lambda: out.read_text().endswith("pw-3\n"), "the agent has a new token")
         process.send_signal(signal.SIGTERM)

@@ -1,4 +1,4 @@
-"""Namespaces as an operator and two teams use them, on three nodes and by the command."""
+"""Namespaces for an operator and two teams, on three nodes and through the CLI."""
 
 from pathlib import Path
 
@@ -35,7 +35,7 @@ def test_namespaces_isolate_two_teams(running: Running, tmp_path: Path) -> None:
     assert red.json("namespace", "patch", "-custom-metadata=a=b", "web")["custom_metadata"] == {"a": "b"}
     assert "root namespace" in root("operator", "step-down", "-namespace=red", code=2)
 
-    # Every node serves every namespace, and takes a write of one to the leader.
+    # Every node serves every namespace, and forwards its writes to the leader.
     for number, node in enumerate(running.cluster.nodes):
         with running.client(node.api_address, token=tokens["red"], namespace="red") as client:
             client.kv.put("db", {"password": str(number)}, mount="kv")

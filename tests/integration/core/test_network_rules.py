@@ -1,4 +1,4 @@
-"""Network rules on real nodes: staged, promoted, everybody locked out, and the way back in by key shares."""
+"""Network rules on real nodes: staging, promotion, a complete lockout, and break-glass access with key shares."""
 
 import json
 from collections.abc import Iterator
@@ -104,7 +104,7 @@ def test_break_glass_access_is_temporary_and_audited(running: Running, logs: Pat
 
 
 def root_token(running: Running) -> str:
-    """A root token made with the key shares, as an operator makes one."""
+    """Generate a root token from the key shares."""
     with running.client() as client:
         begun = client.keys.root_init()
         status = begun

@@ -1,4 +1,4 @@
-"""Policies and tokens as an operator uses them, on three nodes: what was revoked is accepted nowhere."""
+"""Policies and tokens on three nodes. No node accepts a revoked token."""
 
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -86,7 +86,7 @@ def test_token_use_limit_is_exact_across_nodes(running: Running) -> None:
 
 
 def kill_leader(running: Running) -> frozenset[bytes]:
-    """Kill the leader and start it again; what its records of mounts were stored under."""
+    """Kill and restart the leader, and return the storage keys of its mount records."""
     victim = running.cluster.wait_serving()
     victim.kill()
     found = frozenset(key for key in names(victim.data_dir) if key.startswith(DATA + KeyClass.SHARED.value))
@@ -115,5 +115,5 @@ def test_mount_remount_and_unmount_survive_leader_kills_without_orphaned_data(ru
         root("secrets", "enable", f"-path={path}", "kv-v2")
         root("kv", "get", f"-mount={path}", "a/1", code=2)
         root("kv", "list", f"-mount={path}", "a", code=2)
-    # Each look kills the leader that is removing the records; between two of them it has time to begin.
+    # Each check kills the leader that is removing the records. The interval gives it time to start.
     eventually(lambda: not kill_leader(running) - before, "nothing of the old mount is stored", 150, every_s=4)

@@ -1,4 +1,4 @@
-"""Rate limits on real nodes: every node limits what it receives, says when to come back, and clients do so."""
+"""Rate limits on real nodes: each node limits its own requests and returns a retry delay, which clients honor."""
 
 import time
 

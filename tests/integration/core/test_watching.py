@@ -1,4 +1,4 @@
-"""Real nodes tell of changes: all of them, to whoever may know, through kills, seals and lost permissions."""
+"""Watches on real nodes report every change to authorized clients, across kills, seals and revoked permissions."""
 
 import asyncio
 import itertools
@@ -95,7 +95,7 @@ def test_watch_fails_over_without_missing_events(running: Running) -> None:
         listener.until(lambda event: event.version == 1)
         first.kill()
         writer.kv.put("moving", {"n": 2})
-        # A node whose first watch this is may not know what came before.
+        # A node may not know the changes that preceded its first watch.
         listener.until(lambda event: event.version == 2 or event.kind is KvEventKind.RESYNCHRONIZE)
         writer.kv.put("moving", {"n": 3})
         listener.until(lambda event: event.version == 3)
@@ -174,7 +174,7 @@ def test_the_asyncio_client_watches_and_caches_as_well(running: Running) -> None
                         pass
                     while (await cache.get("awaited")).data != {"n": number}:  # noqa: ASYNC110
                         await asyncio.sleep(0.01)
-                    if cache.counts.asked == asked + 1:  # more where another node begins to lead
+                    if cache.counts.asked == asked + 1:  # more after a leader change
                         return
 
     asyncio.run(asyncio.wait_for(main(), 60))

@@ -1,4 +1,4 @@
-"""A real client of ACME (lego) gets certificates of a cluster, by HTTP and by DNS, both answered on loopback."""
+"""A real ACME client (lego) obtains certificates with HTTP and DNS challenges on loopback."""
 
 import os
 import secrets
@@ -53,7 +53,7 @@ def names() -> Iterator[DnsServer]:
 
 @pytest.fixture(scope="module")
 def client(running: Running, names: DnsServer) -> hvac.Client:
-    """A mount whose role web is for example.com and what is below."""
+    """A mount whose role `web` allows example.com and its subdomains."""
     client = hvac_client(running, running.cluster.nodes[-1])
     client.sys.enable_secrets_engine("pki", path="pki")
     client.write("pki/root/generate/internal", common_name="Example Root", key_type="ec", ttl="700h")
@@ -73,7 +73,7 @@ def lego(client: hvac.Client, running: Running, names: DnsServer, tmp_path: Path
 
 @pytest.mark.requires("root")
 def test_eab_account_issues_certificate_by_http_challenge_and_revokes_it(lego: Lego, client: hvac.Client) -> None:
-    # Port 80, as RFC 8555 has it, of an address on loopback that nobody else uses.
+    # Port 80, as RFC 8555 requires, on an otherwise unused loopback address.
     address = "127." + ".".join(str(1 + secrets.randbelow(250)) for _ in range(3))
     lego.names.records["www.example.com", "A"] = [address]
     by_http = ("--http", "--http.port", f"{address}:80")

@@ -1,4 +1,4 @@
-"""The AWS engine with moto's server, which speaks AWS's APIs."""
+"""The AWS engine against moto's server."""
 
 import json
 import time
@@ -18,7 +18,7 @@ from holdfast.engines.aws import AwsEngine
 from holdfast.engines.aws import client as cloud
 from holdfast.proto.errors import FailedPrecondition, Unavailable
 
-pytestmark = pytest.mark.slow  # `make test` has its lines, in test_aws_gcp_ldap_rabbitmq_clients.py
+pytestmark = pytest.mark.slow  # `make test` covers the commands in test_aws_gcp_ldap_rabbitmq_clients.py
 
 ROLE_ARN = "arn:aws:iam::123456789012:role/deploy"
 
@@ -59,7 +59,7 @@ def keys(aws: MotoServer, user: str) -> list[str]:
 
 async def started(root: dict[str, Any], **roles: dict[str, Any]) -> CoreNode:
     rig = engine_node(AwsEngine())
-    rig.time = time.time()  # AWS's keys have the time of their making
+    rig.time = time.time()  # AWS keys have real creation times
     return await mount_engine(rig, {"config/root": root, **{f"roles/{name}": role for name, role in roles.items()}})
 
 
@@ -91,7 +91,7 @@ async def test_iam_user_has_role_policies_and_expires_with_lease(aws: MotoServer
 async def test_permissions_boundary_is_sent_at_user_creation(
     root: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Moto's server takes none to heart."""
+    """Moto ignores permissions boundaries."""
     sent = []
     ask = cloud._send
 

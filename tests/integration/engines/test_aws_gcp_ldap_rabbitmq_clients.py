@@ -1,4 +1,4 @@
-"""Accounts elsewhere, asked for as Vault's guides have it: with either command, and with hvac."""
+"""The AWS, GCP, LDAP and RabbitMQ engines, used as in Vault's guides through both CLIs and hvac."""
 
 import json
 import os
@@ -45,7 +45,7 @@ def client(running: Running) -> hvac.Client:
 
 
 def commands(running: Running, home: Path) -> dict[str, Callable[..., str]]:
-    """Lines for `holdfast` and for `vault`."""
+    """Command runners for `holdfast` and `vault`."""
 
     def vault(*words: str, stdin: str = "") -> str:
         environment = {
@@ -80,7 +80,7 @@ def test_aws_iam_user_with_commands_from_vault_guides(
         "policy_document=-",
         stdin=POLICY,
     )
-    typed(  # nothing was asked so far; from here on it is this server
+    typed(  # no AWS request was sent so far; later ones go to this server
         "write",
         "aws/config/root",
         "access_key=AKIAEXAMPLE",
@@ -91,7 +91,7 @@ def test_aws_iam_user_with_commands_from_vault_guides(
     )
     given = json.loads(typed("read", "-format=json", "aws/creds/ec2-readonly"))
     iam = aws.client("iam")
-    # An answer that was lost on a busy machine, and asked for again, left a user of its own.
+    # On a busy machine, a retry after a lost response creates an extra user.
     keys = [
         one
         for user in iam.list_users()["Users"]

@@ -1,5 +1,4 @@
-"""The same requests to a real Vault and to Holdfast, about the same outside systems: both serve or refuse them alike,
-and what Vault answers is answered here."""
+"""Dynamic credential engines return the same results as in a real Vault, against the same external systems."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -29,21 +28,21 @@ pytestmark = pytest.mark.slow
 ROLE_ARN = "arn:aws:iam::123456789012:role/deploy"
 
 NOT_HERE = {
-    # Rotation of the engine's own key by time, and identity tokens of plug-ins.
+    # Scheduled root credential rotation, and plugin identity tokens.
     "disable_automated_rotation", "identity_token_audience", "identity_token_ttl", "role_arn", "rotation_schedule",
     "rotation_window", "assume_role_arn", "assume_role_session_name", "id",
-    # Of the directory's configuration, what only logins use.
+    # LDAP settings that only logins use.
     "anonymous_group_search", "case_sensitive_names", "connection_timeout", "credential_type", "deny_null_bind",
     "dereference_aliases", "discoverdn", "enable_samaccountname_login", "groupattr", "groupfilter", "request_timeout",
     "tls_max_version", "tls_min_version", "userfilter",
 }  # fmt: skip
-"""Members of Vault's answers that have no counterpart."""
+"""Fields of Vault's responses that Holdfast lacks."""
 
 MADE_UP = {
     "access_key", "secret_key", "session_token", "security_token", "arn", "ttl", "expiration", "username", "password",
     "last_password", "last_vault_rotation", "distinguished_names", "username_template", "borrower_client_token",
 }  # fmt: skip
-"""Members whose values differ each time; they are of the same kind."""
+"""Fields with generated values, which are compared by type."""
 
 
 @pytest.fixture(scope="module")
@@ -83,7 +82,7 @@ def of_aws(aws: MotoServer) -> list[Request]:
         ("read", "config/root", {}),
         ("update", "config/root", {**root, "iam_endpoint": aws.endpoint, "sts_endpoint": aws.endpoint}),
         ("read", "config/root", {}),
-        ("update", "config/root", {"region": "eu-west-1"}),  # what a write does not name stays
+        ("update", "config/root", {"region": "eu-west-1"}),  # omitted parameters are preserved
         ("read", "config/root", {}),
         ("read", "config/lease", {}),
         ("update", "config/lease", {"lease": "30m"}),
@@ -226,7 +225,7 @@ async def of_holdfast(rig: CoreNode, mount: str, operation: str, path: str, data
 
 
 def _alike(found: Any, expected: Any, name: str = "") -> bool:
-    """Whether an answer has what Vault's has. Nothing is as good as null."""
+    """Return whether a response contains everything in Vault's. Empty values equal null."""
     if name in MADE_UP:
         return type(found) is type(expected)
     if isinstance(expected, dict) and expected:

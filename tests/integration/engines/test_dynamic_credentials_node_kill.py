@@ -1,4 +1,4 @@
-"""A node that is killed while it makes accounts everywhere leaves none behind."""
+"""A node that is killed while it creates external accounts leaves no orphaned account."""
 
 import threading
 import time
@@ -30,14 +30,20 @@ from holdfast.core.plugin.side_effects import CONFIRMED_S, LATE_S
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 UNDONE_S = CONFIRMED_S + GRACE_S + LATE_S + 2 * SLOT_S + 60
-"""Within what time of the request everything is gone: the last part is for elections, and for a second try where the
-machine is busy."""
+"""The time limit, from the request, for deleting orphaned accounts.
+
+The last term allows for elections and for a retry on a busy machine.
+"""
 
 
 @dataclass(frozen=True)
 class System:
-    """An outside system behind a relay. written: to the mount, by path. ask: path and data that make an account there.
-    accounts: what there is."""
+    """An external system behind a relay.
+
+    written: the mount's configuration, by path.
+    ask: the path and data that create an account.
+    accounts: lists the existing accounts.
+    """
 
     relay: AnswerRelay
     written: Mapping[str, Mapping[str, Any]]
@@ -142,7 +148,7 @@ def test_node_kill_during_account_creation_leaves_no_orphaned_accounts(systems: 
         def ask(name: str, system: System) -> None:
             path, data = f"{name}/{system.ask[0]}", dict(system.ask[1])
             client = hvac.Client(token=running.token, timeout=60, **at)
-            while not system.relay.silent.is_set():  # on a busy machine a leader may refuse, and is asked again
+            while not system.relay.silent.is_set():  # retry, because a leader on a busy machine may reject it
                 try:
                     given.append(client.write_data(path, data=data) if data else client.read(path))
                 except (requests.RequestException, hvac.exceptions.VaultError) as error:

@@ -1,4 +1,4 @@
-"""The GCP engine with a small Google Cloud on loopback, written from Google's discovery documents."""
+"""The GCP engine with a fake Google Cloud on loopback, written from Google's discovery documents."""
 
 import asyncio
 import base64
@@ -84,7 +84,7 @@ async def test_service_account_key_expires_with_lease(cloud: GoogleCloud) -> Non
     shown = json.loads(base64.b64decode(given.data["private_key_data"]))
     assert (shown["type"], shown["client_email"], shown["project_id"]) == ("service_account", email, "shop")
     assert set(cloud.accounts[email]) == {shown["private_key_id"]}
-    other = engine_node(GcpEngine())  # who has the key asks Google with it
+    other = engine_node(GcpEngine())  # authenticates to Google with the issued key
     await mount_engine(other, {"config": {**cloud.config(), "credentials": json.dumps(shown)}})
     await other.ask("update", "gcp/impersonated-account/app", {"service_account_email": APP})
     assert cloud.who((await other.ask("read", "gcp/impersonated-account/app/token"))["token"]) == APP

@@ -38,7 +38,7 @@ def written(server: KubeServer, **roles: Any) -> dict[str, dict[str, Any]]:
 
 
 def objects(server: KubeServer) -> set[str]:
-    """Accounts, roles and bindings that are not the cluster's own."""
+    """Return the service accounts, roles and bindings that are not built in."""
     rbac = "/apis/rbac.authorization.k8s.io/v1"
     kinds = ("roles", "rolebindings", "clusterroles", "clusterrolebindings")
     found = set()

@@ -58,7 +58,7 @@ def logs_in(directory: Slapd, dn: str, password: str) -> bool:
 
 
 def people(directory: Slapd) -> set[str]:
-    """The entries of people, and who is in the group."""
+    """Return the user entries and the group's members."""
     with ldap3.Connection(directory.plain, MANAGER, PASSWORDS["manager"]) as manager:
         manager.search(BASE, "(objectClass=inetOrgPerson)")
         found = {str(entry.entry_dn) for entry in manager.entries}
@@ -95,7 +95,7 @@ async def test_partially_created_account_is_deleted(directory: Slapd) -> None:
 
 
 async def test_ldif_values_cannot_inject_attributes(directory: Slapd) -> None:
-    """A password policy may allow everything, and a display name is anybody's."""
+    """A password policy may allow any character, and a display name is user input."""
     rig = await started(directory, web=ROLE)
     rule = 'length = 24\nrule "charset" { charset = "ab :<\\\\,=+#\\"\'" min-chars = 24 }'
     await rig.ask("update", "sys/policies/password/odd", {"policy": rule})
@@ -154,7 +154,7 @@ async def test_engine_works_after_root_rotation(directory: Slapd) -> None:
     await rig.ask("update", "ldap/config", config(directory, binddn=dn, bindpass="first"))
     await rig.ask("update", "ldap/rotate-root")
     assert not logs_in(directory, dn, "first")
-    await rig.ask("update", "ldap/rotate-root")  # which it logs in for
+    await rig.ask("update", "ldap/rotate-root")  # requires a successful bind
     with pytest.raises(FailedPrecondition, match="insufficientAccessRights"):
         await rig.ask(
             "update", "ldap/static-role/ada", {"username": "ada", "dn": f"uid=ada,{PEOPLE}", "rotation_period": 60}

@@ -1,4 +1,4 @@
-"""The PKI engine as its users meet it: hvac asks, OpenSSL and TLS connections judge."""
+"""The PKI engine end to end: hvac requests certificates, and OpenSSL and TLS connections verify them."""
 
 import socket
 import ssl
@@ -16,7 +16,7 @@ from support.running import Running
 
 @pytest.fixture
 def client(running: Running) -> hvac.Client:
-    """With two mounts: a root, and the authority below it that signs for hosts."""
+    """A client with two mounts: a root CA, and an intermediate CA that issues host certificates."""
     client = hvac_client(running, running.cluster.nodes[-1])
     for path in ("root", "pki"):
         client.sys.enable_secrets_engine("pki", path=path)
@@ -56,7 +56,7 @@ def test_certificate_passes_strict_tls_verification_until_revoked(client: hvac.C
             trusting.wrap_socket(plain, server_hostname="localhost").close()
 
     strictly = ["verify", "-x509_strict", "-CAfile", files["root"], "-untrusted", files["below"]]
-    later = ["-attime", str(int(time.time()) + 60)]  # the clocks of nodes and this process are one, up to rounding
+    later = ["-attime", str(int(time.time()) + 60)]  # the nodes share this clock, up to rounding
     openssl(*strictly, *later, files["leaf"])
 
     ask = ["ocsp", "-no_nonce", "-issuer", files["below"], "-cert", files["leaf"], "-reqout", tmp_path / "asked"]

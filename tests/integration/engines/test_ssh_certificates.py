@@ -1,5 +1,4 @@
-"""What the SSH engine signs, tried with OpenSSH: its server trusts the authority and nothing else, and its client
-knows the host by a certificate, too."""
+"""SSH certificates with real OpenSSH. The server trusts only the CA, and the client verifies a host certificate."""
 
 import base64
 import getpass
@@ -24,7 +23,7 @@ Login = Callable[..., subprocess.CompletedProcess[str]]
 
 
 def keygen(path: Path, kind: str = "ed25519") -> str:
-    """A new key at a path; its public half."""
+    """Generate a key at a path, and return its public key."""
     subprocess.run(["ssh-keygen", "-q", "-t", kind, "-N", "", "-f", str(path)], check=True)
     return path.with_suffix(".pub").read_text()
 
@@ -36,9 +35,9 @@ def describe(option: str, path: Path) -> str:
 
 @contextmanager
 def sshd(folder: Path, port: int) -> Iterator[None]:
-    """A server on loopback that takes users with a certificate of the authority in `folder/ca.pub`, until the end."""
+    """Run sshd on loopback until the block ends. It accepts user certificates from the CA in `folder/ca.pub`."""
     if os.geteuid() == 0:
-        Path("/run/sshd").mkdir(exist_ok=True)  # it does not start without
+        Path("/run/sshd").mkdir(exist_ok=True)  # sshd requires this directory
     (folder / "sshd_config").write_text(f"""
 ListenAddress 127.0.0.1:{port}
 HostKey {folder}/host

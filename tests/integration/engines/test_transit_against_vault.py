@@ -1,5 +1,7 @@
-"""The transit engine beside a real Vault, where its command is installed: keys and what they made move both ways. What
-needs no Vault is in `tests/unit/engines/transit/test_engines_transit_vault.py`."""
+"""Transit keys and their outputs are interoperable with a real Vault in both directions.
+
+The tests that need no Vault are in `tests/unit/engines/transit/test_engines_transit_vault.py`.
+"""
 
 from collections.abc import Iterator
 from typing import Any
@@ -15,14 +17,14 @@ from holdfast.engines.transit import TransitEngine
 
 @pytest.fixture(scope="module")
 def vault() -> Iterator[Any]:
-    """Asks Vault's transit engine."""
+    """Sends requests to Vault's transit engine."""
     with vault_server() as server:
         server.client.sys.enable_secrets_engine("transit")
         yield lambda method, path, data=None: ask(server.address, TOKEN, method, f"transit/{path}", data)
 
 
 async def made_here(node: CoreNode, name: str) -> list[tuple[str, dict[str, Any]]]:
-    """A key with two versions, what the first one made, and how that is undone."""
+    """Return a key with two versions, the outputs of the first version, and their inverse requests."""
     wanted = {**KEYS[name], "exportable": True, "allow_plaintext_backup": True}
     await node.ask("update", f"transit/keys/{name}", wanted, timeout_s=120)  # RSA keys are slow to generate
     made = []

@@ -1,4 +1,4 @@
-"""The systemd unit: systemd takes it, and its commands start and reload a node."""
+"""The systemd unit: systemd accepts it, and its commands start and reload a node."""
 
 import configparser
 import os

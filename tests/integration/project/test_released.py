@@ -1,4 +1,4 @@
-"""What was written against a released version, and what it stored, works with today's build (`tests/released`)."""
+"""Clients and data of released versions work with the current build (`tests/released`)."""
 
 import json
 import os
@@ -73,7 +73,7 @@ class Command:
 
 @pytest.fixture
 def stored(tmp_path: Path) -> Iterator[Command]:
-    """Today's node on the data folder of 0.1.0, with new certificates, unsealed with the shares of its time."""
+    """A current node on the data folder of 0.1.0, with new certificates, unsealed with the original shares."""
     folder = extract("data-4d218e3.tar.gz", tmp_path / "released")
     cluster = LocalCluster.create(tmp_path / "cluster", 1)
     node, token = cluster.nodes[0], (folder / "root-token.txt").read_text().strip()

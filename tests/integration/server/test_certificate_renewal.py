@@ -21,7 +21,7 @@ def served() -> Iterator[Running]:
 
 
 def shown(served: Running, port: int) -> int:
-    """The serial number of the certificate that a port shows to a node."""
+    """The serial number of the certificate that a port presents to a node."""
     certs = served.cluster.certs_dir
     context = ssl.create_default_context(cafile=served.cluster.ca_file)
     context.load_cert_chain(certs / "node-1.crt", certs / "node-1.key")

@@ -1,4 +1,4 @@
-"""`holdfast operator diagnose` beside a real cluster: all well, a node down, and a sealed node."""
+"""`holdfast operator diagnose` on a real cluster: healthy, with a node down, and with a sealed node."""
 
 import json
 import subprocess
@@ -24,7 +24,7 @@ def test_healthy_cluster_passes_without_side_effects(running: Running) -> None:
 
     def settled() -> bool:
         code, found = diagnose(node)
-        # What depends on the machine may warn; nothing may fail, and all that is the cluster's own must pass.
+        # Host checks may warn. No check may fail, and every cluster check must pass.
         own = {result for check, result in found.items() if not check.startswith(("host.", "data_dir.", "clock."))}
         return code == 0 and own == {"pass"} and {"seal.self", "seal.node-2", "clock.node-3"} <= set(found)
 

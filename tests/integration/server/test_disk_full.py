@@ -1,4 +1,4 @@
-"""Equal disks that fill together end no node: what would need more room is refused, and all the rest goes on."""
+"""Disks that fill simultaneously stop no node. Requests that need space are rejected, and others are served."""
 
 import os
 import subprocess

@@ -1,4 +1,4 @@
-"""The feature level, with the real code of the releases: they refuse newer data, and block raising the level."""
+"""The feature level, with the real code of the releases: they reject newer data, and block raising the level."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -21,7 +21,7 @@ REPLICATION = "sys/replication/dr"
 
 
 def rejection(release: str) -> str:
-    """What a release says about data at the newest level."""
+    """Return a release's error message for data at the newest level."""
     return f"unknown format {NEWEST_LEVEL:d}" if SUPPORTED_LEVELS[release] == 1 else f"feature level {NEWEST_LEVEL:d}"
 
 

@@ -1,5 +1,8 @@
-"""Wrong, repeated and foreign shares, damaged records, wrong certificates, strangers, oversized and malformed
-requests: each gets its own clear error, and nothing is lost or changed."""
+"""Invalid input gets a specific error and changes nothing.
+
+This covers invalid, duplicate and foreign shares, corrupt records, wrong certificates, unauthenticated peers, and
+oversized or malformed requests.
+"""
 
 import contextlib
 import shutil
@@ -160,8 +163,8 @@ def assert_closed_by_peer(
             received = session.recv(4096)
         except (ssl.SSLError, ConnectionError):
             return
-        # Without TLS a node answers with a TLS alert record (type 21) at most; to a certificate that names no member,
-        # with the one byte that says so.
+        # Without TLS, a node sends at most a TLS alert (record type 21). For a non-member's certificate, it sends only
+        # the rejection byte.
         allowed = received[:1] == b"\x15" if context is None else received == NOT_A_MEMBER
         assert received == b"" or allowed, received[:20]
 
@@ -231,7 +234,7 @@ def flip_bytes_of_the_state(data_dir: Path) -> None:
 
 
 def test_resumed_node_serves_no_stale_read(running: Running) -> None:
-    """A leader is paused, the others elect a new one and write; the first answer of the old one is the new value."""
+    """The leader is paused while a new leader commits a write. Its first response must have the new value."""
     with running.client() as client:
         client.kv.put("paused", {"value": 1})
     old = running.cluster.wait_serving()

@@ -1,4 +1,4 @@
-"""A new machine joins a running cluster with a join token alone; tokens that must not work do not."""
+"""A new node joins a running cluster with only a join token, and invalid tokens are rejected."""
 
 import json
 import subprocess
@@ -18,7 +18,7 @@ from holdfast.server import pki
 from holdfast.server.join import join_token
 from holdfast.server.join.join_token import JoinToken
 
-served = own_cluster(3, lambda cluster: patient(cluster.nodes))  # an answer that is lost costs its join token
+served = own_cluster(3, lambda cluster: patient(cluster.nodes))  # a lost response consumes the join token
 
 
 def holdfast(served: Running, *arguments: str) -> Ended:
@@ -53,7 +53,7 @@ class Machine:
         self.node = LocalNode(node_id, folder / node_id, self.api, self.peer, self.metrics)
 
     def join(self, token: str, *options: str) -> Ended:
-        """As `join_by_command` ends: that hands over to this one."""
+        """Run the final step of `join_by_command`."""
         return holdfastd(
             "join",
             f"--join-token={token}",
@@ -154,7 +154,7 @@ def test_man_in_the_middle_with_another_ca_gets_nothing(signing: Running, tmp_pa
     wrong = JoinToken(bytes(32), genuine.addresses, genuine.secret)
     refused = Machine(signing, "node-9", tmp_path).join(join_token.encode(wrong))
     assert (refused.code, "Nothing was sent" in refused.err) == (1, True)
-    # The genuine token was not spent by any of this, and a dead address is passed over.
+    # None of this consumed the valid token, and an unreachable address is skipped.
     dead = f"127.0.0.1:{free_ports(1)[0]}"
     joined = Machine(signing, "node-6", tmp_path).join(
         join_token.encode(JoinToken(genuine.fingerprint, (dead, *genuine.addresses), genuine.secret))

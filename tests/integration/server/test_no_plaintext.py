@@ -53,8 +53,9 @@ def watched(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Watched]:
 
 
 def use_everything(running: Running) -> None:
-    """Send the markers along every path: at the leader and at a follower, accepted and refused, replicated and
-    forwarded, before and after a restart."""
+    """Send the markers along every path: at the leader and at a follower, accepted and rejected, replicated and
+    forwarded, before and after a restart.
+    """
     for node in running.cluster.nodes:
         with running.client(node.api_address) as client:
             path = f"{FOLDER}/{NAME}-{node.node_id}"

@@ -95,7 +95,7 @@ def refused(call: Callable[[], Any]) -> tuple[str, str]:
 
 
 def initialize(stub: sys_pb2_grpc.SysServiceStub) -> Any:
-    """Init, once the node leads itself."""
+    """Initialize the node once it is leader."""
 
     def attempt() -> Any:
         try:

@@ -1,4 +1,4 @@
-"""What operators do, asked by path of a real cluster: the answers that Vault's clients know, from any node."""
+"""Operator endpoints return Vault-compatible responses on every node of a real cluster."""
 
 from collections.abc import Callable
 from typing import Any
@@ -26,7 +26,7 @@ def write(client: Client, path: str, **data: Any) -> dict[str, Any]:
 
 
 def complete(give: Callable[[str], dict[str, Any]], running: Running) -> dict[str, Any]:
-    """The answer to the last share. They are in the leader's memory only: another one begins with none."""
+    """Return the response to the last share. Progress is in the leader's memory, so a leader change resets it."""
     for share in running.shares[:3] * 3:
         if (done := give(share)).get("complete"):
             return done

@@ -24,7 +24,7 @@ from holdfast.server.replication import secondary_token
 PAGE = (ROOT / "docs/operations/replace-ca.md").read_text()
 DR = "sys/replication/dr"
 
-# Stands in for a remote shell and systemd: the node's directory is its /etc/holdfast.
+# Replaces a remote shell and systemd: the node's directory is its /etc/holdfast.
 SSH = """
 ssh() {
   local home="$CLUSTER/${1#root@}" command="${2//\\/etc\\/holdfast/.}"

@@ -43,7 +43,7 @@ def test_node_starts_from_vault_config_and_auto_unseals(tmp_path: Path) -> None:
                 }}
             """)
             command = shlex.join([*daemon_command(), "--config", str(file.resolve())])
-            node.daemon = ["sh", "-c", f"exec {command}"]  # what follows, the node's own file, is not looked at
+            node.daemon = ["sh", "-c", f"exec {command}"]  # the appended node.yaml argument is ignored
 
         with running_cluster(1, prepare=write) as running, running.client() as client:
             client.kv.put("kept", {"a": "1"})

@@ -1,4 +1,4 @@
-"""Logins against a naive model: who gets in, who is locked, and how many uses a secret id has left."""
+"""Logins against a reference model: authentication, lockouts and secret ID use counts."""
 
 import asyncio
 from typing import Any
@@ -28,7 +28,7 @@ steps = st.lists(
 
 
 class Model:
-    """What should happen, in the plainest words."""
+    """A minimal model of the expected behavior."""
 
     def __init__(self) -> None:
         self.passwords: dict[str, str] = {}
@@ -89,7 +89,7 @@ async def play(sequence: list[Any]) -> None:
 @given(steps)
 def test_logins_and_lockouts_match_model(sequence: list[Any]) -> None:
     real = passwords.MEMORY_KIB
-    passwords.MEMORY_KIB = 64  # what is modelled is who gets in, not what a hash costs
+    passwords.MEMORY_KIB = 64  # the hash cost is irrelevant to the model
     try:
         asyncio.run(play(sequence))
     finally:

@@ -1,4 +1,4 @@
-"""What strangers send to log in is taken, or refused by an error that says so: nothing else comes of it."""
+"""Untrusted login input is parsed or rejected with a specific error, and raises nothing else."""
 
 import base64
 import contextlib

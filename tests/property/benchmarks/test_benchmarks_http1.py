@@ -1,4 +1,4 @@
-"""Answers of HTTP/1.1 are understood however the network cuts them."""
+"""HTTP/1.1 responses are parsed however the stream is split."""
 
 import socket
 from threading import Thread
@@ -14,7 +14,7 @@ CALL = Call(b"/v1/x", ((b"x-vault-token", b"t"),), b"", lambda _: "", method=b"G
 
 
 def told(body: bytes, chunks: int) -> bytes:
-    """An answer with this body, in so many chunks; 0 for one with its length."""
+    """Encode a response with this body and number of chunks; 0 uses Content-Length."""
     if not chunks:
         return b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body)
     size = max(1, -(-len(body) // chunks))

@@ -1,4 +1,4 @@
-"""Answers of HTTP/2 are understood however frames and the network cut them, and flow control is kept."""
+"""HTTP/2 responses are parsed however frames and the stream are split, and flow control is respected."""
 
 import select
 import socket
@@ -40,7 +40,7 @@ def connected() -> Iterator[tuple[Http2Connection, socket.socket]]:
 def read_frames(
     peer: socket.socket, enough: Callable[[list[tuple[int, int, int, bytes]]], bool]
 ) -> list[tuple[int, int, int, bytes]]:
-    """Kind, flags, stream and payload of what the client sends."""
+    """Parse the client's frames into type, flags, stream and payload."""
     data, frames = b"", []
     while not enough(frames):
         data += peer.recv(1 << 16)

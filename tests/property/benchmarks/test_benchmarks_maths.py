@@ -1,4 +1,4 @@
-"""What latencies and arrivals are counted with."""
+"""The benchmarks' latency histograms and arrival schedules."""
 
 from itertools import pairwise, takewhile
 from random import Random

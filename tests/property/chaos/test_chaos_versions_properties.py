@@ -1,4 +1,4 @@
-"""The exact check by versions says what the general search says."""
+"""The version-based checker agrees with the general linearizability search."""
 
 import math
 from collections.abc import Sequence
@@ -15,7 +15,7 @@ times = st.integers(0, 12)
 
 @st.composite
 def histories(draw: st.DrawFn) -> list[Step]:
-    """Up to six operations whose answers are near enough to the truth that about half of the histories can be."""
+    """Generate up to six operations with nearly correct responses, so that about half the histories are valid."""
     steps: list[Step] = []
     for index in range(draw(st.integers(1, 6))):
         act = draw(st.sampled_from(OperationKind))
@@ -38,8 +38,11 @@ def histories(draw: st.DrawFn) -> list[Step]:
 
 
 def searched(steps: Sequence[Step]) -> bool:
-    """The same by the general search. A register's state is its version and value; a write without check-and-set is
-    one of each version that it may have made."""
+    """Check a history with the general search.
+
+    A register's state is its version and value. A write without check-and-set is tried with each version that it may
+    have created.
+    """
     operations: list[Operation] = []
     for step in steps:
         if step.kind is OperationKind.READ:

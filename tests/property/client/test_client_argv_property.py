@@ -1,4 +1,4 @@
-"""Command lines: however Vault's users write their flags, click gets the same ones."""
+"""Argument normalization: every Vault-style spelling of a flag reaches click in the same form."""
 
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,4 +1,4 @@
-"""What a watched cache gives was current at most `max_age_s` ago, whatever is late, lost or changed on the way."""
+"""A watched cache is at most `max_age_s` stale, despite delays, losses and concurrent changes."""
 
 from collections import deque
 from dataclasses import dataclass, field
@@ -15,7 +15,7 @@ AGE_S = 10.0
 PATHS = "ab"
 
 Message = tuple[KvEvent, float]
-"""What a node tells, and the moment up to which it has told everything."""
+"""A node's event, and the time up to which it has reported all changes."""
 
 
 @dataclass
@@ -26,7 +26,7 @@ class Cluster:
     written: dict[str, list[tuple[float, int]]] = field(default_factory=lambda: {path: [(0.0, 1)] for path in PATHS})
 
     def begin(self, paths: frozenset[str], since: int, now: float) -> list[Message]:
-        """What a node says first."""
+        """Return the start of a watch stream."""
         missed = [path for path in sorted(paths) if since and self.written[path][-1][1] > since]
         return [
             (KvEvent(KvEventKind.STANDING, since or self.revision), now),
@@ -36,7 +36,7 @@ class Cluster:
 
 
 class World:
-    """A cluster, a cache, and what is under way between them."""
+    """A cluster, a cache, and the messages in flight between them."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -55,7 +55,7 @@ class World:
                 stream.append((KvEvent(KvEventKind.WRITTEN, before, path), self.now))
 
     def get(self, path: str) -> None:
-        """Read through the cache: what is kept must be young enough, else a request leaves."""
+        """Read through the cache. A hit must be fresh enough, and a miss sends a request."""
         if (kept := self.entries.fresh(Key("secret", path, 0), self.now)) is not None:
             later = self.cluster.written[path][kept.version :]
             assert not later or self.now - later[0][0] <= AGE_S, "it was replaced longer ago than that"
@@ -63,7 +63,7 @@ class World:
             self.asking[path] = self.now, len(self.cluster.written[path]), self.entries.generation
 
     def answer(self, path: str) -> None:
-        """The answer to a request arrives: it may be as old as the request."""
+        """Deliver a response, whose data may be as old as its request."""
         if path in self.asking:
             asked_at, version, generation = self.asking.pop(path)
             key = Key("secret", path, 0)
@@ -90,7 +90,7 @@ class World:
             self.streams[lane].append((KvEvent(KvEventKind.HEARTBEAT, self.cluster.revision), self.now))
 
     def cut(self, which: int) -> None:
-        """The connection breaks, and the watch goes on at another node."""
+        """Break the connection, and resume the watch on another node."""
         if (lane := self._lane(which)) is not None:
             self.streams[lane] = deque(self.cluster.begin(lane.paths, self.heard[lane], self.now))
 

@@ -1,4 +1,4 @@
-"""Numbers come back as they were spelled, in JSON and in YAML, and text that looks like one stays text."""
+"""JSON and YAML output preserves the spelling of numbers, and numeric strings stay strings."""
 
 import json
 

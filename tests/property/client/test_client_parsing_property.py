@@ -1,4 +1,4 @@
-"""Data arguments, durations and JSON: what goes in comes out, and nothing that is wrong gets through."""
+"""Data arguments, durations and JSON: valid input round-trips, and invalid input is rejected."""
 
 import contextlib
 import json

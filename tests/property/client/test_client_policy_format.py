@@ -1,4 +1,4 @@
-"""`policy fmt` writes a text that means the same, keeps every comment, and changes nothing the second time."""
+"""`policy fmt` preserves meaning and comments, and is idempotent."""
 
 import re
 from typing import Any
@@ -20,7 +20,7 @@ GAP = st.lists(SPACE | COMMENT, min_size=1, max_size=3).map(lambda parts: " " + 
 
 @st.composite
 def texts(draw: st.DrawFn) -> str:
-    """A policy with space and comments wherever they may be."""
+    """Generate a policy with whitespace and comments in every allowed position."""
 
     def spread(*tokens: str) -> str:
         return "".join(token + draw(GAP) for token in tokens)

@@ -1,4 +1,4 @@
-"""The retry policy: it ends in time, waits as long as it was asked to, and never repeats what must not be repeated."""
+"""The retry policy respects deadlines and retry hints, and never retries an unsafe call."""
 
 import random
 
@@ -17,7 +17,7 @@ ADDRESSES = ("a:1", "b:1", "c:1")
 
 @st.composite
 def failures(draw: st.DrawFn, *, retryable: bool = False) -> Failure:
-    """Any failure; with `retryable`, one that a session goes on after."""
+    """Generate any failure, or with `retryable`, only retryable ones."""
     classes = [cls for cls in CLASSES if cls.retryable] if retryable else CLASSES
     error = draw(st.sampled_from(classes))("it failed", retry_after_ms=draw(st.none() | st.integers(0, 3000)))
     return Failure(error, may_have_applied=draw(st.booleans()), timed_out=draw(st.booleans()))
@@ -41,7 +41,7 @@ def session(
 
 
 def outcome(calls: RetrySession, now: float, failure: Failure) -> tuple[float, HoldfastError | None]:
-    """The wait that a failed attempt leads to, or the error that it ends the call with."""
+    """Return the delay after a failed attempt, or the call's final error."""
     try:
         return calls.failed(now, failure), None
     except HoldfastError as error:

@@ -1,4 +1,4 @@
-"""Whatever a file says, scanning it ends, and a secret that is written into any format is found whole."""
+"""Scanning terminates for any file, and finds a complete secret in any format."""
 
 import json
 import string

@@ -1,6 +1,8 @@
-"""A decision is kept for later requests, and for the siblings of its path. A node that keeps them and one that keeps
-nothing live the same life: whatever is mounted, allowed, denied, locked and taken back, both answer and record the
-same."""
+"""Authorization decisions are cached for later requests and for sibling paths.
+
+A caching and a non-caching node run the same mount, policy, lock and revocation changes. Their responses and audit
+entries must be equal.
+"""
 
 import asyncio
 import json
@@ -84,7 +86,7 @@ CHANGES: list[tuple[str, str, str, dict[str, Any]]] = [
 
 
 def a_policy(random: Random) -> Rules:
-    """One that allows most, but for what a few rules say of names in a folder or two."""
+    """Generate a permissive policy with a few exceptions for names in one or two folders."""
     most = random.choice([["*"], ["*"], ["+/*", "n/*"], ["kv/*", "secret/*"]])
     rules: Rules = [(pattern, EVERYTHING, {}) for pattern in most]
     for _ in range(random.randint(0, 3)):
@@ -112,7 +114,7 @@ def a_step(random: Random) -> Step:
 
 
 class Life:
-    """A node's. keeps: whether it keeps anything."""
+    """One node's run. keeps: whether it caches."""
 
     name = "device"
 
@@ -125,7 +127,7 @@ class Life:
         self.accessor = ""
 
     async def record(self, entry: bytes) -> None:
-        """As an audit device: keeps what both nodes have to say."""
+        """Act as an audit device, and record the fields on which both nodes must agree."""
         line = entry_of(entry)
         said = line.request_id, line.type, line.time, line.operation, line.path, line.namespace_path, line.error
         policies = json.loads(bytes(line.caller.json))["policies"]
@@ -158,7 +160,7 @@ class Life:
         await self.node.ask("update", f"sys/policies/acl/{name}", {"policy": json.dumps({"path": text})})
 
     async def live(self, step: Step) -> Any:
-        """What comes of a step: the answers, and what was recorded."""
+        """Run a step, and return its responses and audit entries."""
         self.lines.clear()
         kind, *what = step
         if kind == "ask":
@@ -173,14 +175,14 @@ class Life:
                 await self.node.ask("update", "auth/token/revoke", {"token": self.tokens[what[0]]})
             else:
                 self.node.time += what[0]
-        except HoldfastError as error:  # such as enabling what is enabled
+        except HoldfastError as error:  # such as enabling a mount twice
             return type(error)
         return None
 
     async def ask(
         self, operation: str, mount: str, names: list[str], who: int, namespace: str, more: dict[str, Any], which: int
     ) -> list[Any]:
-        """Ask for names of one folder, one after the other; or, for reads, at the same time, by themselves or not."""
+        """Request names in one folder sequentially. Reads may also be concurrent, separately or together."""
         reads = operation in ("read", "list")
         known = next((data for at, data in DATA.items() if mount.removeprefix("n/") == at), [{}])
         data = {} if reads else known[which % len(known)]

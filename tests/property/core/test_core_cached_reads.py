@@ -1,5 +1,4 @@
-"""A read finds much of its answer worked out by those before it. It must come to the same as if nothing were kept,
-whatever happened in between, alone or with others, and be recorded in the same words."""
+"""A cached read has the same response and audit entries as an uncached one, after any changes and under concurrency."""
 
 import asyncio
 import contextlib
@@ -67,7 +66,7 @@ READS: list[tuple[str, dict[str, Any], dict[str, Any]]] = [
 
 
 class Device:
-    """Keeps what is recorded."""
+    """An audit device that records its entries."""
 
     name = "device"
 
@@ -99,7 +98,7 @@ def test_cached_read_equals_uncached(steps: list[str], ttl_h: int) -> None:
             request = node.request("read", path, data, token=token, id="1", **more)
             answer: Any
             try:
-                # The second of two: the first may have been decided on for both.
+                # Use the second of two reads, which may reuse the decision of the first.
                 answer = (await node.core.read_all([request] * 2))[1] if together else await node.core.handle(request)
             except HoldfastError as error:
                 answer = error
@@ -112,7 +111,7 @@ def test_cached_read_equals_uncached(steps: list[str], ttl_h: int) -> None:
             if not operation:
                 node.time += 3600
             else:
-                with contextlib.suppress(HoldfastError):  # such as enabling what is enabled
+                with contextlib.suppress(HoldfastError):  # such as enabling a mount twice
                     await node.ask(operation, path, {"token": token} if happens == "revoked" else data)
             for asked in READS:
                 answered = await read(*asked)

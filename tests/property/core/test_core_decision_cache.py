@@ -1,5 +1,7 @@
-"""Decisions that are kept, while writes wait in a log: no write outlives what allowed it, wherever in the log it is,
-and no read that begins later does."""
+"""Cached decisions while writes wait in the log.
+
+No write takes effect after its grant is revoked, at any log position, and no later read succeeds.
+"""
 
 import asyncio
 from collections import deque
@@ -31,7 +33,7 @@ WAYS = {
 
 
 class Log(LocalConsensus):
-    """While `holds`, batches wait until a test has the next one applied. applied: who proposed what took effect."""
+    """While `holds` is set, batches wait until the test applies them. applied: the proposers of the applied batches."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -85,7 +87,7 @@ def test_cached_decision_never_outlives_its_grant(before: list[str], after: list
             data = {"data": {"n": number}} if operation == "update" else None
             await node.ask(operation, f"secret/data/{number % 2}", data, token=token, remote_address="10.0.0.1:1")
 
-        for number in range(4):  # made, then changed: from here on, all that allows it is kept
+        for number in range(4):  # create, then update, so that both decisions are cached
             await use(number)
         log.holds = True
         operation, path, what = WAYS[way]

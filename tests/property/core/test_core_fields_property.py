@@ -1,4 +1,4 @@
-"""Whatever is sent for a declared member is read as declared, or refused by name without being repeated."""
+"""Any value of a declared parameter is parsed as declared, or rejected by name without being echoed."""
 
 import string
 from typing import Any
@@ -76,7 +76,7 @@ def test_parameter_parsing_is_idempotent(form: Field, type_: type, value: Any) -
 @given(data=st.dictionaries(st.text(max_size=5) | st.just(MARKED), json_values, max_size=4))
 def test_undeclared_parameter_is_rejected_without_its_name(data: dict[str, Any]) -> None:
     declared = {"known": Json("A member.")}
-    if not any(value for name, value in data.items() if name not in declared):  # what asks for nothing is left out
+    if not any(value for name, value in data.items() if name not in declared):  # empty values are ignored
         return
     with pytest.raises(InvalidArgument, match="the operation takes: known") as refused:
         parse(data, declared)

@@ -1,5 +1,7 @@
-"""Random entities, aliases, groups, logins and merges: the store and the naive one say the same after every step, and
-no index is left without what it leads to."""
+"""The identity store against a reference model, with random entities, aliases, groups, logins and merges.
+
+Both agree after every step, and no index entry dangles.
+"""
 
 import asyncio
 import secrets
@@ -35,7 +37,7 @@ class IdentityMachine(RuleBasedStateMachine):
         self.loop = asyncio.new_event_loop()
         self.model = NaiveIdentity()
         self.tokens: list[tuple[str, str]] = []
-        self.seen: list[str] = []  # ids of entities, also of those that are gone
+        self.seen: list[str] = []  # entity IDs, including deleted ones
 
     def teardown(self) -> None:
         self.loop.close()
@@ -49,7 +51,7 @@ class IdentityMachine(RuleBasedStateMachine):
             return node, {path: f"{mounts[path]['type']}_{mounts[path]['uuid'][:8]}" for path in MOUNTS}
 
         self.node, self.accessors = self.loop.run_until_complete(made())
-        # Somebody to begin with, so that a short history meets groups in groups and entities that are merged twice.
+        # Start with some entities, so that short histories reach nested groups and repeated merges.
         for number, mount in enumerate(MOUNTS * 2):
             self.log_in(mount, f"first-{number}", None)
         first = list(self.model.entities)
@@ -61,7 +63,10 @@ class IdentityMachine(RuleBasedStateMachine):
         return self.loop.run_until_complete(self.node.ask(operation, f"identity/{path}", data, **more))
 
     def alike(self, change: Callable[[NaiveIdentity], Any], do: Callable[[], Any]) -> Any:
-        """Do it on both sides, after both accept or refuse it. The model's change is made second: it may need an id."""
+        """Apply an operation to both, which must agree on accepting it.
+
+        The model is second, because it may need an ID.
+        """
         expected = self.model.copy()
         try:
             change(expected)
@@ -82,7 +87,7 @@ class IdentityMachine(RuleBasedStateMachine):
         return answer
 
     def known(self, draw: st.DataObject) -> str:
-        """Mostly one that is there."""
+        """Choose an ID, usually an existing one."""
         return draw.draw(st.sampled_from(self.some)) if self.seen else "00000000-0000-4000-8000-000000000000"
 
     @property

@@ -1,4 +1,4 @@
-"""Codecs and parsers of the core: what is accepted comes back as it was, and what is not is refused with a field."""
+"""The core's codecs and parsers: accepted input round-trips, and a rejection names the field."""
 
 import json
 from typing import Any
@@ -28,7 +28,7 @@ ANYTHING = st.recursive(
 
 
 def same(left: Any, right: Any) -> bool:
-    """Equality that also tells 1 from 1.0 and from True."""
+    """Equality that also distinguishes 1 from 1.0 and from True."""
     return json.dumps(left) == json.dumps(right)
 
 

@@ -1,4 +1,4 @@
-"""Tallies against leases that are given, end and are counted in any order: never too low, and exact after a count."""
+"""Lease quota counts under any order of issuing, expiry and recounts: never too low, and exact after a recount."""
 
 from dataclasses import dataclass
 
@@ -19,7 +19,7 @@ PATHS = {"kv/creds": ALL, "db/creds": DB}
 
 @dataclass
 class Counting:
-    """A count that goes on: it has passed the leases whose numbers are below `at`."""
+    """A recount in progress, which has passed the leases numbered below `at`."""
 
     place: QuotaTarget
     count: Count
@@ -46,7 +46,7 @@ class TalliesMachine(RuleBasedStateMachine):
 
     @rule(path=st.sampled_from(sorted(PATHS)), with_quota=st.sampled_from([True, True, True, False]))
     def ask(self, path: str, *, with_quota: bool) -> None:
-        """Without: the request was let in before there was the quota; then no count has begun."""
+        """Without `with_quota`, the request was admitted before the quota existed and before any recount."""
         reservation, place = LeaseReservation(path), PATHS[path]
         if not with_quota:
             if any(counted == place for counted in self.tallies._tallies):
@@ -56,7 +56,7 @@ class TalliesMachine(RuleBasedStateMachine):
         elif self.tallies.take(reservation, [(place, MOST[place])]) is not None:
             return
         else:
-            assert self.tallies.take(reservation, [(place, MOST[place])]) is None  # evaluated again, it takes no second
+            assert self.tallies.take(reservation, [(place, MOST[place])]) is None  # re-evaluation reserves no more
         self.in_flight.append(Asked(reservation, place))
 
     @rule(data=st.data(), number=st.integers(0, 1000), happens=st.booleans())
@@ -94,7 +94,7 @@ class TalliesMachine(RuleBasedStateMachine):
 
     @rule()
     def count_at_once(self) -> None:
-        """A count that sees one moment leaves exactly as much room as there is."""
+        """An atomic recount leaves exactly the remaining capacity."""
         if self.counting:
             return
         for place, most in MOST.items():

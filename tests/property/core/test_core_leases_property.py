@@ -1,5 +1,7 @@
-"""The lease machine against a naive model: whatever is given, renewed, revoked or left to end, in any order, with
-leaders that come and go and engines that fail, what lives is what the model says, within the documented bound."""
+"""Leases against a reference model, under any order of issuing, renewal, revocation and expiry.
+
+Despite leader changes and engine failures, the live leases match the model within the documented bound.
+"""
 
 import asyncio
 from dataclasses import dataclass
@@ -22,7 +24,7 @@ ROLES = {"short": (60, 300), "long": (600, 3600)}
 
 @dataclass
 class Held:
-    """A lease as the model has it: a row in a list, looked through whole."""
+    """A lease in the model."""
 
     lease_id: str
     role: str
@@ -53,8 +55,7 @@ class Leases(RuleBasedStateMachine):
         self.tokens.append((self.rig.token, None, True))
 
     def teardown(self) -> None:
-        """Whatever happened, what still lives is looked at just before its end and just after it: which of the rules
-        are drawn is chance, and an end is too short a moment to be met by it."""
+        """Check each remaining lease just before and after its expiry, which random rules would rarely hit."""
         try:
             self.to_the_end()
         finally:
@@ -85,10 +86,10 @@ class Leases(RuleBasedStateMachine):
         return not held.revoked and self.valid(held.token) and self.rig.time < held.expires
 
     def one_of(self, data: st.DataObject, leases: list[Held]) -> Held:
-        """By its place in the order of giving: names are random, and what is drawn must not depend on them."""
+        """Choose a lease by issue order. Names are random, so draws must not depend on them."""
         return leases[data.draw(st.integers(0, len(leases) - 1))]
 
-    # --- what can happen
+    # --- rules
 
     @initialize()
     def give_some(self) -> None:
@@ -162,7 +163,7 @@ class Leases(RuleBasedStateMachine):
 
     @rule(data=st.data(), over=st.booleans())
     def until_one_ends(self, data: st.DataObject, over: bool) -> None:
-        """To the last moment at which a lease must live, or the first at which it may not."""
+        """Advance to the last moment at which a lease must be valid, or the first at which it must be revoked."""
         lives = [held for held in self.held.values() if self.must_live(held)]
         if lives:
             self.to_the_end_of(self.one_of(data, lives), over=over)
@@ -178,7 +179,7 @@ class Leases(RuleBasedStateMachine):
     def tidy(self) -> None:
         self.run(self.rig.ask("update", "sys/leases/tidy"))
 
-    # --- what must hold
+    # --- invariants
 
     @invariant()
     def what_lives_is_what_the_model_says(self) -> None:

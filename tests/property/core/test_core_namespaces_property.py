@@ -1,5 +1,4 @@
-"""Isolation of namespaces as a property: whatever is made, locked, removed and asked for, in whatever order, a naive
-model that keeps a tree of dictionaries says what comes of it."""
+"""Namespace isolation against a reference model, under any order of creations, locks, deletions and requests."""
 
 from __future__ import annotations
 
@@ -29,12 +28,12 @@ NAMES = ("a", "b", "c")
 KEYS = ("x", "y")
 
 paths = st.one_of(st.sampled_from(([], ["a"], ["a", "b"], ["b"])), st.lists(st.sampled_from(NAMES), max_size=3))
-"""Of namespaces, most of them there."""
+"""Namespace paths, most of which exist."""
 
 
 @dataclass(eq=False)
 class Space:
-    """One namespace as the model has it. Every one has the mount `kv/`, but for the root, which has it as well."""
+    """A namespace in the model. Each has the mount `kv/`, including the root."""
 
     inside: dict[str, Space] = field(default_factory=dict)
     secrets: dict[str, int] = field(default_factory=dict)
@@ -44,7 +43,7 @@ class Space:
 
 @dataclass(frozen=True)
 class Token:
-    """A token: of which namespace, and what its one rule begins with (relative to that namespace); None for root."""
+    """A token's namespace, and the prefix of its one rule relative to that namespace; None for root."""
 
     text: str
     space: Space
@@ -70,7 +69,7 @@ class Namespaces(RuleBasedStateMachine):
         return self.run(self.node.ask(*arguments, **more))
 
     def outcome(self, *arguments: Any, **more: Any) -> Any:
-        """The answer's data, or the class of what was raised."""
+        """Return the response's data, or the class of the error."""
         try:
             return self.ask(*arguments, **more)
         except HoldfastError as error:
@@ -90,7 +89,7 @@ class Namespaces(RuleBasedStateMachine):
     # --- the model
 
     def walk(self, names: Any) -> Iterator[Space]:
-        """The namespaces on the way along names, the root first, as far as they are there."""
+        """Return the existing namespaces along a path, starting with the root."""
         space = self.root
         yield space
         for name in names:
@@ -104,7 +103,7 @@ class Namespaces(RuleBasedStateMachine):
         return found[-1] if len(found) == len(names) + 1 else None
 
     def refused(self, token: Token, header: list[str], path: list[str]) -> type[Exception] | tuple[Space, list[str]]:
-        """What a request comes to, before it is served: what refuses it, or the namespace and the path in there."""
+        """Return the error that rejects a request, or else its namespace and the path within it."""
         if token.space.gone:
             return Unauthenticated
         way = list(self.walk(header))
@@ -129,7 +128,7 @@ class Namespaces(RuleBasedStateMachine):
             return NotFound
         return way[-1], whole[depth:]
 
-    # --- what is done
+    # --- rules
 
     @rule(names=paths.filter(bool))
     def make_one(self, names: list[str]) -> None:

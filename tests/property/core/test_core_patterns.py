@@ -1,4 +1,4 @@
-"""Patterns in which each * stands for anything, against regular expressions."""
+"""Glob patterns, compared with regular expressions."""
 
 import re
 

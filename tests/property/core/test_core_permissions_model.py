@@ -1,9 +1,9 @@
-"""Permissions as a whole: whatever is mounted, moved, disabled, allowed, denied, given, taken back and locked, in
-whatever order, every request is answered as the naive model answers that is written from the documentation.
+"""Authorization against a reference model written from the documentation.
 
-The same few lives are lived every time, so that what passed passes again; LIVES=2000 lives as many new ones
-(`make permissions`). HOLDFAST_FIRST_FAILURE=1 ends with the
-first that fails; otherwise the shortest is looked for, which takes minutes.
+Every response must match, after any sequence of mount, policy, token and namespace changes.
+
+By default, a few deterministic examples run. LIVES=2000 runs that many random ones (`make permissions`).
+HOLDFAST_FIRST_FAILURE=1 stops at the first failure and skips shrinking, which takes minutes.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from holdfast.storage.transaction import Transaction
 LIVES = int(os.environ.get("LIVES", "0")) or examples(60)
 
 OWN = "own"
-"""In place of a namespace: that of the token."""
+"""A placeholder for the token's own namespace."""
 
 SPACES = st.sampled_from([OWN, OWN, OWN, OWN, "", "a/", "a/b/", "c/"])
 WITHIN = st.sampled_from(["", "", "", "a/", "b/"])
@@ -41,7 +41,7 @@ METHODS = st.sampled_from(["door", "gate"])
 KEYS = st.sampled_from(["x", "x", "y", "x/y", "x/x", "{entity}/x", "", "x//y", ".."])
 POLICIES = st.sampled_from(["p0", "p1", "p2"])
 ADMINS = st.sampled_from([0, 0, 1, 2, 3])
-"""At first, these may do everything, and the last one little."""
+"""Initially these tokens have full access, except for the last one."""
 
 NAMES = st.sampled_from(["p0", "p0", "p1", "p1", "p2", "p2", "P0", "default"])
 OPERATIONS = st.sampled_from(["create", "read", "read", "update", "update", "patch", "delete", "list", "list"])
@@ -50,7 +50,7 @@ ONE = st.integers(0, ALL + 5)
 """A token: see Permissions.token."""
 
 WHO = st.lists(ONE, min_size=1, max_size=4)
-"""Tokens that ask for the same, one after the other."""
+"""Tokens that send the same request in turn."""
 
 PATTERNS = st.sampled_from([
     "*", "kv/*", "kv/*", "kv/x", "kv/x*", "kv/+/y", "kv/+/*", "kv/", "kv/x/", "+/x", "+/+", "n/+", "m/*", "m/x/*",
@@ -69,7 +69,7 @@ NEEDED: dict[str, dict[str, Any]] = {
     "auth/": {},
     "identity/": {"disabled": False},
 }
-"""What a write has to say, by what its path begins with."""
+"""The required parameters of a write, by path prefix."""
 
 BOUNDS = st.dictionaries(st.sampled_from(["text", "x", "*"]), st.lists(st.sampled_from(["one", "t*"]), max_size=1))
 EVERYTHING = ["create", "read", "update", "patch", "delete", "list"]
@@ -95,7 +95,7 @@ BEGINNING: Rules = [
     {"path": "auth/token/create", "capabilities": ["update"]},
     {"path": "auth/token/create/r", "capabilities": ["update"]},
 ]
-"""What people may do at first."""
+"""The initial rules of users."""
 
 ROLE = {"allowed_policies": ["p0", "p1"], "disallowed_policies": [], "orphan": False}
 
@@ -138,7 +138,7 @@ class Permissions(RuleBasedStateMachine):
         return self.loop.run_until_complete(work)
 
     def token(self, number: int) -> Token:
-        """One of those that live, the root token being the first; from ALL on one of all that there ever were."""
+        """Choose a valid token, with the root token first. From ALL upward, choose among all tokens ever created."""
         if number >= ALL:
             return self.model.tokens[(number - ALL) % len(self.model.tokens)]
         living = [token for token in self.model.tokens if self.model.lives(token)]
@@ -149,7 +149,7 @@ class Permissions(RuleBasedStateMachine):
             self.ask_as(one, header, operation, path, data or {})
 
     def ask_as(self, who: int | None, header: str, operation: str, path: str, data: dict[str, Any]) -> None:
-        """Have the product and the model answer a request, and compare."""
+        """Send a request to the product and the model, and compare the responses."""
         token = None if who is None else self.token(who)
         if header == OWN:
             header = "" if token is None else token.space.path
@@ -177,7 +177,7 @@ class Permissions(RuleBasedStateMachine):
             assert same(expected, answer.data), f"{answer.data} where the model has {expected}"
 
     def learn(self, token: Token, auth: dict[str, Any]) -> None:
-        """Compare what is told of a new token, and keep what only the product knows."""
+        """Compare the response for a new token, and store the values that the product generated."""
         token.text, token.accessor = auth["client_token"], auth["accessor"]
         assert auth["token_policies"] == sorted(token.policies)
         assert auth["lease_duration"] == token.ttl
@@ -188,7 +188,7 @@ class Permissions(RuleBasedStateMachine):
 
     @initialize()
     def begin(self) -> None:
-        """Something to ask for, so that short lives are about something."""
+        """Create initial objects, so that short runs are meaningful."""
         self.run(self.node.ask("update", "secret/data/x", {"data": {"text": "one"}}))
         self.ask(0, "", "delete", "sys/mounts/secret")
         self.ask(0, "", "update", "sys/namespaces/a")
@@ -213,19 +213,19 @@ class Permissions(RuleBasedStateMachine):
         self.disable(0, "", "auth/gate")
 
     def call_the_roll(self) -> None:
-        """Have every token there ever was say what it is. Those that have uses left keep them for other rules."""
+        """Look up every token ever created, except those with remaining uses, which other rules need."""
         for number, token in enumerate(self.model.tokens):
             if not token.uses:
                 self.ask(ALL + number, OWN, "read", "auth/token/lookup-self")
 
-    # --- what is done, by whomever
+    # --- requests
 
     @rule(
         which=st.lists(st.tuples(ONE, st.integers(0, 9), OPERATIONS), min_size=3, max_size=10),
         name=st.sampled_from(["x", "kv", "p0", "x/y"]),
     )
     def use_rules(self, which: list[tuple[int, int, str]], name: str) -> None:
-        """Ask for what tokens' own rules are about, so that much is allowed."""
+        """Request paths that the tokens' own rules match, so that many requests are allowed."""
         for who, number, operation in which:
             rules = self.model.rules(self.token(who))
             if rules:
@@ -367,7 +367,7 @@ class Permissions(RuleBasedStateMachine):
     def lock(self, who: Who, header: str, verb: str, name: str) -> None:
         self.ask(who, header, "update", f"sys/namespaces/api-lock/{verb}{name}")
 
-    # --- what happens
+    # --- background events
 
     @rule(seconds=st.sampled_from([1, 9, 60, 500, 10**7]))
     def time_passes(self, seconds: int) -> None:
@@ -377,7 +377,7 @@ class Permissions(RuleBasedStateMachine):
 
     @rule()
     def sweep_up(self) -> None:
-        """What is out of use is removed, and nothing else: later requests would tell."""
+        """Collect unused records. Later requests would detect any other deletion."""
         keeper = self.node.housekeeper()
         assert not all(self.run(keeper.step()) for _ in range(200))
         txn = Transaction(self.node.consensus, self.node.barrier)
@@ -387,7 +387,7 @@ class Permissions(RuleBasedStateMachine):
 
 
 def same(expected: Any, actual: Any) -> bool:
-    """Whether an answer has what the model foretells. A set stands for the names of a list, all of them."""
+    """Return whether a response matches the model's prediction. A set represents all keys of a list."""
     if isinstance(expected, set):
         return set(actual.get("keys", actual)) == expected
     if isinstance(expected, dict):
@@ -395,8 +395,8 @@ def same(expected: Any, actual: Any) -> bool:
     return expected is ANY or bool(expected == actual)
 
 
-@pytest.mark.hypothesis  # as its plugin marks the others: `make test-all` lives more lives
-@pytest.mark.timeout(3600)  # one that fails takes minutes to find the shortest life that does
+@pytest.mark.hypothesis  # like the plugin's own mark, so that `make test-all` runs more examples
+@pytest.mark.timeout(3600)  # shrinking a failure takes minutes
 def test_authorization_matches_reference_model() -> None:
     with capture_logs():
         run_state_machine_as_test(

@@ -1,4 +1,4 @@
-"""The compiled policies and the naive ones agree."""
+"""Compiled policies agree with the reference model."""
 
 import json
 from typing import Any
@@ -195,7 +195,7 @@ DIRECTIVE = st.sampled_from(
 
 @st.composite
 def subjects(draw: st.DrawFn) -> tuple[Subject, dict[str, str]]:
-    """A subject, and what each directive is for it."""
+    """Generate a subject, and the value of each template directive for it."""
     entity, name, metadata, alias, custom, group = (draw(VALUE) for _ in range(6))
     subject = Subject(
         entity,

@@ -1,4 +1,4 @@
-"""Token buckets against a naive model, and the deciding quota against a list that is read from end to end."""
+"""Token buckets against a reference model, and quota selection against a linear scan."""
 
 from fractions import Fraction
 
@@ -102,7 +102,7 @@ rules_ = st.lists(st.tuples(patterns, st.sampled_from(["", "", "r", "s"])), max_
 
 
 def naive(rules: dict[str, RateLimit], path: str, role: str) -> str | None:
-    """Every quota looked at, with the words of `rules.py`."""
+    """Scan every quota, following the description in `rules.py`."""
 
     def matches(rule: RateLimit) -> bool:
         if rule.role and rule.role != role:

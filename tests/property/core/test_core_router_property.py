@@ -1,4 +1,4 @@
-"""The router finds what a naive one finds that compares every mount's path, as text, with every request's."""
+"""The router agrees with a reference that compares each request's path with every mount path."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Everything:
 
 
 def naive(mounts: dict[str, str], path: str) -> tuple[str, str] | None:
-    """The place of the records and the rest of the path, by the longest mount's path that the path begins with."""
+    """Return the storage location and the remaining path, by the longest matching mount prefix."""
     fitting = [at for at in mounts if f"{path}/".startswith(at)]
     if not fitting:
         return None

@@ -1,5 +1,7 @@
-"""Whatever crashes between the intent, the act and its record, and whenever a node that stood still acts: nothing is
-made outside without a lease that has it undone, and no lease is given for what is not there."""
+"""Side effects under crashes between the intent, the external call and its record, and under late calls.
+
+Every external credential has a lease that revokes it, and every issued lease has a credential.
+"""
 
 import asyncio
 
@@ -22,12 +24,12 @@ from holdfast.proto.errors import HoldfastError
 from holdfast.storage.transaction import Transaction
 
 PROPOSALS = [(number, after) for number in (0, 1) for after in (False, True)]
-"""The intent's and the record's: the process dies before it takes effect, or after."""
+"""The crash points: before and after the proposals of the intent and of the record."""
 
 STEPS = st.sampled_from(["", "crash before", "crash after", "late", "failed", "refused", *PROPOSALS])
 
 WOKEN_S = st.sampled_from([LATE_S - 1, LATE_S - 15, CONFIRMED_S, 0])
-"""After how many seconds the leader has done its work, and what stood still acts: after its first undoing, mostly."""
+"""The delay until the leader has done its work and the paused call resumes, usually after its first rollback."""
 
 
 @settings(max_examples=examples(60), deadline=None)
@@ -51,7 +53,7 @@ def test_external_credentials_and_leases_correspond(lives: list[tuple[object, in
             except HoldfastError:
                 pass
             rig.consensus.crash_in = None
-            await rig.jobs.expire_leases()  # the grace of a new leader begins
+            await rig.jobs.expire_leases()  # starts the new leader's grace period
             await everything_has_a_lease(rig, outside)
             rig.jobs.advance(woken_s)
             await rig.jobs.expire_leases()
@@ -70,7 +72,7 @@ async def everything_has_a_lease(rig: CoreNode, outside: Outside) -> None:
 
 
 async def leased(rig: CoreNode) -> set[str]:
-    """The accounts that leases stand for, ended ones among them while they are taken back."""
+    """Return the accounts that have leases, including those whose revocation is in progress."""
     view = Transaction(rig.consensus, rig.barrier).view(LEASES_PREFIX)
     entries = [await store.load(view, f"lease/creds/r/{name}") for name in await view.list("entry/lease/creds/r")]
     return {json_codec.loads(entry.private)["number"] for entry in entries if entry is not None}

@@ -1,4 +1,4 @@
-"""Walking a view a page at a time meets every record once, whatever the tree and the pages."""
+"""A paginated walk of a view visits every record once, for any tree and page size."""
 
 import asyncio
 

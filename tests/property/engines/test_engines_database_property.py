@@ -1,5 +1,7 @@
-"""Whatever crashes while passwords are changed, and whenever a node that stood still changes one: in the end what is
-shown is what holds, and the engine can log in."""
+"""Password rotation under crashes and late changes by paused nodes.
+
+Eventually the returned password matches the database, and the engine can log in.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -23,7 +25,7 @@ CONFIG = {
 
 
 class Unsteady(FakeDriver):
-    """A database that asks for the password. befalls: what happens to the next change."""
+    """A database that checks passwords. befalls: the fault for the next change."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -49,7 +51,7 @@ class Unsteady(FakeDriver):
             raise ConnectionResetError
 
     async def wake(self, stood: Sequence[Sequence[str]]) -> None:
-        """What stood still goes on."""
+        """Apply the delayed changes."""
         for texts in stood:
             await super().run(Target("", "", ()), texts, Deadline(60))
 
@@ -57,7 +59,7 @@ class Unsteady(FakeDriver):
 REQUESTS = ("static-roles/app", "rotate-role/app", "rotate-root/db")
 PROPOSALS = [(number, after) for number in (0, 1) for after in (False, True)]
 FAULTS = ("", "late", "crash before", "crash after", "down", "answer lost", "outage", *PROPOSALS)
-"""outage: the answer is lost, and the database is down until after the next request."""
+"""outage: the response is lost, and the database is down until after the next request."""
 
 
 @settings(max_examples=examples(60), deadline=None)

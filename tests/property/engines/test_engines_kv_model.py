@@ -23,7 +23,7 @@ OUTCOMES = st.sampled_from([None, None, None, Fault.LOST_REPLY, Fault.LOST_PROPO
 
 
 class Model:
-    """What a secret is, without a thought for storage: number -> [data, deleted at, destroyed]."""
+    """A secret in the model: version number -> [data, deleted at, destroyed]."""
 
     def __init__(self) -> None:
         self.versions: dict[int, list[Any]] = {}
@@ -71,7 +71,7 @@ class KvMachine(RuleBasedStateMachine):
         self.loop.close()
 
     def ask(self, operation: str, path: str, data: dict[str, Any] | None = None, fault: Fault | None = None) -> Any:
-        """One request as a client sends it: under an id, again after an unknown outcome or a change of leader."""
+        """Send a request with an ID, and retry after an unknown outcome or a leader change, as a client does."""
         if fault is not None:
             self.node.consensus.fail_next(fault)
         self.sequence += 1
@@ -109,7 +109,7 @@ class KvMachine(RuleBasedStateMachine):
 
     @rule(path=PATHS, count=st.integers(2, 12))
     def put_many(self, path: str, count: int) -> None:
-        """So that versions are pushed out often."""
+        """Write many versions, so that old ones are often pruned."""
         model = self.secrets.setdefault(path, Model())
         for n in range(count):
             data = {"n": n}
@@ -123,7 +123,7 @@ class KvMachine(RuleBasedStateMachine):
         fault=OUTCOMES,
     )
     def import_versions(self, path: str, first: int, versions: list[Any], fault: Fault | None) -> None:
-        """Versions from elsewhere; None is a destroyed one."""
+        """Import versions. None represents a destroyed version."""
         given = [
             {"version": first + n} | ({"destroyed": True} if data is None else {"data": data})
             for n, data in enumerate(versions)

@@ -30,7 +30,7 @@ TAGS = st.dictionaries(st.text("ab", min_size=1, max_size=2), st.text("xy", max_
 
 
 def as_object(value: Any) -> Any:
-    """What Vault's clients see of an object, a text or bytes."""
+    """Return an object, a text or bytes as Vault's clients see it."""
     if isinstance(value, bytes):
         return {"value_base64": base64.b64encode(value).decode()}
     if isinstance(value, dict):
@@ -43,7 +43,7 @@ def as_object(value: Any) -> Any:
 
 
 def as_text(value: Any) -> Any:
-    """What AWS's and Azure's clients see of it."""
+    """Return a value as AWS and Azure clients see it."""
     if not isinstance(value, dict):
         return value
     if value.keys() == {"value"}:
@@ -57,7 +57,7 @@ def as_text(value: Any) -> Any:
 
 
 class Model:
-    """A secret: its values in order, and what is said of it. labels: places in `values`."""
+    """A secret's values in order, and its metadata. labels: indexes into `values`."""
 
     def __init__(self) -> None:
         self.values: list[Any] = []
@@ -118,7 +118,7 @@ class ViewsMachine(RuleBasedStateMachine):
         return answer.body
 
     def writes(self, name: str, write: Any) -> Model | None:
-        """Have something written; None where the secret is deleted, which refuses it."""
+        """Run a write. Return None if it is rejected because the secret is deleted."""
         model = self.secrets.get(name)
         if model is not None and model.deleted:
             refused(write, FailedPrecondition)
@@ -156,7 +156,7 @@ class ViewsMachine(RuleBasedStateMachine):
         ids = [one["version_id"] for one in self.vault("read", f"metadata/{name}", {"details": True})["versions"]]
         move = {"MoveToVersionId": ids[place], "RemoveFromVersionId": ids[model.current]}
         self.aws(aws_secrets.move_stage, SecretId=name, VersionStage="AWSCURRENT", **move)
-        # The secret's tags are those of its current version, whichever that is: they go along.
+        # The secret's tags follow its current version.
         model.tags[place] = model.tags[model.current]
         model.put("AWSCURRENT", place)
 

@@ -1,4 +1,4 @@
-"""Revocation lists against a naive model: a set of serial numbers that were revoked, and when they end."""
+"""CRLs against a reference model: the revoked serial numbers and their expiry times."""
 
 import asyncio
 from typing import Any

@@ -1,4 +1,4 @@
-"""Whatever is done to a key, in any order: what it encrypts now it can decrypt, and its record reads back."""
+"""After any sequence of key operations, encryption round-trips and the key's record is readable."""
 
 from datetime import UTC, datetime, timedelta
 

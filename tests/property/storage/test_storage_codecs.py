@@ -1,4 +1,4 @@
-"""Round trips of names, keys and values, and AES-SIV against a second version written from RFC 5297."""
+"""Round trips of names, keys and values, and AES-SIV against a reference implementation written from RFC 5297."""
 
 import os
 

@@ -1,4 +1,4 @@
-"""The RocksDB store and its in-memory twin against a plain dict, by the same random histories."""
+"""The RocksDB and in-memory stores against a dictionary, with the same random histories."""
 
 import shutil
 import tempfile
@@ -26,7 +26,7 @@ def entries(model: Table, start: bytes, end: bytes | None) -> list[tuple[bytes, 
 
 
 class StoreHistory(RuleBasedStateMachine):
-    """Everything a Store promises, but for the loss of power."""
+    """Checks every Store guarantee except recovery from a power loss."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -103,7 +103,7 @@ class StoreHistory(RuleBasedStateMachine):
 
 
 class MemoryHistory(StoreHistory):
-    """The twin: also loses power."""
+    """The in-memory store, including power losses."""
 
     def made(self) -> Store:
         return MemoryStore()
@@ -124,7 +124,7 @@ class MemoryHistory(StoreHistory):
 
 
 class RocksHistory(StoreHistory):
-    """The driver, in a folder of its own."""
+    """The RocksDB store, in its own folder."""
 
     def made(self) -> Store:
         self.folder = Path(tempfile.mkdtemp(prefix="holdfast-test-"))

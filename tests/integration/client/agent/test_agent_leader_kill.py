@@ -1,4 +1,4 @@
-"""Programs that ask through the agent notice nothing while the node that leads is killed, and write nothing twice."""
+"""Requests through the agent survive a leader kill without errors or duplicate writes."""
 
 import os
 import subprocess

@@ -1,4 +1,4 @@
-"""The agent as a proxy answers as Vault's own agent does, which runs beside it with the same configuration."""
+"""The agent's proxy returns the same responses as Vault Agent with the same configuration."""
 
 import contextlib
 import os
@@ -42,7 +42,7 @@ path "auth/token/create" { capabilities = ["update"] }
 
 
 class Beside:
-    """One agent, by its ports."""
+    """The ports of one agent."""
 
     def __init__(self, home: Path, ports: list[int], process: subprocess.Popen[bytes]) -> None:
         self.home, self.ports, self.process = home, ports, process
@@ -51,7 +51,7 @@ class Beside:
         return requests.request(method, f"http://127.0.0.1:{self.ports[port]}{path}", **{"timeout": 60, **more})
 
     def answers(self) -> bool:
-        """Vault's agent never answers a request that it passes on before it has a token of its own."""
+        """Vault Agent never responds to a request that it proxies before it has its own token."""
         assert self.process.poll() is None, (self.home / "log").read_text()
         with contextlib.suppress(requests.ConnectionError, requests.ReadTimeout):
             return (self.home / "token").exists() and self.ask("/v1/secret/data/app", timeout=5).status_code == 200
@@ -60,7 +60,7 @@ class Beside:
 
 @pytest.fixture(scope="module")
 def agents(running: Running, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Beside, Beside]]:
-    """Holdfast's and Vault's."""
+    """Run Holdfast's agent and Vault Agent."""
     holdfast = Holdfast(running)
     holdfast("kv put secret/app a=1")
     holdfast("secrets enable -path=lease leasing")
@@ -97,11 +97,11 @@ def agents(running: Running, tmp_path_factory: pytest.TempPathFactory) -> Iterat
 
 
 UNKNOWN = ("num_uses", "token_type")
-"""What Vault's agent leaves out, too, where it hides its token."""
+"""Further fields that Vault Agent omits when it hides its token."""
 
 
 def shape(value: Any) -> Any:
-    """What a program finds in an answer, without what is another each time."""
+    """Return a response without its nondeterministic values."""
     if isinstance(value, dict):
         return {name: shape(inner) for name, inner in value.items() if inner is not None and name not in UNKNOWN}
     if isinstance(value, list):

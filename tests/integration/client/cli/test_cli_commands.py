@@ -1,5 +1,7 @@
-"""Vault's commands that need no engine beyond KV, as people type them, against a real cluster; and `holdfast kv` on
-mounts without versions, of several segments and in namespaces."""
+"""Vault-compatible CLI commands that need only KV, against a real cluster.
+
+This includes `holdfast kv` on version 1 mounts, on mount paths with several segments, and in namespaces.
+"""
 
 import json
 from collections.abc import Callable
@@ -16,8 +18,7 @@ POLICY = 'path "secret/data/myapp/*" { capabilities = ["read"] }\n'
 
 @pytest.fixture
 def typed(running: Running, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Typed:
-    """Runs a command line with a home of its own, which is the current folder; exit code 0 is expected unless another
-    is given."""
+    """Run a command with the current folder as its home directory. It expects exit code 0 unless another is given."""
     monkeypatch.chdir(tmp_path)
 
     def run(line: str, *, code: int = 0, stdin: str = "", node: int = 0, token: str | None = None) -> Ended:

@@ -1,4 +1,4 @@
-"""What somebody on call types when an application gets an error, against a real node."""
+"""The CLI commands that diagnose an application's errors, against a real node."""
 
 from collections.abc import Callable
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""What people and scripts that know Vault's command rely on, against a real node: `holdfast` does the same."""
+"""`holdfast` behaves as users and scripts of the Vault CLI expect, against a real node."""
 
 import base64
 import json
@@ -35,7 +35,7 @@ def holdfast(running: Running, address: str, tmp_path: Path) -> Command:
 
 
 def as_curl(line: str) -> int:
-    """Send what a curl command says; the status."""
+    """Send the request of a curl command, and return the status."""
     given: dict[str, list[str]] = {}
     _, *words, url = shlex.split(line)
     for flag, value in zip(words[::2], words[1::2], strict=True):

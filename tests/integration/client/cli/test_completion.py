@@ -1,4 +1,4 @@
-"""The tab key, pressed in a real interactive bash, with a real cluster behind it."""
+"""Tab completion in a real interactive bash, against a real cluster."""
 
 import os
 import pty
@@ -14,10 +14,10 @@ from support.running import Running
 
 DEADLINE_S = 60.0
 PRESSED_AGAIN_S = 4.0
-"""A shell on a busy machine may get nothing in time, as a person may; who then presses again."""
+"""Completion may time out on a busy machine, so Tab is pressed again after this time."""
 
 BELL = "\a"
-"""What the shell says to a tab key that gives nothing. It stands between what was typed and what a later one adds."""
+"""The shell's output for a failed completion. It appears between the typed text and a later completion."""
 
 
 class Bash:
@@ -31,7 +31,7 @@ class Bash:
         os.write(self._descriptor, text.encode())
 
     def shows(self, text: str, *, pressing: str = "") -> None:
-        """Wait until `text` is on the screen, and forget what was there before."""
+        """Wait until `text` appears, and discard the earlier output."""
         end = time.monotonic() + DEADLINE_S
         again = time.monotonic() + PRESSED_AGAIN_S
         while text not in self._shown:
@@ -44,7 +44,7 @@ class Bash:
         self._shown = ""
 
     def completes(self, typed: str, into: str) -> None:
-        """What is typed becomes `into` when the tab key is pressed. The line is cleared after it."""
+        """Assert that Tab completes the typed text to `into`, then clear the line."""
         self.send(f"{typed}\t")
         self.shows(into, pressing="\t")
         self.send("\x15")

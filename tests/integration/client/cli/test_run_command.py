@@ -1,4 +1,4 @@
-"""`holdfast run`: programs get secrets in their environment, and hear of changes."""
+"""`holdfast run` passes secrets in a program's environment, and reacts to their changes."""
 
 import json
 import os
@@ -93,7 +93,7 @@ def leasing(running: Running, **role: str) -> None:
 
 
 def test_token_and_database_lease_are_renewed_while_program_runs(running: Running, tmp_path: Path) -> None:
-    """Two commands at the same time: both wait until most of 15 seconds is over, and have the rest to be late in."""
+    """Two commands run concurrently. Both wait for most of 15 seconds, and the remainder is their margin."""
     leasing(running, ttl="15s", max_ttl="1h")
     program = ["--", sys.executable, "-c", f"{WAIT}; raise SystemExit(7)"]
     with running.client() as client:

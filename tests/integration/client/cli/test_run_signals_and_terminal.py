@@ -1,5 +1,7 @@
-"""A program under `holdfast run` has what it would have without it: signals, descriptors, its end. One that the agent
-runs ignores the same signals as the agent."""
+"""`holdfast run` preserves a program's signals, file descriptors and exit status.
+
+A child of the agent inherits the agent's ignored signals.
+"""
 
 import os
 import shlex
@@ -137,7 +139,7 @@ exec { command = ["grep", "SigIgn", "/proc/self/status"] }
 def at_a_shell(
     running: Running, home: Path, kind: list[str], program: list[str], answers: list[tuple[str, str]]
 ) -> tuple[int, str]:
-    """What comes of a program that somebody runs in an interactive shell, where the prompt is "next: "."""
+    """Run a program in an interactive shell whose prompt is "next: ", and return the result."""
     environment = {**environment_of(running, home), "PS1": "next: ", "LC_ALL": "C", "TERM": "dumb"}
     words = ["-m", "holdfast.client.cli.main", "run", "-secret=secret/run/like", *kind, "--", *program]
     shell = ["setsid", "-cw", "bash", "--norc", "--noprofile", "-i"]

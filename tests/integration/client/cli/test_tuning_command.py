@@ -1,4 +1,4 @@
-"""`holdfast secrets tune` and `secrets list -detailed`, as typed, against a real node."""
+"""`holdfast secrets tune` and `secrets list -detailed` against a real node."""
 
 from support.command import Holdfast
 from support.running import Running

@@ -1,4 +1,4 @@
-"""`holdfast migrate aws` from Secrets Manager, as moto's server speaks it on loopback, into a real cluster."""
+"""`holdfast migrate aws` from moto's Secrets Manager on loopback into a real cluster."""
 
 import base64
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""`holdfast migrate azure` with Azure's own client, from a server on loopback that answers as its documents say."""
+"""`holdfast migrate azure` with Azure's own client, from a fake Key Vault on loopback."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,7 +11,7 @@ from support.key_vault import TOKEN, KeyVault, key_vault
 
 
 class Amy:
-    """Whoever is logged in. Nobody is asked for a token."""
+    """A stub credential that makes no token request."""
 
     def get_token(self, *scopes: str, **_: Any) -> AccessToken:
         assert scopes

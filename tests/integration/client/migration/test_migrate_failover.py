@@ -1,4 +1,4 @@
-"""A migration goes on while the node that leads the target is killed, and loses and repeats nothing."""
+"""A migration survives a kill of the target's leader without lost or duplicate writes."""
 
 from support.running import running_cluster
 from support.vault_server import vault_server

@@ -1,4 +1,4 @@
-"""`holdfast migrate vault` from a real Vault into a real cluster: everything that can be read arrives as it was."""
+"""`holdfast migrate vault` from a real Vault into a real cluster: all readable data is copied unchanged."""
 
 import contextlib
 import os
@@ -65,7 +65,7 @@ def moving(running: Running, vault: VaultServer, tmp_path: Path) -> Holdfast:
 
 
 def counts(moving: Holdfast, flags: str = "", *, code: int = 0, **environment: str) -> dict[str, int]:
-    """What a migration counts, by kind and outcome."""
+    """Return a migration's counts, by kind and outcome."""
     ended = moving.run(f"-format=json migrate vault {flags}", **environment)
     assert ended.code == code, ended
     found: dict[str, int] = ended.json["counts"]
@@ -88,7 +88,7 @@ def test_all_secrets_are_copied_with_version_history(moving: Holdfast, vault: Va
     kv.update_metadata("empty", cas_required=True)
     for number in range(9):
         kv.create_or_update_secret("lowered", {"n": number})
-    kv.update_metadata("lowered", max_versions=3)  # which counts from the next write on
+    kv.update_metadata("lowered", max_versions=3)  # applies from the next write
     sys_.enable_secrets_engine("kv", "team/old ones", description="since 2016", options={"version": "1"})
     vault.client.write("team/old ones/a%b/c", user="amy")
     sys_.enable_secrets_engine("totp")
@@ -437,7 +437,7 @@ def test_killed_copy_resumes(running: Running, moving: Holdfast, vault: VaultSer
     }
     command = [sys.executable, "-m", "holdfast.client.cli.main", "migrate", "vault", "-path=secret/many"]
     with running.client() as client:
-        slowly = {"path": "secret/import/many", "rate": 20}  # or all may have arrived before it is killed
+        slowly = {"path": "secret/import/many", "rate": 20}  # or the copy may finish before it is killed
         client.logical.write("sys/quotas/rate-limit/slowly", slowly)
         process = subprocess.Popen([*command, "-concurrency=1"], env=environment, stdout=subprocess.DEVNULL)
         eventually(lambda: list(client.kv.list("many")), "the first secrets have arrived")
@@ -539,7 +539,7 @@ def test_target_token_scoped_to_one_mount_suffices(moving: Holdfast, vault: Vaul
 
 
 def test_namespaces_are_copied(running: Running, holdfast: Holdfast) -> None:
-    """From another cluster of Holdfast, by the same API."""
+    """The source is another Holdfast cluster, read through the same API."""
     holdfast("namespace create from")
     holdfast("namespace create from/team")
     holdfast("namespace create into")

@@ -1,4 +1,4 @@
-"""Autopilot on real nodes: what it shows, a configuration that survives the leader, a dead node that is removed."""
+"""Autopilot on real nodes: health reports, configuration across leader changes, and dead server cleanup."""
 
 import json
 from collections.abc import Iterator
@@ -53,7 +53,7 @@ def test_autopilot_config_is_validated_and_survives_leader_change(running: Runni
 
 @pytest.fixture
 def steady() -> Iterator[Running]:
-    """Its leader stays on a busy machine, too: a new one counts anew for how long a node has been dead."""
+    """Keep the leader stable on a busy machine, because a new leader restarts the dead server timer."""
     with running_cluster(4, lambda cluster: patient(cluster.nodes)) as cluster:
         yield cluster
 

@@ -1,5 +1,7 @@
-"""A real node whose data was altered while it was stopped: it stops by itself and says how to replace it, the others go
-on, and the runbook brings the machine back."""
+"""A real node whose data was altered offline stops with instructions for its replacement.
+
+The other nodes continue, and the runbook restores the machine.
+"""
 
 import json
 import shutil
@@ -33,7 +35,7 @@ def write(running: Running, count: int) -> None:
 
 
 def alter(node: LocalNode) -> None:
-    """A bit of a record changes, under checksums that fit: as memory does it, or a program with a fault."""
+    """Flip a bit in a record and keep the checksums valid, as a memory error or a bug would."""
     store = RocksStore.open(node.data_dir / "state")
     *_, (key, stored) = store.scan(DATA, DATA + b"\xff")
     store.write([(key, stored[:-1] + bytes([stored[-1] ^ 1]))])

@@ -1,5 +1,4 @@
-"""Nodes are killed while clients write and the log is trimmed: nothing acknowledged is lost, writers hardly notice, and
-all replicas are the same afterwards."""
+"""Node kills under write load and log trimming: no acknowledged write is lost, writers recover, replicas agree."""
 
 import statistics
 import time
@@ -12,7 +11,7 @@ WRITERS = 4
 ALL_KILLS = 10
 LOG_TAIL = 100
 SETTLED_S_MAX = 60.0
-"""Far beyond what is expected (3 s): how long it takes depends on the machine, that it ends does not."""
+"""Far above the expected 3 s, because the duration depends on the machine."""
 
 
 running = own_cluster(prepare=configured(raft={"log_tail": LOG_TAIL}))
@@ -27,7 +26,7 @@ def counts(writers: list[Writer]) -> list[int]:
 
 
 def settled_s(writers: list[Writer], since_s: float) -> float:
-    """Seconds from `since_s` until every writer has had an answer to a write that it began later."""
+    """Seconds from `since_s` until every writer has a response to a write that it began later."""
     before = counts(writers)
     eventually(lambda: progressed(writers, before, by=1), "every writer goes on", SETTLED_S_MAX, every_s=0.005)
     return time.monotonic() - since_s

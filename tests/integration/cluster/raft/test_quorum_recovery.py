@@ -1,5 +1,4 @@
-"""The runbook for a quorum that is lost for good, with real nodes: what the survivors had is there again, and a node
-that was given up does not come back."""
+"""The runbook for permanent quorum loss on real nodes: the survivors' data is recovered, and old nodes stay out."""
 
 import json
 import shutil
@@ -18,7 +17,7 @@ CLUSTER = "local"
 
 
 def recover(*arguments: str) -> subprocess.CompletedProcess[str]:
-    """`holdfast operator raft recover`, as a person types it."""
+    """Run `holdfast operator raft recover`."""
     return subprocess.run(
         [sys.executable, "-m", "holdfast.client.cli.main", "operator", "raft", "recover", *arguments],
         capture_output=True,
@@ -77,7 +76,7 @@ def test_two_of_five_survivors_recover_from_best_log(served: Running, tmp_path: 
         shutil.rmtree(node.data_dir)
     best.kill()
 
-    # One machine's survivor comes as a report, the other as a folder.
+    # One survivor is passed as a report, the other as a data folder.
     report = tmp_path / "behind.json"
     assert recover("inspect", f"-data-dir={behind.data_dir}", f"-out={report}").returncode == 0
     shown = recover("plan", f"-data-dir={best.data_dir}", str(report), "-format=json")
@@ -112,7 +111,7 @@ def test_two_of_five_survivors_recover_from_best_log(served: Running, tmp_path: 
         assert [peer.node_id for peer in client.raft.list_peers().peers] == [best.node_id]
         client.kv.put("after/1", {"value": "new"})
 
-    # The other survivor, started as it is, is told that it was given up; so is a lost node whose disk turns up again.
+    # The other survivor is rejected if it restarts unchanged. So is a lost node whose disk reappears.
     shutil.copytree(keepsake / lost[0].node_id, lost[0].data_dir)
     for node in (behind, lost[0]):
         node.start()
@@ -122,7 +121,7 @@ def test_two_of_five_survivors_recover_from_best_log(served: Running, tmp_path: 
         assert node.wait(60) == 1
         assert "join it as a new node" in node.log_tail()
 
-    # The survivor comes back empty under its name, the machines in place of the lost ones under new names.
+    # The survivor rejoins empty under its old ID. The replacements for the lost nodes get new IDs.
     shutil.rmtree(behind.data_dir)
     behind_config = behind.config_file.read_text()
 

@@ -1,5 +1,4 @@
-"""Real nodes whose log is trimmed while a member is away: it returns by a snapshot, a node joins late by one, and a
-receiver that is killed in the middle of it starts again."""
+"""Snapshot installs on real nodes after log trimming: an offline member, a new member, and a killed receiver."""
 
 import pytest
 from support.fork_server import snapshots_incomplete
@@ -9,7 +8,7 @@ from support.trimmed import away_until_trimmed, events, prepare, with_small_tail
 from holdfast.client.local_node import LocalNode, free_ports
 
 WRITES = 800
-"""Several times what the nodes keep in their log."""
+"""Several times the number of log entries that the nodes retain."""
 
 
 running = own_cluster(prepare=prepare)

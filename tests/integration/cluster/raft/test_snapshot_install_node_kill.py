@@ -1,5 +1,7 @@
-"""A member that was away is sent a snapshot while everybody is killed, and then while whoever sends it is: nothing
-acknowledged is lost, it is served in the end, and all replicas are the same."""
+"""A snapshot install while first all nodes and then the sender are killed.
+
+No acknowledged write is lost, the install completes, and all replicas agree.
+"""
 
 import time
 
@@ -31,7 +33,7 @@ def test_snapshot_transfer_survives_cluster_and_sender_kills(
     led_s: list[float] = []
 
     def kill_while_receiving(*, everybody: bool, receiver: bool) -> None:
-        """Kill whoever sends, or all, in the middle of a reception; start all but the receiver again."""
+        """Kill the sender, or all nodes, during a transfer. Restart all except the receiver."""
         begun = len(events(away, "snapshot_reception_begins"))
         if not away.running:
             away.start()
@@ -55,7 +57,7 @@ def test_snapshot_transfer_survives_cluster_and_sender_kills(
             kill_while_receiving(everybody=True, receiver=True)
         for _ in range(SENDER_KILLS - 1):
             kill_while_receiving(everybody=False, receiver=True)
-        kill_while_receiving(everybody=False, receiver=False)  # it goes on with the next leader
+        kill_while_receiving(everybody=False, receiver=False)  # it continues with the next leader
     eventually(lambda: len(events(away, "snapshot_installed")) > installed, "the snapshot is installed")
     running.unseal(away)
     checked = assert_nothing_lost(running, writers)

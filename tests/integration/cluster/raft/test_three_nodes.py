@@ -1,5 +1,8 @@
-"""What three nodes promise together: every node reads what any node wrote, a sealed node still counts for the quorum,
-leadership moves on request, and a write is done once however often it is sent."""
+"""The guarantees of a three-node cluster.
+
+Every node reads every write, a sealed node counts for the quorum, leadership transfers on request, and retried writes
+are idempotent.
+"""
 
 import dataclasses
 import json
@@ -77,7 +80,7 @@ def test_concurrent_writers_of_one_secret_leave_contiguous_versions(running: Run
 
 
 def answered(call: Callable[[], kv_pb2.PutResponse]) -> kv_pb2.PutResponse:
-    """What is answered to a call that nobody repeats while the leader changes."""
+    """Return the response to a call that the client does not retry during a leader change."""
 
     def answer() -> kv_pb2.PutResponse | None:
         try:

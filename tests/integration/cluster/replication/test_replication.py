@@ -35,7 +35,7 @@ rome = own_cluster(1)
 
 @pytest.fixture(scope="module")
 def paste(both: tuple[Running, Running], tmp_path_factory: pytest.TempPathFactory) -> Callable[[str], str]:
-    """Pastes lines into a shell as the page supposes it."""
+    """Run lines in a shell with the environment that the page assumes."""
     folder = tmp_path_factory.mktemp("desk")
     for name, running in zip(("london", "paris"), both, strict=True):
         settings = {

@@ -16,7 +16,7 @@ from holdfast.client.local_node import LocalNode
 WRITERS = 3
 SECRETS = 150
 AGAIN = 3
-"""How often shares are given: the leader counts them in its memory, and another one begins with none."""
+"""The number of attempts to submit shares. Progress is in the leader's memory, so a leader change resets it."""
 
 
 running = own_cluster()
@@ -66,7 +66,7 @@ def test_rekey_survives_leader_changes_and_new_shares_unseal_all_nodes(running: 
     running.shares = made.shares
     victim.start()
     running.cluster.wait_listening()
-    running.unseal(victim)  # at once, though it was away when the shares were replaced
+    running.unseal(victim)  # although it was offline during the rekey
     with running.client(victim.api_address, timeout_s=5) as client:
         client.sys.seal()
         with pytest.raises(errors.ShareRejected) as problem:
@@ -123,8 +123,7 @@ def test_rotation_and_the_re_encryption_continue_when_the_leader_is_killed(
 
 
 def last_share(give: Callable[..., str], shares: Sequence[str], name: str) -> dict[str, Any]:
-    """What is answered to the last one: it has this member. The others were given before, and are again if that was to
-    another leader."""
+    """Submit the last share, and return the response, which has this field. Resubmit all after a leader change."""
     for share in (shares[-1], *shares[:-1], *shares):
         answer: dict[str, Any] = json.loads(give("-format=json", "-", stdin=share))
         if name in answer:
@@ -172,6 +171,6 @@ def test_key_operations_through_cli(running: Running, holdfast: Holdfast) -> Non
     assert not [secret for secret in [*shares, *made["keys"], token, began["otp"]] if secret in logs]
     node = running.cluster.nodes[0]
     running.kill_and_start(node)
-    # Until it has heard of the switch, it asks for the keys from before.
+    # Until the node learns of the rekey, it requires the old shares.
     eventually(lambda: running.unseal(node) or True, "the new keys unseal a node that was restarted")
     assert not running.seal_status(node).sealed

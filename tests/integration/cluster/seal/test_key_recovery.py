@@ -1,4 +1,4 @@
-"""Keepers have lost their shares and a provider gives new ones; and seals are exchanged while the cluster serves."""
+"""Recovery of lost key shares through a seal provider, and online seal migration."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -32,15 +32,15 @@ def test_seal_provider_and_token_recover_lost_shares(running: Running, holdfast:
     add(holdfast, "old")
     lost = running.shares
     flags = ("-init", "-key-shares=3", "-key-threshold=2", "-recover-from=old", "-yes", "-format=json")
-    # Shares that nobody was shown are given up.
+    # Shares that were never displayed are abandoned.
     made = holdfast.until_known("operator rekey", *flags, look=lambda: not holdfast.run("operator rekey -cancel")).json
     assert made["in_force"] == "pending"
-    # Once more for a leader that was elected in between: it counts from none.
+    # Retry after a leader change, which resets the progress.
     verified = (holdfast("operator", "rekey", "-verify", "-", stdin=made["keys"][n]) for n in (1, 0, 1, 0))
     assert any("are now active" in shown for shown in verified)
     node = running.cluster.nodes[0]
     with running.client(node.api_address) as client:
-        assert client.logical.read("sys/mounts").data  # by which it has heard of the new shares
+        assert client.logical.read("sys/mounts").data  # the node now knows the new shares
         client.sys.seal()
         with pytest.raises(errors.ShareRejected):
             client.sys.unseal(lost[0])

@@ -1,5 +1,4 @@
-"""An unsealed node that was cut off while the keyring rotated is sent the state whole, keyring and records at once, and
-serves from it without a word of complaint."""
+"""An unsealed node that missed key rotations installs a snapshot with the new keyring, and serves without errors."""
 
 import threading
 
@@ -51,7 +50,7 @@ def test_node_that_missed_key_rotations_decrypts_new_records() -> None:
                         if client.kv.get("hot", stale=True).data != {"value": -1}:
                             caught_up.set()
                     except (errors.Unavailable, errors.OutcomeUnknown):
-                        pass  # cut off, or busy taking up the state
+                        pass  # partitioned, or installing the snapshot
                     except errors.HoldfastError as problem:
                         wrong.append(problem)
 

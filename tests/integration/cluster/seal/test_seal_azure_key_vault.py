@@ -1,4 +1,4 @@
-"""Nodes that are unsealed by a key of Azure Key Vault, whose part another cluster plays by its Azure gateway."""
+"""Auto-unseal with Azure Key Vault, which another cluster's Azure gateway provides."""
 
 import base64
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""What a node's memory holds: the keys while it is unsealed, and none of them once it is sealed. Only root may look."""
+"""A node's memory contains keys only while it is unsealed, and only root can read it."""
 
 import os
 import shutil
@@ -20,14 +20,14 @@ pytestmark = pytest.mark.slow
 
 VALUE = "a-planted-value-" + os.urandom(8).hex()
 NAME = "a-planted-name-" + os.urandom(8).hex()
-HALF = 32  # AES-SIV uses the halves of its key apart (RFC 5297)
+HALF = 32  # AES-SIV uses the halves of its key separately (RFC 5297)
 
 
 running = own_cluster(1, configured(workers=0))
 
 
 def keys_of(running: Running, node: LocalNode, scratch: Path) -> dict[str, bytes]:
-    """Every key of the cluster, made from the shares and a copy of the node's state as an attacker would."""
+    """Every key of the cluster, derived from the shares and a copy of the node's state as an attacker would."""
     shutil.copytree(node.data_dir / "state", scratch / "state")
     store = RocksStore.open(scratch / "state")
     machine = StateMachine(store)

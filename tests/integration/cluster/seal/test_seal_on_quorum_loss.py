@@ -1,5 +1,8 @@
-"""What happens to the keys when the quorum goes, and when it comes back: the minority seals itself and says why, the
-majority does not notice, a node that slept serves nothing old, and the way back is the one that was configured."""
+"""Sealing on quorum loss.
+
+The minority seals itself and reports why, and the majority is unaffected. A paused node serves no stale data, and nodes
+unseal by the configured method.
+"""
 
 import threading
 import time
@@ -25,7 +28,7 @@ from holdfast.client import errors
 from holdfast.client.local_node import LocalNode
 
 GRACE_S = 6
-"""A busy machine stops nodes for two seconds and more, and their majority too."""
+"""A busy machine can stall a majority of the nodes for over two seconds."""
 
 
 def contact_age_s(running: Running, node: LocalNode) -> float:
@@ -93,7 +96,7 @@ def test_partitioned_minority_seals_and_majority_keeps_serving() -> None:
         writer.stop()
         assert not writer.failures
         assert not any(running.seal_status(node).last_seal_reason for node in majority)
-        # A busy machine may elect meanwhile; that the return deposes nobody is shown by thesis_9_6_pre_vote.txt.
+        # A busy machine may cause an election. thesis_9_6_pre_vote.txt shows that rejoining does not.
         assert assert_nothing_lost(running, [writer]) > 0
 
 
@@ -118,7 +121,7 @@ def test_isolated_leader_seals_and_full_partition_seals_every_node() -> None:
 
 
 class Reader(threading.Thread):
-    """Reads stale from one node, again and again; `answers` are data or classes of errors."""
+    """Sends stale reads to one node in a loop. `answers` holds the data or the error classes."""
 
     def __init__(self, running: Running, node: LocalNode, count: int) -> None:
         super().__init__(daemon=True)
@@ -150,7 +153,7 @@ def test_node_paused_beyond_grace_period_serves_no_stale_read() -> None:
             assert reader.warm.wait(60)
             sleeper.signal(SIGSTOP)
             reader.go.set()
-            reader.asking.wait()  # its first read lies in the sleeper's socket when it wakes
+            reader.asking.wait()  # its first read is in the paused node's socket buffer
             time.sleep(GRACE_S + 1)
             sleeper.signal(SIGCONT)
             reader.join()
@@ -223,7 +226,7 @@ def test_manual_unseal_reaches_every_connected_node() -> None:
         assert '"root_key_handed_over"' in first.log_file.read_text()
 
         second.kill()
-        with running.client(first.api_address) as client:  # a node that is open takes the shares as well
+        with running.client(first.api_address) as client:  # an unsealed node accepts shares too
             for share in running.shares[2:]:
                 ceremony = client.sys.unseal_cluster(share)
         (missing,) = [member for member in ceremony.members if not member.unsealed]

@@ -1,4 +1,4 @@
-"""What the memory of a node with an unseal provider holds once it is sealed: nothing that opens the stored wrap."""
+"""After sealing, the memory of a node with an unseal provider contains nothing that unwraps the root key."""
 
 import contextlib
 import shutil
@@ -27,7 +27,7 @@ def test_sealed_node_memory_has_no_root_key_wrapping_key_or_provider_secret(tmp_
 
     def prepare(cluster) -> None:
         for node in cluster.nodes:
-            node.prefix = ["env"]  # as people start it: a forked process has the freed memory of its parent, too
+            node.prefix = ["env"]  # bypass the fork server, whose freed memory a child inherits
             providers = {"dev": {"type": "age", "identity_file": str(key_file)}}
             seal = {"on_quorum_return": "auto", "provider_check_interval": "1s", "providers": providers}
             configure(node, seal=seal)
@@ -40,14 +40,14 @@ def test_sealed_node_memory_has_no_root_key_wrapping_key_or_provider_secret(tmp_
                 assert client.seal_providers.test("dev").provider.health == "healthy"
         secrets = secrets_of(running, node, identity, tmp_path)
         assert_sealing_drops(running, node, secrets)
-        # Once more in a process that a provider unsealed, so that the root key came out of the wrap there.
+        # Repeat in a process that a provider unsealed, which therefore unwrapped the root key.
         running.kill_and_start(node)
         running.cluster.wait_serving()
         assert_sealing_drops(running, node, secrets)
 
 
 def secrets_of(running: Running, node: LocalNode, identity: Any, scratch: Path) -> dict[str, bytes]:
-    """What opens the cluster, made from the identity and a copy of the node's state as an attacker would."""
+    """Derive the unseal secrets from the identity and a copy of the node's state as an attacker would."""
     with running.client() as client:
         cluster_id = client.sys.seal_status().cluster_id
     shutil.copytree(node.data_dir / "state", scratch / "state")

@@ -1,5 +1,4 @@
-"""Unseal providers under real nodes: restarts without people, outages that are seen before they hurt, and shares that
-always open what no provider does."""
+"""Auto-unseal on real nodes: unattended restarts, early detection of outages, and fallback to key shares."""
 
 import contextlib
 import time
@@ -60,7 +59,7 @@ def section(providers: dict[str, Any], **more: object) -> dict[str, Any]:
 
 
 def add_dev(running: Running) -> None:
-    """Also where another node begins to lead meanwhile: then it may have been added by an attempt that failed."""
+    """Add the provider. After a leader change, an attempt that reported a failure may have added it."""
 
     def added() -> bool:
         with running.client() as client, contextlib.suppress(errors.AlreadyExists):
@@ -95,7 +94,7 @@ def test_restart_unseals_with_any_live_provider_or_shares(kms: MotoKms, tmp_path
         await_serving(running, nodes)
         assert all('"unsealed_by_provider"' in node.log_file.read_text() for node in nodes)
 
-        # An outage shows before anybody needs the provider.
+        # An outage is reported before the provider is needed.
         since = time.time()
         kms.relay.cut()
         await_health(running, {"kms": "unreachable", "dev": "healthy"})
@@ -118,11 +117,11 @@ def test_restart_unseals_with_any_live_provider_or_shares(kms: MotoKms, tmp_path
         assert "development only" in table
         holdfast("operator seal-provider test kms", code=2)
 
-        # One is dead: the other opens the nodes.
+        # One provider is down: the other unseals the nodes.
         running.kill_and_start()
         await_serving(running, nodes)
 
-        # All are dead: the nodes stay sealed and say what they tried, and people open them.
+        # All providers are down: the nodes stay sealed and report their attempts, and key shares unseal them.
         hidden = key_file.rename(key_file.with_name("hidden"))
         running.kill_and_start()
         await_health(running, {"kms": "unreachable", "dev": "misconfigured"})
@@ -131,12 +130,12 @@ def test_restart_unseals_with_any_live_provider_or_shares(kms: MotoKms, tmp_path
             running.unseal(node)
         await_serving(running, nodes)
 
-        # Back again, and noticed without a restart.
+        # Recovery is detected without a restart.
         hidden.rename(key_file)
         kms.relay.heal()
         await_health(running, {"kms": "healthy", "dev": "healthy"})
 
-        # Removed while running: it opens nothing any more, and nothing else is lost.
+        # A provider that is removed at run time no longer unseals, and nothing else is affected.
         holdfast("operator seal-provider remove dev")
         await_health(running, {"kms": "healthy"})
         kms.relay.cut()
@@ -185,7 +184,7 @@ def test_pkcs11_and_transit_providers_unseal_nodes(
     entries = {"hsm": {"type": "pkcs11", "module": hsm.module, "pin_env": "HSM_PIN"}}
     with running_cluster(3, prepare=configured(seal=section(entries))) as running:
         put_kept(running)
-        # Credentials for one more provider, under the running nodes.
+        # Add credentials for another provider while the nodes run.
         entries["vault"] = {"type": "transit", "token_file": token, "ca_file": str(vault.ca_file)}
         configured(seal=section(entries))(running.cluster)
         with running.client() as client:
@@ -199,9 +198,9 @@ def test_pkcs11_and_transit_providers_unseal_nodes(
                 client.seal_providers.add("more", type="awskms", priority=1, parameters={"key_id": "k"})
         await_health(running, {"hsm": "healthy", "vault": "healthy"})
 
-        # The transit key is rotated there, which nobody here needs to know.
+        # A rotation of the remote transit key is transparent.
         vault.rotate("holdfast")
-        # The module is unplugged, and the nodes restart: the transit key opens them.
+        # The HSM is unavailable and the nodes restart: the transit key unseals them.
         away = hsm.tokens_dir.rename(tmp_path / "unplugged")
         hsm.tokens_dir.mkdir()
         await_health(running, {"hsm": "unreachable", "vault": "healthy"})
@@ -214,7 +213,7 @@ def test_pkcs11_and_transit_providers_unseal_nodes(
         await_health(running, {"hsm": "healthy", "vault": "unreachable"})
         running.kill_and_start()
         await_serving(running, running.cluster.nodes)
-        # A token that was revoked and renewed in its file, under running nodes.
+        # The token is revoked and replaced in its file while the nodes run.
         vault.sealed, vault.token = False, "s.renewed"
         await_health(running, {"hsm": "healthy", "vault": "refused"})
         private(tmp_path / "token", "s.renewed\n")
@@ -294,7 +293,7 @@ def test_auto_unseal_with_transit_engine_of_another_cluster(tmp_path: Path) -> N
                 client.logical.write("transit/keys/unseal/rotate", {})
             running.kill_and_start()
             await_serving(running, running.cluster.nodes)
-            # Without the version that wrapped it, the shares are what is left.
+            # Without the key version that wrapped the root key, only the shares unseal.
             with keeper.client() as client:
                 newest = {"min_decryption_version": 2, "min_encryption_version": 2}
                 client.logical.write("transit/keys/unseal/config", newest)

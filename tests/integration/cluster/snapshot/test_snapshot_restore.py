@@ -1,4 +1,4 @@
-"""Restoring a snapshot into three real nodes: every node has the state as of the snapshot, whoever is killed."""
+"""Snapshot restores on three real nodes: every node gets the snapshot's state, even if nodes are killed."""
 
 import random
 import threading
@@ -34,7 +34,7 @@ def is_everywhere(running: Running, value: int) -> None:
 
 
 def all_equal(running: Running) -> None:
-    """The replicas say the same of all they have applied."""
+    """Check that the replicas agree on everything that they have applied."""
     with running.client() as client:
         client.kv.put("restore/after", {"value": 1})
         for node in running.cluster.nodes:
@@ -56,7 +56,7 @@ def saved(running: Running, path: Path) -> Path:
 
 
 def restored(client: Client, file: Path) -> RestoredState:
-    """Restored again where the outcome is unknown, since another node began to lead: that does no harm."""
+    """Restore a snapshot. If a leader change leaves the outcome unknown, retry, which is safe."""
     return eventually(lambda: client.snapshots.restore(file), "the snapshot is restored")
 
 

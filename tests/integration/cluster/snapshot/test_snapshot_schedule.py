@@ -1,4 +1,4 @@
-"""Snapshots by the clock, of three real nodes, to a folder and to a real S3 server's port."""
+"""Scheduled snapshots of three real nodes, to a folder and to an S3 server."""
 
 import time
 from collections.abc import Callable, Iterator
@@ -37,7 +37,7 @@ def test_schedule_and_retention_survive_leader_change(tmp_path: Path) -> None:
             assert running.metric(leader, "holdfast_snapshot_last_size_bytes") > 0
             assert running.metric(leader, "holdfast_snapshot_last_success_timestamp_seconds") > time.time() - 120
             assert running.metric(leader, "holdfast_snapshot_failures_total") == 0
-            for _ in range(3):  # leaders that change make no more of them
+            for _ in range(3):  # leader changes cause no extra snapshots
                 eventually(client.sys.step_down, "another node takes over")
                 running.cluster.wait_serving()
             made: set[datetime] = set()

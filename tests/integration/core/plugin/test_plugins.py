@@ -1,4 +1,4 @@
-"""An engine that the configuration names, on a real cluster."""
+"""A Python engine that is loaded from the configuration, on a real cluster."""
 
 import os
 import subprocess
@@ -14,7 +14,7 @@ from holdfast.client import errors
 from holdfast.client.local import LocalCluster
 
 TESTS = str(Path(__file__).parents[3])
-"""Where the package `support` is; the processes of nodes must be told."""
+"""The location of the `support` package, which node processes need on their path."""
 
 WITH_SUPPORT = {"PYTHONPATH": os.pathsep.join(part for part in (TESTS, os.environ.get("PYTHONPATH", "")) if part)}
 

@@ -1,4 +1,4 @@
-"""Vault's lines for a PostgreSQL server, typed as they stand in its guides, with the host that they name."""
+"""The PostgreSQL commands from Vault's guides, run verbatim, including their host name."""
 
 import os
 from pathlib import Path
@@ -28,10 +28,8 @@ ROLE = r"""write database/roles/readonly \
 
 
 def test_cli_configures_database_and_issues_credentials(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    address = (
-        f"127.77.{os.getpid() % 250}.{os.getpid() // 250 % 250 + 1}"  # of this run alone, so that its port is free
-    )
-    monkeypatch.setenv("PGHOSTADDR", address)  # what the name stands for: nobody asks who has it
+    address = f"127.77.{os.getpid() % 250}.{os.getpid() // 250 % 250 + 1}"  # unique to this run, so the port is free
+    monkeypatch.setenv("PGHOSTADDR", address)  # the host name is never resolved
     with postgres(address, 5432, tls=True) as server, running_cluster(1) as running:
         server.sql("CREATE DATABASE mydb")
         holdfast = Holdfast(running, tmp_path)
@@ -56,7 +54,7 @@ def test_cli_configures_database_and_issues_credentials(tmp_path: Path, monkeypa
 
 
 def hvacs_calls(database: Any) -> None:
-    """What Vault's usual client for Python offers."""
+    """Call hvac's database methods."""
     assert database.list_connections()["data"]["keys"] == ["postgresql"]
     database.reset_connection("postgresql")
     statements = ["CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'"]

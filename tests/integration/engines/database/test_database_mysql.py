@@ -98,7 +98,7 @@ async def test_host_restricted_user_is_dropped(server: MysqlServer) -> None:
 
 
 async def test_partially_created_user_is_dropped(server: MysqlServer) -> None:
-    """Each statement takes effect at once there."""
+    """MySQL commits each statement immediately."""
     rig = await started(server)
     torn = CREATION + "GRANT {{password}} TO nobody;"
     await rig.ask("update", "database/roles/torn", {**ROLE, "creation_statements": torn})

@@ -1,4 +1,4 @@
-"""Nodes that are killed, or stand still, between making a user and storing its lease leave no user behind."""
+"""A node that is killed or paused between creating a user and storing its lease leaves no orphaned user."""
 
 import threading
 from collections.abc import Iterator
@@ -18,11 +18,13 @@ from holdfast.core.leases.times import SLOT_S
 from holdfast.core.plugin.side_effects import CONFIRMED_S, SIDE_EFFECT_S
 
 UNDONE_S = CONFIRMED_S + GRACE_S + 2 * SLOT_S + 60
-"""Within what time of the request a user is gone whose node was killed: the last part is for elections, and for a
-second try where the machine is busy."""
+"""The time limit, from the request, for dropping an orphaned user.
+
+The last term allows for elections and for a retry on a busy machine.
+"""
 
 WAIT = "SELECT pg_advisory_xact_lock(1)"
-"""Of a role's statements, the one that `held_up` holds up."""
+"""The role statement that `held_up` blocks."""
 
 
 @pytest.fixture(scope="module")
@@ -42,7 +44,7 @@ def running(server: Postgres) -> Iterator[Running]:
 
 @contextmanager
 def held_up(server: Postgres) -> Iterator[None]:
-    """Whoever makes a user comes no further than WAIT until the end of the block."""
+    """Block user creation at WAIT until the block ends."""
     where = {"host": "127.0.0.1", "port": server.port, "dbname": "postgres"}
     with psycopg.connect(**where, user=ADMIN, password=PASSWORD, autocommit=True) as session:
         session.execute("SELECT pg_advisory_lock(1)")
@@ -50,7 +52,7 @@ def held_up(server: Postgres) -> Iterator[None]:
 
 
 def asked(running: Running, server: Postgres, creation: str) -> tuple[LocalNode, threading.Thread, list[str]]:
-    """The leader that makes a user, held up by the database; who asks, until they are given one; and its name."""
+    """Start a user creation that the database blocks. Return the leader, the retrying requester and the username."""
     given: list[str] = []
 
     def ask() -> None:

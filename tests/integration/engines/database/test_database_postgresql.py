@@ -30,7 +30,7 @@ def server() -> Iterator[Postgres]:
 
 
 async def started(server: Postgres) -> CoreNode:
-    for name in server.users():  # of the test before
+    for name in server.users():  # from the previous test
         server.sql(f'DROP OWNED BY "{name}"; DROP ROLE "{name}"')
     rig = engine_node(DatabaseEngine())
     rig.time = int(time.time())  # PostgreSQL compares VALID UNTIL with the real clock
@@ -131,7 +131,7 @@ async def test_failed_statement_leaves_no_user_and_hides_password(server: Postgr
 
 
 async def test_unmanaged_user_is_never_dropped(server: Postgres) -> None:
-    """A name that is taken is refused by the database, and nothing is undone."""
+    """The database rejects a name that is in use, and the existing user is not dropped."""
     rig = await started(server)
     server.sql("CREATE ROLE taken")
     creation = 'CREATE ROLE taken; CREATE ROLE "{{name}}"'
@@ -275,7 +275,7 @@ async def test_a_static_roles_password_is_rotated_on_time(server: Postgres) -> N
     await rig.jobs.run_periodic()
     third = await password()
     assert third != second
-    server.sql(f"ALTER ROLE app PASSWORD '{second}'")  # by a node that stood still
+    server.sql(f"ALTER ROLE app PASSWORD '{second}'")  # as by a paused node
     rig.jobs.advance(LATE_S + 20)
     await rig.jobs.run_periodic()
     assert await password() == third

@@ -1,4 +1,4 @@
-"""What a PostgreSQL user can try in order to keep its access, against an administrator who is no superuser."""
+"""A PostgreSQL user's attempts to keep its access, against an administrator that is not a superuser."""
 
 import asyncio
 import base64

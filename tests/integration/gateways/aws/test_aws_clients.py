@@ -1,4 +1,4 @@
-"""AWS's clients of Secrets Manager, unmodified, against real nodes."""
+"""Unmodified AWS Secrets Manager clients against real nodes."""
 
 import json
 import subprocess
@@ -34,7 +34,7 @@ def aws(account: AwsAccount) -> Any:
 
 
 def code(call: Callable[..., Any], **members: Any) -> str:
-    """What a refused call is refused with."""
+    """Return the error code of a rejected call."""
     with pytest.raises(ClientError) as refused:
         call(**members)
     return str(refused.value.response["Error"]["Code"])
@@ -145,13 +145,13 @@ def test_rotation_by_function_and_built_in_rotator(aws: Any, running: Running) -
         begun = aws.rotate_secret(SecretId="by/function", RotationLambdaARN=arn, RotationRules=rules)
         aws.rotate_secret(SecretId="by/itself")
         assert aws.get_secret_value(SecretId="by/function")["SecretString"] == "old"
-        thread.submit(function.serve_forever)  # whoever calls it earlier waits: until here nothing is rotated
+        thread.submit(function.serve_forever)  # earlier calls block, so nothing is rotated before this
         try:
             for name in ("by/function", "by/itself"):
                 eventually(lambda name=name: "LastRotatedDate" in aws.describe_secret(SecretId=name), "rotated")
         finally:
             function.shutdown()
-    steps = [step for step, _ in groupby(function.steps)]  # one that a new leader finds unfinished is done again
+    steps = [step for step, _ in groupby(function.steps)]  # a new leader repeats an unfinished step
     assert steps == ["createSecret", "setSecret", "testSecret", "finishSecret"]
     read = aws.get_secret_value(SecretId="by/function")
     assert (read["SecretString"], read["VersionId"]) == ("new", begun["VersionId"])
@@ -265,7 +265,7 @@ def test_aws_client_retries_after_rate_limit(account: AwsAccount, running: Runni
         client.logical.write("sys/quotas/rate-limit/busy", {"path": "secret/", "rate": 0.001})
 
         def get(back_off: Callable[[], object]) -> Any:
-            """As applications do it."""
+            """Read the secret as an application does."""
             try:
                 return json.loads(aws.get_secret_value(SecretId="busy")["SecretString"])
             except ClientError as error:

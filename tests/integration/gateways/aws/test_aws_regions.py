@@ -1,4 +1,4 @@
-"""Secrets in several regions by AWS's client: two real clusters, of which one follows the other and takes its place."""
+"""Multi-region secrets through the AWS client, with a real primary and a secondary that is promoted."""
 
 import copy
 from collections.abc import Iterator

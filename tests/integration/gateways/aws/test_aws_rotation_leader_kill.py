@@ -1,5 +1,7 @@
-"""A leader that is killed in the middle of a rotation, in each of its steps: the secret works, the rotation ends by
-itself, and the database has no user and no password that nobody knows."""
+"""The leader is killed in each step of a rotation.
+
+The secret keeps working, the rotation completes, and the database has no orphaned user or unknown password.
+"""
 
 import itertools
 import json
@@ -37,7 +39,7 @@ class Stage:
     leader: LocalNode = field(init=False)
 
     def aws(self) -> Any:
-        """boto3's client at a node that will live."""
+        """Return a boto3 client for a node that is not killed."""
         self.leader = eventually(self.running.cluster.leader, "a leader")
         self.account.endpoint = f"https://{self.followers()[0].api_address}"
         return self.account.client(attempts=10)
@@ -46,7 +48,7 @@ class Stage:
         return [node for node in self.running.cluster.nodes if node is not self.leader]
 
     def hash_of(self, user: str) -> object:
-        """What changes with a user's password; None while there is no such user."""
+        """Return a user's password hash, or None if the user does not exist."""
         found = self.database.sql(f"SELECT rolpassword FROM pg_authid WHERE rolname = '{user}'")
         return found[0][0] if found else None
 
@@ -86,7 +88,7 @@ def killed_at(stage: Stage, step: str, user: str, begin: Callable[[], Any]) -> A
         if stage.hash_of(user) == before:
             return False
         sessions = sessions or relay.sessions
-        return relay.sessions > sessions  # the one by which the password was set goes on until then
+        return relay.sessions > sessions  # the session that set the password lasts until then
 
     def tried_and_not_recorded() -> bool:
         if not reached.is_set() and tried_and_not_answered():
@@ -150,7 +152,7 @@ def test_database_password_rotation_completes_despite_node_kills(stage: Stage, h
 
 
 class Interrupted(RotationFunction):
-    """Has the leader killed before the answer to one step."""
+    """Kills the leader before responding to one step."""
 
     def __init__(self, stage: Stage, step: str) -> None:
         super().__init__(stage.aws())

@@ -236,7 +236,10 @@ def test_azure_client_retries_after_rate_limit(azure, running, secrets):
     try:
 
         def refused_and_served() -> bool:
-            """The second of two that come in one second; on a busy machine they may take longer."""
+            """The second request within one second is rejected.
+
+            On a busy machine, two requests may be further apart.
+            """
             assert client.get_secret("busy").value == "value"
             return 429 in seen
 

@@ -1,4 +1,4 @@
-"""Azure's clients and keys in a hardware security module that every node reaches: SoftHSM 2, and real nodes."""
+"""Azure's clients with HSM keys, on real nodes that share SoftHSM 2."""
 
 import hashlib
 from collections.abc import Iterator
@@ -75,7 +75,7 @@ def test_hsm_key_signs_decrypts_and_rotates(azure, keys, softhsm):
         assert crypto.verify(algorithm, digest, crypto.sign(algorithm, digest).signature).is_valid
     with pytest.raises(HttpResponseError, match="never leaves"):
         keys.backup_key("orders")
-    # One that a lost leader had begun is there for two minutes more.
+    # A key that a lost leader had begun to create remains for another two minutes.
     assert len(softhsm.locked_keys("holdfast-")) >= 2
     assert all(softhsm.locked_keys("holdfast-"))
 

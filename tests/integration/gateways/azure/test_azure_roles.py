@@ -1,5 +1,4 @@
-"""The policies that docs/reference/azure-key-vault.md gives for Azure's roles, each tried by what the role is for and
-what it is not."""
+"""The policies for Azure's roles in docs/reference/azure-key-vault.md allow and deny the intended operations."""
 
 import re
 from pathlib import Path

@@ -1,5 +1,4 @@
-"""Terraform with HashiCorp's provider for Vault, both unmodified, manages a cluster: what was written is found as it
-was written, changes are changes and no more, and in the end nothing is left."""
+"""Unmodified Terraform with HashiCorp's Vault provider applies, updates and destroys resources without drift."""
 
 import json
 import os
@@ -56,7 +55,7 @@ def test_managed_resources_are_applied_changed_and_destroyed(running: Running, t
     terraform("init", "-no-color", "-input=false")
     for step in ("1", "2"):
         terraform("apply", "-no-color", "-auto-approve", f"-var=step={step}")
-        terraform("plan", "-no-color", "-detailed-exitcode", f"-var=step={step}")  # which fails where a change is left
+        terraform("plan", "-no-color", "-detailed-exitcode", f"-var=step={step}")  # fails on any drift
         assert json.loads(terraform("output", "-json", "password")) == f"s3cr3t-{step}"
     terraform("destroy", "-no-color", "-auto-approve", "-var=step=2")
     with running.client() as client:

@@ -1,7 +1,8 @@
-"""Clients of Vault in other languages, unmodified, against three real nodes over TLS: from making the keys to sealing,
-and on while the node that leads is killed. hvac is in test_vault_hvac.py.
+"""Unmodified Vault clients in other languages, against three real nodes over TLS.
 
-A story is a program in tests/clients. It prints "kill <address>", goes on when it is answered, and ends with "done".
+They run from initialization to sealing, including a leader kill. hvac is in test_vault_hvac.py.
+
+Each scenario is a program in tests/clients. It prints "kill <address>", waits for a reply, and ends with "done".
 """
 
 import os

@@ -1,7 +1,6 @@
-"""The real `vault` command, unmodified, against three real nodes over TLS: from making the keys to sealing, and on
-while the node that leads is killed.
+"""The unmodified `vault` CLI against three real nodes over TLS, from initialization to sealing, with a leader kill.
 
-Answers are read as scripts read them: by words of the text, `-field`, `-format=json` and exit codes.
+Output is checked as scripts read it: by phrases, `-field`, `-format=json` and exit codes.
 """
 
 import contextlib
@@ -36,7 +35,7 @@ class Vault:
         }
 
     def __call__(self, line: str, *words: str, code: int = 0, stdin: str = "", **environment: str) -> str:
-        """What a line prints: its answer, else what it says on standard error."""
+        """Run a command, and return its output or else its standard error."""
         ended = subprocess.run(
             [self._command, *line.split(), *words],
             env=self.environment | environment,
@@ -52,7 +51,7 @@ class Vault:
 
     @contextlib.contextmanager
     def begun(self, line: str, log: IO[str]) -> Iterator[subprocess.Popen[str]]:
-        """A command that runs until it is ended."""
+        """Start a long-running command."""
         with subprocess.Popen(
             [self._command, *line.split()],
             env=self.environment,
@@ -67,7 +66,7 @@ class Vault:
                 process.terminate()
 
     def json(self, line: str, *words: str, **more: Any) -> Any:
-        """What a line prints with -format=json. The flag stands behind the command's name."""
+        """Run a command with -format=json after its name, and return the parsed output."""
         return json.loads(self(line, "-format=json", *words, **more))
 
 
@@ -87,7 +86,7 @@ def vault(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Vault]:
         [token] = re.findall(r"^Initial Root Token: (.+)$", made, re.MULTILINE)
         assert len(shares) == 3
         first, *others = cluster.nodes
-        for share in (shares[0], shares[0], shares[1]):  # one that comes twice is no fault
+        for share in (shares[0], shares[0], shares[1]):  # a duplicate share is not an error
             vault("operator unseal", share, VAULT_ADDR=f"https://{first.api_address}")
         for node in others:
             cluster.unseal(node, shares)
@@ -112,7 +111,7 @@ def _serves(vault: Vault) -> bool:
 
 
 def _works(vault: Vault, name: str, then: Callable[[], None]) -> None:
-    """A day's work, in places of its own. then: what happens in the middle of it."""
+    """Run a typical workflow on dedicated paths. then: called in the middle of it."""
     vault("policy write", name, "-", stdin=f'path "{name}/data/app/*" {{ capabilities = ["read"] }}')
     vault("secrets enable", f"-path={name}", "kv-v2")
     assert f"path is already in use at {name}/" in vault("secrets enable", f"-path={name}", "kv-v2", code=2)
@@ -231,7 +230,7 @@ def _is_of_a_role(vault: Vault, accessor: str) -> bool:
 
 @pytest.fixture(scope="module")
 def home(vault: Vault) -> Path:
-    """Where the agent and the proxy find how to log in."""
+    """The folder with the login credentials of the agent and the proxy."""
     home = Path(vault.environment["HOME"])
     vault("kv put secret/agent a=1")
     vault("policy write agent -", stdin='path "secret/data/agent" { capabilities = ["read"] }')
@@ -254,7 +253,7 @@ def test_vault_agent_updates_template_and_reauthenticates(vault: Vault, home: Pa
         eventually(lambda: shows("1"), "the file is written")
         accessors = [found for found in vault.json("list", "auth/token/accessors") if _is_of_a_role(vault, found)]
         assert accessors
-        for accessor in accessors:  # one more where the answer to a login was lost
+        for accessor in accessors:  # a lost login response leaves an extra token
             vault("token revoke -accessor", accessor)
         vault("kv put secret/agent a=2")
         eventually(lambda: shows("2"), "it logs in again, and the file follows")

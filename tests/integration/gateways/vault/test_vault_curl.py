@@ -1,4 +1,4 @@
-"""Scripts that speak to Vault by curl, against real nodes: headers, bodies, lists, files, and statuses to go by."""
+"""Vault's API through curl, against real nodes: headers, bodies, lists, files and status codes."""
 
 import json
 import secrets
@@ -17,8 +17,10 @@ Curl = Callable[..., tuple[int, str]]
 
 @pytest.fixture
 def curl(running: Running) -> Curl:
-    """Asks a node for a path below /v1/ with curl's arguments; the status, and what was answered. With an id for each
-    request, by which the node carries it over a change of leader."""
+    """Request a path below /v1/ with curl, and return the status and the body.
+
+    Each request has an ID, so that the node can retry it across a leader change.
+    """
     [address] = running.cluster.addresses[:1]
 
     def run(path: str, *arguments: str, token: str = running.token) -> tuple[int, str]:
@@ -66,7 +68,7 @@ def test_missing_resource_returns_error_status(curl: Curl) -> None:
     assert curl("nowhere/at/all")[0] == 404
     assert curl("secret/data/app", "-X", "TRACE")[0] == 405
     assert curl("sys/mounts/db", "-d", '{"type": "nomad"}')[0] == 400
-    status, body = curl("sys/raw/core/keyring")  # clients take a 404 for an empty answer
+    status, body = curl("sys/raw/core/keyring")  # clients treat a 404 as an empty response
     assert (status, "this path is not supported" in body) == (405, True)
 
 

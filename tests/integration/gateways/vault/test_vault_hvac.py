@@ -1,4 +1,4 @@
-"""hvac, the usual Python client of Vault, unmodified against three real nodes: from making the keys to sealing."""
+"""Unmodified hvac against three real nodes, from initialization to sealing."""
 
 import hashlib
 from collections.abc import Iterator
@@ -18,7 +18,7 @@ POLICY = 'path "secret/data/app/*" { capabilities = ["read"] }'
 
 @pytest.fixture(scope="module")
 def clients() -> Iterator[list[hvac.Client]]:
-    """One for each node, with the root token of the keys that the first one made."""
+    """One client for each node, with the root token from initializing the first."""
     with started_cluster(prepare=lambda cluster: patient(cluster.nodes)) as cluster:
         session = requests.Session()
         session.auth, session.verify = Once(), str(cluster.ca_file.resolve())
@@ -34,7 +34,7 @@ def clients() -> Iterator[list[hvac.Client]]:
 
 
 def another(client: hvac.Client, **settings: str) -> hvac.Client:
-    """Of the same node."""
+    """Return another client for the same node."""
     return hvac.Client(url=client.url, session=client.session, **settings)
 
 
@@ -191,7 +191,7 @@ def test_snapshot_save_and_restore(clients) -> None:
 
 
 def _answered(ask, *arguments):
-    """The response; None while a new leader begins, over which no node carries snapshots."""
+    """Return the response, or None during a leader change, across which snapshot requests are not retried."""
     try:
         return ask(*arguments)
     except exceptions.VaultError:

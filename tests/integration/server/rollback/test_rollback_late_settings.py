@@ -1,4 +1,4 @@
-"""A rollback tells the roles, users and settings that Holdfast changed from those that were changed in Vault."""
+"""A rollback distinguishes the roles, users and settings that Holdfast changed from those changed in Vault."""
 
 import contextlib
 import itertools

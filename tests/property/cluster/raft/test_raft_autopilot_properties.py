@@ -1,4 +1,4 @@
-"""Whatever autopilot sees, it removes nobody whom the cluster needs."""
+"""Autopilot never removes a member that the cluster needs."""
 
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,4 +1,4 @@
-"""Properties of consensus' codecs and of its state machines, each against a second version as simple as it can be."""
+"""Raft's codecs and state machines, each against a minimal reference model."""
 
 import pytest
 from hypothesis import given, settings
@@ -32,7 +32,7 @@ def test_arbitrary_bytes_decode_or_are_malformed(payload: bytes) -> None:
 @settings(deadline=None, max_examples=examples(200))
 @given(st.data())
 def test_corrupt_byte_in_append_entries_is_detected_or_harmless(data: st.DataObject) -> None:
-    """What decodes in spite of a change never gets an entry into a log that the leader's log does not have."""
+    """A corrupted message that still decodes never appends an entry that the leader lacks."""
     journal = Journal(MemoryStore(), initial=INITIAL)
     first = journal.last
     entries = entries_of(first, put(b"k", b"v"), put(b"l", b"w"), term=1)

@@ -1,5 +1,7 @@
-"""The comparison of survivors against small histories of Raft, played by hand: what is chosen holds all that can be
-held, and what is dropped was never committed."""
+"""Quorum recovery against small Raft histories.
+
+The chosen log has every surviving committed entry, and no dropped entry was committed.
+"""
 
 from dataclasses import dataclass, field
 
@@ -81,7 +83,7 @@ class History:
             self.committed = [log.entry(index) for index in range(1, until + 1)]
 
     def learn(self, name: str) -> None:
-        """A node hears how far its log is committed."""
+        """Send a node the commit index."""
         log = self.journals[name]
         while self.knows[name] < min(len(self.committed), log.last_index):
             if log.entry(self.knows[name] + 1).digest != self.committed[self.knows[name]].digest:

@@ -1,4 +1,4 @@
-"""The digest of a state: kept along the way, it is what the records give; and it depends on nothing but the history."""
+"""The incremental state digest equals the recomputed one, and depends only on the history."""
 
 from hypothesis import given
 from hypothesis import strategies as st

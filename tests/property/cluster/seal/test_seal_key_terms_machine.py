@@ -1,6 +1,6 @@
-"""Rotation, re-encryption and the dropping of terms against a dictionary, with crashes at every step.
+"""Key rotation, re-encryption and term removal against a dictionary model, with crashes at every step.
 
-Whatever happens, everything that was acknowledged is read back, and a term is dropped only when nothing is under it.
+Every acknowledged write stays readable, and a term is dropped only when no record uses it.
 """
 
 import asyncio
@@ -70,7 +70,7 @@ class KeyTermsMachine(RuleBasedStateMachine):
         assert isinstance(self.runner.run(self.consensus_of(batch)), Applied | type(Crash))
 
     async def consensus_of(self, batch: Batch):
-        """Propose, whatever is armed: a write's own crash is not of interest here."""
+        """Propose without the armed crash, because crashes of ordinary writes are not under test."""
         armed, self.consensus.crash_in = self.consensus.crash_in, None
         outcome = await self.consensus.propose(batch, timeout_s=1)
         self.consensus.crash_in = armed

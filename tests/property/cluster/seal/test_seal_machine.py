@@ -1,4 +1,4 @@
-"""The seal of a node against a model of a few lines, under every order of shares, mistakes, resets, seals, restarts."""
+"""A node's seal against a small model, for any sequence of shares, mistakes, resets, seals and restarts."""
 
 import asyncio
 import base64
@@ -17,7 +17,7 @@ from holdfast.storage.transaction import Transaction
 
 
 class SealMachine(RuleBasedStateMachine):
-    """The model: whether there are keys, whether they are held, which shares were given and whether one is forged."""
+    """The model: whether the node is initialized and unsealed, the submitted shares, and whether one is forged."""
 
     def __init__(self) -> None:
         super().__init__()

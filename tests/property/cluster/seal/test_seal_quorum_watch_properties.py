@@ -1,4 +1,4 @@
-"""The quorum watch against the whole history of contact: never too late, never without cause, at any cadence."""
+"""The quorum watch against the full contact history: it never seals late or without cause, at any check interval."""
 
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,7 @@
 """Rekey against a model, under every order of shares, mistakes, cancellations, crashes at each step, and rotations.
 
-The model is who holds which shares. As long as new shares are verified, people always hold the set that is in force,
-and no other set opens the cluster.
+The model tracks the issued shares. As long as new shares are verified, operators always hold the set that is in force,
+and no other set unseals the cluster.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ Texts = tuple[str, ...]
 
 
 class RekeyMachine(RuleBasedStateMachine):
-    """sets: every set that people were ever given, by its id. current: the one in force."""
+    """sets: every issued set of shares, by ID. current: the one in force."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -113,7 +113,7 @@ class RekeyMachine(RuleBasedStateMachine):
 
     @rule(steps=st.integers(1, 8), die_in=st.sampled_from([None, None, 0, 1, 2]), after=st.booleans())
     def go_on_as_people_mean_to(self, steps: int, die_in: int | None, after: bool) -> None:
-        """Begin when nothing is under way, and give shares that were not given; dying on the way or not."""
+        """Start a rekey if none is in progress, and submit the missing shares, possibly with a crash."""
         if die_in is not None:
             self.consensus.crash_in, self.consensus.crash_after = die_in, after
         for _ in range(steps):
@@ -202,7 +202,7 @@ class RekeyMachine(RuleBasedStateMachine):
         self.look()
 
     def survives(self, work):
-        """What the work gives, or Crash when the process died of it and was started again."""
+        """Return the result of the work, or Crash if the process crashed and was restarted."""
 
         async def run():
             try:
@@ -217,7 +217,7 @@ class RekeyMachine(RuleBasedStateMachine):
         return outcome
 
     def reborn(self) -> None:
-        """Start the process again; people unseal it with the shares that the seal names."""
+        """Restart the process, and unseal it with the share set that the seal names."""
         self.lives += 1
         self.consensus.stopped = False
         self.runner.run(self.manager.close())
@@ -226,14 +226,14 @@ class RekeyMachine(RuleBasedStateMachine):
         self.given.clear()
         self.verified.clear()
         config = decode_config(self.consensus.records[SEAL_KEY].value)
-        held = self.sets[config.set_id.hex()]  # KeyError: a set is in force that nobody was given
+        held = self.sets[config.set_id.hex()]  # KeyError: the set in force was never issued
         for text in held[: config.threshold]:
             self.runner.run(self.manager.unseal(text))
         assert not self.manager.sealed
         self.rekey = Rekey(self.consensus, self.manager, runtime=Runtime(random_bytes=stream(f"rekey {self.lives}")))
 
     def look(self) -> None:
-        """After a crash: what of it took effect is what the status says."""
+        """After a crash, read from the status which changes took effect."""
         status = self.runner.run(self.rekey.status())
         assert status.set_id in self.sets
         self.current = status.set_id

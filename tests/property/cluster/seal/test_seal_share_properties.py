@@ -1,4 +1,4 @@
-"""The text of a share: what is encoded is decoded, and no mistake passes for a share."""
+"""The text encoding of a share round-trips, and typos are detected."""
 
 import string
 

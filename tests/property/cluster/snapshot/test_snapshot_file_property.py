@@ -1,4 +1,4 @@
-"""The snapshot file: what was written comes back, and any other bytes are refused."""
+"""A snapshot file round-trips, and any other bytes are rejected."""
 
 import io
 
