@@ -247,7 +247,7 @@ class IdentityMachine(RuleBasedStateMachine):
         )
 
     @invariant()
-    def every_token_has_what_the_naive_store_says(self) -> None:
+    def token_policies_match_model(self) -> None:
         for token, id_ in self.tokens:
             expected = self.model.policies(id_)
             try:
@@ -260,7 +260,7 @@ class IdentityMachine(RuleBasedStateMachine):
                 assert shown["entity_id"] == self.model.resolve(id_)
 
     @invariant()
-    def every_record_leads_somewhere_and_nothing_is_missing(self) -> None:
+    def indexes_are_consistent(self) -> None:
         model = self.model
         for id_, one in model.entities.items():
             shown = self.ask("read", f"entity/id/{id_}")

@@ -107,12 +107,12 @@ class TalliesMachine(RuleBasedStateMachine):
             self.tallies.ended(reservation, given=False)
 
     @rule()
-    def lead_anew(self) -> None:
+    def change_leader(self) -> None:
         self.tallies.clear()
         self.counting.clear()
 
     @invariant()
-    def never_more_live_than_may(self) -> None:
+    def quota_is_never_exceeded(self) -> None:
         for place, most in MOST.items():
             living = sum(stored == place for stored in self.stored.values())
             to_come = sum(asked.place == place for asked in self.in_flight)

@@ -65,9 +65,9 @@ class Leases(RuleBasedStateMachine):
     def to_the_end(self) -> None:
         while lives := [held for held in self.held.values() if self.must_live(held)]:
             self.to_the_end_of(min(lives, key=lambda held: held.expires), over=False)
-            self.what_lives_is_what_the_model_says()
+            self.live_leases_match_model()
             self.to_the_end_of(min(lives, key=lambda held: held.expires), over=True)
-            self.what_lives_is_what_the_model_says()
+            self.live_leases_match_model()
 
     def to_the_end_of(self, held: Held, *, over: bool) -> None:
         left = held.expires - self.rig.time
@@ -162,7 +162,7 @@ class Leases(RuleBasedStateMachine):
         self.rig.jobs.advance(seconds)
 
     @rule(data=st.data(), over=st.booleans())
-    def until_one_ends(self, data: st.DataObject, over: bool) -> None:
+    def advance_to_expiry(self, data: st.DataObject, over: bool) -> None:
         """Advance to the last moment at which a lease must be valid, or the first at which it must be revoked."""
         lives = [held for held in self.held.values() if self.must_live(held)]
         if lives:
@@ -182,7 +182,7 @@ class Leases(RuleBasedStateMachine):
     # --- invariants
 
     @invariant()
-    def what_lives_is_what_the_model_says(self) -> None:
+    def live_leases_match_model(self) -> None:
         try:
             self.run(self.rig.jobs.expire_leases())
         except HoldfastError as problem:

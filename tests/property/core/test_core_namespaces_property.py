@@ -242,7 +242,7 @@ class Namespaces(RuleBasedStateMachine):
         assert not table.dropping
 
     @invariant()
-    def the_table_is_the_tree(self) -> None:
+    def namespace_table_matches_model(self) -> None:
         if not hasattr(self, "node"):
             return
 

@@ -346,7 +346,7 @@ class Permissions(RuleBasedStateMachine):
         self.ask(who, header, "read", what)
 
     @rule(who=WHO, header=SPACES, within=WITHIN, at=MOUNTS, key=KEYS)
-    def ask_what_it_may_do(self, who: Who, header: str, within: str, at: str, key: str) -> None:
+    def query_capabilities(self, who: Who, header: str, within: str, at: str, key: str) -> None:
         self.ask(who, header, "update", "sys/capabilities-self", {"paths": [f"{within}{at}/{key}"]})
 
     @rule(who=ADMINS, header=SPACES, name=st.sampled_from(["a", "b", "a/b", "kv"]))

@@ -232,7 +232,7 @@ class KvMachine(RuleBasedStateMachine):
         raise AssertionError(f"{operation} was not refused with {error.__name__}")
 
     @invariant()
-    def every_version_reads_as_the_model_says(self) -> None:
+    def versions_match_model(self) -> None:
         for path in ("a", "b", "a/b", "ä/ /x"):
             model = self.secrets.get(path)
             if model is None:

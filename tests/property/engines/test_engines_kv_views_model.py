@@ -184,7 +184,7 @@ class ViewsMachine(RuleBasedStateMachine):
         model.deleted = not model.deleted
 
     @invariant()
-    def every_protocol_reads_what_the_model_says(self) -> None:
+    def every_protocol_matches_model(self) -> None:
         for name, model in self.secrets.items():
             if model.deleted:
                 assert self.vault("read", f"data/{name}")["data"] is None

@@ -84,13 +84,13 @@ class KeyTermsMachine(RuleBasedStateMachine):
         return transaction.batch()
 
     @rule(name=NAMES, value=st.binary(max_size=20))
-    def keep_a_write_back(self, name: str, value: bytes) -> None:
+    def delay_write(self, name: str, value: bytes) -> None:
         transaction = Transaction(self.consensus, self.manager.barrier)
         transaction.put(name, value)
         self.kept_back.append(({name: value}, transaction.batch()))
 
     @rule()
-    def let_go_of_the_writes_that_were_kept_back(self) -> None:
+    def deliver_delayed_writes(self) -> None:
         for values, batch in self.kept_back:
             if isinstance(outcome := self.runner.run(self.consensus_of(batch)), Applied):
                 self.values |= values
@@ -113,19 +113,19 @@ class KeyTermsMachine(RuleBasedStateMachine):
         self.survives(turn)
 
     @rule(steps=st.integers(1, 12))
-    def let_the_keeper_work(self, steps: int) -> None:
+    def run_key_manager(self, steps: int) -> None:
         for _ in range(steps):
             self.survives(self.keeper.step)
 
     @rule()
-    def a_whole_turn_of_the_keys(self) -> None:
+    def run_full_rotation(self) -> None:
         self.rotate_by_command()
-        self.let_the_keeper_work(8)
+        self.run_key_manager(8)
         self.time_passes(200_000)
-        self.let_the_keeper_work(2)
+        self.run_key_manager(2)
 
     @rule(fault=st.sampled_from(list(Fault)))
-    def something_befalls_the_keepers_next_proposal(self, fault: Fault) -> None:
+    def fail_next_key_manager_proposal(self, fault: Fault) -> None:
         self.consensus.fail_next(fault)
         self.survives(self.keeper.step)
         self.consensus.faults.clear()
@@ -136,7 +136,7 @@ class KeyTermsMachine(RuleBasedStateMachine):
         self.consensus.cluster_time_ms += milliseconds
 
     @rule(crash_in=st.integers(0, 3), after=st.booleans())
-    def die_soon(self, crash_in: int, after: bool) -> None:
+    def schedule_crash(self, crash_in: int, after: bool) -> None:
         self.consensus.crash_in, self.consensus.crash_after = crash_in, after
 
     @rule()

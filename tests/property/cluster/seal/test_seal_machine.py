@@ -64,7 +64,7 @@ class SealMachine(RuleBasedStateMachine):
         self.give("hfs1." + base64.urlsafe_b64encode(body + checksum).decode(), genuine=False)
 
     @rule(text=st.sampled_from(["", "hello", "hfs1.AAAA", "hfs1." + "A" * 56]))
-    def give_rubbish(self, text: str) -> None:
+    def give_a_malformed_share(self, text: str) -> None:
         try:
             self.runner.run(self.manager.unseal(text))
         except Uninitialized:
@@ -96,7 +96,7 @@ class SealMachine(RuleBasedStateMachine):
         self.given.clear()
 
     @invariant()
-    def the_node_is_as_the_model_says(self) -> None:
+    def seal_state_matches_model(self) -> None:
         status = self.manager.status()
         assert status.initialized == self.manager.initialized == bool(self.texts)
         assert status.sealed == self.manager.sealed == (not self.open)
@@ -105,7 +105,7 @@ class SealMachine(RuleBasedStateMachine):
         assert (status.shares, status.threshold) == (len(self.texts), self.threshold)
 
     @invariant()
-    def the_data_is_readable_exactly_when_the_node_is_open(self) -> None:
+    def data_is_readable_only_when_unsealed(self) -> None:
         try:
             barrier = self.manager.barrier
         except Uninitialized:

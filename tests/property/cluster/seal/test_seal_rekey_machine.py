@@ -112,7 +112,7 @@ class RekeyMachine(RuleBasedStateMachine):
             assert outcome.progress == len(self.given)
 
     @rule(steps=st.integers(1, 8), die_in=st.sampled_from([None, None, 0, 1, 2]), after=st.booleans())
-    def go_on_as_people_mean_to(self, steps: int, die_in: int | None, after: bool) -> None:
+    def continue_rekey(self, steps: int, die_in: int | None, after: bool) -> None:
         """Start a rekey if none is in progress, and submit the missing shares, possibly with a crash."""
         if die_in is not None:
             self.consensus.crash_in, self.consensus.crash_after = die_in, after
@@ -175,7 +175,7 @@ class RekeyMachine(RuleBasedStateMachine):
         self.verified.clear()
 
     @rule()
-    def a_nonce_of_another_ceremony_is_refused(self) -> None:
+    def foreign_nonce_is_rejected(self) -> None:
         text = self.sets[self.current][0]
         for give in (self.rekey.submit_share, self.rekey.verify):
             try:
@@ -247,7 +247,7 @@ class RekeyMachine(RuleBasedStateMachine):
         return decode(self.sets[self.current][0]).threshold
 
     @invariant()
-    def the_shares_in_force_and_no_others_open_the_seal(self) -> None:
+    def only_current_shares_unseal(self) -> None:
         if not self.sets:
             return
         config = decode_config(self.consensus.records[SEAL_KEY].value)
@@ -271,7 +271,7 @@ class RekeyMachine(RuleBasedStateMachine):
                 assert decode(text).core[:-1] not in everything
 
     @invariant()
-    def progress_is_what_the_model_says(self) -> None:
+    def progress_matches_model(self) -> None:
         if not self.sets:
             return
         status = self.runner.run(self.rekey.status())
