@@ -1,4 +1,4 @@
-"""The file device: lines in order, rotation, files that other programs move, disks that fail."""
+"""The file audit device: ordering, rotation, external rotation and disk failures."""
 
 import asyncio
 import itertools
@@ -33,7 +33,7 @@ def numbers(path: Path) -> list[int]:
 
 
 def assert_one_chain(*files: Path) -> None:
-    """Every line follows the one before, from the first on."""
+    """Assert that the lines form one hash chain from its start."""
     chain = Chain(MAC)
     for line in b"".join(path.read_bytes() for path in files).splitlines():
         stored = json.loads(line)
@@ -248,7 +248,7 @@ async def test_file_opened_after_timeout_is_closed(tmp_path: Path, monkeypatch: 
             async with asyncio.timeout(0.05):
                 await opened(tmp_path / "audit.log")
         go_on.set()
-        async with asyncio.timeout(30):  # until the late opening has come to its end
+        async with asyncio.timeout(30):  # until the delayed open has finished
             await asyncio.to_thread(opened_late.wait, 30)
     async with asyncio.timeout(30):
         while True:

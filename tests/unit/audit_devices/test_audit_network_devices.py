@@ -1,4 +1,4 @@
-"""The devices that send: order, acknowledgement, reconnecting, and lines that are sent again."""
+"""Network audit devices: ordering, acknowledgement, reconnection and retransmission."""
 
 import asyncio
 import hashlib
@@ -55,7 +55,7 @@ def checked(folder: Path, text: bytes) -> Chains:
 
 
 class Receiver:
-    """A TCP server that keeps what arrives, and can end its connections."""
+    """A TCP server that records its input and can close its connections."""
 
     def __init__(self) -> None:
         self.received = bytearray()
@@ -117,7 +117,7 @@ async def test_reconnected_receiver_gets_resent_entries_without_gap(tmp_path: Pa
     await receiver.stop()
     failed = 0
     async with asyncio.timeout(20):
-        while not failed:  # the kernel may take some for a connection whose end it has not heard of
+        while not failed:  # the kernel may accept data before it sees that the connection is closed
             try:
                 await sink.write(entry(1))
             except OSError:
@@ -235,7 +235,7 @@ async def test_a_long_entry_is_sent_to_syslog_without_its_data(tmp_path: Path) -
 
 
 class Collector:
-    """An HTTP server. answer: the status that the next bodies get, given their lines; 0 to hang up without one."""
+    """An HTTP server. answer: maps a body's lines to a status; 0 disconnects without a response."""
 
     def __init__(self, answer: Callable[[list[bytes]], int]) -> None:
         self.kept: list[bytes] = []
@@ -291,7 +291,7 @@ def test_http_entries_are_batched_and_complete_after_response(tmp_path: Path) ->
 
         async def written(number: int) -> None:
             await sink.write(entry(number))
-            assert number in numbers(b"\n".join(made.kept))  # kept before the write ends
+            assert number in numbers(b"\n".join(made.kept))  # recorded before the write returns
 
         await asyncio.gather(*(written(number) for number in range(200)))
         await sink.close()

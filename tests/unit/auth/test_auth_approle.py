@@ -1,4 +1,4 @@
-"""approle: roles and their secret ids, every binding of them, and uses that are counted exactly."""
+"""AppRole: roles, secret IDs, bindings and use counts."""
 
 import asyncio
 from typing import Any
@@ -88,7 +88,7 @@ async def test_login_failures_are_indistinguishable() -> None:
 async def test_logins_are_serialized_only_with_use_limits(uses: int, at_once: int) -> None:
     node = await started(secret_id_num_uses=uses)
     made = await secret_id(node)
-    await login(node, made["secret_id"])  # makes the entity that the others share
+    await login(node, made["secret_id"])  # creates the shared entity
     node.consensus.commit_turns = 5
     await asyncio.gather(*(login(node, made["secret_id"]) for _ in range(20)))
     assert node.consensus.most_at_once == at_once

@@ -1,4 +1,4 @@
-"""Logins with tokens that Azure and Google sign, whose keys are fetched from where the configuration says."""
+"""Azure and GCP logins, with signing keys from the configured endpoints."""
 
 import json
 from collections.abc import Iterator
@@ -26,7 +26,7 @@ TENANT = "11111111-2222-3333-4444-555555555555"
 
 
 class Cloud:
-    """asked: for which paths. machines: what is known of them, by path, to whoever has a token."""
+    """asked: the requested paths. machines: VM details by path, for any caller with a token."""
 
     url: str
 
@@ -64,7 +64,7 @@ async def login(node: CoreNode, method: str, shown: str, role: str = "web", **mo
 
 
 async def refused(node: CoreNode, method: str, shown: str, role: str = "web") -> str:
-    """What the log says."""
+    """Return the logged rejection reason."""
     with (
         pytest.raises(Unauthenticated, match="invalid or expired, or the role does not accept"),
         capture_logs() as logs,
@@ -74,7 +74,7 @@ async def refused(node: CoreNode, method: str, shown: str, role: str = "web") ->
 
 
 async def check_renewal(node: CoreNode, method: str, found: dict[str, Any], **change: Any) -> None:
-    """A token is renewed until its role is bound otherwise, and is gone when it is revoked."""
+    """Check that a token renews until its role's bindings change, and is invalid after revocation."""
 
     async def renew() -> None:
         await node.core.handle(node.request("update", "auth/token/renew-self", token=found["client_token"]))
@@ -204,8 +204,8 @@ async def test_gce_labels_and_instance_groups_are_looked_up(cloud: Cloud) -> Non
             await node.ask("update", "auth/gcp/config", places | {"credentials": wrong})
     await node.ask("update", "auth/gcp/config", places | {"credentials": json.dumps(key)})
     assert pem not in repr(await node.ask("read", "auth/gcp/config"))
-    await node.ask("update", "auth/gcp/config", places)  # who changes something else need not know them
-    with pytest.raises(InvalidArgument, match="credentials is missing"):  # or they would go where somebody else says
+    await node.ask("update", "auth/gcp/config", places)  # updating another field does not require them
+    with pytest.raises(InvalidArgument, match="credentials is missing"):  # otherwise they could be sent to another host
         await node.ask(
             "update", "auth/gcp/config", {"custom_endpoint": {"api": cloud.url, "compute": "https://x.test"}}
         )

@@ -1,4 +1,4 @@
-"""Logins with client certificates: whose are taken, and what is said of the others."""
+"""TLS certificate logins: trust, role constraints, revocation and rejection reasons."""
 
 import asyncio
 import subprocess
@@ -46,7 +46,7 @@ async def login(node: CoreNode, held: Held | None, name: str = "") -> dict[str, 
 
 
 async def refused(node: CoreNode, held: Held | None, name: str = "web") -> str:
-    """What the log says; who asks always learns the same."""
+    """Return the logged rejection reason. The caller always gets the same error."""
     with pytest.raises(Unauthenticated, match="missing, or no role accepts it"), capture_logs() as logs:
         await login(node, held, name)
     (line,) = [line for line in logs if line["event"] == "login_refused"]
@@ -146,7 +146,7 @@ async def test_renewal_rechecks_certificate_and_role(authority: Authority) -> No
         await node.core.handle(node.request("update", "auth/token/renew-self", token=token, certificates=chain))
 
     await renew(held)
-    await renew(authority.issue())  # the next one of the same client
+    await renew(authority.issue())  # the same client's next certificate
     for other in (None, authority.issue("web-2"), Authority(now=NOW).issue()):
         with pytest.raises(FailedPrecondition, match="client certificate"):
             await renew(other)
@@ -324,7 +324,7 @@ def test_ocsp_response_for_another_ca_is_ignored() -> None:
 
 
 def ocsp_answers(authority: Authority, folder: Path, *, good: Sequence[Held], revoked: Sequence[Held]) -> Any:
-    """OpenSSL's responder. It knows these certificates."""
+    """Run OpenSSL's OCSP responder for these certificates."""
     (folder / "ca.pem").write_text(authority.pem)
     (folder / "ca.key").write_text(authority.held.key_pem)
     (folder / "index.txt").write_text(

@@ -31,14 +31,14 @@ def hosts() -> Iterator[list[str]]:
     """The hosts to which the node has requested a tunnel."""
     requested: list[str] = []
 
-    class Refuse(socketserver.StreamRequestHandler):
+    class RejectingProxy(socketserver.StreamRequestHandler):
         def handle(self) -> None:
             requested.append(self.rfile.readline().split()[1].decode().removesuffix(":443"))
             while self.rfile.readline().strip():
                 pass
             self.wfile.write(b"HTTP/1.1 403 Forbidden\r\n\r\n")
 
-    with socketserver.TCPServer(("127.0.0.1", 0), Refuse) as server, mock.patch.dict(os.environ):
+    with socketserver.TCPServer(("127.0.0.1", 0), RejectingProxy) as server, mock.patch.dict(os.environ):
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
         proxy.export(proxy.Proxy(f"http://127.0.0.1:{server.server_address[1]}"))
         api._client.cache_clear()  # a client keeps its proxy

@@ -1,4 +1,4 @@
-"""Logins of members of an organisation, beside a server that answers in the form of GitHub's API."""
+"""GitHub logins, against a mock of GitHub's API."""
 
 import json
 import zlib
@@ -70,7 +70,7 @@ async def login(node: CoreNode, token: str) -> dict[str, Any]:
 
 
 async def refused(node: CoreNode, token: str) -> str:
-    """What the log says."""
+    """Return the logged rejection reason."""
     with pytest.raises(Unauthenticated, match="GitHub token is invalid"), capture_logs() as logs:
         await login(node, token)
     return str(next(line["reason"] for line in logs if line["event"] == "login_refused"))
@@ -100,7 +100,7 @@ async def test_organization_is_matched_by_id_among_many_memberships(github: GitH
     many = [{"login": f"o-{number}", "id": 1000 + number} for number in range(150)]
     github.people["ghp_ada"] = ("Ada", [*many, {"login": "renamed", "id": 7}], [])
     await login(node, "ghp_ada")
-    github.people["ghp_ada"] = ("Ada", [{"login": "Acme", "id": 9}], [])  # who has the name by now
+    github.people["ghp_ada"] = ("Ada", [{"login": "Acme", "id": 9}], [])  # the name's new owner
     assert "not in the organization" in await refused(node, "ghp_ada")
     with pytest.raises(InvalidArgument, match="organization_id"):
         await node_with(github, "hidden")

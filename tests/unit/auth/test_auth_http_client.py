@@ -1,4 +1,4 @@
-"""Logins that ask another server: how long they keep others waiting, and what its refusal means."""
+"""Logins that call an external server: isolation from other logins, and error handling."""
 
 import asyncio
 import sys

@@ -1,4 +1,4 @@
-"""Logins and roles as people bring them: from files, from consoles that group digits, from other keyboards."""
+"""Normalization of login and role input: trailing newlines, grouped digits and Unicode."""
 
 import unicodedata
 from typing import Any

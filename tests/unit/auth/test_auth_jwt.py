@@ -1,4 +1,4 @@
-"""Logins with tokens that others have signed: who gets in, who does not, and what nobody learns."""
+"""JWT logins: signatures, claims, key fetching and rejection reasons."""
 
 import asyncio
 import threading
@@ -68,7 +68,7 @@ async def test_concurrent_logins_with_one_jwt(signer: Issuer) -> None:
 
 
 class Tickets:
-    """An auth method whose proofs count once."""
+    """An auth method with single-use credentials."""
 
     type, kind, help = "tickets", "auth", "Tickets."
 
@@ -180,13 +180,13 @@ async def test_jwks_is_cached_and_refetched_when_stale_or_key_is_unknown(signer:
     for _ in range(3):
         with pytest.raises(Unauthenticated):
             await login(node, token(node, signer))
-    assert signer.asked == asked  # so soon after the last time nobody makes the node ask again
+    assert signer.asked == asked  # refetching is rate-limited
     node.time += 11
     await login(node, token(node, signer))
     assert signer.asked == asked + 1
     node.time += 3601
     signer.status = 500
-    await login(node, token(node, signer))  # the keys of before serve while nobody answers
+    await login(node, token(node, signer))  # cached keys are used during the outage
     signer.rotate()
     node.time += 11
     with pytest.raises(Unavailable, match="HTTP status 500"):

@@ -1,4 +1,4 @@
-"""A renewal goes by the role and the configuration as they are now, and by what can be known of its holder by then."""
+"""Token renewal checks the current role, configuration and account."""
 
 from collections.abc import Callable
 from typing import Any
@@ -77,7 +77,7 @@ async def node_with(method: Engine) -> CoreNode:
         ({}, True),
         ({"bound_claims": {"env": "pr*"}, "bound_claims_type": "glob"}, True),
         ({"bound_claims": {"env": "test"}}, False),
-        ({"bound_claims": {"env": "prod", "team": "web"}}, False),  # which nobody has looked at until now
+        ({"bound_claims": {"env": "prod", "team": "web"}}, False),  # a claim that was not bound at login
         ({"bound_audiences": "others"}, False),
         ({"bound_subject": "build-8"}, False),
         ({"bound_issuer": "https://elsewhere.example.com"}, False),
@@ -133,7 +133,7 @@ async def test_ldap_renewal_rechecks_groups(monkeypatch: pytest.MonkeyPatch) -> 
         with pytest.raises(FailedPrecondition, match="log in again"):
             await renewed(node, answer)
     says(silent)
-    await renewed(node, answer)  # a refused renewal has changed nothing
+    await renewed(node, answer)  # a rejected renewal changes nothing
     await node.ask("update", "auth/ldap/config", config | {"binddn": "", "bindpass": ""})
     says(lambda: pytest.fail("nobody may search"))
     await renewed(node, answer)

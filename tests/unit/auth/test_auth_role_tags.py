@@ -1,4 +1,4 @@
-"""Tags that leave an instance less of its role than the role gives, and that nobody makes but the mount."""
+"""AWS role tags narrow an instance's role, and only the mount can create them."""
 
 from typing import Any
 
@@ -75,7 +75,7 @@ async def test_role_tag_narrows_role(machine: Machine) -> None:
     assert "policies that the role does not have" in await refused(node)
     machine.tagged(await made(node))
     assert (await login(node))["policies"] == ["db", "default", "web"]
-    with pytest.raises(FailedPrecondition, match="log in again"):  # it has another tag by now
+    with pytest.raises(FailedPrecondition, match="log in again"):  # its tag has changed
         await node.core.handle(node.request("update", "auth/token/renew-self", token=found["client_token"]))
 
 

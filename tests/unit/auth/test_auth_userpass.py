@@ -1,5 +1,4 @@
-"""Users without a password: made as Vault's `write auth/userpass/users/NAME policies=…` is typed, and of no use to
-anybody until a password is set. Records that are damaged."""
+"""Userpass: users without a password, password hashes and corrupt records."""
 
 import bcrypt
 import pytest

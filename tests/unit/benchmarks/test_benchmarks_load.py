@@ -1,4 +1,4 @@
-"""Load counts what was answered rightly, and everything else as a failure."""
+"""The load generator counts correct responses as successes and everything else as failures."""
 
 import socket
 import time
@@ -16,7 +16,7 @@ RIGHT = WireResponse("", b"right")
 
 
 class Echo:
-    """A connection whose answers a test decides, in the order of the requests. An answer of None: it is lost."""
+    """A connection with scripted responses, in request order. None simulates a lost connection."""
 
     def __init__(self, answer: Callable[[int], WireResponse | None]) -> None:
         self.concurrency_max = 100
@@ -26,7 +26,7 @@ class Echo:
         self._here, self._there = socket.socketpair()
 
     def open(self) -> None:
-        """It is open."""
+        """Do nothing: the connection is already open."""
 
     def fileno(self) -> int:
         return self._here.fileno()
@@ -106,7 +106,7 @@ def test_lost_connection_fails_only_its_in_flight_requests(connect: Connect) -> 
 
 
 def test_open_loop_latency_is_measured_from_scheduled_time(connect: Connect) -> None:
-    """The first answer takes a while, in which the second request could not leave."""
+    """The slow first response delays sending the second request."""
 
     def slow(number: int) -> WireResponse:
         if number == 1:

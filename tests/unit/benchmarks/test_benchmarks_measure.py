@@ -1,4 +1,4 @@
-"""Latencies to figures, and figures to ratios."""
+"""Benchmark statistics: percentiles, rates and ratios."""
 
 import os
 import threading

@@ -1,4 +1,4 @@
-"""What is compared between few secrets and many is asked in the same way."""
+"""The scale benchmark uses the same read pattern for small and large stores."""
 
 from random import Random
 from typing import Any
@@ -8,7 +8,7 @@ from holdfast.benchmarks.workloads.contract import Plan
 
 
 class Server:
-    """Notes which secrets requests are made for, and connects to nobody."""
+    """Records the requested secrets without connecting."""
 
     def __init__(self) -> None:
         self.asked: list[int] = []

@@ -1,4 +1,4 @@
-"""Targets are judged by what was measured, and say by which yardstick."""
+"""Benchmark targets are evaluated against measurements and name their baseline."""
 
 import dataclasses
 from pathlib import Path
@@ -19,7 +19,7 @@ MACHINE = Machine(2, "cpu", 1024, "6", "3.11", "ext4", False, 1.0, 0.0, 0.0)
 
 
 def series(workload: str, server: str, *cpu_ms: float, latency_ms: int = 1) -> Series:
-    """Rounds of 100 operations in a second, which took so many milliseconds of CPU time each."""
+    """Return one-second rounds of 100 operations, with the given CPU times in milliseconds."""
     latencies = Histogram.of([latency_ms * 1_000_000] * 100)
     return Series(
         workload, server, [Round(LoadResult(100, 100, {}, 1.0, 0.01, latencies), each / 10, 50.0) for each in cpu_ms]

@@ -1,4 +1,4 @@
-"""Many runs: in which order, what is left of them, and the page over them; self-checks and what makes one pass."""
+"""Chaos campaigns: scheduling, stored results, the results page and self-checks."""
 
 import dataclasses
 import sys

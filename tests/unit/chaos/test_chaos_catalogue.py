@@ -1,4 +1,4 @@
-"""Every scenario can be read, and is what it says."""
+"""Every chaos scenario loads and matches its description."""
 
 import re
 from pathlib import Path

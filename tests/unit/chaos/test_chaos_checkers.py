@@ -27,8 +27,8 @@ from holdfast.chaos.hosts.capture import Capture
 NOTHING = Evidence(Path(), {})
 
 
-class Told:
-    """A history written down by hand. Times in seconds."""
+class HistoryBuilder:
+    """Builds a history. Times are in seconds."""
 
     def __init__(self) -> None:
         self.entries: list[Entry] = []
@@ -48,7 +48,7 @@ class Told:
         expected: int | None = None,
         error: str = "",
         **details: Any,
-    ) -> "Told":
+    ) -> "HistoryBuilder":
         """An operation; `ended` None leaves it open."""
         invoke = len(self.entries)
         asked = None if f in ("read", "probe") else value
@@ -69,20 +69,22 @@ class Told:
             )
         return self
 
-    def state(self, at: float, node: str, *, sealed: bool = False, role: str = "follower", term: int = 1) -> "Told":
+    def state(
+        self, at: float, node: str, *, sealed: bool = False, role: str = "follower", term: int = 1
+    ) -> "HistoryBuilder":
         value = {"role": role, "sealed": sealed, "term": term}
         return self._add(at, "monitor", "info", "state", node=node, value=value)
 
-    def phase(self, at: float, name: str) -> "Told":
+    def phase(self, at: float, name: str) -> "HistoryBuilder":
         return self._add(at, "runner", "info", "phase", value=name)
 
-    def fault(self, at: float, name: str) -> "Told":
+    def fault(self, at: float, name: str) -> "HistoryBuilder":
         return self._add(at, "nemesis", "info", "inject", value=name)
 
-    def healing(self, at: float, name: str) -> "Told":
+    def healing(self, at: float, name: str) -> "HistoryBuilder":
         return self._add(at, "nemesis", "info", "healing", value=name)
 
-    def _add(self, at: float, process: str, kind: Any, f: str, **fields: Any) -> "Told":
+    def _add(self, at: float, process: str, kind: Any, f: str, **fields: Any) -> "HistoryBuilder":
         self.entries.append(
             Entry(index=len(self.entries), time_ns=int(at * 1e9), wall_s=at, process=process, type=kind, f=f, **fields)
         )
@@ -98,9 +100,9 @@ class Told:
         return verdict
 
 
-def good() -> Told:
+def good() -> HistoryBuilder:
     return (
-        Told()
+        HistoryBuilder()
         .op("write", 0, 1, value="x1", version=1)
         .op("read", 2, 3, value="x1", version=1)
         .op("cas", 4, 5, value="x2", expected=1, version=2)
@@ -118,10 +120,10 @@ def test_a_good_history_passes(checker: Checker) -> None:
 
 @pytest.mark.parametrize("checker", [Linearizable(), NothingLost(), NothingStale(), RevokedStaysRevoked()])
 def test_empty_history_does_not_pass(checker: Checker) -> None:
-    assert Told().judged(checker) is None
+    assert HistoryBuilder().judged(checker) is None
 
 
-BAD: dict[str, Callable[[Told], Told]] = {
+BAD: dict[str, Callable[[HistoryBuilder], HistoryBuilder]] = {
     "a read of an old version after a newer one was acknowledged": lambda told: told.op(
         "read", 12, 13, value="x2", version=2
     ),
@@ -147,63 +149,70 @@ def test_non_linearizable_register_is_detected(what: str) -> None:
 
 def test_read_before_its_write_is_not_linearizable() -> None:
     assert (
-        Told().op("read", 0, 1, value="x", version=1).op("write", 2, 3, value="x", version=1).judged(Linearizable())
+        HistoryBuilder()
+        .op("read", 0, 1, value="x", version=1)
+        .op("write", 2, 3, value="x", version=1)
+        .judged(Linearizable())
         is False
     )
 
 
 def test_writes_with_unknown_outcome_may_or_may_not_have_happened() -> None:
-    told = Told().op("write", 0, None, value="a").op("cas", 0, 1, value="b", expected=1, outcome="info")
+    told = HistoryBuilder().op("write", 0, None, value="a").op("cas", 0, 1, value="b", expected=1, outcome="info")
     assert told.op("write", 5, 6, value="c", version=1).judged(Linearizable()) is True
-    told = Told().op("write", 0, None, value="a").op("write", 5, 6, value="c", version=2)
+    told = HistoryBuilder().op("write", 0, None, value="a").op("write", 5, 6, value="c", version=2)
     assert told.judged(Linearizable()) is True, "the first may have been version 1"
     assert told.op("write", 7, 8, value="d", version=4).judged(Linearizable()) is False, "and cannot be version 3 too"
 
 
 def test_write_with_unknown_outcome_cannot_apply_before_invocation() -> None:
-    told = Told().op("write", 0, 1, value="c", version=2).op("write", 5, None, value="a")
+    told = HistoryBuilder().op("write", 0, 1, value="c", version=2).op("write", 5, None, value="a")
     assert told.judged(Linearizable()) is False
 
 
 def test_write_missing_from_final_read_is_lost() -> None:
-    told = Told().op("write", 0, 1, value="x1", version=1).op("write", 2, 3, value="x2", version=2)
+    told = HistoryBuilder().op("write", 0, 1, value="x1", version=1).op("write", 2, 3, value="x2", version=2)
     assert told.op("read", 4, 5, value="x1", version=1, process="final-a").judged(NothingLost()) is False
 
 
 def test_overwritten_version_is_reported_as_lost_write() -> None:
-    told = Told().op("write", 0, 1, value="x1", version=1)
+    told = HistoryBuilder().op("write", 0, 1, value="x1", version=1)
     assert told.op("read", 4, 5, value="y", version=1, process="final-a").judged(NothingLost()) is False
 
 
 def test_loss_check_is_inconclusive_without_final_reads() -> None:
-    assert Told().op("write", 0, 1, value="x1", version=1).judged(NothingLost()) is None
+    assert HistoryBuilder().op("write", 0, 1, value="x1", version=1).judged(NothingLost()) is None
 
 
 def test_stale_read_is_detected_across_clients() -> None:
-    told = Told().op("write", 0, 1, value="x1", version=1, process="one").op("write", 2, 3, value="x2", version=2)
+    told = (
+        HistoryBuilder()
+        .op("write", 0, 1, value="x1", version=1, process="one")
+        .op("write", 2, 3, value="x2", version=2)
+    )
     assert told.op("read", 4, 5, value="x1", version=1, process="two").judged(NothingStale()) is False
 
 
 def test_read_concurrent_with_write_is_not_stale() -> None:
-    told = Told().op("write", 0, 1, value="x1", version=1).op("write", 2, 9, value="x2", version=2)
+    told = HistoryBuilder().op("write", 0, 1, value="x1", version=1).op("write", 2, 9, value="x2", version=2)
     assert told.op("read", 4, 5, value="x1", version=1, process="two").judged(NothingStale()) is True
 
 
 def test_response_from_sealed_node_is_detected() -> None:
-    def told(began: float, ended: float) -> Told:
-        told = Told().state(0, "a", sealed=False).state(2, "a", sealed=True)
+    def told(began: float, ended: float) -> HistoryBuilder:
+        told = HistoryBuilder().state(0, "a", sealed=False).state(2, "a", sealed=True)
         return told.op("read", began, ended, value=None, version=0).state(6, "a", sealed=True)
 
     assert told(3, 4).judged(NothingSealed()) is False
     assert told(1, 4).judged(NothingSealed()) is True, "it may have been answered before"
-    unsealed = Told().state(2, "a", sealed=True).op("read", 3, 4, version=0).state(6, "a", sealed=False)
+    unsealed = HistoryBuilder().state(2, "a", sealed=True).op("read", 3, 4, version=0).state(6, "a", sealed=False)
     assert unsealed.judged(NothingSealed()) is True, "it may have been unsealed before"
-    other = Told().state(2, "a", sealed=True).op("read", 3, 4, version=0, node="b").state(6, "a", sealed=True)
+    other = HistoryBuilder().state(2, "a", sealed=True).op("read", 3, 4, version=0, node="b").state(6, "a", sealed=True)
     assert other.judged(NothingSealed()) is True
 
 
 def test_accepted_revoked_token_is_detected() -> None:
-    told = Told().op("use", 0, 1, key="t").op("revoke", 2, 3, key="t").op("use", 2.5, 4, key="t")
+    told = HistoryBuilder().op("use", 0, 1, key="t").op("revoke", 2, 3, key="t").op("use", 2.5, 4, key="t")
     assert told.judged(RevokedStaysRevoked()) is True, "it began before the revocation was acknowledged"
     assert told.op("use", 5, 6, key="t", outcome="fail").judged(RevokedStaysRevoked()) is True
     assert told.op("use", 7, 8, key="other").judged(RevokedStaysRevoked()) is True
@@ -211,12 +220,17 @@ def test_accepted_revoked_token_is_detected() -> None:
 
 
 def test_token_may_be_accepted_after_revocation_with_unknown_outcome() -> None:
-    told = Told().op("revoke", 0, 1, key="s").op("revoke", 2, 3, key="t", outcome="info").op("use", 4, 5, key="t")
+    told = (
+        HistoryBuilder()
+        .op("revoke", 0, 1, key="s")
+        .op("revoke", 2, 3, key="t", outcome="info")
+        .op("use", 4, 5, key="t")
+    )
     assert told.judged(RevokedStaysRevoked()) is True
 
 
-def lease(ttl_s: float = 10) -> Told:
-    return Told().op("lease", 0, 1, key="l", ttl_s=ttl_s)
+def lease(ttl_s: float = 10) -> HistoryBuilder:
+    return HistoryBuilder().op("lease", 0, 1, key="l", ttl_s=ttl_s)
 
 
 def test_late_and_early_lease_expiry_are_detected() -> None:
@@ -231,7 +245,7 @@ def test_late_and_early_lease_expiry_are_detected() -> None:
 def test_lease_check_excludes_leaderless_time_and_grace_period() -> None:
     checker = LeasesKeepTime(bound_s=2, grace_s=3)
 
-    def led(*spans: tuple[int, int, int]) -> Told:
+    def led(*spans: tuple[int, int, int]) -> HistoryBuilder:
         told = lease()
         for begin, end, term in spans:
             for second in range(begin, end + 1):
@@ -271,15 +285,15 @@ def test_divergent_replicas_are_detected_and_unresponsive_ones_are_inconclusive(
         return Evidence(tmp_path, {f"n{i}": node(tmp_path, f"n{i}", replica=s) for i, s in enumerate(states)})
 
     same, other = {"applied_index": 9, "state_digest": "aa"}, {"applied_index": 9, "state_digest": "bb"}
-    assert Told().judged(ReplicasAgree(), evidence(same, same)) is True
-    assert Told().judged(ReplicasAgree(), evidence(same, other)) is False
-    assert Told().judged(ReplicasAgree(), evidence(same, {})) is None
+    assert HistoryBuilder().judged(ReplicasAgree(), evidence(same, same)) is True
+    assert HistoryBuilder().judged(ReplicasAgree(), evidence(same, other)) is False
+    assert HistoryBuilder().judged(ReplicasAgree(), evidence(same, {})) is None
 
 
 def test_unexpected_exits_are_detected(tmp_path: Path) -> None:
     evidence = Evidence(tmp_path, {"a": node(tmp_path, "a"), "b": node(tmp_path, "b", exit_codes=[70])})
-    assert Told().judged(NoUnexpectedEnd(), evidence) is False
-    assert Told().judged(NoUnexpectedEnd(allowed=frozenset("b")), evidence) is True
+    assert HistoryBuilder().judged(NoUnexpectedEnd(), evidence) is False
+    assert HistoryBuilder().judged(NoUnexpectedEnd(allowed=frozenset("b")), evidence) is True
 
 
 @pytest.mark.parametrize("where", ["a/data/deep/000001.log", "a/node.log", "wire.bin"])
@@ -288,17 +302,17 @@ def test_plaintext_marker_is_detected_in_every_location(tmp_path: Path, where: s
     wire.write_bytes(b"noise")
     facts = {"plaintext_markers": ["marker-77"], "captures": [str(wire)]}
     evidence = Evidence(tmp_path, {"a": node(tmp_path, "a")}, facts)
-    assert Told().judged(NothingReadable(), evidence) is True
+    assert HistoryBuilder().judged(NothingReadable(), evidence) is True
     (tmp_path / where).parent.mkdir(parents=True, exist_ok=True)
     (tmp_path / where).write_bytes(b"x" * 5_000_000 + b"marker-77" + b"x")
-    assert Told().judged(NothingReadable(), evidence) is False
+    assert HistoryBuilder().judged(NothingReadable(), evidence) is False
 
 
 def test_empty_packet_capture_is_inconclusive(tmp_path: Path) -> None:
     wire = tmp_path / "wire.bin"
     wire.touch()
     facts = {"plaintext_markers": ["marker-77"], "captures": [str(wire)]}
-    assert Told().judged(NothingReadable(), Evidence(tmp_path, {"a": node(tmp_path, "a")}, facts)) is None
+    assert HistoryBuilder().judged(NothingReadable(), Evidence(tmp_path, {"a": node(tmp_path, "a")}, facts)) is None
 
 
 def test_capture_size_is_bounded(tmp_path: Path) -> None:
@@ -313,7 +327,7 @@ def test_capture_size_is_bounded(tmp_path: Path) -> None:
     [(6, 9, "ok", True), (4, 9, "ok", False), (6, 14, "ok", False), (6, 9, "fail", False)],
 )
 def test_long_outage_during_fault_is_detected(began: float, ended: float, outcome: str, expected: bool) -> None:
-    told = Told().fault(5, "it hangs").op("write", began, ended, outcome=outcome, value="x", version=1)
+    told = HistoryBuilder().fault(5, "it hangs").op("write", began, ended, outcome=outcome, value="x", version=1)
     told.healing(20, "it hangs").op("write", 21, 22, value="y", version=2)
     assert told.judged(ServesThrough("it hangs", within_s=8)) is expected
     assert told.judged(ServesThrough("something else", within_s=8)) is None
@@ -321,7 +335,7 @@ def test_long_outage_during_fault_is_detected(began: float, ended: float, outcom
 
 @pytest.mark.parametrize(("again", "pause_s", "expected"), [(11, 5, True), (13, 5, False), (13, None, True)])
 def test_service_pause_during_fault_is_detected(again: float, pause_s: float | None, expected: bool) -> None:
-    told = Told().fault(5, "it hangs")
+    told = HistoryBuilder().fault(5, "it hangs")
     for began in (6, again, 16):
         told.op("read", began, began + 0.5, value="x", version=1)
     told.healing(20, "it hangs")
@@ -333,20 +347,20 @@ def test_service_pause_during_fault_is_detected(again: float, pause_s: float | N
     ("outcome", "error", "expected"), [("fail", "NoSpace", True), ("fail", "Sealed", False), ("ok", "", False)]
 )
 def test_missing_write_rejection_is_detected(outcome: str, error: str, expected: bool) -> None:
-    told = Told().fault(5, "full").op("write", 6, 7, value="x", version=1)  # the node need not know yet
+    told = HistoryBuilder().fault(5, "full").op("write", 6, 7, value="x", version=1)  # the node need not know yet
     assert told.judged(RejectsWrites("full", "NoSpace", after_s=4)) is None
     told.op("write", 10, 11, outcome=outcome, value="y", version=2, error=error).healing(20, "full")
     assert told.judged(RejectsWrites("full", "NoSpace", after_s=4)) is expected
 
 
 def test_plaintext_check_is_inconclusive_without_markers(tmp_path: Path) -> None:
-    assert Told().judged(NothingReadable(), Evidence(tmp_path, {"a": node(tmp_path, "a")})) is None
+    assert HistoryBuilder().judged(NothingReadable(), Evidence(tmp_path, {"a": node(tmp_path, "a")})) is None
 
 
 def test_plaintext_marker_is_detected_across_chunk_boundary(tmp_path: Path) -> None:
     evidence = Evidence(tmp_path, {"a": node(tmp_path, "a")}, {"plaintext_markers": ["marker-77"]})
     (tmp_path / "a" / "data" / "f").write_bytes(b"x" * (4 * 1024 * 1024 - 4) + b"marker-77")
-    assert Told().judged(NothingReadable(), evidence) is False
+    assert HistoryBuilder().judged(NothingReadable(), evidence) is False
 
 
 def test_response_without_audit_entry_is_detected(tmp_path: Path) -> None:
@@ -355,7 +369,7 @@ def test_response_without_audit_entry_is_detected(tmp_path: Path) -> None:
     log.write_text(json.dumps(line) + "\n" + '{"type": "resp')
     (tmp_path / "audit.log.1").write_text(json.dumps(line | {"request": {"path": "secret/data/two"}}) + "\n")
     evidence = Evidence(tmp_path, {}, {"audit_files": [str(log)]})
-    told = Told().op("audited", 0, 1, key="secret/data/one").op("audited", 0, 1, key="secret/data/two")
+    told = HistoryBuilder().op("audited", 0, 1, key="secret/data/one").op("audited", 0, 1, key="secret/data/two")
     assert told.judged(EverythingAudited(), evidence) is True
     assert (
         told.op("audited", 2, 3, key="secret/data/three", outcome="info").judged(EverythingAudited(), evidence) is True
@@ -364,15 +378,20 @@ def test_response_without_audit_entry_is_detected(tmp_path: Path) -> None:
 
 
 def test_recovery_time_runs_from_heal_to_first_later_write() -> None:
-    told = Told().op("write", 0, 6, value="x1", version=1).phase(5, "healing").op("write", 5.5, 7, value="y", version=2)
+    told = (
+        HistoryBuilder()
+        .op("write", 0, 6, value="x1", version=1)
+        .phase(5, "healing")
+        .op("write", 5.5, 7, value="y", version=2)
+    )
     assert told.judged(Recovers(within_s=2.5)) is True
     assert told.judged(Recovers(within_s=1.5)) is False
     assert TIME_TO_SERVE.of(told.entries) == 2.0
-    assert Told().phase(5, "healing").judged(Recovers(within_s=99)) is False
+    assert HistoryBuilder().phase(5, "healing").judged(Recovers(within_s=99)) is False
 
 
 def test_run_metrics_are_computed() -> None:
-    told = Told().phase(0, "faults").op("write", 0, 1, value="x1", version=1).fault(2, "isolate leader")
+    told = HistoryBuilder().phase(0, "faults").op("write", 0, 1, value="x1", version=1).fault(2, "isolate leader")
     told.state(4.5, "a", sealed=True).op("write", 8, 9, value="x2", version=2).phase(10, "healing").phase(11, "final")
     assert UNAVAILABLE.of(told.entries) == 8.0
     assert TIME_TO_SEAL.of(told.entries) == 2.5

@@ -1,4 +1,4 @@
-"""Following a timeline."""
+"""The conductor injects and heals faults on schedule."""
 
 import itertools
 import threading
@@ -43,7 +43,7 @@ class FakeEvent(threading.Event):
 
 
 def recorded(name: str, told: list[str], *, fails: str = "") -> Fault:
-    """A fault that tells a list what happens to it."""
+    """Return a fault that records its calls in a list."""
 
     def inject(world: World) -> Injection:
         if fails == "inject":

@@ -1,4 +1,4 @@
-"""The checker of copies, on histories in which it must say yes, no, and that it cannot tell."""
+"""The replication checkers, on passing, failing and inconclusive histories."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from holdfast.chaos.history import NEMESIS, History
 
 
 def judge(there: list[str], unsent: list[str], *, copied: int = 2) -> bool | None:
-    """Secrets a and b are written before the primary says that it is at entry 2, and c after it."""
+    """Secrets a and b are written before the primary reports entry 2, and c afterwards."""
     history = History(None, Clock())
 
     def done(f: str, key: str = "", value: object = None, process: str = "client") -> None:

@@ -1,6 +1,6 @@
-"""The preloaded disk: what was synced stays, what was not is taken back, and a sync fails, lies or waits when told to.
+"""The disk shim: a power loss discards unsynced data, and fsync can fail, lie or block.
 
-The programs here are real processes with the library preloaded.
+The tests run real processes with the library preloaded.
 """
 
 import errno

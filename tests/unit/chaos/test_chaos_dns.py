@@ -1,4 +1,4 @@
-"""What a lying hosts file says."""
+"""The hosts file of the DNS fault."""
 
 import pytest
 

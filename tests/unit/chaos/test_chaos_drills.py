@@ -1,4 +1,4 @@
-"""Drills: what is written down of people, what they are told, and that nothing leads to another cluster."""
+"""Operator drills: the command log, reports, and isolation from other clusters."""
 
 import os
 import shlex
@@ -110,7 +110,7 @@ def test_times_are_taken_from_the_alert_and_mistakes_are_reported() -> None:
 
 def test_the_commands_of_each_runbook_exist() -> None:
     for incident in INCIDENTS.values():
-        assert incident.runbook, incident.name  # that the pages exist is asked of every text: test_documents.py
+        assert incident.runbook, incident.name  # test_documents.py checks that the pages exist
         for line in [*incident.prepare, *incident.fault_commands, *(step.command for step in incident.steps)]:
             commands = [part.split()[1:] for part in line.replace(" do ", ";").split(";") if "holdfast" in part]
             assert commands

@@ -1,4 +1,4 @@
-"""A history as Jepsen's tools and Porcupine read it."""
+"""History export for Jepsen and Porcupine."""
 
 import re
 from pathlib import Path

@@ -9,7 +9,7 @@ from holdfast.chaos.history import History, HistoryError
 
 
 class FakeClock:
-    """Each look at the clock is a millisecond later."""
+    """Advances by a millisecond on each read."""
 
     def __init__(self) -> None:
         self.ns = 5_000_000_000

@@ -1,4 +1,4 @@
-"""What happened there beside what happened here, the figures of incidents, and what people do in them."""
+"""Incident replays: comparison with the original timeline, statistics and operator actions."""
 
 from types import SimpleNamespace
 
@@ -29,8 +29,8 @@ from holdfast.chaos.workload.rollout import all_run_at_ns
 from holdfast.client import errors
 
 
-class Story:
-    """Writes a history."""
+class HistoryBuilder:
+    """Builds a history."""
 
     def __init__(self) -> None:
         self.entries: list[Entry] = []
@@ -58,9 +58,9 @@ class Story:
         self.note(end_s, process, f, type=outcome, op=invoke.index, error=error, **more)
 
 
-def outage() -> Story:
-    """The faults begin at 10 s; two nodes seal; somebody unseals; clients are served again."""
-    story = Story()
+def outage() -> HistoryBuilder:
+    """The faults begin at 10 s, two nodes seal, an operator unseals them, and service resumes."""
+    story = HistoryBuilder()
     story.note(10, RUNNER, "phase", value="faults")
     for node in ("node-1", "node-2"):
         story.state(10.5, node, sealed=False)
@@ -153,7 +153,7 @@ def test_a_mistyped_share_differs_in_one_character() -> None:
 
 
 class Sys:
-    """A node's unsealing: takes what it is told to take."""
+    """A fake unseal API that accepts the configured shares."""
 
     def __init__(self, takes: bool) -> None:
         self.takes = takes
@@ -192,7 +192,7 @@ def test_rejected_valid_share_or_accepted_invalid_share_fails_run(takes: bool, w
 
 
 def test_service_starts_are_counted_with_rejection_reasons() -> None:
-    story = Story()
+    story = HistoryBuilder()
     story.does(1, incident_throttling.BEGINS)
     for name in ("service-1", "service-2"):
         story.asks(1, 3, "start", "fail", "RolledBack", key=name, details={"refused": {"Overloaded": 4}})
@@ -212,7 +212,7 @@ def test_service_starts_are_counted_with_rejection_reasons() -> None:
 
 
 def test_outage_and_alert_times() -> None:
-    story = Story()
+    story = HistoryBuilder()
     story.does(1, "cut")
     story.asks(1, 2, "audited", "fail", "PermissionDenied")
     story.asks(2, 3, "audited", "fail", "PermissionDenied")

@@ -1,4 +1,4 @@
-"""What a bad link does to packets."""
+"""Packet delay, loss, duplication, corruption and bandwidth limits."""
 
 from hypothesis import given
 from hypothesis import strategies as st

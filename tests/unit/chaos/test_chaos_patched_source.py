@@ -1,4 +1,4 @@
-"""Bugs are put into copies of the source: each still fits it, and what is installed stays as it is."""
+"""Injected bugs apply to a copy of the source and leave the installed package unchanged."""
 
 import os
 import subprocess

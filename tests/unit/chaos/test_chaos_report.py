@@ -1,4 +1,4 @@
-"""What a run leaves: verdicts, the page, the table, the picture."""
+"""Chaos run reports: verdicts, the report page, the summary table and the chart."""
 
 from pathlib import Path
 

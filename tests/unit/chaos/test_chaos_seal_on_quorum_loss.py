@@ -1,4 +1,4 @@
-"""Whether nodes without a quorum drop their keys in time, read from what they said of themselves."""
+"""The checker that nodes seal in time after losing quorum, based on their reported status."""
 
 from collections.abc import Iterable
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Nodes for clients to talk to, and a command line that reaches none."""
+"""Fixtures for client tests: fake nodes and an offline CLI."""
 
 from collections.abc import Iterator
 from pathlib import Path

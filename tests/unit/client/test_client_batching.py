@@ -1,4 +1,4 @@
-"""Reads that begin together travel together, and nobody notices."""
+"""Concurrent reads are batched transparently."""
 
 import asyncio
 from collections import Counter

@@ -1,4 +1,4 @@
-"""A cache whose secrets are watched: a change is seen when it is told, and nothing else is asked for again."""
+"""Watch events invalidate the client cache, and unchanged entries are not refetched."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Clock:
 
 
 class Watch:
-    """A watch that is told what a test says. `age_s`: of the latest heartbeat."""
+    """A watch with scripted events. `age_s`: the age of the latest heartbeat."""
 
     def __init__(self, paths: frozenset[str], since: int) -> None:
         self.paths, self.since = paths, since
@@ -43,7 +43,7 @@ class Watch:
         self._followed = threading.Semaphore(0)
 
     def tell(self, kind: KvEventKind | Exception, path: str = "", revision: int = 1) -> None:
-        """Have the cache told, and wait until it has followed."""
+        """Send an event and wait until the cache has processed it."""
         self._events.put(kind if isinstance(kind, Exception) else KvEvent(kind, revision, path))
         assert self._followed.acquire(timeout=30)
 
@@ -61,7 +61,7 @@ class Watch:
 
 
 class Kv:
-    """Answers with a count, and hands out watches."""
+    """Responds with a counter and creates watches."""
 
     def __init__(self) -> None:
         self.asked = 0
@@ -80,7 +80,7 @@ class Kv:
         return watch
 
     def watched(self) -> Watch:
-        """The next watch that the cache begins."""
+        """Return the next watch that the cache opens."""
         return self.watches.get(timeout=30)
 
 
@@ -94,7 +94,7 @@ def rig(monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[CachedKv, Kv, Clock, 
 
 
 def standing(cache: CachedKv, kv: Kv, clock: Clock) -> Watch:
-    """A watch of "a", which was asked for after it stood."""
+    """Return a watch on "a", which was read after the watch was established."""
     cache.get("a")
     watch = kv.watched()
     watch.tell(KvEventKind.STANDING)
@@ -151,7 +151,7 @@ def test_response_in_flight_during_change_is_not_cached(rig: Any) -> None:
     watch.tell(KvEventKind.WRITTEN, "a")
 
     def get(path: str, *, version: int, mount: str) -> KvSecret:
-        watch.tell(KvEventKind.WRITTEN, "a")  # after the node has answered
+        watch.tell(KvEventKind.WRITTEN, "a")  # after the node has responded
         return KvSecret(-1, None, data={})
 
     real, kv.get = kv.get, get

@@ -1,4 +1,4 @@
-"""Secrets that are kept by the application: young enough, few enough, and only for the token that asked."""
+"""The client cache: maximum age, size limit and isolation by token."""
 
 import asyncio
 import threading
@@ -16,7 +16,7 @@ from holdfast.proto.errors import NotFound, Overloaded
 
 
 class Kv:
-    """Answers with a count, or with an error; `gate` holds answers back."""
+    """Responds with a counter or an error. `gate` delays the responses."""
 
     def __init__(self) -> None:
         self.asked = 0
@@ -246,7 +246,7 @@ async def test_async_cache_matches_sync_cache() -> None:
     first, *others = [asyncio.create_task(cache.get("a")) for _ in range(5)]
     await asyncio.sleep(0)
     await asyncio.sleep(0)
-    first.cancel()  # the one who began to ask waits no more
+    first.cancel()  # the first caller stops waiting
     await asyncio.sleep(0)
     asking.set()
     assert [answer.version for answer in await asyncio.gather(*others)] == [1] * 4

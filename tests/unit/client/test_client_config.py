@@ -1,4 +1,4 @@
-"""Settings: where they come from, what is refused, and that a token is never shown or read from an open file."""
+"""Client settings: sources, validation, token redaction and token file permissions."""
 
 import stat
 from dataclasses import replace

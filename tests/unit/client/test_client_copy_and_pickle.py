@@ -1,4 +1,4 @@
-"""What is easily done to a client: it is copied, pickled, taken into another event loop, or given a text for a list."""
+"""Client misuse: copying, pickling, use from another event loop, and a string in place of a list."""
 
 import asyncio
 import copy

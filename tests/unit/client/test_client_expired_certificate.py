@@ -1,4 +1,4 @@
-"""A node whose certificate has run out: the command says that, and not that the node is down."""
+"""An expired node certificate is reported as expired and not as an outage."""
 
 import socket
 import ssl

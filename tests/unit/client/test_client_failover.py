@@ -1,4 +1,4 @@
-"""Several nodes: a dead, paused, sealed or leaderless one is left, and a write repeated elsewhere happens once."""
+"""Failover from dead, paused, sealed or leaderless nodes, with idempotent write retries."""
 
 import threading
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ from holdfast.client.results import LogicalResponse
 from holdfast.client.session import ClientState, RequestIds
 
 PATIENCE_S = 60.0
-"""No node of a busy machine is taken for a silent one."""
+"""Prevents a node on a busy machine from being treated as unresponsive."""
 
 
 def config_for(nodes: list[FakeNode]) -> ClientConfig:
@@ -32,7 +32,7 @@ def config_for(nodes: list[FakeNode]) -> ClientConfig:
 
 @contextmanager
 def paused(node: FakeNode) -> Iterator[None]:
-    """It takes calls and answers none."""
+    """Make the node accept calls without responding."""
     goes_on = threading.Event()
     node.faults.extend([lambda: goes_on.wait() and None] * 20)
     try:
@@ -42,7 +42,7 @@ def paused(node: FakeNode) -> Iterator[None]:
 
 
 def impatient(nodes: list[FakeNode]) -> Client:
-    """It leaves a silent node soon, and comes back with more patience when all were silent."""
+    """A client that fails over quickly, and raises its timeout if no node responds."""
     return Client(replace(config_for(nodes), attempt_timeout_s=0.2))
 
 
@@ -96,8 +96,8 @@ def test_wrong_password_is_reported_though_the_first_response_was_late(nodes: li
     "call",
     [logical.read("auth/sso/oidc/callback", {"code": "x"}, stale=False), logical.write("team/auth/sso/oidc/poll", {})],
 )
-def test_call_with_single_use_mfa_code_waits_for_response(call: Call[LogicalResponse]) -> None:
-    """A provider may take seconds to exchange it, and refuses to do so again for another node."""
+def test_call_with_single_use_oidc_code_waits_for_response(call: Call[LogicalResponse]) -> None:
+    """A provider may take seconds to exchange the code, and rejects a second exchange from another node."""
     state = ClientState(ClientConfig(addresses=["a:1", "b:1"], timeout_s=20, attempt_timeout_s=1))
     attempt = state.begin(call, 0.0).attempt(0.0)
     assert attempt.timeout_s == 20
@@ -228,8 +228,8 @@ def test_reads_send_stale_flag_and_no_request_id(nodes: list[FakeNode], client: 
     assert "x-holdfast-request-id" not in fresh
 
 
-class Lost:
-    """An attempt that was not answered."""
+class TimedOutCall:
+    """An attempt that got no response."""
 
     def code(self) -> grpc.StatusCode:
         return grpc.StatusCode.DEADLINE_EXCEEDED
@@ -247,7 +247,7 @@ def test_leased_read_reuses_request_id_for_one_minute() -> None:
     ids = []
     for now in (0.0, 30.0, 59.0, 61.0):
         ids.append(dict(calls.attempt(now).metadata).get("x-holdfast-request-id"))
-        calls.failed(now, Lost())
+        calls.failed(now, TimedOutCall())
     assert len(set(ids[:3])) == 1
     assert ids[0]
     assert ids[3] is None

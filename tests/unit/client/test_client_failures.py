@@ -1,4 +1,4 @@
-"""What a failed attempt means: every error of the table survives the wire, and gRPC's own words are understood."""
+"""Error mapping: every error class round-trips, and gRPC's own errors are translated."""
 
 from collections.abc import Iterable
 

@@ -1,4 +1,4 @@
-"""A read whose node is late is asked of a second one: the first answer counts, and few reads are asked twice."""
+"""Hedged reads: the first response wins, and the hedging rate is limited."""
 
 import asyncio
 import threading
@@ -23,7 +23,7 @@ def config_for(nodes: list[FakeNode], **settings) -> ClientConfig:
 
 
 def impatient(client: AsyncClient) -> None:
-    """Have the client wait next to nothing for a first node, as if reads were as fast as that."""
+    """Make the client's hedge delay minimal, as after very fast reads."""
     for method in (GET, "/holdfast.v1.KvService/Put"):
         for _ in range(32):
             client._state.hedging.answered(method, 0.001)
@@ -73,7 +73,7 @@ async def test_hedged_read_uses_second_node_when_first_hangs(nodes: list[FakeNod
             assert (await client.kv.get("a")).data == {"n": 1}
         finally:
             silence.set()
-        # The first node may not have taken notice of a request that was given up.
+        # The first node may not have seen a cancelled request.
         assert [call.node for call in nodes[0].cluster.calls if call.node != "node-1"] == ["node-2"]
 
 
@@ -103,7 +103,7 @@ async def test_only_reads_are_hedged(nodes: list[FakeNode], what: str) -> None:
         asked = asyncio.create_task(client.kv.put("a", {"n": 2}) if what == "a write" else client.kv.get("a"))
         await calls_arrived(nodes, 2)
         for _ in range(50):
-            await asyncio.sleep(0.001)  # time in which a second node would be asked
+            await asyncio.sleep(0.001)  # long enough for a hedged request
         late.set()
         await asked
         assert len(nodes[0].cluster.calls) == 2

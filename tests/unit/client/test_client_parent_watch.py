@@ -1,4 +1,4 @@
-"""Started processes end with the one that started them, also when that is killed with SIGKILL."""
+"""Child processes exit with their parent, even after SIGKILL."""
 
 import os
 import select

@@ -1,4 +1,4 @@
-"""A change of a cluster's part in the replication whose answer is lost."""
+"""A replication role change whose response is lost."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -9,8 +9,8 @@ from holdfast.client.replication import change
 from holdfast.proto.errors import OutcomeUnknown
 
 
-class Lost:
-    """Paths of a cluster whose leader ends before it answers a write."""
+class LostResponseClient:
+    """A cluster whose leader dies before it responds to a write."""
 
     def __init__(self, mode: str) -> None:
         self.logical = self
@@ -25,8 +25,8 @@ class Lost:
 
 
 def test_change_is_confirmed_by_resulting_cluster_state() -> None:
-    assert change(Lost("secondary"), "secondary/enable", {})["mode"] == "secondary"  # type: ignore[arg-type]
-    assert change(Lost("primary"), "secondary/promote", {})["mode"] == "primary"  # type: ignore[arg-type]
+    assert change(LostResponseClient("secondary"), "secondary/enable", {})["mode"] == "secondary"  # type: ignore[arg-type]
+    assert change(LostResponseClient("primary"), "secondary/promote", {})["mode"] == "primary"  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize(
@@ -35,4 +35,4 @@ def test_change_is_confirmed_by_resulting_cluster_state() -> None:
 )
 def test_unknown_outcome_is_not_reported_as_success(path: str, mode: str) -> None:
     with pytest.raises(OutcomeUnknown):
-        change(Lost(mode), path, {})  # type: ignore[arg-type]
+        change(LostResponseClient(mode), path, {})  # type: ignore[arg-type]

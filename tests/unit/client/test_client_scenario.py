@@ -1,4 +1,4 @@
-"""The blocking and the asyncio client do the same things: one scenario, carried out with both, over real TLS."""
+"""The sync and async clients run the same scenario over real TLS."""
 
 import asyncio
 import inspect
@@ -14,7 +14,7 @@ from holdfast.client import AsyncClient, Client, ClientConfig, LocalError, error
 from holdfast.client.operator_results import HealthState
 
 
-class Awaited:
+class AsyncAdapter:
     """Makes the blocking client look like the asyncio one, so that one scenario serves both."""
 
     def __init__(self, target: Any) -> None:
@@ -23,7 +23,7 @@ class Awaited:
     def __getattr__(self, name: str) -> Any:
         attribute = getattr(self._target, name)
         if not callable(attribute):
-            return Awaited(attribute)
+            return AsyncAdapter(attribute)
 
         def call(*args: Any, **kwargs: Any) -> Any:
             if name == "list" and type(self._target).__name__ == "Kv":
@@ -49,7 +49,7 @@ def carry_out(scenario: Callable[[Any, FakeNode], Awaitable[None]], kind: str, n
 
     async def blocking() -> None:
         with Client(config) as client:
-            await scenario(Awaited(client), node)
+            await scenario(AsyncAdapter(client), node)
 
     asyncio.run(with_asyncio() if kind == "asyncio" else blocking())
 

@@ -1,4 +1,4 @@
-"""A client on a machine that was suspended: what it remembers from before is as old as it really is."""
+"""Retry windows and cache ages include the time that the machine was suspended."""
 
 import pytest
 from support.fake_server import TOKEN, AfterServing, FakeNode

@@ -1,4 +1,4 @@
-"""The forms of a point in time on the command line."""
+"""Time formats on the command line."""
 
 import time
 from collections.abc import Iterator

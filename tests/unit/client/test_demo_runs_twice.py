@@ -1,4 +1,4 @@
-"""`make run` in a second terminal says so, and leaves the nodes of the first alone."""
+"""A second `make run` reports the running demo and does not affect its nodes."""
 
 import json
 import signal
@@ -13,7 +13,7 @@ from holdfast.client import demo, local, local_node
 
 def test_running_demo_is_not_started_twice(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(local_node, "_spawn")
-    monkeypatch.setattr(signal, "signal", lambda *_: None)  # it would stay with the other tests
+    monkeypatch.setattr(signal, "signal", lambda *_: None)  # it would leak into other tests
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         node = {"node_id": "node-1", "api_port": port, "cluster_port": port, "metrics_port": port}

@@ -1,4 +1,4 @@
-"""Alarms: one timer of the event loop for all of them."""
+"""Alarms share one event loop timer."""
 
 import asyncio
 

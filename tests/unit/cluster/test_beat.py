@@ -1,4 +1,4 @@
-"""What recurs wakes an idle process together."""
+"""Periodic timers are aligned to reduce the wakeups of an idle process."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""The leader's own work goes on whatever a step of it meets; only damage ends it."""
+"""The leader loop survives failed steps and stops only on corruption."""
 
 import asyncio
 
@@ -20,7 +20,7 @@ from holdfast.proto.errors import (
 
 
 class Rig:
-    """Takes the steps that it is given, then one that ends the loop. Rests take no time and are noted."""
+    """Runs the given steps, then stops the loop. Sleeps are recorded and take no time."""
 
     def __init__(self, *steps: float | Exception) -> None:
         self.steps = [*steps, Corruption("the end")]

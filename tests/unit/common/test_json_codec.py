@@ -1,4 +1,4 @@
-"""JSON on the wire: exact, or refused."""
+"""JSON round-trips exactly or is rejected."""
 
 import asyncio
 import json

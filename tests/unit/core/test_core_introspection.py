@@ -14,7 +14,7 @@ from holdfast.server.plugins import load
 
 
 async def node_with(policy: str = "") -> tuple[CoreNode, str]:
-    """A node with two mounts of KV, and a token with a policy."""
+    """Return a node with two KV mounts, and a token with a policy."""
     node = await CoreNode(system=catalog_mounts(load([]))).bootstrap()
     await node.ask("update", "sys/mounts/team/web", {"type": "kv", "description": "the web team"})
     if not policy:
@@ -119,7 +119,7 @@ async def test_openapi_covers_single_mount_and_truncates_many_with_warning() -> 
 
 
 async def test_core_paths_operations_and_parameters_have_help() -> None:
-    """The conformance kit checks the engines; this checks what is mounted always."""
+    """The conformance kit checks the engines; this checks the system mounts."""
     node, _ = await node_with()
     bare: list[Any] = []
     for mount in ("sys", "auth/token", "sys/policies/acl", "sys/capabilities-self", "sys/internal"):
@@ -144,7 +144,7 @@ async def test_mount_lookup_needs_only_visibility_and_consumes_no_token_use() ->
     with pytest.raises(PermissionDenied):
         await node.ask("read", "sys/internal/ui/mounts/secret/x", token=token)
     with pytest.raises(PermissionDenied):
-        await node.ask("read", "sys/mounts", token=token)  # this takes the use
+        await node.ask("read", "sys/mounts", token=token)  # this consumes the use
     with pytest.raises(Unauthenticated):
         await node.ask("read", "sys/internal/ui/mounts/team/web/data/x", token=token)
 

@@ -1,5 +1,4 @@
-"""Malformed input to everything that a running core declares: each refusal names the member, changes nothing, and shows
-nothing of what was sent."""
+"""Malformed input to every declared operation is rejected by parameter name, changes nothing and is not echoed."""
 
 import json
 import logging
@@ -30,11 +29,11 @@ PATHS = (
 pytestmark = pytest.mark.hypothesis  # `make test-all` tries every value everywhere
 
 TELLS_OF_PATHS = "sys/capabilities-self"
-"""Its answer has the paths that were asked about as names of members, and the audit log shows paths and names."""
+"""Its response uses the requested paths as field names, and the audit log shows paths and names."""
 
 
 class Trial:
-    """Sends requests that must be refused and notes what is wrong with the refusals."""
+    """Sends requests that must be rejected, and records defects in the errors."""
 
     def __init__(self, node: CoreNode, recorder: Recorder) -> None:
         self._node, self._recorder = node, recorder
@@ -43,7 +42,7 @@ class Trial:
         self.found: list[str] = []
 
     async def refused(self, one: Declared, data: dict[str, Any], *names: str, what: str, path: str = "") -> None:
-        """names: one of them, or a member of one, must stand in the refusal's `field`."""
+        """names: the error's `field` must be one of these or a subfield of one."""
         self.sent += 1
         self._recorder.lines.clear()
         where = f"{one}: {what}"
@@ -66,7 +65,7 @@ class Trial:
             self._before = dict(self._node.consensus.records)
 
     async def served_or_refused(self, one: Declared, data: dict[str, Any], *, what: str, path: str = "") -> None:
-        """Whatever comes of it is undone."""
+        """Send a request and undo any effect."""
         self.sent += 1
         self._recorder.lines.clear()
         where, records = f"{one}: {what}", self._node.consensus.records
@@ -117,7 +116,7 @@ async def _members(trial: Trial, one: Declared) -> None:
 
 
 async def _try_all(caplog: pytest.LogCaptureFixture, attempt: Callable[[Trial, Declared], Awaitable[None]]) -> None:
-    """Have every declared operation tried; nothing that was sent may be repeated or logged."""
+    """Try every declared operation. No input may be echoed or logged."""
     caplog.set_level(logging.DEBUG)
     recorder = Recorder()
     node = await product(recorder)
@@ -176,11 +175,11 @@ async def _odd(trial: Trial, one: Declared) -> None:
 
 @pytest.mark.slow
 async def test_unusual_values_are_served_or_rejected_without_echo(caplog: pytest.LogCaptureFixture) -> None:
-    """What the forms take and nobody sends: no handler fails at it, and none repeats it in a refusal."""
+    """Unusual but well-formed values neither crash a handler nor appear in an error."""
     await _try_all(caplog, _odd)
 
 
-class _Kept(msgspec.Struct):
+class _StoredRecord(msgspec.Struct):
     name: str
     format: int = 1
 
@@ -188,6 +187,6 @@ class _Kept(msgspec.Struct):
 def test_undecodable_record_is_not_stored() -> None:
     view, number = MemoryView(), json.loads("20301231")
     with pytest.raises(InvalidArgument, match="cannot be stored"):
-        save(view, "kept", _Kept(name=number))
+        save(view, "kept", _StoredRecord(name=number))
     assert not view.wrote
-    save(view, "kept", _Kept(name="20301231"))
+    save(view, "kept", _StoredRecord(name="20301231"))

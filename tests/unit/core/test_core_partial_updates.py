@@ -1,5 +1,4 @@
-"""What Terraform's provider for Vault relies on: a write changes what it names and no more, and what was written is
-read back as it was."""
+"""Terraform's Vault provider relies on this: a write changes only the given fields, and they read back unchanged."""
 
 import base64
 from typing import Any

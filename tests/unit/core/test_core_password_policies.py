@@ -1,4 +1,4 @@
-"""`sys/policies/password`: texts as Vault's, and passwords that are as they say."""
+"""`sys/policies/password`: Vault's policy syntax and password generation."""
 
 import base64
 import secrets

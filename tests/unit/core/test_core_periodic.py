@@ -1,4 +1,4 @@
-"""Periodic work: on the leader, mount by mount, whole or not at all, and never for a mount that has gone."""
+"""Periodic tasks run on the leader, atomically per mount, and never for a disabled mount."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -14,8 +14,8 @@ from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import Corruption, Sealed
 
 
-class Clockwork:
-    """Counts its own turns."""
+class PeriodicEngine:
+    """Counts its periodic runs."""
 
     type = "clockwork"
     help = "Counts its own turns."
@@ -44,7 +44,7 @@ class Clockwork:
         return turns % self.pieces != 0
 
 
-async def node_with(engine: Clockwork, *mounts: str) -> tuple[CoreNode, PeriodicWork]:
+async def node_with(engine: PeriodicEngine, *mounts: str) -> tuple[CoreNode, PeriodicWork]:
     node = await CoreNode(engines=[engine]).bootstrap()
     for path in mounts:
         await node.ask("update", f"sys/mounts/{path}", {"type": engine.type})
@@ -57,7 +57,7 @@ async def turns(node: CoreNode, path: str) -> int:
 
 
 async def test_each_mount_runs_once_per_period() -> None:
-    node, work = await node_with(Clockwork(), "a", "b")
+    node, work = await node_with(PeriodicEngine(), "a", "b")
     assert [await work.step() for _ in range(3)] == [True, True, False]
     assert (await turns(node, "a"), await turns(node, "b")) == (1, 1)
     node.time += 59
@@ -68,7 +68,7 @@ async def test_each_mount_runs_once_per_period() -> None:
 
 
 async def test_unfinished_periodic_task_continues_immediately() -> None:
-    engine = Clockwork()
+    engine = PeriodicEngine()
     engine.pieces = 3
     node, work = await node_with(engine, "a")
     assert [await work.step() for _ in range(4)] == [True, True, True, False]
@@ -76,7 +76,7 @@ async def test_unfinished_periodic_task_continues_immediately() -> None:
 
 
 async def test_periodic_tasks_skip_followers_and_restart_on_new_leader() -> None:
-    engine = Clockwork()
+    engine = PeriodicEngine()
     node, work = await node_with(engine, "a")
     await work.step()
     node.consensus.set_role(Role.FOLLOWER)
@@ -89,7 +89,7 @@ async def test_periodic_tasks_skip_followers_and_restart_on_new_leader() -> None
 
 
 async def test_periodic_failure_is_logged_without_message_and_backs_off() -> None:
-    engine = Clockwork()
+    engine = PeriodicEngine()
     engine.error = RuntimeError("the password hunter2 was wrong")
     node, work = await node_with(engine, "a")
     with structlog.testing.capture_logs() as logged:
@@ -109,7 +109,7 @@ async def test_periodic_failure_is_logged_without_message_and_backs_off() -> Non
 
 @pytest.mark.parametrize("period_s", ["often", None, float("nan")])
 async def test_invalid_period_does_not_block_other_engines(period_s: Any) -> None:
-    engine = Clockwork()
+    engine = PeriodicEngine()
     node, work = await node_with(engine, "a", "b")
     engine.period_s = period_s
     assert [await work.step() for _ in range(3)] == [True, True, False]
@@ -119,7 +119,7 @@ async def test_invalid_period_does_not_block_other_engines(period_s: Any) -> Non
 
 
 async def test_corruption_stops_node_and_seal_stops_only_task() -> None:
-    engine = Clockwork()
+    engine = PeriodicEngine()
     node, work = await node_with(engine, "a")
     engine.error = Corruption("a record does not parse")
     with pytest.raises(Corruption):
@@ -130,7 +130,7 @@ async def test_corruption_stops_node_and_seal_stops_only_task() -> None:
 
 
 async def test_running_task_has_no_effect_on_disabled_mount() -> None:
-    engine = Clockwork()
+    engine = PeriodicEngine()
     node, work = await node_with(engine, "a")
 
     async def disable() -> None:
@@ -147,7 +147,7 @@ async def test_running_task_has_no_effect_on_disabled_mount() -> None:
 
 
 async def test_secondary_runs_periodic_tasks_only_for_local_mounts() -> None:
-    engine, secondary = Clockwork(), True
+    engine, secondary = PeriodicEngine(), True
     node = await CoreNode(engines=[engine]).bootstrap()
     await node.ask("update", "sys/mounts/shared", {"type": engine.type})
     await node.ask("update", "sys/mounts/own", {"type": engine.type, "local": True})

@@ -1,4 +1,4 @@
-"""What engines that make accounts elsewhere do without the other system: templates, policies, and what rests."""
+"""Dynamic credential engines with fake backends: templates, policies, check-outs and static roles."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -131,8 +131,8 @@ def test_multi_step_side_effect_is_unapplied_only_if_first_step_is() -> None:
         in_order(list, refuse)
 
 
-class Unanswered(FakeDirectory):
-    """answers: whether it says that a password was set. given: all of these. tried: what was logged in with last."""
+class LostResponseDirectory(FakeDirectory):
+    """answers: whether responses arrive. given: every password set. tried: the passwords of the last login."""
 
     answers = True
     tried: tuple[str, ...] = ()
@@ -150,14 +150,14 @@ class Unanswered(FakeDirectory):
 
 
 @pytest.fixture
-def directory() -> Unanswered:
-    return Unanswered()
+def directory() -> LostResponseDirectory:
+    return LostResponseDirectory()
 
 
 CONFIG = {"url": "ldaps://ldap.example.com", "binddn": "cn=admin", "bindpass": "s3cr3t"}
 
 
-async def test_failed_checkout_quarantines_account_until_deadline(directory: Unanswered) -> None:
+async def test_failed_checkout_quarantines_account_until_deadline(directory: LostResponseDirectory) -> None:
     library = {"service_account_names": "svc", "ttl": "1h"}
     rig = await mounted_node(LdapEngine(directory), {"config": CONFIG, "library/team": library})
     directory.answers = False
@@ -172,7 +172,7 @@ async def test_failed_checkout_quarantines_account_until_deadline(directory: Una
 
 
 def meanwhile(system: Any, method: str, asked: Callable[[], Awaitable[object]]) -> None:
-    """Have something asked while the next call of another system's method is under way, which is in a thread."""
+    """Schedule a request for when the next call to the external system is running in its thread."""
     loop, before = asyncio.get_running_loop(), getattr(system, method)
 
     async def ask() -> None:
@@ -186,7 +186,7 @@ def meanwhile(system: Any, method: str, asked: Callable[[], Awaitable[object]]) 
     setattr(system, method, call)
 
 
-async def test_account_is_not_checked_in_during_checkout(directory: Unanswered) -> None:
+async def test_account_is_not_checked_in_during_checkout(directory: LostResponseDirectory) -> None:
     library = {"service_account_names": "svc", "ttl": "1h"}
     rig = await mounted_node(LdapEngine(directory), {"config": CONFIG, "library/team": library})
     refusals = list[FailedPrecondition]()
@@ -203,7 +203,7 @@ async def test_account_is_not_checked_in_during_checkout(directory: Unanswered) 
     assert (await rig.ask("update", "ldap/library/manage/team/check-in"))["check_ins"] == ["svc"]
 
 
-async def test_concurrent_checkouts_get_distinct_accounts(directory: Unanswered) -> None:
+async def test_concurrent_checkouts_get_distinct_accounts(directory: LostResponseDirectory) -> None:
     library = {"service_account_names": "one,two", "ttl": "1h"}
     rig = await mounted_node(LdapEngine(directory), {"config": CONFIG, "library/team": library})
     asked = (rig.ask("update", "ldap/library/team/check-out") for _ in range(3))
@@ -213,7 +213,9 @@ async def test_concurrent_checkouts_get_distinct_accounts(directory: Unanswered)
 
 
 @pytest.mark.parametrize("name", ["team", "manage"])
-async def test_batch_token_cannot_check_in_another_borrowers_account(directory: Unanswered, name: str) -> None:
+async def test_batch_token_cannot_check_in_another_borrowers_account(
+    directory: LostResponseDirectory, name: str
+) -> None:
     library = {"service_account_names": "svc", "ttl": "1h"}
     rig = await mounted_node(LdapEngine(directory), {"config": CONFIG, f"library/{name}": library})
     await rig.ask("update", "sys/policies/acl/all", {"policy": 'path "ldap/*" { capabilities = ["update"] }'})
@@ -225,7 +227,7 @@ async def test_batch_token_cannot_check_in_another_borrowers_account(directory: 
     await rig.ask("update", f"ldap/library/manage/{name}/check-in", {"service_account_names": "svc"})
 
 
-async def test_config_write_after_lost_response_retains_pending_password(directory: Unanswered) -> None:
+async def test_config_write_after_lost_response_retains_pending_password(directory: LostResponseDirectory) -> None:
     rig = await mounted_node(LdapEngine(directory), {"config": CONFIG})
     directory.answers = False
     with pytest.raises(Unavailable):
@@ -241,7 +243,7 @@ async def test_config_write_after_lost_response_retains_pending_password(directo
     assert directory.tried == (holds,)
 
 
-async def test_role_that_never_deletes_accounts_causes_warning(directory: Unanswered) -> None:
+async def test_role_that_never_deletes_accounts_causes_warning(directory: LostResponseDirectory) -> None:
     rig = await mounted_node(LdapEngine(directory), {"config": CONFIG})
     for deletion, stays in ((DELETION.replace("uid=", "UID = "), False), (DELETION.replace("people", "staff"), True)):
         role = {"creation_ldif": CREATION, "deletion_ldif": deletion}
@@ -249,7 +251,7 @@ async def test_role_that_never_deletes_accounts_causes_warning(directory: Unansw
         assert any("those entries remain" in warning for warning in written.warnings) is stays
 
 
-async def test_rejected_role_does_not_reserve_account(directory: Unanswered) -> None:
+async def test_rejected_role_does_not_reserve_account(directory: LostResponseDirectory) -> None:
     rig = await mounted_node(LdapEngine(directory), {"config": CONFIG})
     refused: dict[str, Any] = {"username": "nobody", "rotation_period": "1h"}
     with pytest.raises(FailedPrecondition):
@@ -290,7 +292,7 @@ async def test_write_during_gcp_key_creation_is_preserved() -> None:
 
 
 class Policies(FakeGoogle):
-    """may: what each account may do."""
+    """may: each account's permissions."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -319,8 +321,8 @@ async def test_retained_account_keeps_new_bindings() -> None:
     assert google.may == {(shop, "roles/viewer")}
 
 
-class UnansweredAws(FakeAws):
-    """answers: whether it says which key it made."""
+class LostResponseAws(FakeAws):
+    """answers: whether the response with the new key arrives."""
 
     answers = True
 
@@ -332,7 +334,7 @@ class UnansweredAws(FakeAws):
 
 
 async def test_deleted_static_role_leaves_no_orphaned_key() -> None:
-    cloud = UnansweredAws()
+    cloud = LostResponseAws()
     role = {"username": "app", "rotation_period": "1h"}
     root = {"access_key": "AKIAEXAMPLE", "secret_key": "s3cr3t"}
     rig = await mounted_node(AwsEngine(cloud), {"config/root": root, "static-roles/app": role})
@@ -345,7 +347,7 @@ async def test_deleted_static_role_leaves_no_orphaned_key() -> None:
 
 
 async def test_a_scheduled_rotation_is_audited_once_and_only_when_it_succeeds() -> None:
-    cloud, events = UnansweredAws(), list[tuple[str, str, str]]()
+    cloud, events = LostResponseAws(), list[tuple[str, str, str]]()
     role = {"username": "app", "rotation_period": "1h"}
     root = {"access_key": "AKIAEXAMPLE", "secret_key": "s3cr3t"}
     rig = await mounted_node(AwsEngine(cloud), {"config/root": root, "static-roles/app": role})
@@ -363,7 +365,7 @@ async def test_a_scheduled_rotation_is_audited_once_and_only_when_it_succeeds() 
 
 async def test_static_roles_cannot_share_user_key() -> None:
     role = {"username": "app", "rotation_period": "1h"}
-    rig = await mounted_node(AwsEngine(UnansweredAws()), {"static-roles/first": role})
+    rig = await mounted_node(AwsEngine(LostResponseAws()), {"static-roles/first": role})
     with pytest.raises(InvalidArgument, match="delete that one first"):
         await rig.ask("update", "aws/static-roles/second", role)
     await rig.ask("update", "aws/static-roles/first", {"rotation_period": "2h"})

@@ -1,4 +1,4 @@
-"""Backups of single things: what comes back with them, and who may bring it back."""
+"""Backups of single objects: restored contents and required permissions."""
 
 import json
 
@@ -13,7 +13,7 @@ DENIED = {"Effect": "Deny", "Principal": {"AWS": "role/reader"}, "Action": "secr
 
 
 async def token(node: CoreNode, rules: str) -> str:
-    """Of the policy "reader", which has these rules."""
+    """Return a token with the policy "reader", which has these rules."""
     await node.ask("update", "sys/policies/acl/reader", {"policy": rules})
     made = await node.core.handle(node.request("update", "auth/token/create", {"policies": ["reader"]}))
     assert made.auth is not None

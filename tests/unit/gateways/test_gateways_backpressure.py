@@ -1,4 +1,4 @@
-"""Answers that a client does not take off the wire take a bounded share of a node, over the real server."""
+"""Responses that a client does not read use bounded memory on the real server."""
 
 import asyncio
 import ssl
@@ -28,8 +28,8 @@ MIB = 1024 * 1024
 HEADERS, DATA, SETTINGS, END_STREAM, END_HEADERS = 1, 0, 4, 1, 4  # RFC 9113, section 6
 
 
-class Answering:
-    """Answers with so many bytes."""
+class LargeResponseService:
+    """Responds with `size` bytes."""
 
     size = MIB
 
@@ -47,7 +47,7 @@ def field(name: bytes, value: bytes) -> bytes:
 
 
 async def asks_and_never_reads(front: Served, calls: int) -> asyncio.StreamWriter:
-    """A client that leaves the flow-control window as it is."""
+    """A client that never extends the flow-control window."""
     context = ssl.create_default_context(cadata=front.ca.decode())
     context.set_alpn_protocols(["h2"])
     _, writer = await asyncio.open_connection("localhost", front.listener.port, ssl=context)
@@ -69,7 +69,7 @@ async def asks_and_never_reads(front: Served, calls: int) -> asyncio.StreamWrite
 
 
 async def test_grpc_large_responses_are_rejected_under_backpressure(tmp_path: Path) -> None:
-    answering = Answering()
+    answering = LargeResponseService()
     async with (
         asyncio.timeout(60),
         served(tmp_path, methods_of(SERVICE, answering)) as front,
@@ -79,7 +79,7 @@ async def test_grpc_large_responses_are_rejected_under_backpressure(tmp_path: Pa
         ask = channel.unary_unary(PATH)
         silent, refused = [], None
         while refused is None:
-            silent.append(await asks_and_never_reads(front, 5))  # some of which the server's own buffers take
+            silent.append(await asks_and_never_reads(front, 5))  # the server's buffers absorb some of them
             try:
                 await ask(b"")
             except grpc.aio.AioRpcError as error:

@@ -1,4 +1,4 @@
-"""A snapshot that is sent or taken in goes on or ends: nobody holds a node's one place for hours."""
+"""A stalled snapshot stream is aborted, so that it cannot hold the node's only slot."""
 
 import asyncio
 

@@ -47,7 +47,7 @@ invalid_tokens = pytest.mark.parametrize("token", ["", "unknown"])
 
 
 class Lines:
-    """An audit device that keeps its lines."""
+    """An audit device that records its lines."""
 
     name = "lines"
 

@@ -1,4 +1,4 @@
-"""The measure that leases are held against, on runs made up for it: what the integration test asserts can fail."""
+"""The lease expiry bound on synthetic runs, to show that the integration test's assertion can fail."""
 
 from support.lease_bound import SOON_S, Ended, Led, lateness
 

@@ -1,4 +1,4 @@
-"""The checker of histories, held against every order there is."""
+"""The linearizability checker, compared with a brute-force search."""
 
 import itertools
 import math
@@ -48,7 +48,7 @@ def test_checker_classifies_known_histories(history: Sequence[Operation], explai
 
 
 def dumbly(history: Sequence[Operation]) -> bool:
-    """Every order there is."""
+    """Check every possible order by brute force."""
     for order in itertools.permutations(history):
         if any(b.returned_s < a.called_s for a, b in itertools.combinations(order, 2)):
             continue

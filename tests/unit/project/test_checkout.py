@@ -1,5 +1,4 @@
-"""A checkout, where the package `holdfast` is links to the folders at the top: debuggers mean the same files as Python,
-and a checkout without links says what it lacks."""
+"""In a checkout, `holdfast` consists of symlinks: breakpoints still work, and missing symlinks are reported."""
 
 import subprocess
 import sys
@@ -31,7 +30,7 @@ def test_a_breakpoint_that_an_editor_sets_is_hit(tmp_path: Path) -> None:
 
 @pytest.fixture
 def without_links(tmp_path: Path) -> Path:
-    """What `git -c core.symlinks=false clone` makes: files in the place of links."""
+    """Simulate `git -c core.symlinks=false clone`, which creates files instead of symlinks."""
     folder = tmp_path / "src" / "holdfast"
     folder.mkdir(parents=True)
     for entry in (ROOT / "src" / "holdfast").iterdir():

@@ -78,8 +78,10 @@ def test_operations_manual_has_a_heading_for_standard_term(term: str) -> None:
 
 
 def command_lines(page: Path) -> Iterator[tuple[list[str], bool]]:
-    """What a page has `holdfast` or `holdfastd` do, without what belongs to the shell; and whether it is in a block, to
-    be copied: elsewhere a command may be named without its arguments."""
+    """A page's `holdfast` and `holdfastd` commands without shell syntax, and whether each is in a code block.
+
+    Outside a code block, a command may omit its arguments.
+    """
     text = page.read_text()
     blocks = re.findall(r"^\s*```sh\n(.*?)^\s*```", text, re.MULTILINE | re.DOTALL)
     prose = re.sub(r"^\s*```.*?^\s*```", "", text, flags=re.MULTILINE | re.DOTALL)
@@ -97,7 +99,7 @@ def command_lines(page: Path) -> Iterator[tuple[list[str], bool]]:
 
 
 def parse(words: list[str]) -> None:
-    """Have the command read its arguments without doing anything."""
+    """Parse the command's arguments without running it."""
     program, *arguments = words
     command: click.Command = holdfast if program == "holdfast" else holdfastd
     if program == "holdfast":
@@ -120,10 +122,10 @@ def test_every_documented_command_parses(tmp_path: Path, monkeypatch: pytest.Mon
             try:
                 parse(words)
             except (click.exceptions.Exit, click.exceptions.NoArgsIsHelpError):
-                pass  # help was asked for, or a group is named as a whole
+                pass  # help was requested, or only a command group is named
             except click.ClickException as problem:
                 named = isinstance(problem, click.MissingParameter) and not whole
-                if not named and "does not exist" not in problem.format_message():  # a file of the reader's
+                if not named and "does not exist" not in problem.format_message():  # a file that the reader supplies
                     wrong.append(f"{page.name}: {shlex.join(words)}: {problem.format_message()}")
     assert not wrong, "\n".join(wrong)
     assert tried > 150

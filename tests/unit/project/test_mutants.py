@@ -1,4 +1,4 @@
-"""The mutants of tests/mutants stay what they are: each still fits the source, and the tests it names exist."""
+"""Each mutant in tests/mutants still applies to the source, and the tests that it references exist."""
 
 import ast
 import re

@@ -1,4 +1,4 @@
-"""A node says in its log that a certificate ends soon, and that it has ended."""
+"""A node logs expiring and expired certificates, and reloads replaced ones."""
 
 from pathlib import Path
 

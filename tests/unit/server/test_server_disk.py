@@ -1,4 +1,4 @@
-"""What a node does about its disks: it keeps a reserve, tells its leader of its room, and sees its folder go."""
+"""Disk monitoring: the reserve, free space reports to the leader, and a replaced data directory."""
 
 import asyncio
 import os
@@ -21,7 +21,7 @@ NAMES = ("node-1", "node-2", "node-3")
 
 
 class Unsealed(LocalConsensus):
-    """All of its members can lead, and it knows what they have said of their disks."""
+    """A cluster whose members can all lead, with their reported disk status."""
 
     def __init__(self, node_id: str, others: dict[str, LocalConsensus]) -> None:
         super().__init__(node_id, role=Role.FOLLOWER, leader_id=NAMES[0])
@@ -39,7 +39,7 @@ class Unsealed(LocalConsensus):
 
 
 class Disks:
-    """Three nodes, the first of which leads. free: what statvfs says, by the folder's name."""
+    """Three nodes, the first of which leads. free: the statvfs result by directory name."""
 
     def __init__(self, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.free = dict.fromkeys((*NAMES, "audit"), 100)
@@ -100,7 +100,7 @@ def test_writes_stop_while_majority_has_full_disks(on_disks: Run) -> None:
         disks.leader.check()
         disks.free["node-2"] = 99
         await disks.measure()
-        disks.leader.check()  # two of three have room: the cluster can do without one
+        disks.leader.check()  # two of three have space, which is a quorum
         disks.free["node-3"] = 99
         await disks.measure()
         with pytest.raises(NoSpace, match="node-2, node-3"):
@@ -108,7 +108,7 @@ def test_writes_stop_while_majority_has_full_disks(on_disks: Run) -> None:
         disks.free["node-2"] = 105
         await disks.measure()
         with pytest.raises(NoSpace):
-            disks.leader.check()  # a little room is none yet
+            disks.leader.check()  # slightly more space is not enough
         disks.free["node-2"] = 111
         await disks.measure()
         disks.leader.check()
@@ -125,7 +125,7 @@ def test_low_disk_is_polled_faster_and_reported_to_leader(on_disks: Run) -> None
             await disks.watches["node-3"].step()
         assert looks_s == [LOOK_S, LOOK_NEAR_S, LOOK_NEAR_S, LOOK_S]
         with pytest.raises(NoSpace, match="node-2, node-3"):
-            disks.leader.check()  # which has not looked itself
+            disks.leader.check()  # it has not checked its own disk
 
     on_disks(story)
 

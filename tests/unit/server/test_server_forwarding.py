@@ -1,4 +1,4 @@
-"""Requests and responses between nodes arrive as they left."""
+"""Forwarded requests and responses round-trip between nodes."""
 
 import json
 from unittest.mock import AsyncMock

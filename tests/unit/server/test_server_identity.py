@@ -1,4 +1,4 @@
-"""Whose data folder it is."""
+"""The identity record of a data directory."""
 
 from pathlib import Path
 

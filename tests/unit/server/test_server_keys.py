@@ -1,4 +1,4 @@
-"""KeysService over a real core and seal: who may what, on which node, and what is audited of it."""
+"""KeysService with a real core and seal: authorization, forwarding and auditing."""
 
 import pytest
 from support.audit_lines import entry_of
@@ -146,7 +146,7 @@ async def test_only_unauthenticated_clients_are_rate_limited(monkeypatch: pytest
 @pytest.mark.parametrize("verify", [False, True])
 async def test_active_new_shares_are_returned_despite_audit_failure(verify: bool) -> None:
     class Full:
-        """An audit device that takes the request and then nothing more."""
+        """An audit device that fails after the request entry."""
 
         name = "full"
 

@@ -1,4 +1,4 @@
-"""Logs: JSON of one line, from whatever library, and nothing in them that is named like a secret."""
+"""Logs from every library are single-line JSON, with secret fields redacted."""
 
 import io
 import json

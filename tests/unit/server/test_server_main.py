@@ -12,7 +12,7 @@ import holdfast
 
 
 def started(*arguments: str) -> subprocess.CompletedProcess[str]:
-    """For what would make this process one of a node."""
+    """Run `holdfastd` in a subprocess, for commands that would turn this process into a node."""
     return subprocess.run(
         [sys.executable, "-m", "holdfast.server.main", *arguments], capture_output=True, text=True, check=False
     )
@@ -24,7 +24,7 @@ def test_version_flag_prints_only_version() -> None:
 
 
 def test_a_configuration_is_read_without_the_engines() -> None:
-    """Every command of `holdfastd` imports its form. Modules are counted, because time differs."""
+    """Every `holdfastd` command imports the configuration schema. Modules are counted because timings vary."""
     told = "import sys, holdfast.server.config; print(*sys.modules)"
     ran = subprocess.run([sys.executable, "-c", told], capture_output=True, text=True, check=True)
     modules = set(ran.stdout.split())

@@ -1,4 +1,4 @@
-"""Memory that is locked, and freed memory that is overwritten; each in a process of its own."""
+"""Memory locking and overwriting of freed memory, each in a subprocess."""
 
 import asyncio
 import hashlib
@@ -31,7 +31,7 @@ def test_mlock_follows_auto_on_and_off_settings() -> None:
             assert "False" not in run(f"assert lock_memory('{mode}')\n{locked}")
 
 
-def test_mlock_denial_is_tolerated_by_auto_and_fails_on() -> None:
+def test_mlock_denial_is_ignored_in_auto_mode_and_fatal_when_required() -> None:
     drop = (
         "import ctypes\n"
         "resource.setrlimit(resource.RLIMIT_MEMLOCK, (65536, 65536))\n"
@@ -52,7 +52,7 @@ def test_swap_is_detected() -> None:
 
 @pytest.mark.parametrize("size", [32, 64, 200, 450, 900])
 def test_freed_objects_are_overwritten(size: int) -> None:
-    """The second process says when it has freed its object, and again when it has overwritten what was free."""
+    """The subprocess reports after freeing its object, and again after overwriting freed memory."""
     seed = os.urandom(16)
     script = PREPARE + (
         f"import hashlib\nseed = bytes.fromhex('{seed.hex()}')\n"

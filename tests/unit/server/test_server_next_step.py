@@ -1,4 +1,4 @@
-"""What a person is told to do, in each state that a node can be in."""
+"""The next step that is suggested to the operator in each node state."""
 
 import msgspec
 import pytest

@@ -1,4 +1,4 @@
-"""The life of a node from its start to its exit code, in this process: told to stop early, fatal while it stops."""
+"""The node lifecycle in this process: an early stop, and a fatal error during shutdown."""
 
 import asyncio
 from pathlib import Path
@@ -39,7 +39,7 @@ async def test_stop_before_start_shuts_down_cleanly(config: NodeConfig) -> None:
     stopping.set()
     node = Node(config)
     assert await lifecycle._run_to_the_end(node, node.start(), lambda: None, stopping, cache_bytes(config)) == 0
-    Node(config)._held.close()  # the folder is free again
+    Node(config)._held.close()  # the directory lock is released
 
 
 async def test_fatal_error_during_shutdown_skips_graceful_cleanup(config: NodeConfig) -> None:

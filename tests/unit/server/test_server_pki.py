@@ -29,7 +29,7 @@ def load(path: Path) -> x509.Certificate:
 
 
 def handshake(server: ssl.SSLContext, client: ssl.SSLContext, server_hostname: str | None) -> ssl.SSLObject:
-    """Shake hands in memory; the client's side, once both have verified the other. Raises what either raises."""
+    """Run a mutual TLS handshake in memory and return the client side. Raises either side's error."""
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     server_side = server.wrap_bio(to_server, to_client, server_side=True)
     client_side = client.wrap_bio(to_client, to_server, server_hostname=server_hostname)

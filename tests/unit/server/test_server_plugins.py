@@ -1,4 +1,4 @@
-"""Engines that the configuration names: loaded, listed, or refused with the entry named."""
+"""Configured plug-ins are loaded and listed, and an invalid entry is named in the error."""
 
 import pytest
 from support.core_node import CoreNode

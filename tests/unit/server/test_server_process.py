@@ -1,4 +1,4 @@
-"""What strangers' connections can take of a node's open files."""
+"""Process setup: the open file limit, core dumps and data directory ownership."""
 
 import os
 import subprocess

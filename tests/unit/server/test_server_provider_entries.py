@@ -1,4 +1,4 @@
-"""Credentials for unseal providers, read again when node.yaml has changed under the running node."""
+"""Seal provider credentials are reloaded from node.yaml at runtime."""
 
 import os
 from pathlib import Path

@@ -1,5 +1,7 @@
-"""Nodes of the release 4d218e3 and of this build list the members and hand leadership on for one another. The bytes are
-what a node of the release sent and answered."""
+"""Member listing and leadership transfer interoperate with release 4d218e3.
+
+The requests and responses were captured from a node of that release.
+"""
 
 from collections.abc import Mapping
 
@@ -33,7 +35,7 @@ ASKED = Request(
 
 
 class Released(Port):
-    """PeerCalls of a node whose leader is of the release: it knows no actions."""
+    """PeerCalls to a leader that runs the released version, which does not support actions."""
 
     def __init__(self, answers: Mapping[str, bytes]) -> None:
         super().__init__(Switchboard(), "node-2")

@@ -1,4 +1,4 @@
-"""The service of unseal providers over a real core and seal: who may call it, where it runs, what it shows to whom."""
+"""The seal provider service with a real core and seal: authorization, forwarding and status."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable

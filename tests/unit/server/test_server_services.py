@@ -1,4 +1,4 @@
-"""The typed services over the real core, seal and engine: what they answer, what they refuse, and by which name."""
+"""The typed services with a real core, seal and engine: responses, errors and field validation."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""What operators do, asked by path of a node in memory: declared like everything else, and answered as by Vault."""
+"""The operator paths in sys/ on an in-memory node: declarations and Vault-compatible responses."""
 
 import itertools
 import json

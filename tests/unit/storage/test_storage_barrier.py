@@ -1,4 +1,4 @@
-"""The barrier: keys of paths, its bounded memory of them, and what remains when it is closed."""
+"""The barrier: storage keys, the bounded path cache, and closing."""
 
 import os
 

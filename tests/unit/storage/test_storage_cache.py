@@ -1,4 +1,4 @@
-"""What is kept of stored records follows every change of them, also one that comes while a value is worked out."""
+"""The record cache is invalidated by every change, including one during a computation."""
 
 import gc
 import secrets
@@ -95,7 +95,7 @@ async def test_dependencies_are_transitive() -> None:
     async def outer(txn: Transaction) -> list[bytes | None]:
         return [await txn.parsed("shared/a", world.note), await txn.get("shared/b")]
 
-    await world.begin().parsed("shared/a", world.note)  # is kept before the other is made of it
+    await world.begin().parsed("shared/a", world.note)  # cached before its dependent is computed
     assert await world.begin().cached("outer", outer) == [None, None]
     for path in ("shared/a", "shared/b"):
         await world.put(path, b"1")
@@ -140,7 +140,7 @@ async def test_transaction_with_unrelated_write_uses_cache() -> None:
     assert not world.worked_out
     txn.put("shared/a", b"2")
     assert await txn.parsed("shared/a", world.note) == b"2"
-    assert await txn.parsed("shared/c", world.note) is None  # kept from here on
+    assert await txn.parsed("shared/c", world.note) is None  # cached from here on
     world.worked_out.clear()
     assert await world.begin().parsed("shared/c", world.note) is None
     assert not world.worked_out
@@ -227,7 +227,7 @@ async def test_cache_is_bounded_and_tracks_records_while_they_have_dependents() 
 
 
 async def test_unreferenced_records_are_no_longer_tracked() -> None:
-    """Strangers with ever new tokens make a node watch ever new places where there is nothing."""
+    """Otherwise a stream of invalid tokens would make the node track unboundedly many missing records."""
     world = World()
 
     async def unknown(txn: Transaction) -> None:
@@ -238,7 +238,7 @@ async def test_unreferenced_records_are_no_longer_tracked() -> None:
     for number in range(50):
         with pytest.raises(NotFound):
             await world.begin().cached(number, unknown)
-    gc.collect()  # errors and their frames hold each other
+    gc.collect()  # exceptions and their frames form reference cycles
     assert len(world.cache._watches) == 1
 
 

@@ -1,4 +1,4 @@
-"""The envelope: its bytes, and that nothing but the whole of it, at its place, opens."""
+"""The envelope format. Only an intact envelope decrypts, and only under its storage key."""
 
 import os
 

@@ -1,4 +1,4 @@
-"""The state's home: copies, receptions, and an install that a crash at any step leaves as the old state or the new."""
+"""The state directory: checkpoints, transfers and crash-atomic installation."""
 
 import errno
 import shutil
@@ -16,12 +16,12 @@ from holdfast.storage.rocksdb_home import RocksHome
 STEPS = ("closed", "set aside", "renamed", "durable", "opened")
 
 
-class Died(BaseException):
+class SimulatedCrash(BaseException):
     """The process was killed."""
 
 
 def transfer(copy: StateCopy, home: StateHome, *, chunk: int = 1000):
-    """Everything of a copy, received at another home."""
+    """Transfer a whole checkpoint to another state directory."""
     reception = home.receive(checked_files(copy.files))
     offset, size = 0, sum(length for _, length in copy.files)
     while offset < size:
@@ -96,7 +96,7 @@ def test_checkpoint_install_is_crash_atomic(step: str, tmp_path: Path) -> None:
     def on_step(reached: str) -> None:
         if reached == step:
             died.append(reached)
-            raise Died
+            raise SimulatedCrash
 
     one = RocksHome.open(tmp_path / "one" / "state")
     other = RocksHome.open(tmp_path / "other" / "state", on_step=on_step)
@@ -105,7 +105,7 @@ def test_checkpoint_install_is_crash_atomic(step: str, tmp_path: Path) -> None:
     copy = one.copy()
     reception = transfer(copy, other)
     reception.finish()
-    with pytest.raises(Died):
+    with pytest.raises(SimulatedCrash):
         other.install(reception)
     assert died == [step]
     other.close()

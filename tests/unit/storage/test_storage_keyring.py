@@ -1,4 +1,4 @@
-"""The keyring: terms, wrapping, and that it lets go of its keys."""
+"""The keyring: terms, wrapping and key disposal."""
 
 import copy
 import gc

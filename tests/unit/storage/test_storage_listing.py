@@ -1,4 +1,4 @@
-"""Keyless listing: what it finds, and how little it reads for it."""
+"""Listing without encryption keys: results and read cost."""
 
 from collections.abc import Callable, Iterator
 from random import Random
@@ -14,7 +14,7 @@ A, B, C = frame(b"a"), frame(b"b"), frame(b"\xff\xff")
 
 
 class CountingStore(MemoryStore):
-    """Counts the keys it hands out."""
+    """Counts the keys that it returns."""
 
     def __init__(self) -> None:
         super().__init__()

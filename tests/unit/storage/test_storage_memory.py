@@ -1,4 +1,4 @@
-"""The twin's own promises: what a loss of power leaves, and that a failed sync ends it."""
+"""The in-memory store: simulated power loss and sync failure."""
 
 from pathlib import Path
 

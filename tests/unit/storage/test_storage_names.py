@@ -120,6 +120,6 @@ def test_ordinary_and_odd_names_are_accepted(name: str) -> None:
     assert decrypt_segment(CIPHER, b"l", encrypt_segment(CIPHER, b"l", name)) == name
 
 
-def test_different_name_keys_give_unrelated_ciphertexts() -> None:
+def test_segment_does_not_decrypt_under_another_name_key() -> None:
     with pytest.raises(Corruption):
         decrypt_segment(AESSIV(os.urandom(64)), b"s", encrypt_segment(CIPHER, b"s", "db"))

@@ -1,4 +1,4 @@
-"""The RocksDB driver on real files: damage, torn logs, locks, foreign folders. No damage may give a short answer."""
+"""RocksDB on real files: corruption, torn logs, locks and foreign directories. Damage never truncates a result."""
 
 import shutil
 import subprocess
@@ -23,7 +23,7 @@ RECORD = 7 + 12 + 2 * (1 + 1 + 4 + 1 + len(VALUE))
 
 @pytest.fixture
 def cut_off(tmp_path: Path) -> Path:
-    """The folder as a machine leaves it that loses power after a sync: everything still in the log."""
+    """Return the directory as after a power loss that follows a sync, with all data still in the WAL."""
     store = RocksStore.open(tmp_path / "live")
     for n in range(WRITES):
         store.write([(b"k%02da" % n, VALUE), (b"k%02db" % n, VALUE)])
@@ -235,7 +235,7 @@ def test_interrupted_store_creation_is_restarted(tmp_path: Path) -> None:
     RocksStore.open(tmp_path / "store").close()
     for name in ("CURRENT", "IDENTITY"):
         (tmp_path / "store" / name).unlink()
-    log_of(tmp_path / "store").unlink()  # RocksDB makes CURRENT before the first log
+    log_of(tmp_path / "store").unlink()  # RocksDB creates CURRENT before the first log
     assert reopened(tmp_path / "store") == []
 
 
@@ -278,11 +278,11 @@ def test_failed_sync_poisons_store(tmp_path: Path) -> None:
     store = RocksStore.open(tmp_path / "store")
     database = store._database
 
-    class Refusing:
+    class FailingDatabase:
         def flush_wal(self, sync: bool) -> None:
             raise OSError("IO error: No space left on device")
 
-    store._database = Refusing()  # type: ignore[assignment]
+    store._database = FailingDatabase()  # type: ignore[assignment]
     with pytest.raises(StorageFailed, match="No space left"):
         store.sync()
     store._database = database
@@ -338,7 +338,7 @@ def test_scan_upper_bound_outlives_its_buffer(tmp_path: Path) -> None:
 
 
 def test_tables_have_filters_and_small_divided_indexes_also_after_a_restart(tmp_path: Path) -> None:
-    """Without them a read costs what the store is large."""
+    """Without them, the cost of a read grows with the store."""
     folder = b"f" * 150
     for start in range(2):
         store = RocksStore.open(tmp_path / "store")
@@ -356,7 +356,7 @@ def test_tables_have_filters_and_small_divided_indexes_also_after_a_restart(tmp_
 
 
 def at_rest(store: RocksStore) -> bool:
-    """Whether RocksDB's own threads have nothing to write or to remove."""
+    """Return whether RocksDB's background threads are idle."""
     work = ("num-immutable-mem-table", "num-running-flushes", "num-running-compactions", "compaction-pending")
     return not any(store._database.property_int_value(f"rocksdb.{name}") for name in work)
 

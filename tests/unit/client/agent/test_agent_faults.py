@@ -1,4 +1,4 @@
-"""What befalls an agent: the cluster is away, a disk is full, programs leave others behind, files look different."""
+"""The agent under faults: cluster outages, full disks, signals, child processes and file encodings."""
 
 import errno
 import logging
@@ -111,7 +111,7 @@ def test_shell_command_children_are_terminated_with_it(tmp_path: Path) -> None:
     child.stop()
     assert not _runs(pid)
     other = tmp_path / "other"
-    for command_s in (0.5, 5, 50):  # on a busy machine the shell may be ended before it has started anything
+    for command_s in (0.5, 5, 50):  # on a busy machine the shell may be killed before it starts a child
         run_template_command(
             TemplateSettings(destination="x", command=f"sleep 600 & echo $! > {other}; wait", command_s=command_s)
         )
@@ -207,7 +207,7 @@ def test_a_wait_ends_if_its_timeout_expires_while_it_is_interrupted() -> None:
 
 
 def test_signal_is_handled_at_any_point() -> None:
-    """Between any two lines of what waits, a handler tells it to go on."""
+    """A signal handler can wake the waiter between any two of its lines."""
     news = ChangeSignal()
 
     def interrupted(_frame: object, _event: str, _argument: object) -> object:

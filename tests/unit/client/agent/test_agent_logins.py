@@ -1,4 +1,4 @@
-"""What the agent sends to log in, by each method of its configuration. Nothing is sent here."""
+"""The agent's login request for each auto-auth method. Nothing is sent."""
 
 import base64
 import json

@@ -1,4 +1,4 @@
-"""The agent as a proxy: whose token a request gets, which answers are kept and until when, and which node is asked."""
+"""The agent's proxy: token selection, response caching and failover."""
 
 import http.client
 import ipaddress
@@ -54,7 +54,7 @@ def body(found: ProxyResponse) -> Any:
 
 
 class Cluster:
-    """Gives a new lease to whoever asks, and logs everybody in."""
+    """Issues a new lease for every request and accepts every login."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -81,7 +81,7 @@ class Cluster:
         return self.kept.ask(Request(method, f"/v1/{path}", (), json.dumps(data).encode(), by))
 
     def keeps(self, path: str = "db/creds/web", token: str = "own", method: str = "GET") -> bool:
-        """Whether an answer is kept from one request to the next."""
+        """Return whether a response is cached between requests."""
         return [self.ask(path, token, method).age_s for _ in range(2)][1] is not None
 
 
@@ -218,7 +218,7 @@ def test_cache_size_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     assert not cluster.keeps("db/creds/other")
 
 
-# --- over real sockets: a node is played by a listener with a certificate
+# --- over real sockets, with a TLS listener as the node
 
 
 @pytest.fixture(autouse=True)
@@ -227,7 +227,7 @@ def _closed_quickly(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 class Node:
-    """answers: one for each request, the last again and again."""
+    """answers: one response per request; the last one repeats."""
 
     def __init__(self, folder: Path, authority: Authority) -> None:
         held = authority.issue(names=[x509.IPAddress(ipaddress.ip_address("127.0.0.1"))])
@@ -257,8 +257,8 @@ def node(tmp_path: Path, authority: Authority) -> Iterator[Node]:
     made.listener.close()
 
 
-class Asking:
-    """Programs that ask the agent on a socket."""
+class ProxyClient:
+    """A client of the agent's socket."""
 
     def __init__(self, path: Path) -> None:
         self._path = str(path)
@@ -279,7 +279,7 @@ class Asking:
 @contextmanager
 def proxy(
     tmp_path: Path, *addresses: str, ended: Callable[[], None] = lambda: None, **settings: Any
-) -> Iterator[Asking]:
+) -> Iterator[ProxyClient]:
     at = {name: settings.pop(name) for name in ("metrics_only", "needs_header", "quits", "mode") if name in settings}
     patience_s = settings.pop("patience_s", 30.0)
     config = ClientConfig(
@@ -288,7 +288,7 @@ def proxy(
     listening = ListenerSettings(path=str(tmp_path / "sock"), **at)
     made = Proxy(ProxySettings([listening], **settings), config, own=lambda: "own", ended=ended, quits=ended)
     try:
-        yield Asking(tmp_path / "sock")
+        yield ProxyClient(tmp_path / "sock")
     finally:
         made.close()
 
@@ -505,7 +505,7 @@ def test_listener_requires_client_certificates_and_reloads_its_own(tmp_path: Pat
 def test_write_is_not_retried_after_idempotency_window(
     tmp_path: Path, node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """However long calls may take, and while the machine sleeps: the clock of the ages counts that."""
+    """The request's age includes slow calls and the time that the machine is suspended."""
     now = [0.0]
 
     def sleeps(_: float) -> None:

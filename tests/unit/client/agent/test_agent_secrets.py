@@ -1,5 +1,4 @@
-"""What the agent has read holds as long as it holds: leases are renewed, through an outage too, and one template that
-cannot be filled keeps no other waiting."""
+"""The agent renews leases across outages, and a failing template does not block the others."""
 
 import json
 from collections.abc import Callable
@@ -24,7 +23,7 @@ from holdfast.proto.errors import HoldfastError, NotFound, OutcomeUnknown, Overl
 
 
 class Cluster:
-    """Answers by path, and says what it was asked."""
+    """Returns responses by path and records the requests."""
 
     def __init__(self, **answers: Any) -> None:
         self.answers: dict[str, Any] = {"sys/internal/ui/mounts/db": PermissionDenied("no"), **answers}
@@ -150,7 +149,7 @@ def test_failing_template_does_not_block_others(tmp_path: Path) -> None:
             agent._render_all()
     assert (tmp_path / "b").read_text() == "first"
     assert not (tmp_path / "a").exists()
-    assert cluster.count("db/creds") == 1  # what it holds is not given up meanwhile
+    assert cluster.count("db/creds") == 1  # its secrets are retained meanwhile
 
 
 def test_failed_file_write_is_retried(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""The configuration of Vault's agent is taken where it means the same, and refused by name where it does not."""
+"""Vault Agent settings are accepted if they have the same meaning, and otherwise rejected by name."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""Templates mean what they do in consul-template; what is not supported is refused by its name."""
+"""Templates follow consul-template, and unsupported features are rejected by name."""
 
 import os
 from typing import Any

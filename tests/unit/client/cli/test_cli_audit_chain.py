@@ -1,4 +1,4 @@
-"""What `holdfast audit verify` sees in the lines themselves."""
+"""`holdfast audit verify` detects tampering within a line."""
 
 from pathlib import Path
 

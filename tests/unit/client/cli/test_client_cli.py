@@ -1,4 +1,4 @@
-"""The `holdfast` command, run against a fake node over real TLS: what it prints, where, and how it ends."""
+"""The `holdfast` command against a fake node over real TLS: stdout, stderr and exit codes."""
 
 import contextlib
 import getpass
@@ -35,7 +35,7 @@ from holdfast.server import pki
 
 @dataclass
 class Outcome:
-    """How one command ended."""
+    """The result of one command."""
 
     code: int
     out: str
@@ -46,7 +46,7 @@ class Outcome:
 
 
 class Stdin(io.TextIOWrapper):
-    """Standard input with text in it, that is or is not a terminal."""
+    """A fake standard input that can act as a terminal."""
 
     def __init__(self, text: str, *, terminal: bool) -> None:
         super().__init__(io.BytesIO(text.encode()), encoding="utf-8")
@@ -63,7 +63,7 @@ Holdfast = Callable[..., Outcome]
 def command(
     node: FakeNode, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> Holdfast:
-    """Runs `holdfast` in a home of its own, connected to the node."""
+    """Run `holdfast` against the node, with a separate home directory."""
     home = tmp_path / "home"
     home.mkdir()
     base = {"HOLDFAST_ADDR": node.address, "HOLDFAST_CACERT": str(node.ca_file), "HOLDFAST_TOKEN": TOKEN}
@@ -591,7 +591,7 @@ def test_cli_runs_with_closed_standard_streams(closed: str) -> None:
 def test_ctrl_c_exits_by_sigint(tmp_path: Path) -> None:
     os.mkfifo(value := tmp_path / "value")
     command = [sys.executable, "-m", "holdfast.client.cli.main", "kv", "put", "secret/a", f"a=@{value}"]
-    before = signal.signal(signal.SIGINT, signal.default_int_handler)  # one that is ignored would be inherited
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)  # an ignored signal would be inherited
     try:
         process = subprocess.Popen(command, stderr=subprocess.DEVNULL)
     finally:

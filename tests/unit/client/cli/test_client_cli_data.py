@@ -1,4 +1,4 @@
-"""`key=value`, `key=@file`, `key=-`, `@whole.json`: what each becomes, and what is refused."""
+"""Parsing and validation of `key=value`, `key=@file`, `key=-` and `@whole.json`."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""How unseal providers are shown and given on the command line."""
+"""Seal provider arguments and output on the command line."""
 
 from datetime import UTC, datetime, timedelta
 

@@ -1,4 +1,4 @@
-"""What a command line costs before it does anything: the modules that it imports. Counted, because time differs."""
+"""CLI startup cost, measured by imported modules because timings vary."""
 
 import subprocess
 import sys

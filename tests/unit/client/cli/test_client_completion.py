@@ -1,4 +1,4 @@
-"""What a shell is told when a person presses the tab key: names of the node, quoted as they were begun, or nothing."""
+"""Shell completion: commands, paths from the node, quoting and installation."""
 
 import os
 import re
@@ -23,7 +23,7 @@ Completed = Callable[..., list[str]]
 
 @pytest.fixture
 def completed(node: FakeNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Completed:
-    """The names that a shell is given for a line, without their descriptions."""
+    """Return the completions for a line, without their descriptions."""
     monkeypatch.setattr(completers, "CALL_S", 60.0)  # the machine may be busy
     environment = {"HOLDFAST_ADDR": node.address, "HOLDFAST_CACERT": str(node.ca_file), "HOLDFAST_TOKEN": TOKEN}
 

@@ -1,4 +1,4 @@
-"""`holdfast operator drill` asks the configured cluster for its size, and tells the harness nothing else of it."""
+"""`holdfast operator drill` passes only the configured cluster's size to the harness."""
 
 import json
 import threading

@@ -1,4 +1,4 @@
-"""Waiting for a browser that comes back from a provider."""
+"""The local callback server for OIDC browser logins."""
 
 import http.client
 import threading

@@ -1,4 +1,4 @@
-"""What a client does with a login that waits for a second factor."""
+"""The client's handling of logins that require MFA."""
 
 from typing import Any
 

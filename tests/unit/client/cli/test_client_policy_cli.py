@@ -1,4 +1,4 @@
-"""`holdfast policy fmt`: a file is replaced as a whole or left alone, and no server is asked."""
+"""`holdfast policy fmt` works offline and replaces a file atomically."""
 
 import io
 import sys

@@ -1,4 +1,4 @@
-"""`holdfast run`: changes after an outage that was longer than a call waits, signals, and the token's life."""
+"""`holdfast run`: secret changes after a long outage, signal forwarding and token renewal."""
 
 import errno
 import math
@@ -76,7 +76,7 @@ def test_failed_read_after_change_is_retried(
 
 @pytest.fixture
 def _signals() -> Iterator[None]:
-    """What a program's parent handles is this process's own again afterwards."""
+    """Restore this process's signal handlers afterwards."""
     mine = {number: signal.getsignal(number) for number in run.FORWARDED_SIGNALS}
     yield
     for number, handler in mine.items():
@@ -164,7 +164,7 @@ def test_a_signal_that_arrives_while_the_program_starts_reaches_it_once(
 def renewals(
     ttl: int, *answers: int | Exception, uses: int = 0, renewable: bool = True
 ) -> tuple[list[float], list[str]]:
-    """How long it rests between the renewals that are answered so, and what it says."""
+    """Return the delays between renewals and the messages, for the given responses."""
     client, rests, said = mock.Mock(), list[float](), list[str]()
     client.logical.read.return_value.data = {"ttl": ttl, "renewable": renewable, "num_uses": uses}
     client.logical.write.side_effect = [

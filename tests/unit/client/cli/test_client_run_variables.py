@@ -1,4 +1,4 @@
-"""Which variables a program gets of `holdfast run`: no field is lost without a word, nor the way to programs."""
+"""The environment of `holdfast run`: no field silently overwrites another field or PATH."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -62,5 +62,5 @@ def test_error_names_missing_secret_among_several() -> None:
 
 @pytest.mark.parametrize("setting", [{"wrap_ttl_s": "60s"}, {"output_curl": True}])
 def test_run_fails_if_output_setting_would_skip_program(setting: dict[str, Any]) -> None:
-    """Which would end with code 0, without having run."""
+    """The command would otherwise exit with 0 without running the program."""
     assert main.run(["run", "-secret=secret/db", "--", "true"], App(environment={}, settings=setting)) == 1

@@ -1,4 +1,4 @@
-"""The snapshot commands: what they ask before they replace a state, and what is left when something goes wrong."""
+"""The snapshot commands: offline inspection, local errors and cleanup."""
 
 from pathlib import Path
 

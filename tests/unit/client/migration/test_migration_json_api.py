@@ -1,4 +1,4 @@
-"""A source that is busy, away or not what it should be, told from its answers."""
+"""Migration sources that are rate-limited, unavailable or return unexpected responses."""
 
 import threading
 from collections.abc import Iterator
@@ -13,7 +13,7 @@ from holdfast.proto.errors import HoldfastError, PermissionDenied, Unavailable
 
 
 class Scripted(BaseHTTPRequestHandler):
-    """Gives the next of `answers`, the last one again and again: a status, a body, and headers."""
+    """Returns each (status, body, headers) of `answers` in order; the last one repeats."""
 
     protocol_version = "HTTP/1.1"
     answers: ClassVar[list[tuple[int, bytes, dict[str, str]]]] = []
@@ -31,7 +31,7 @@ class Scripted(BaseHTTPRequestHandler):
 
 
 class Waiting:
-    """A clock that only waits move."""
+    """A clock that advances only during waits."""
 
     def __init__(self) -> None:
         self.now, self.waits = 0.0, list[float]()

@@ -1,4 +1,4 @@
-"""A source whose libraries are not installed says which to install, and nothing of them is imported for another one."""
+"""A migration source imports its libraries lazily and names those that are missing."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""The frame of the snapshot import: batches, rejections, accounting, OpenBao's layout, and unusual KV records."""
+"""The snapshot import runner: batches, rejections, accounting, OpenBao's layout, and unusual KV records."""
 
 from collections.abc import Iterator
 from unittest import mock

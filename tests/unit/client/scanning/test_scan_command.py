@@ -1,4 +1,4 @@
-"""`holdfast scan` over files as people have them: encodings, what git ignores, and moving what was found."""
+"""`holdfast scan`: file encodings, gitignore rules and secret extraction."""
 
 import json
 import re

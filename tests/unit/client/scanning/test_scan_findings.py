@@ -1,4 +1,4 @@
-"""What `holdfast scan` takes for a secret, and what not. Values are made here, so that no scanner finds this file."""
+"""Secret detection in `holdfast scan`. Values are generated so that scanners do not flag this file."""
 
 import csv
 import io

@@ -1,4 +1,4 @@
-"""Keys in a real SoftHSM 2, by the transit engine: what works, and what is left after a crash or an outage."""
+"""Transit keys in a real SoftHSM 2, including cleanup after a crash or an outage."""
 
 import asyncio
 import base64
@@ -73,7 +73,7 @@ class Node(CoreNode):
         return await self.ask("update", f"transit/jose/{does}/k", given)
 
     async def work(self) -> None:
-        """What the leader does by itself."""
+        """Run the leader's periodic tasks."""
         periodic = self.periodic_work(self.engine)
         await periodic.step()  # a mount's first period begins
         self.time += self.engine.period_s
@@ -263,8 +263,10 @@ async def test_certificate_with_hsm_key_is_renewed(softhsm: SoftHsm, make: Any) 
 
 
 class Fake:
-    """A module that may be away, or lose the node before it answers. held: labels with the objects there. together: has
-    so many keys be made at once."""
+    """An HSM that can be unavailable, or crash the node before it responds.
+
+    held: its objects by label. together: the number of keys that must be created concurrently.
+    """
 
     def __init__(self) -> None:
         self.held: dict[str, set[bytes]] = {}

@@ -1,4 +1,4 @@
-"""Certificates for the peer network's tests, made once."""
+"""Shared certificates for the peer network tests."""
 
 import inspect
 
@@ -18,7 +18,7 @@ def loop(request: pytest.FixtureRequest) -> str:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
-    """A coroutine runs by `run`, which looks for what it leaves behind; in the kind of loop that it takes as `loop`."""
+    """Run coroutine tests with `run`, which detects leaks, in the event loop that their `loop` argument selects."""
     if not inspect.iscoroutinefunction(pyfuncitem.obj):
         return None
     given = {name: pyfuncitem.funcargs[name] for name in inspect.signature(pyfuncitem.obj).parameters}

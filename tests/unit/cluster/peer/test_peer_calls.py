@@ -1,4 +1,4 @@
-"""Calls between nodes: concurrency, errors by their class, and what the caller may conclude when something breaks."""
+"""Peer calls: concurrency, error propagation, and known or unknown outcomes after failures."""
 
 import asyncio
 import contextlib
@@ -53,7 +53,7 @@ async def pair(certs: Certs, limits: PeerLimits | None = None) -> AsyncIterator[
 
 
 class Hanging:
-    """Calls named `hang` that a node serves, and never answers."""
+    """Serves `hang` calls and never responds."""
 
     def __init__(self, node: Node) -> None:
         self.entered, self.ended = asyncio.Event(), asyncio.Event()
@@ -214,7 +214,7 @@ async def test_peer_lost_before_response_gives_unknown_outcome(certs: Certs, loo
 
 async def test_unsent_call_on_broken_session_raises_unavailable(certs: Certs, loop: str) -> None:
     go = asyncio.Event()
-    # A busy machine must neither fail the dial nor let the kernel give the deaf peer up before it is told to go.
+    # On a busy machine, the dial must not fail and the kernel must not drop the unresponsive peer early.
     limits = patient(connect_timeout_s=LONG_S, user_timeout_ms=int(LONG_S * 1000))
 
     async def deaf(peer: Stranger) -> None:

@@ -1,4 +1,4 @@
-"""Raft's links: messages in order, sessions that come back, the newest session counts, limits, and a clean end."""
+"""Raft links: message ordering, reconnection, session replacement, limits and shutdown."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""Calls of another cluster's nodes: who is trusted with them, and that they reach nothing else."""
+"""Calls from remote clusters: trust, and isolation from other peer methods."""
 
 import asyncio
 import shutil
@@ -21,7 +21,7 @@ async def echo(caller: str, payload: bytes) -> bytes:
 
 @asynccontextmanager
 async def two_clusters(certs: Certs) -> AsyncIterator[tuple[Node, Node, RemoteCluster]]:
-    """node-1 of one cluster, node-2 of another, and the way from the second to the first."""
+    """node-1 of one cluster, node-2 of another, and a client from the second to the first."""
     ours, theirs = (certs.good / "ca.crt").read_text(), certs.foreign / "ca.crt"
     foreign = PeerTls(certs.foreign / "node-2.crt", certs.foreign / "node-2.key", theirs)
     async with node(certs, "node-1") as here, node(certs, "node-2", tls=foreign) as there:

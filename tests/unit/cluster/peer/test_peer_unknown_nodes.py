@@ -1,4 +1,4 @@
-"""The peer port and those who have no business there: nothing they do has an effect, beyond a line in the log."""
+"""The peer port rejects and logs untrusted clients and malformed input."""
 
 import asyncio
 import contextlib
@@ -133,13 +133,13 @@ async def test_another_protocol_is_rejected(certs: Certs, alpn: str | None) -> N
 
 
 def test_plain_tcp_connection_is_closed(certs: Certs, loop: str) -> None:
-    class Opened:
+    class PicklePayload:
         def __reduce__(self) -> tuple[object, ...]:
             return (Path.touch, (marker,))
 
     marker = certs.good.parent / "code-ran"
     pickled = zlib.compress(pickle.dumps("readonly"))
-    harmful = pickle.dumps(Opened())
+    harmful = pickle.dumps(PicklePayload())
     garbage = [
         b"GET / HTTP/1.1\r\n\r\n", b"\x00" * 64, b"\xff" * 4096, pickle.dumps("readonly"), pickled,
         len(pickled).to_bytes(4, "little") + pickled, len(pickled).to_bytes(4, "big") + pickled,

@@ -1,5 +1,4 @@
-"""Coroutines run in virtual time here: however busy the machine is, no node is short of processor time, loses its
-leadership and fails a test that is about something else."""
+"""These coroutines run in virtual time, so that CPU starvation cannot cause an election and fail an unrelated test."""
 
 import inspect
 

@@ -1,4 +1,4 @@
-"""Autopilot: who is healthy, who may vote, and who is removed, in the machine alone and in a leader."""
+"""Autopilot: member health, learner promotion and dead server cleanup, in isolation and on a leader."""
 
 import dataclasses
 
@@ -17,7 +17,7 @@ DAY_S = 86_400.0
 def views(
     living: str, dead: str = "", *, learners: str = "", heard_s: float = 1000.0, now_s: float = 1000.0
 ) -> dict[str, ServerView]:
-    """Members by letter: those that live were heard now, the dead at `heard_s`."""
+    """Return members by letter. Live ones were last in contact now, dead ones at `heard_s`."""
     alive = {name: ServerView(name not in learners, connected=True, contact_s=now_s, last_index=50) for name in living}
     gone = {name: ServerView(name not in learners, connected=False, contact_s=heard_s, last_index=50) for name in dead}
     return alive | gone
@@ -124,7 +124,7 @@ def test_invalid_configuration_is_rejected(change: dict[str, object], field: str
 
 
 def elect(node: Alone) -> None:
-    """Win an election with everybody's vote."""
+    """Win an election unanimously."""
     peers = sorted(node.links.up)
     node.advance(2.0)
     asked = node.take(PreVote)[-1]
@@ -138,7 +138,7 @@ def elect(node: Alone) -> None:
 
 
 def live(node: Alone, seconds: float) -> None:
-    """Time passes; whoever is connected acknowledges what it was sent."""
+    """Advance time while connected members acknowledge their messages."""
     for _ in range(round(seconds / 0.1)):
         node.advance(0.1)
         latest = {to: sent for to, sent in node.links.sent if isinstance(sent, Append)}

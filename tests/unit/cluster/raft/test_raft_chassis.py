@@ -1,4 +1,4 @@
-"""The chassis: the right pysyncobj, opened without a thread, socket, pipe or file, its unsafe doors shut."""
+"""The pysyncobj base class: version check, no threads or file descriptors, and disabled unsafe methods."""
 
 import os
 import threading

@@ -1,4 +1,4 @@
-"""What consensus leaves undone while there is no need for it, and what still comes in time."""
+"""Raft avoids unnecessary messages and ticks without delaying commits or reads."""
 
 import pytest
 from support.raft_machine import Alone, put
@@ -70,7 +70,7 @@ def test_idle_leader_sends_fewer_heartbeats() -> None:
 
     next_in_s()
     assert next_in_s() == 0.1
-    node.machine.current()  # a read rests on the lease
+    node.machine.current()  # a read relies on the lease
     assert [next_in_s(), next_in_s()] == [0.06, 0.1]
     node.propose(put(b"k", b"v"))
     assert round(leadership.heartbeat_due_s - node.now_s, 3) == 0.06

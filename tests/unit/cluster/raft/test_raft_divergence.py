@@ -1,4 +1,4 @@
-"""The divergence alarm: what is compared, who stops, and what reading the records again finds."""
+"""Divergence detection: digest comparison, stopping diverged nodes, and scrubbing."""
 
 import pytest
 from support.memory_store import MemoryStore
@@ -148,7 +148,7 @@ def test_node_restarts_after_stop_without_divergence() -> None:
 
 
 def go_on(node: Alone, seconds: float = 1.1) -> Append:
-    """The leader goes on, with b; its latest message to b."""
+    """Advance the leader with b, and return its latest message to b."""
     for _ in range(int(seconds / 0.1)):
         node.advance(0.1)
         node.acknowledge("b")
@@ -210,7 +210,7 @@ def test_recent_digests_are_retained() -> None:
     assert machine.digest_at(10) is None
 
 
-# Reading the records again
+# Scrubbing
 
 
 def filled(count: int, size: int = 100) -> tuple[MemoryStore, StateMachine]:

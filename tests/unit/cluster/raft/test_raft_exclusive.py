@@ -1,4 +1,4 @@
-"""Exclusive use of the log: who waits, for how long, and what a change of leader does. Virtual time."""
+"""Exclusive access to the log: waiting, timeouts and leader changes. Virtual time."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""The journal: what survives a loss of power, what is refused at load, one write for each sync."""
+"""The Raft journal: durability after power loss, validation at load, and one write per sync."""
 
 from collections.abc import Sequence
 

@@ -1,4 +1,4 @@
-"""The leader lease: what voters keep to, and when a leader reads without asking them."""
+"""The leader lease: vote holds, and reads without a quorum round."""
 
 import msgspec
 from support.raft_machine import Alone, put
@@ -26,7 +26,7 @@ HELD_S = Timing().election_min_s
 
 
 def leader() -> Alone:
-    """A leader on whom b can count, and the other way round."""
+    """Return a leader that is in contact with b."""
     node = Alone()
     node.lead()
     node.advance(0.04)
@@ -36,7 +36,7 @@ def leader() -> Alone:
 
 
 def votes(node: Alone) -> list[bool]:
-    """What a candidate of a much later term gets: pre-vote and vote."""
+    """Return the pre-vote and vote results for a candidate with a much later term."""
     node.hear("c", PreVote(99, 99, 98))
     node.hear("c", Vote(99, 99, 98, transfer=False))
     return [reply.granted for reply in (*node.take(PreVoteReply), *node.take(VoteReply))]

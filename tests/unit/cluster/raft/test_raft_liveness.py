@@ -1,4 +1,4 @@
-"""Directed tests of what keeps a cluster at work, and truthful, when disks, networks and processes are slow or stop."""
+"""Raft liveness and accurate status with slow or stalled disks, networks and processes."""
 
 import asyncio
 import random
@@ -46,7 +46,7 @@ WAIT_S = 20.0
 
 
 def follower() -> Alone:
-    """A follower of b that has all of its log, and knows itself to be in contact."""
+    """Return a follower of b that is up to date and in contact."""
     node = Alone()
     heartbeat(node)
     node.prove_contact()
@@ -55,12 +55,12 @@ def follower() -> Alone:
 
 
 def heartbeat(node: Alone) -> None:
-    """One of b's, of term 1."""
+    """A heartbeat from b in term 1."""
     node.append([], previous=node.machine.log.last, term=1, commit=1)
 
 
 def candidate() -> Alone:
-    """A candidate whose requests for votes have left and are not answered."""
+    """Return a candidate whose vote requests are pending."""
     node = Alone()
     node.advance(2.0)
     asked = node.take(PreVote, "b")[-1]
@@ -69,7 +69,7 @@ def candidate() -> Alone:
     return node
 
 
-# Reads over distance
+# Reads with high latency
 
 
 def test_read_index_response_after_retry_interval_is_accepted() -> None:
@@ -134,7 +134,7 @@ def test_abandoned_reads_are_released_while_leaderless() -> None:
     assert node.machine.barriers.held == 0
 
 
-# Contact that is what it says
+# Accuracy of the last contact
 
 
 def test_heartbeats_buffered_during_pause_do_not_count_as_contact() -> None:
@@ -185,7 +185,7 @@ def test_new_leader_contact_time_is_vote_request_time() -> None:
     node.hear("b", VoteReply(node.machine.term, granted=True))
     assert node.machine.role is Role.LEADER
     assert node.machine.quorum_contact_age_s() == pytest.approx(0.2)
-    # It has the usual time for its first round all the same.
+    # It still gets the usual time for its first round.
     node.advance(0.2)
     assert node.machine.role is Role.LEADER
     node.advance(0.2)
@@ -520,7 +520,7 @@ def test_stop_does_not_wait_for_a_hung_disk_forever() -> None:
         with pytest.raises(OutcomeUnknown):
             await write
 
-    asyncio.run(main())  # with the thread that a disk hangs in
+    asyncio.run(main())  # with the thread that is blocked on the disk
 
 
 def test_cpu_starved_leader_keeps_leadership() -> None:
@@ -529,6 +529,6 @@ def test_cpu_starved_leader_keeps_leadership() -> None:
     node.lead()
     node.advance(timing.election_max_s)
     assert node.machine.role is Role.LEADER
-    assert not node.machine.current()  # it answers no read until it has heard the others again
+    assert not node.machine.current()  # it serves no read until it regains contact
     node.advance(timing.step_down_s)
     assert node.machine.role is Role.FOLLOWER

@@ -1,4 +1,4 @@
-"""What a node with a new log may say in elections: it may be founding a cluster, or its disk was replaced."""
+"""Voting rules for a node with a new log, which is either bootstrapping or has a replaced disk."""
 
 from msgspec import structs
 from structlog.testing import capture_logs
@@ -12,10 +12,10 @@ from holdfast.cluster.raft.vote_rules import may_campaign, may_vote
 
 
 def fresh(cluster: str = "abc") -> Alone:
-    """A node whose log is new, and which has waited for a leader in vain. What it sent is forgotten."""
+    """Return a node with a new log whose election timeout has passed. Its sent messages are discarded."""
     node = Alone(cluster, fresh=True)
     node.advance(2.0)
-    node.advance(0.1)  # past the moment in which it looks as if it had been stopped
+    node.advance(0.1)  # past the period in which it appears to have been paused
     node.links.sent.clear()
     return node
 
@@ -153,7 +153,7 @@ def test_rolled_back_disk_does_not_vote_until_it_has_acknowledged_entries() -> N
 
 
 def test_rolled_back_disk_votes_after_entry_from_later_leader() -> None:
-    """Who holds all that was committed; what else the disk had acknowledged may be gone for good."""
+    """A later leader has all committed entries. Others that the disk acknowledged may be permanently lost."""
     node = Alone()
     first = node.machine.log.last
     node.hear("b", Append(3, 9, 3, first.digest, 1, 2, 0, 0, acknowledged_before_loss=9))
@@ -181,7 +181,7 @@ def test_node_with_empty_log_does_not_vote() -> None:
 
 
 def test_learner_log_is_complete_before_promotion() -> None:
-    """It is promoted when it holds what is committed, which is the leader's no-op at least."""
+    """Promotion requires all committed entries, which include at least the leader's no-op."""
     node = Alone("bc", node_id="a", fresh=True)
     payload = membership.encode(membership.initial([*members("bc"), member("a", voter=False)]))
     first = follow(Position(), term=0, cluster_time_ms=0, kind=Kind.MEMBERSHIP, payload=payload)

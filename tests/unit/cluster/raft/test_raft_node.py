@@ -1,4 +1,4 @@
-"""RaftNodes driven by asyncio: one alone, three over in-process links, and everything that ends a wait."""
+"""RaftNode on asyncio: a single node, three nodes over in-process links, and the release of waiters."""
 
 import asyncio
 import random
@@ -228,7 +228,7 @@ async def test_a_node_joins_as_a_learner_is_promoted_and_can_be_removed() -> Non
 
 
 async def reached(leader: RaftNode) -> None:
-    """Wait until a new leader has been answered by everybody: before that, it lets no voter go."""
+    """Wait until all members have responded to a new leader. Until then it rejects voter removals."""
     await until(lambda: all(peer.match_index >= leader.status().commit_index > 0 for peer in leader.status().peers))
 
 
@@ -278,7 +278,7 @@ async def test_a_leader_removes_itself_and_steps_down() -> None:
         leader = await cluster.leader()
         await reached(leader)
         gone = leader.status().node_id
-        await until(lambda: all(peer.match_index > 1 for peer in leader.status().peers))  # else it is refused
+        await until(lambda: all(peer.match_index > 1 for peer in leader.status().peers))  # otherwise it is rejected
         await leader.remove_member(gone, timeout_s=WAIT_S)
         others = [node for node in cluster.nodes.values() if node is not leader]
         await until(lambda: any(node.status().ready for node in others))
@@ -439,7 +439,7 @@ def test_a_transfer_that_may_still_happen_has_an_unknown_outcome() -> None:
 def test_cpu_starved_node_drains_sockets_before_tick(
     run_loop: Callable[[Coroutine[Any, Any, None]], None],
 ) -> None:
-    """Its heartbeat and whatever else it owes go before the work of requests until then."""
+    """Heartbeats and other overdue work take priority over requests until the node has ticked."""
 
     async def main() -> None:
         now_s, story = 0.0, []
@@ -477,7 +477,7 @@ def test_cpu_starved_node_drains_sockets_before_tick(
 
 
 async def test_requests_do_not_wait_for_idle_tick(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As while a vote is on its way to a slow disk: the election is over its time, and no tick gets on with it."""
+    """As while a vote is syncing to a slow disk: the election is overdue, but no tick can advance it."""
     now_s = 10.0
     node = RaftNode(
         member=member("a"),

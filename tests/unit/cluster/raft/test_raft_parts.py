@@ -1,4 +1,4 @@
-"""The small parts of consensus, each by itself: entries, messages, progress, proposals, reads, elections, quorums."""
+"""Raft components in isolation: entries, messages, progress, proposals, reads, elections and quorums."""
 
 import msgspec
 import pytest

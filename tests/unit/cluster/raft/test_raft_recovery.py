@@ -1,4 +1,4 @@
-"""A quorum that is lost for good: the comparison of survivors, and the one write that makes a new membership."""
+"""Recovery from permanent quorum loss: comparing survivors and writing the new membership atomically."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -205,7 +205,7 @@ def test_recovery_count_is_limited() -> None:
         recover(disk.journal, member=member("d"), term=50, recovery_id=FIRST)
 
 
-class Dying(MemoryStore):
+class CrashingStore(MemoryStore):
     """A store whose process dies at the n-th change: before a write, after it, or in the sync."""
 
     steps = 10**9
@@ -229,7 +229,7 @@ class Dying(MemoryStore):
 @pytest.mark.parametrize("kept", [0, 1])
 @pytest.mark.parametrize("steps", range(5))
 def test_recovery_is_crash_atomic(steps: int, kept: int) -> None:
-    store = Dying()
+    store = CrashingStore()
     journal = Journal(store, initial=membership.initial(members("abcde")))
     for entry in (*entries_of(journal.last, put(b"k", b"v"), put(b"k", b"w"), term=3),):
         journal.append(entry)

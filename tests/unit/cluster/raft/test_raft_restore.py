@@ -1,4 +1,4 @@
-"""The entry that replaces the state: carried out alike on every node, by a log that goes on as ever."""
+"""A restore entry replaces the state identically on every node, and the log continues."""
 
 import asyncio
 import hashlib
@@ -115,7 +115,7 @@ async def test_node_without_snapshot_fetches_it_and_continues() -> None:
     async with healthy() as cluster:
         leader = await filled(cluster)
         without = next(node for node in cluster.nodes.values() if node is not leader)
-        wanted: list[bytes] = []  # should it be elected, it hands over to one that has the content
+        wanted: list[bytes] = []  # if elected, it transfers leadership to a node that has the content
         without.on_content_wanted = wanted.append
         for node in cluster.nodes.values():
             if node is not without:
@@ -218,8 +218,8 @@ async def _has(node: RaftNode, key: bytes, value: bytes) -> bool:
 STEPS = ["closed", "set aside", "renamed", "durable", "opened"]
 
 
-class Died(Exception):
-    """The process ended here."""
+class SimulatedCrash(Exception):
+    """A simulated process crash."""
 
 
 def log_of(*kinds: tuple[Kind, bytes]) -> list[Entry]:
@@ -242,7 +242,7 @@ def staged(home: StateHome) -> object:
 def test_restore_is_crash_atomic(tmp_path: Path, step: str) -> None:
     def dies(now: str) -> None:
         if now == step:
-            raise Died
+            raise SimulatedCrash
 
     batch = Batch(puts=(Put(SEAL, b"now"), Put(b"s1", b"now"), Put(b"s2", b"now")))
     first, exchange = log_of(
@@ -255,7 +255,7 @@ def test_restore_is_crash_atomic(tmp_path: Path, step: str) -> None:
     machine.sync()
     content = staged(home)
     if step:
-        with pytest.raises(Died):
+        with pytest.raises(SimulatedCrash):
             restore.exchange(content, machine=machine, home=home, entry=exchange)  # type: ignore[arg-type]
     home.close()
     again = RocksHome.open(tmp_path / "state")

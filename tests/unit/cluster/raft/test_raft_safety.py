@@ -1,4 +1,4 @@
-"""Directed tests, one for each step of pysyncobj that is overridden for safety's sake."""
+"""Raft safety: a directed test for each step of pysyncobj that is overridden."""
 
 import pytest
 from support.raft_machine import Alone, entries_of, member, members, noop, put, raises
@@ -115,7 +115,7 @@ def test_a_conflict_skips_the_whole_term_but_nothing_committed() -> None:
 
 
 def test_append_below_log_base_counts_as_committed() -> None:
-    """Everything below the base is committed, so every leader has it: there is nothing to compare or to take."""
+    """Entries below the base are committed, so every leader has them and they need no comparison."""
     node = follower_with(4, commit=5)
     entries = [node.machine.log.entry(index) for index in range(1, 6)]
     node.machine.machine.sync()
@@ -254,7 +254,7 @@ def test_acknowledgement_of_unsent_entry_is_malformed() -> None:
     node.become_leader()
     with pytest.raises(MalformedMessage):
         node.hear("b", AppendReply(node.machine.term, True, 99, 0, 0, True))
-    with pytest.raises(MalformedMessage):  # a round to come would confirm reads that nobody confirmed
+    with pytest.raises(MalformedMessage):  # a future round would confirm reads without a quorum
         node.hear("b", AppendReply(node.machine.term, True, 1, 0, 10**15, True))
 
 
@@ -317,7 +317,7 @@ def test_member_that_lost_entries_is_refilled_after_voting_is_suspended() -> Non
 
 
 def test_reordered_heartbeat_is_not_treated_as_disk_loss() -> None:
-    """The links keep the order within a session; that a member is written off must not rest on it."""
+    """Links preserve order within a session, but the detection of a lost disk must not rely on that."""
     node = follower_with(3)
     node.lead()
     assert node.machine.leadership is not None
@@ -416,7 +416,7 @@ def test_a_pre_vote_changes_nothing_and_a_rejection_carries_the_term() -> None:
 
 
 def test_pre_vote_rejection_reveals_unknown_members() -> None:
-    """The leader may have joined while this node was away; until it knows the leader, it refuses its sessions."""
+    """The leader may have joined while this node was offline. The node rejects its sessions until it learns of it."""
     node = Alone()
     node.advance(2.0)
     asked = node.take(PreVote, "b")[-1].term
@@ -441,7 +441,7 @@ def test_learner_requests_membership_but_never_campaigns() -> None:
 
 
 def test_leaderless_node_follows_leader_missing_from_its_log() -> None:
-    """All members that it knew may have been replaced while it was away."""
+    """All members that it knew may have been replaced while it was offline."""
     node = Alone()
     node.advance(2.0)
     contacts = tuple((name, f"{name}.test:8201") for name in "ade")
@@ -793,7 +793,7 @@ def test_preconditions_see_earlier_batches_of_same_entry_and_chunk() -> None:
 
 
 def test_cluster_time_is_time_spent_leading_and_continues_from_the_log() -> None:
-    """It says for how long a request is remembered. Time without a leader and a node's own clock do not count."""
+    """Cluster time determines when request IDs expire. It excludes leaderless time and ignores local clocks."""
     node = follower_with(0)
     first = node.machine.log.last
     node.append(entries_of(first, BATCHES[0], term=1, time_ms=90_000), previous=first, term=1)
@@ -845,7 +845,7 @@ def test_the_terms_no_op_guards_membership_even_when_the_change_before_is_commit
 def test_voter_removal_is_rejected_if_quorum_needs_unreached_voter() -> None:
     node = Alone()
     node.become_leader()
-    node.acknowledge("b")  # and not c, whose disk may be a new one: it answers that it has nothing
+    node.acknowledge("b")  # not c, whose disk may be new: it reports an empty log
     node.advance(0.05)
     asked = node.take(Append, "c")[-1]
     node.hear("c", AppendReply(node.machine.term, False, 1, asked.prev_index, asked.round, True))
@@ -855,7 +855,7 @@ def test_voter_removal_is_rejected_if_quorum_needs_unreached_voter() -> None:
         assert isinstance(error, FailedPrecondition)
         assert "need c " in str(error)
     assert node.machine.log.configurations.voters == ("a", "b", "c")
-    node.machine.change_members(lambda c: c.without("c"), lambda _: None)  # the others can do without
+    node.machine.change_members(lambda c: c.without("c"), lambda _: None)  # the others form a quorum without it
 
 
 @pytest.mark.parametrize("silent", [False, True], ids=["its session ended", "it is not heard"])

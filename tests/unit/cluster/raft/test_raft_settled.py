@@ -1,5 +1,4 @@
-"""A batch may leave out preconditions on records that nothing on its way to the state writes. Each way of being on the
-way counts, and only those."""
+"""Tracking of pending writes. A batch may omit preconditions only on records that have no pending write."""
 
 from collections.abc import Sequence
 
@@ -59,7 +58,7 @@ def test_all_keys_are_pending_until_leader_applies_no_op() -> None:
     node = Alone()
     assert node.machine.stable_position([OTHER]) is None
     node.become_leader()
-    assert node.machine.stable_position([OTHER]) is None  # an entry of another leader may be on its way
+    assert node.machine.stable_position([OTHER]) is None  # another leader's entry may be pending
     node.acknowledge("b")
     assert node.machine.stable_position([OTHER]) is not None
 

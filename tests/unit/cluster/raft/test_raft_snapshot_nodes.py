@@ -1,5 +1,4 @@
-"""Snapshots between RaftNodes over in-process links: members that were away for long, that join late, that die while
-they receive, and leaders that change in the middle of a transfer."""
+"""Snapshot transfer between RaftNodes: lagging and new members, receiver crashes and leader changes."""
 
 import asyncio
 from contextlib import AbstractAsyncContextManager
@@ -23,7 +22,7 @@ def small_log(timing: Timing = QUICK, limits: Limits = SMALL) -> AbstractAsyncCo
 
 
 async def one_away(cluster: LoopCluster) -> str:
-    """Kill a follower and write until the log no longer reaches back to it."""
+    """Kill a follower and write until the entries that it needs are compacted."""
     leader = await cluster.leader()
     away = next(name for name, node in cluster.nodes.items() if node is not leader)
     await cluster.kill(away)

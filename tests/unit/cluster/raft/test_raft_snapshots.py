@@ -1,4 +1,4 @@
-"""Snapshots, one machine alone: what a receiver accepts, what a snapshot may move, and what a sender sends when."""
+"""Raft snapshots on a single node: receiving, installing and sending."""
 
 import hashlib
 from dataclasses import replace
@@ -174,7 +174,7 @@ def test_snapshot_covered_by_log_only_advances_commit_index() -> None:
 
 
 def test_snapshot_does_not_commit_unmatched_log_tail() -> None:
-    """B3: the log is as long as the snapshot, but of another leader."""
+    """The log is as long as the snapshot, but comes from another leader."""
     node = Alone()
     leader = Leader(node)
     other = [leader.log[0], noop(leader.log[0], term=2)]
@@ -200,7 +200,7 @@ def test_same_position_with_another_digest_is_divergence() -> None:
 
 
 def test_node_with_failed_disk_stops_acknowledging_chunks() -> None:
-    """The worker reports both at once when a disk that hung goes on."""
+    """The worker reports both together when a hung disk recovers."""
     node = Alone(auto_sync=False)
     leader = Leader(node)
     leader.offer()
@@ -343,16 +343,16 @@ def test_restart_during_install_finds_old_or_new_state(*, exchanged: bool) -> No
     leader = Leader(node)
     step = "after" if exchanged else "before"
 
-    class Died(BaseException):
+    class SimulatedCrash(BaseException):
         pass
 
     def die(reached: str) -> None:
         if reached == step:
-            raise Died
+            raise SimulatedCrash
 
     node.home.on_step = die
     leader.offer()
-    with pytest.raises(Died):
+    with pytest.raises(SimulatedCrash):
         leader.send()
     again = node.restarted()
     assert again.machine.log.announced is None
@@ -398,7 +398,7 @@ SENDING = Limits(log_tail=2, trim_step=2, log_lag=4, snapshot_chunk_bytes=200, s
 
 
 def sending() -> Alone:
-    """A leader, "a", whose log no longer reaches back to what c needs."""
+    """Return a leader, "a", that has compacted the entries that c needs."""
     node = Alone(limits=SENDING)
     node.lead()
     for _ in range(30):
@@ -412,7 +412,7 @@ def sending() -> Alone:
 
 
 def need(node: Alone) -> None:
-    """c answers that its log is empty but for its first entry."""
+    """Have c report that its log has only the first entry."""
     leadership = node.machine.leadership
     assert leadership is not None
     node.hear("c", AppendReply(node.machine.term, False, 2, node.machine.log.last_index, leadership._round, True))
@@ -420,7 +420,7 @@ def need(node: Alone) -> None:
 
 
 def keep_contact(node: Alone, seconds: float) -> None:
-    """Time passes in which b acknowledges."""
+    """Advance time while b acknowledges."""
     node.now_s += seconds
     node.acknowledge("b")
 
@@ -539,8 +539,8 @@ def test_log_is_retained_for_receiver_until_it_leaves() -> None:
     assert node.machine.log.base.index > offer.at.index
 
 
-class Taking:
-    """A member of `sending()` that takes snapshots, or only answers offers."""
+class FakeReceiver:
+    """A member of `sending()` that receives snapshots, or only responds to offers."""
 
     def __init__(self, node: Alone, name: str = "c", *, stuck: bool = False) -> None:
         self.node = node
@@ -550,7 +550,7 @@ class Taking:
         self.offers: list[SnapshotOffer] = []
 
     def answer(self, *, chunks: int = 1000) -> None:
-        """Say that a snapshot is needed, answer offers, and take so many chunks."""
+        """Request a snapshot, respond to offers, and receive the given number of chunks."""
         node = self.node
         for message in node.take(Append, self.name)[-1:]:
             node.hear(self.name, AppendReply(message.term, False, 2, message.prev_index, message.round, True))
@@ -577,7 +577,7 @@ class Taking:
 def test_the_log_keeps_its_limits_while_a_member_is_sent_a_snapshot(stuck: bool) -> None:
     node = sending()
     need(node)
-    member = Taking(node, stuck=stuck)
+    member = FakeReceiver(node, stuck=stuck)
     log = node.machine.log
     for n in range(300):
         node.propose(put(b"k%d" % (n % 12), b"v"))
@@ -588,10 +588,10 @@ def test_the_log_keeps_its_limits_while_a_member_is_sent_a_snapshot(stuck: bool)
 
 
 def test_offer_response_does_not_count_as_progress_or_pin_snapshot() -> None:
-    """The copy takes up disk, and the log is kept for it."""
+    """The snapshot uses disk space and prevents log compaction."""
     node = sending()
     need(node)
-    member = Taking(node, stuck=True)
+    member = FakeReceiver(node, stuck=True)
     for _ in range(450):
         keep_contact(node, 0.05)
         member.answer()
@@ -601,7 +601,7 @@ def test_offer_response_does_not_count_as_progress_or_pin_snapshot() -> None:
 def test_snapshot_is_retained_during_verification() -> None:
     node = sending()
     need(node)
-    member = Taking(node)
+    member = FakeReceiver(node)
     for _ in range(600):
         keep_contact(node, 0.05)
         member.answer()
@@ -615,7 +615,7 @@ def test_snapshot_rate_limit_is_lifted_near_log_retention_limit() -> None:
     assert sender is not None
     sender._timing = replace(sender._timing, snapshot_bytes_per_s=1)
     need(node)
-    member = Taking(node)
+    member = FakeReceiver(node)
     for _ in range(20):
         keep_contact(node, 0.05)
         member.answer()
@@ -640,7 +640,7 @@ def test_snapshot_transfers_are_queued_with_voters_first() -> None:
         node.links.up.add(name)
         node.transport.connected(name)
     node.transport.disconnected("c")
-    taking = {name: Taking(node, name, stuck=name == "d") for name in names}
+    taking = {name: FakeReceiver(node, name, stuck=name == "d") for name in names}
     first: list[str] = []
     for _ in range(400):
         keep_contact(node, 0.05)

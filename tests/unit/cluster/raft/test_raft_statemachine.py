@@ -16,7 +16,7 @@ from holdfast.storage.batch import Batch, Change, Precondition, Put, Record, Rep
 
 
 class CountingStore(MemoryStore):
-    """Counts its writes, and notes where scans begin."""
+    """Counts its writes and records where scans begin."""
 
     writes = 0
 
@@ -88,7 +88,7 @@ def test_request_id_expires_after_idempotency_window() -> None:
     assert machine.duplicate_of(b"r") == b"response to r"
     late = entries_of(edge[-1], put(b"k", b"3", request=b"r"), term=1, time_ms=1001 + REQUEST_WINDOW_MS)
     assert machine.apply(late).outcomes == [[Applied(3)]]
-    # The old record's place in the order of time goes; the renewed record stays.
+    # The old record's expiry index entry is removed; the renewed record stays.
     after = entries_of(late[-1], put(b"x", b"y"), term=1, time_ms=1002 + REQUEST_WINDOW_MS)
     machine.apply(after)
     assert machine.duplicate_of(b"r") == b"response to r"
@@ -176,7 +176,7 @@ def test_paginated_scan_returns_exactly_all_records() -> None:
     batches = [put(b"s%d" % n, b"v", request=b"r%d" % n) for n in range(5)] + [put(b"l", b"x" * SCAN_BYTES_MAX)]
     machine.apply(entries_of(machine.applied, *batches, term=1))
     whole = machine.scan(b"", 100)
-    assert [key for key, _ in whole] == [b"l"]  # ends once its bytes are many
+    assert [key for key, _ in whole] == [b"l"]  # stops at the byte limit
     assert [key for key, _ in machine.scan(b"l", 3)] == [b"s0", b"s1", b"s2"]
     assert machine.scan(b"s2", 3) == [(b"s3", Record(b"v", 4)), (b"s4", Record(b"v", 5))]
     assert machine.scan(b"s4", 3) == []

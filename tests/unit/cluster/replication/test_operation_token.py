@@ -1,4 +1,4 @@
-"""The operation token: what the key holders can do with it when everything else has failed, and what they cannot."""
+"""The operation token: the recovery operations that it authorizes for key holders, and its limits."""
 
 import asyncio
 import re

@@ -1,4 +1,4 @@
-"""What a primary remembers of its log, and which places of it."""
+"""Position lookup in the primary's replication backlog."""
 
 from holdfast.cluster.raft.entries import Entry, Kind, Position
 from holdfast.cluster.replication.backlog import Backlog

@@ -1,4 +1,4 @@
-"""A performance secondary that has a secondary for disaster recovery of its own, in virtual time."""
+"""A performance secondary with its own DR secondary, in virtual time."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -29,7 +29,7 @@ def has(cluster: ReplicatingCluster, key: bytes, value: bytes | None) -> bool:
 
 @asynccontextmanager
 async def chain() -> AsyncIterator[list[ReplicatingCluster]]:
-    """London, its performance secondary Rome, and Rome's own for disaster recovery, Milan."""
+    """London, its performance secondary Rome, and Rome's DR secondary Milan."""
     async with clusters("London", "Rome", "Milan") as (london, rome, milan):
         await london.write("x", b"1")
         await follow(rome, london, mode=Mode.PERFORMANCE)
@@ -138,7 +138,7 @@ async def test_copy_reaches_downstream_secondary_only_when_complete() -> None:
         await london.fill(1500)
         await until(lambda: has(milan, secret_key("1499"), bytes(100)), "all of it")
         london.world.cut = {frozenset(("London", "Rome"))}
-        await asyncio.sleep(2)  # what was on its way is there
+        await asyncio.sleep(2)  # data in flight has arrived
         leader, parts = await london.leader(), [range(start, start + 500) for start in (0, 500, 1000)]
         for part in parts:
             puts = tuple(Put(secret_key(f"{number}"), bytes(3000)) for number in part)
@@ -182,7 +182,7 @@ async def test_all_secondaries_of_a_lost_primary_follow_the_one_that_is_promoted
         for one in (b, d):
             await in_step(one, a)
         await in_step(e, c)
-        await asyncio.sleep(5)  # reports come by the second
+        await asyncio.sleep(5)  # reports are sent every second
         a.world.cut = {frozenset(("A", other)) for other in "BCDE"}
         await (await b.leading()).transitions.promote(force=False)
         await b.write("x", b"2")

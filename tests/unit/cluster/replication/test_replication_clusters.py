@@ -179,7 +179,7 @@ async def test_primary_is_fenced_when_required_secondary_stalls() -> None:
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
         await (await a.leading()).transitions.stop_writes_after(10)
-        await asyncio.sleep(5)  # reports come by the second
+        await asyncio.sleep(5)  # reports are sent every second
 
         async def stuck(*_: object) -> None:
             await asyncio.Event().wait()
@@ -309,7 +309,7 @@ async def test_canary_reports_round_trip_time_and_stall() -> None:
 async def test_retry_with_unknown_outcome_is_rejected_after_copy_and_promotion() -> None:
     async with clusters("A", "B") as (a, b):
         await asyncio.sleep(100)
-        await a.write("x", b"1", request=b"r")  # whoever sent that gets no answer, and sends it again
+        await a.write("x", b"1", request=b"r")  # the client gets no response and retries
         sent_s = asyncio.get_running_loop().time()
         await copy(b, a)
         await until(lambda: any(p.receiver.bookmark.requests_since_ms for p in b.parts.values()), "settled")  # type: ignore[union-attr]

@@ -1,4 +1,4 @@
-"""Secondaries to which the feed is of no use: they are sent what differs. In virtual time."""
+"""A secondary that cannot resume the feed receives a differential copy. Virtual time."""
 
 import asyncio
 from typing import Any
@@ -53,7 +53,7 @@ async def test_copy_includes_concurrent_writes() -> None:
 
 @virtual
 async def test_secondary_does_not_follow_primary_that_lost_writes() -> None:
-    """As after `recover`: the log is another one from some place on, and has another lineage."""
+    """As after `recover`: the log diverges at some index and has another lineage."""
     async with clusters("A", "B") as (a, b):
         await a.write("x", b"1")
         await copy(b, a)
@@ -67,7 +67,7 @@ async def test_secondary_does_not_follow_primary_that_lost_writes() -> None:
         a.world.cut = {frozenset("AB")}
         await asyncio.sleep(2)
         await a.write("x", b"2")
-        source.begin()  # it knows the place of the secondary no more
+        source.begin()  # it no longer knows the secondary's position
         a.world.cut = set()
         await until(lambda: receiver.progress.state == "refused", "the secondary stops")
         assert "recovered from a lost quorum" in receiver.progress.trouble
@@ -77,7 +77,7 @@ async def test_secondary_does_not_follow_primary_that_lost_writes() -> None:
 
 @virtual
 async def test_copy_is_rolled_back_when_primary_is_lost() -> None:
-    """Half of the copy is here: records that belong together are of different moments."""
+    """Half of the copy has arrived, so related records are inconsistent."""
     async with clusters("A", "B") as (a, b):
         await a.fill(1500)
         await copy(b, a)
@@ -87,7 +87,7 @@ async def test_copy_is_rolled_back_when_primary_is_lost() -> None:
         for part in range(3):
             puts = tuple(Put(secret_key(f"{number}"), bytes(3000)) for number in range(part * 500, part * 500 + 500))
             await leader.propose(Batch(puts=puts), timeout_s=10)
-        await asyncio.sleep(1)  # what was on its way when they were cut off is lost by now
+        await asyncio.sleep(1)  # data in flight at the partition is now lost
         for each in a.parts.values():
             each.source.begin()
         a.world.cut = set()
@@ -130,7 +130,7 @@ async def test_a_copy_after_a_restore_at_the_primary_is_rolled_back_by_a_promoti
 
 @virtual
 async def test_rolled_back_write_applies_on_retry() -> None:
-    """The primary is lost when the copy has ended and the feed has not come as far: its requests are undone, too."""
+    """The primary is lost after the copy but before the feed catches up. Its request IDs are rolled back too."""
     async with clusters("A", "B") as (a, b):
         await a.fill(1500)
         await copy(b, a)

@@ -1,4 +1,4 @@
-"""Which records a secondary gets, by what their keys begin with."""
+"""Key prefix rules select the records that a secondary receives."""
 
 from itertools import product
 

@@ -108,7 +108,7 @@ async def test_a_fenced_primary_neither_creates_nor_revokes_credentials() -> Non
 
         london.disconnect(paris)
         await asyncio.sleep(6)
-        await write(london)  # writes go on for a while, but an external operation might outlast them
+        await write(london)  # writes continue for a while, but an external operation might outlast them
         await revoke_what_is_due()
         for operation, path, data in [
             ("read", "db/creds/app", {}),

@@ -1,4 +1,4 @@
-"""Secondaries that serve, in virtual time."""
+"""Performance secondaries, in virtual time."""
 
 import asyncio
 

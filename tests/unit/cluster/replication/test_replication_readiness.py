@@ -1,4 +1,4 @@
-"""The readiness check of a secondary, the dry run of a promotion, and what the status says."""
+"""A secondary's readiness check, promotion dry runs and the reported status."""
 
 import asyncio
 from collections.abc import AsyncIterator

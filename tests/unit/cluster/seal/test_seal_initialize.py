@@ -1,4 +1,4 @@
-"""Initialisation: one batch, once, and no shares given up before their outcome is certain."""
+"""Initialization commits one batch once, and retains the shares until the outcome is known."""
 
 import asyncio
 import itertools
@@ -29,7 +29,7 @@ from holdfast.storage.transaction import Transaction
 
 
 async def turns_until(condition: Callable[[], bool]) -> None:
-    """Give the other tasks turns until something has happened."""
+    """Yield to other tasks until the condition holds."""
     for _ in range(1000):
         if condition():
             return
@@ -75,7 +75,7 @@ async def new_node(**options: object) -> tuple[LocalConsensus, SealManager]:
 
 
 async def attempted(consensus: LocalConsensus, manager: SealManager) -> asyncio.Task[Shares]:
-    """An initialisation whose batch is on its way."""
+    """Start an initialization and leave its batch pending."""
     attempt = asyncio.create_task(initialized(manager))
     await turns_until(lambda: bool(consensus._late))
     return attempt
@@ -143,7 +143,7 @@ async def test_concurrent_init_on_one_node_returns_one_valid_share_set() -> None
 
 async def test_second_racing_init_is_rejected_at_apply() -> None:
     consensus = LocalConsensus()
-    # Two managers on one consensus stand for two leaders in turn: neither knows of the other.
+    # Two managers on one consensus simulate successive leaders that are unaware of each other.
     one, two = await manager_of(consensus, seed=1), await manager_of(consensus, seed=2)
     results = await asyncio.gather(initialized(one), initialized(two), return_exceptions=True)
     assert len(consensus.proposed) == 2

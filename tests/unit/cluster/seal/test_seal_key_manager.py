@@ -1,4 +1,4 @@
-"""What the leader does about keys by itself: rotation in time, the count for it, re-encryption and its end."""
+"""The leader's key manager: automatic rotation, encryption counts and re-encryption."""
 
 import asyncio
 
@@ -257,7 +257,7 @@ async def test_policy_can_disable_reencryption() -> None:
         key = manager.barrier.physical(BOOTSTRAP_PATH)
         assert envelope.term_of(consensus.records[key].value) == 1
         await work.step(KeyPolicy())
-        await work.step(KeyPolicy(reencrypt=False))  # a pass under way stops too
+        await work.step(KeyPolicy(reencrypt=False))  # a running pass stops too
         assert envelope.term_of(consensus.records[key].value) == 1
         await work.step(KeyPolicy())
         assert envelope.term_of(consensus.records[key].value) == 2

@@ -1,4 +1,4 @@
-"""The wrapped root key opens for the request it answers, once, and for nothing else."""
+"""A transferred root key decrypts once, and only for the matching request."""
 
 import copy
 import pickle

@@ -1,4 +1,4 @@
-"""The seal of one node over consensus: its states, its errors, what it tells whom, and what it lets go of."""
+"""A node's seal manager: states, errors, listeners and key disposal."""
 
 import asyncio
 import gc
@@ -185,7 +185,7 @@ async def test_no_object_on_the_heap_refers_to_a_key_or_share_after_sealing() ->
         assert manager._progress._submitted == {}
         holders = [holder for holder in gc.get_referrers(root_key) if holder is not globals()]
         assert not [holder for holder in holders if type(holder).__module__.startswith("holdfast")]
-        assert config.wrapped_root_key  # what is stored stays
+        assert config.wrapped_root_key  # stored data is unchanged
 
 
 async def test_listeners_are_notified_after_each_state_change() -> None:
@@ -392,5 +392,5 @@ async def test_node_stays_unsealed_when_cluster_adopts_other_keys() -> None:
         with pytest.raises(Sealed):
             before.physical("shared/first")
         manager.seal("for the test")
-        await unsealed(manager, shares)  # its own shares open it still
+        await unsealed(manager, shares)  # its own shares still unseal it
         assert manager.barrier.keyring.succeeds(foreign)

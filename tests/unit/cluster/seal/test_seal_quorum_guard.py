@@ -1,4 +1,4 @@
-"""The quorum guard on a node: what it seals, when, what it says, and that no request gets the keys before it."""
+"""The quorum guard seals a node after quorum loss, before any further request can use the keys."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -19,7 +19,7 @@ GRACE_S = 15.0
 
 
 class Rig:
-    """An unsealed node in contact with its quorum, by a clock of the test's own."""
+    """An unsealed node in contact with its quorum, with a fake clock."""
 
     def __init__(self, consensus: LocalConsensus, seal: SealManager, shares: Shares, *, enabled: bool) -> None:
         self.consensus, self.seal, self.shares = consensus, seal, shares

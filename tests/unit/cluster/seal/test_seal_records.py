@@ -1,4 +1,4 @@
-"""The seal's record: what it binds, what a damaged or foreign one is told as."""
+"""The seal record: key binding, and errors for damaged or foreign records."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Rekey and the generation of a root token: what holders are told, lost outcomes, encrypted shares."""
+"""Rekey and root token generation: verification, unknown outcomes and encrypted shares."""
 
 import base64
 from collections.abc import AsyncIterator
@@ -231,7 +231,7 @@ QTFgIAOBYhBCNviWKwmIfYYMnLa6XiE5HnJnprBQJrJXK2AhsDBQsJCAcCBhUKCQgLAgQWAgMBAh4BAh
 A4Nf5BLa6/BTuoyczbt2nQyVdl+QS4388hwAX+JDK5QwMBCAeIeAQYFgIAIBYhBCNviWKwmIfYYMnLa6XiE5HnJnprBQJrJXK2AhsMAAoJEKXi
 E5HnJnpr5X4A/0+N3A2nIEDBaNBh8lvrlZ8gyG1edB5tPgovQ3dpX9GaAP98seSK3r8yo6kZSct1FfKOnFM5MK0w8kdanj+eQsXWBg==
 """
-"""A public key whose signatures on itself are such as SHA-1, as `gpg --cert-digest-algo SHA1` makes them."""
+"""A public key with SHA-1 self-signatures, as created by `gpg --cert-digest-algo SHA1`."""
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""A node that was removed drops its keys, and does not keep any that it is given afterwards."""
+"""A removed node discards its keys, including any that it receives later."""
 
 from support.local_consensus import LocalConsensus
 from support.seal_managers import initialized, manager_of, unsealed

@@ -1,4 +1,4 @@
-"""Rotation of the keyring: nobody is ever without the key of what is stored, and no write slips under an old one."""
+"""Keyring rotation: stored data stays readable, and no write commits under an old key."""
 
 import asyncio
 
@@ -56,7 +56,7 @@ async def test_record_applied_with_new_keyring_decrypts() -> None:
         await turn(consensus, manager)
         await turn(consensus, manager, "second")
         await put(consensus, manager, "shared/new", b"value")
-        for batch in consensus.proposed[before:]:  # without a turn of the event loop: the follower's task sleeps on
+        for batch in consensus.proposed[before:]:  # without yielding, so the follower's task does not run
             follower.apply(batch)
         assert barrier.keyring.terms == (1,)
         assert await Transaction(follower, barrier).get("shared/new") == b"value"

@@ -1,4 +1,4 @@
-"""The text of a share: what it looks like, which mistakes it tells, what it never shows."""
+"""The text format of a share: encoding, error detection and redaction."""
 
 import base64
 import copy

@@ -1,4 +1,4 @@
-"""Who is handed the root key, by whom, and when: every refusal, both ways, and the trace that each leaves."""
+"""Root key sharing between peers: requests, offers, rejections and how they are recorded."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -33,7 +33,7 @@ NAMES = ("node-1", "node-2", "node-3")
 
 
 class Node:
-    """One of three nodes of a cluster: what holds the keys, gives and receives them."""
+    """One of three nodes, with the components that hold, send and receive keys."""
 
     def __init__(self, consensus: LocalConsensus, board: Switchboard, *, share: bool, ask: bool) -> None:
         self.consensus, self.name = consensus, consensus.node_id
@@ -79,7 +79,7 @@ class Node:
         await self.seal.close()
 
 
-class Three:
+class ThreeNodeCluster:
     """Three nodes; the first leads and is unsealed."""
 
     nodes: list[Node]
@@ -95,8 +95,8 @@ class Three:
 
 
 @asynccontextmanager
-async def three_nodes(*, share: bool = True, ask: bool = False) -> AsyncIterator[Three]:
-    board, three = Switchboard(), Three()
+async def three_nodes(*, share: bool = True, ask: bool = False) -> AsyncIterator[ThreeNodeCluster]:
+    board, three = Switchboard(), ThreeNodeCluster()
     leader = LocalConsensus("node-1")
     consensuses = [leader]
     for name in NAMES[1:]:
@@ -128,7 +128,7 @@ async def until(condition: Callable[[], object]) -> None:
         await asyncio.sleep(0.01)
 
 
-# --- asking
+# --- key requests
 
 
 async def test_new_nodes_are_unsealed_by_peers() -> None:
@@ -188,7 +188,7 @@ async def test_node_with_sharing_disabled_rejects_key_requests() -> None:
         assert second.seal.sealed
 
 
-async def refused(error: type[HoldfastError], prepare: Callable[[Three], None], **changes: Any) -> None:
+async def refused(error: type[HoldfastError], prepare: Callable[[ThreeNodeCluster], None], **changes: Any) -> None:
     async with three_nodes() as three:
         prepare(three)
         first, second, _ = three.nodes
@@ -226,7 +226,7 @@ async def test_node_sealed_during_quorum_check_shares_no_key() -> None:
     async with three_nodes() as three:
         first, second, _ = three.nodes
         asked = asyncio.create_task(three.asked_by_hand(first, second))
-        await asyncio.sleep(0)  # the request is under way: its read barrier takes a turn of the loop
+        await asyncio.sleep(0)  # the request is in flight: its read barrier takes one loop iteration
         first.seal.seal("test")
         with pytest.raises(Sealed):
             await asked
@@ -244,7 +244,7 @@ async def test_key_requests_are_rate_limited_per_member() -> None:
         await three.asked_by_hand(first, second)
 
 
-# --- one ceremony
+# --- cluster unseal
 
 
 async def test_cluster_unseal_works_without_key_sharing_enabled() -> None:
@@ -373,7 +373,7 @@ async def test_unsolicited_duplicate_late_or_wrong_key_does_not_unseal() -> None
         assert not second.seal.sealed
 
 
-# --- the shares of a ceremony
+# --- shares for a cluster unseal
 
 
 async def test_cluster_unseal_ignores_shares_submitted_for_one_node() -> None:
@@ -384,7 +384,7 @@ async def test_cluster_unseal_ignores_shares_submitted_for_one_node() -> None:
         await second.seal.unseal(two)
         assert not await second.seal.unseal_for_cluster(last)
         assert not second.seal.sealed, "the node itself had a threshold"
-        for node in (second, third):  # an open node takes them too, and a sealed one
+        for node in (second, third):  # both unsealed and sealed nodes accept them
             assert [await node.seal.unseal_for_cluster(text) for text in (one, two, last)] == [False, False, True]
         assert not third.seal.sealed
 

@@ -1,4 +1,4 @@
-"""Collecting shares: every way a ceremony goes on, ends or is refused."""
+"""Collecting unseal shares: progress, completion, reset and rejection."""
 
 import pytest
 from support.seal_managers import stream

@@ -1,4 +1,4 @@
-"""Bringing a snapshot file to nodes, and letting go of it: from whom, what is refused, and who may still need it."""
+"""Snapshot file distribution: fetching, validation, retention and cleanup."""
 
 import asyncio
 import hashlib
@@ -49,7 +49,7 @@ class Calls:
 
 
 class Peers:
-    """As much of a consensus module's status as is looked at."""
+    """The fields of the consensus status that are used."""
 
     def __init__(self, members: str) -> None:
         class Member:
@@ -64,7 +64,7 @@ class Peers:
 
 
 class Contents:
-    """A consensus module that keeps what was prepared."""
+    """A consensus module that records the prepared content."""
 
     def __init__(self, members: str) -> None:
         self.home = MemoryHome()
@@ -115,7 +115,7 @@ class Cluster:
         }
 
     def give(self, name: str, data: bytes = FILE, sha256: bytes = SHA256) -> None:
-        """Put a file where a node keeps its own."""
+        """Put a file into a node's snapshot directory."""
         self.nodes[name].spool.path(sha256).write_bytes(data)
 
 

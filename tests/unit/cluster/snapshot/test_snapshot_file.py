@@ -1,4 +1,4 @@
-"""What a snapshot file says of itself must be true, even where its hashes are."""
+"""A snapshot file's metadata is validated even if its hashes are correct."""
 
 import io
 

@@ -1,4 +1,4 @@
-"""The audit hook: where it stands, what it keeps, and that it fails closed."""
+"""Auditing in the request pipeline: ordering, entry contents and failing closed."""
 
 import asyncio
 import json
@@ -141,8 +141,8 @@ async def test_write_waits_for_audit_device_enabled_during_request(
     async def enabling(batch: Batch, **how: Any) -> Outcome:
         if not source.broker.active:
             source.broker = AuditBroker([device])
-            node.core.clear_caches()  # what was worked out of a table of devices that is another now
-            return Conflicted(b"")  # the table of devices is among what a write depends on
+            node.core.clear_caches()  # computed from an outdated device table
+            return Conflicted(b"")  # a write depends on the device table
         return await propose(batch, **how)
 
     monkeypatch.setattr(node.consensus, "propose", enabling)
@@ -300,8 +300,8 @@ async def test_timed_out_request_is_audited() -> None:
         task.cancel()
 
 
-class Together(Recording):
-    """Takes what comes in one turn of the event loop together."""
+class BatchingDevice(Recording):
+    """Records the entries of one event loop iteration as a batch."""
 
     def __init__(self) -> None:
         super().__init__("together")
@@ -320,7 +320,7 @@ class Together(Recording):
 
 
 async def test_read_entries_are_batched_per_loop_iteration() -> None:
-    device = Together()
+    device = BatchingDevice()
     node, _ = await audited(device)
     await node.ask("update", "secret/data/x", {"data": {"a": "b"}}, id="w")
     assert device.turns == [[("request", "w")], [("response", "w")]]
@@ -333,7 +333,7 @@ async def test_read_entries_are_batched_per_loop_iteration() -> None:
 
 
 async def test_seal_during_audit_withholds_response() -> None:
-    device = Together()
+    device = BatchingDevice()
     node, _ = await audited(device)
     await node.ask("update", "secret/data/x", {"data": {"password": "hunter2"}})
     device.gate.clear()
@@ -360,7 +360,7 @@ async def test_cancelled_read_is_audited(together: bool) -> None:
             return [PathSpec("x", {Operation.READ: OperationSpec(hang, "Hangs.")})]
 
     reached = asyncio.Event()
-    device = Together()
+    device = BatchingDevice()
     node = await CoreNode(audit=AuditBroker([device]), engines=[Slow()]).bootstrap()
     await node.ask("update", "sys/mounts/n", {"type": "notes"})
     device.turns.clear()

@@ -1,4 +1,4 @@
-"""Enabling devices: what records from when on, and what happens when none can."""
+"""Enabling and disabling audit devices, and device failures."""
 
 import errno
 import hashlib
@@ -163,7 +163,7 @@ async def test_sealing_is_recorded_and_closes_the_device(tmp_path: Path) -> None
     await node.ask("read", "sys/mounts")
     devices.sealed("contact with a quorum was lost")
     await devices.close()
-    again = await FileDevice().open({"file_path": str(path)}, Chain(lambda _: ""), node_id="n1")  # nobody holds it
+    again = await FileDevice().open({"file_path": str(path)}, Chain(lambda _: ""), node_id="n1")  # no device holds it
     await again.close()
     last = lines(path)[-1]
     assert (last["type"], last["event"]) == ("event", "sealed")
@@ -231,7 +231,7 @@ async def test_audit_file_is_reusable_immediately_after_disable(tmp_path: Path) 
     await node.ask("update", "sys/audit/file", {"options": options})
     await node.ask("read", "sys/mounts")
     (device,) = (enabled.device for enabled in devices._enabled.values())
-    await node.ask("delete", "sys/audit/file")  # after which this node is asked nothing but whether it can use the file
+    await node.ask("delete", "sys/audit/file")  # this node's next request is the check of the file
     assert not await devices.test_here(Transaction(node.consensus, node.barrier), "file/", device)
     await devices.close()
 

@@ -1,4 +1,4 @@
-"""Entities, aliases and groups on the request path: what a token gains by its entity, and what takes it away."""
+"""Entities, aliases and groups: how a token gains and loses identity policies."""
 
 import contextlib
 import itertools
@@ -68,7 +68,7 @@ class Identity:
     async def login(
         self, name: str, metadata: dict[str, str] | None = None, groups: list[str] | None = None, mount: str = "secret/"
     ) -> tuple[str, str]:
-        """(a token of the entity that the mount knows under the name, the entity's id)"""
+        """Return a token and the ID of the entity that has this alias on the mount."""
         accessor = await self.accessor(mount)
         txn = Transaction(self.node.consensus, self.node.barrier)
         entity_id = await entity_of_login(
@@ -196,7 +196,7 @@ async def test_merge_preserves_tokens_and_moves_aliases() -> None:
     shown = await identity("read", f"entity/id/{too}")
     assert shown["id"] == ann
     assert shown["merged_entity_ids"] == [too]
-    with pytest.raises(NotFound, match="merged"):  # a rule about the id of the one that stays holds
+    with pytest.raises(NotFound, match="merged"):  # a rule on the surviving entity's ID still applies
         await identity("update", f"entity/id/{too}", {"disabled": True})
     assert shown["direct_group_ids"] == [group["id"]]
     assert (await identity("read", f"group/id/{group['id']}"))["member_entity_ids"] == [ann]
@@ -292,7 +292,7 @@ async def test_logins_add_and_remove_external_group_memberships() -> None:
     assert (await identity("read", f"group/id/{group['id']}"))["member_entity_ids"] == [entity]
     assert (await identity("read", f"group-alias/id/{alias['id']}"))["canonical_id"] == group["id"]
 
-    await identity.login("ann", groups=None)  # says nothing of groups
+    await identity.login("ann", groups=None)  # reports no groups
     await node.ask("update", "team/data/dev", {"data": {"a": 2}}, token=token)
     txn = Transaction(node.consensus, node.barrier)
     await refresh_groups(txn.view(ROOT.shared("identity")), entity, accessor, [])
@@ -316,7 +316,7 @@ async def test_entities_and_groups_are_found_listed_and_looked_up() -> None:
     assert shown["metadata"] == {"team": "eng", "tel": "a=b"}
     assert shown["policies"] == ["P", "q"]
     with pytest.raises(NotFound):
-        await identity("read", "entity/name/bob")  # a rule about Bob is not passed by
+        await identity("read", "entity/name/bob")  # a rule about Bob is not bypassed
     with pytest.raises(AlreadyExists):
         await identity("update", "entity/name/bob", {})
     accessor = await identity.accessor()
@@ -378,7 +378,7 @@ async def test_an_alias_moves_to_another_entity() -> None:
 
 
 class Interrupted(LocalConsensus):
-    """Does something once, after so many records were read."""
+    """Runs a callback once, after the given number of record reads."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -445,7 +445,7 @@ async def test_templated_policy_gives_each_entity_own_path() -> None:
         await _may(node, token, f"team/data/g/{group['id']}", allowed=False)
         await identity("update", f"group/id/{group['id']}", {"member_entity_ids": [entity]})
         await _may(node, token, f"team/data/g/{group['id']}", allowed=True)
-    # and one of nobody has none of it
+    # a token without an entity gets none of it
     made = await node.auth("auth/token/create", {"policies": ["own"]})
     await _may(node, made["client_token"], "team/data/ann", allowed=False)
 
@@ -526,7 +526,7 @@ async def test_identity_store_is_isolated_by_namespace() -> None:
 
 
 class Directory:
-    """An auth method that knows of groups, and asks for no password."""
+    """An auth method that reports groups and needs no password."""
 
     type = "directory"
     kind = "auth"

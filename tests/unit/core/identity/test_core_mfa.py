@@ -1,5 +1,4 @@
-"""A second factor: who has to prove one gets no token without it, by any way to log in; a code counts once, and guesses
-are bounded."""
+"""Login MFA: no login flow bypasses it, codes are single-use, and attempts are limited."""
 
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
@@ -253,7 +252,7 @@ async def test_self_enrollment_is_denied_with_existing_factor() -> None:
     await person.node.ask("update", "identity/mfa/login-enforcement/people", both)
     waiting = waits_for(await person.login())
     ways = waiting["mfa_constraints"]["people"]["any"]
-    assert [one["id"] for one in ways] == [person.method, tablet]  # first the one that they have
+    assert [one["id"] for one in ways] == [person.method, tablet]  # the existing factor comes first
     assert not any("self_enrollment_enabled" in one for one in ways)
     asked = {"mfa_method_id": tablet, "mfa_request_id": waiting["mfa_request_id"]}
     with pytest.raises(PermissionDenied, match="already enrolled"):

@@ -1,4 +1,4 @@
-"""Identity tokens and the OpenID provider: signed for whom they are, once for a code, and for who may use it only."""
+"""Identity tokens and the OIDC provider: claims, single-use codes and client assignments."""
 
 import base64
 import hashlib
@@ -28,8 +28,8 @@ def body(response: Response, status: int = 200) -> Any:
     return json.loads(response.raw.body)
 
 
-class Shop:
-    """An application, and Ada, who may use it."""
+class RelyingParty:
+    """An OIDC client, and Ada, who is assigned to it."""
 
     def __init__(self, node: CoreNode, ada: str, entity: str) -> None:
         self.node = node
@@ -81,7 +81,7 @@ class Shop:
         return said
 
 
-async def with_shop() -> Shop:
+async def with_shop() -> RelyingParty:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
     await node.ask("update", "auth/userpass/users/ada", {"password": "a", "token_policies": "oidc"})
@@ -95,7 +95,7 @@ async def with_shop() -> Shop:
     template = '{"email": {{identity.entity.metadata.email}}}'
     await node.ask("update", "identity/oidc/scope/profile", {"template": template})
     await node.ask("update", "identity/oidc/provider/default", {"scopes_supported": "profile"})
-    found = Shop(node, login["client_token"], entity)
+    found = RelyingParty(node, login["client_token"], entity)
     await found.register()
     return found
 
@@ -215,7 +215,7 @@ async def test_expired_authorization_codes_are_swept() -> None:
     await settled(shop.node.housekeeper())
     assert not await shop.node.core._committer.transaction().view("local/oidc-code").list("")
     after = {key.key_id for key in (await shop.keys()).keys}
-    assert before < after  # the next one signs, which was known before, and there is another next one
+    assert before < after  # the previously published next key signs, and a new next key exists
 
 
 async def test_client_requires_assignment() -> None:

@@ -1,4 +1,4 @@
-"""The import state: who is served in each phase, and what is held until activation."""
+"""Import phases: which requests are served, and which work waits for activation."""
 
 from __future__ import annotations
 

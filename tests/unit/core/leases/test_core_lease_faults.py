@@ -1,4 +1,4 @@
-"""Leases, wrapping and locks when clocks are wrong, engines hang, others are busy, or somebody wants them to fail."""
+"""Leases, wrapping and namespace locks under clock skew, hanging engines, contention and abuse."""
 
 import asyncio
 from typing import Any
@@ -27,7 +27,7 @@ HOUR = 3600
 
 
 async def logged_in(rig: CoreNode, token_type: str = "service") -> str:
-    """A token of somebody who logged in, who may have credentials."""
+    """Return a login token that may request credentials."""
     await rig.ask("update", "sys/policies/acl/web", {"policy": 'path "lease/*" { capabilities = ["read"] }'})
     await rig.ask("update", "sys/auth/userpass", {"type": "userpass"})
     user = {"password": "correct horse", "token_policies": "web", "token_ttl": "1h", "token_type": token_type}
@@ -133,7 +133,7 @@ async def test_expired_token_with_more_leases_than_one_batch_is_swept() -> None:
 
 
 async def test_expiry_during_scan_triggers_rescan(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(expiration_manager, "TICK_S", HOUR)  # only being woken counts
+    monkeypatch.setattr(expiration_manager, "TICK_S", HOUR)  # only a wakeup triggers a scan
     rig = await lease_node()
     looked, again = 0, asyncio.Event()
 
@@ -168,7 +168,7 @@ async def test_deposed_leader_starts_no_queued_revocation() -> None:
     rig.jobs.rate_per_s = 25
     rig.jobs.restart_expiration()
     rig.jobs.advance(60)
-    await rig.jobs.expiration.step()  # begins to lead
+    await rig.jobs.expiration.step()  # becomes leader
     rig.jobs.advance(60)
     await rig.jobs.expiration.step()
     await rig.jobs.expiration.wait_for_revocations()

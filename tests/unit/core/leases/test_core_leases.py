@@ -1,4 +1,4 @@
-"""Leases: given with an answer, renewed, and taken back when their time, their token or their mount ends."""
+"""Leases: issuance, renewal, and revocation on expiry or with their token or mount."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -139,7 +139,7 @@ async def test_revoked_lease_is_cleaned_up_and_cannot_be_renewed() -> None:
         await rig.ask("update", "sys/leases/renew", {"lease_id": given.lease_id})
     await rig.jobs.expire_leases()
     assert len(await revoked_credentials(rig)) == 1
-    await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})  # what is gone is revoked
+    await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})  # a missing lease counts as revoked
 
 
 async def test_sync_revocation_completes_before_response() -> None:
@@ -277,7 +277,7 @@ async def test_failed_revocation_backs_off_and_becomes_irrevocable() -> None:
     [stuck] = (await rig.ask("read", "sys/leases", {"type": "irrevocable"}))["leases"]
     assert (stuck["lease_id"], stuck["error"]) == (given.lease_id, "UNAVAILABLE")
     assert await live_credentials(rig)
-    await rig.ask("update", "lease/config/r", {"failures": 0})  # whoever asks again has it tried again
+    await rig.ask("update", "lease/config/r", {"failures": 0})  # a repeated request retries it
     await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})
     await rig.jobs.expire_leases()
     assert await live_credentials(rig) == set()
@@ -293,7 +293,7 @@ async def test_force_revocation_ignores_engine_failure() -> None:
     await rig.ask("update", "sys/leases/revoke-force/lease")
     await rig.jobs.expire_leases()
     assert rig.jobs.observer.revocations["forced"] == 1
-    assert len(await live_credentials(rig)) == 1  # what was given is still good: that is what force means
+    assert len(await live_credentials(rig)) == 1  # force leaves the credential valid
     assert await count_lease_records(rig) == 0
 
 
@@ -343,7 +343,7 @@ async def test_a_moved_mount_keeps_its_leases() -> None:
 async def test_outage_grace_allows_renewal_before_expiry() -> None:
     rig = await lease_node()
     first, second = await issue_lease(rig), await issue_lease(rig)
-    rig.jobs.advance(600)  # nobody led
+    rig.jobs.advance(600)  # there was no leader
     rig.jobs.restart_expiration()
     await rig.jobs.expire_leases()
     assert len(await live_credentials(rig)) == 2
@@ -387,8 +387,8 @@ async def test_slow_engine_does_not_block_other_revocations() -> None:
     await rig.jobs.expiration.stop()
 
 
-class Choosy(LeaseEngine):
-    """Notes in its view what it was asked for, and fails for some after it has done so."""
+class FailingEngine(LeaseEngine):
+    """Records each revocation in its view, and then fails for selected leases."""
 
     def __init__(self) -> None:
         self.failing: set[str] = set()
@@ -403,7 +403,7 @@ class Choosy(LeaseEngine):
 
 
 async def test_revocations_are_batched_and_failed_ones_write_nothing() -> None:
-    engine = Choosy()
+    engine = FailingEngine()
     rig = await lease_node(engine)
     given = await asyncio.gather(*(issue_lease(rig) for _ in range(120)))
     numbers = [answer.data["number"] for answer in given if answer.data]
@@ -414,7 +414,7 @@ async def test_revocations_are_batched_and_failed_ones_write_nothing() -> None:
     assert await live_credentials(rig) == engine.failing
     assert await revoked_credentials(rig) == set(numbers) - engine.failing
     assert rig.jobs.observer.revocations == {"revoked": 117, "failed": 3}
-    assert rig.consensus.applied_index - before <= 15  # some mark, some take back, three note a failure
+    assert rig.consensus.applied_index - before <= 15  # some mark, some revoke, three record a failure
     engine.failing = set()
     rig.jobs.advance(20)
     await rig.jobs.expire_leases()
@@ -422,8 +422,8 @@ async def test_revocations_are_batched_and_failed_ones_write_nothing() -> None:
     assert await count_lease_records(rig) == 0
 
 
-class Outside(LeaseEngine):
-    """Takes back many in one call. failing: with what, by number. rest: those that there is no time for."""
+class BatchRevokingEngine(LeaseEngine):
+    """Revokes leases in batches. failing: errors by lease number. rest: the leases that run out of time."""
 
     revokes_in_view = False
 
@@ -434,7 +434,7 @@ class Outside(LeaseEngine):
         self.down = False
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
-        """Of one that waited alone."""
+        """Revoke a lease that was queued alone."""
         await super().revoke(context, view)
         if self.down:
             raise Unavailable("nobody is there")
@@ -455,7 +455,7 @@ class Outside(LeaseEngine):
 
 
 async def test_external_revocations_are_batched_with_individual_failures() -> None:
-    engine = Outside()
+    engine = BatchRevokingEngine()
     rig = await lease_node(engine)
     given = await asyncio.gather(*(issue_lease(rig) for _ in range(120)))
     numbers = [answer.data["number"] for answer in given if answer.data]
@@ -484,7 +484,7 @@ async def test_external_revocations_are_batched_with_individual_failures() -> No
 
 
 async def test_oversized_revocation_batch_is_split() -> None:
-    engine = Choosy()
+    engine = FailingEngine()
     engine.pad = b"p" * 300_000
     rig = await lease_node(engine)
     for _ in range(20):
@@ -508,7 +508,7 @@ async def test_leases_are_revoked_despite_write_conflicts() -> None:
         async def revoke(self, context: LeaseContext, view: StorageView) -> None:
             await super().revoke(context, view)
             self.calls += 1
-            if self.calls <= 40:  # whatever was read of the role does not stand any more
+            if self.calls <= 40:  # invalidates earlier reads of the role
                 await self.rig.ask("update", "lease/config/r", {"ttl": "60s"})
 
     engine = Contended()

@@ -1,4 +1,4 @@
-"""What must not grow with the number of leases: what a look costs, and what a list holds."""
+"""The cost of an expiry scan and the size of a list page do not grow with the number of leases."""
 
 import asyncio
 import os
@@ -30,8 +30,7 @@ from holdfast.storage.transaction import Transaction
 
 
 def count_reads(consensus: LocalConsensus) -> Counter[str]:
-    """From now on: how many records were asked for, how many lists, and how many names these and the
-    longest of them held."""
+    """Start counting record reads, lists, listed names and the length of the longest list."""
     counts: Counter[str] = Counter()
     get, children = consensus.get, consensus.children
 
@@ -51,7 +50,7 @@ def count_reads(consensus: LocalConsensus) -> Counter[str]:
 
 
 async def add_like(rig: CoreNode, lease_id: str, count: int) -> None:
-    """Store as many leases as there is one, each for something of its own."""
+    """Store copies of a lease, each for a separate credential."""
     txn = Transaction(rig.consensus, rig.barrier)
     entry = await store.load(txn.view(LEASES_PREFIX), lease_id)
     assert entry is not None
@@ -82,7 +81,7 @@ async def test_mass_expiry_is_rate_limited_and_yields_to_requests(
 ) -> None:
     config = {"plugin_name": "fake", "connection_url": "db", "username": "admin", "allowed_roles": "*"}
     driver, consensus = FakeDriver(), LocalConsensus()
-    consensus._names = disk  # whose lists pass over what was removed
+    consensus._names = disk  # its lists skip deleted records
     rig = await database_node(Connections({"fake": driver}), consensus, db=config)
     role = {"db_name": "db", "creation_statements": "make {{name}} {{password}}", "default_ttl": "60s"}
     await rig.ask("update", "database/roles/r", role)
@@ -92,7 +91,7 @@ async def test_mass_expiry_is_rate_limited_and_yields_to_requests(
     rig.jobs.rate_per_s = RATE_PER_S
     rig.jobs.restart_expiration()
     rig.jobs.advance(120)
-    await rig.jobs.expiration.step()  # begins to lead
+    await rig.jobs.expiration.step()  # becomes leader
     rig.jobs.advance(GRACE_S)
     began_s = rig.jobs.monotonic
     reads, longest, watching, requests = count_reads(rig.consensus), 0, True, asyncio.Condition()
@@ -103,7 +102,7 @@ async def test_mass_expiry_is_rate_limited_and_yields_to_requests(
             await requests.wait()
 
     async def ask() -> None:
-        """Requests of 20 turns of the event loop each; notes the most records read meanwhile and leases held."""
+        """Send requests of 20 loop iterations each, and record the peak record reads and leases held."""
         nonlocal longest, held
         while watching:
             before = reads["records"]
@@ -125,7 +124,7 @@ async def test_mass_expiry_is_rate_limited_and_yields_to_requests(
     assert rig.jobs.observer.revocations["revoked"] >= 250
     assert 0 < longest <= 30
     assert reads["longest"] <= 100
-    counted = count / 25  # that they are counted takes some lists, too
+    counted = count / 25  # counting them also needs some lists
     assert reads["lists"] < rig.jobs.observer.revocations["revoked"] + counted, "each passes over what was removed"
     assert 0 < held <= 100
     monkeypatch.setattr(making_way, "REST_S", 0)
@@ -155,7 +154,7 @@ async def test_lease_list_is_paginated() -> None:
 
 
 async def test_expiry_scan_cost_is_independent_of_live_leases() -> None:
-    """Counted in reads, on leases that end at many moments of a day; none is due."""
+    """The cost is counted in reads. The leases expire throughout a day, and none is due."""
 
     async def reads_of_a_look(leases: int) -> Counter[str]:
         rig = await lease_node()
@@ -168,7 +167,7 @@ async def test_expiry_scan_cost_is_independent_of_live_leases() -> None:
         for first in range(0, leases, 100):
             txn = Transaction(rig.consensus, rig.barrier)
             for number in range(first, first + 100):
-                # The same moments for the first hundred and for all others, so that the tree of times is the same.
+                # The first hundred and the rest share expiry times, so that the expiry index has the same shape.
                 due = entry.expires + timedelta(seconds=number % 100 * 600)
                 one = msgspec.structs.replace(entry, id=f"lease/creds/r/{number}", ttl_s=600, due=due)
                 store.add(txn.view(LEASES_PREFIX), one)

@@ -1,4 +1,4 @@
-"""Which revocations are begun: so many a second, so many of one mount, the mounts in turn."""
+"""The revocation queue: rate limit, per-mount concurrency and round-robin scheduling."""
 
 from hypothesis import given
 from hypothesis import strategies as st

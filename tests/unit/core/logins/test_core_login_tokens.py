@@ -1,4 +1,4 @@
-"""What holds a token that came of a login: its leases, its renewals, what is made with it."""
+"""Login tokens: their leases, renewals and child tokens."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -113,8 +113,8 @@ async def test_child_token_inherits_entity_and_orphan_does_not() -> None:
         assert (shown["entity_id"], shown["identity_policies"]) == ("", None)
 
 
-class Groupy(UserpassMethod):
-    """userpass, with groups that it says somebody is in."""
+class UserpassWithGroups(UserpassMethod):
+    """Userpass that also reports group memberships."""
 
     groups: tuple[str, ...] = ("dev",)
 
@@ -128,7 +128,7 @@ class Groupy(UserpassMethod):
 
 
 async def test_a_renewal_refreshes_the_external_groups() -> None:
-    method = Groupy()
+    method = UserpassWithGroups()
     node = await CoreNode(methods=(method,)).bootstrap()
     await with_people(node)
     await node.ask("update", "sys/auth/groupy", {"type": "groupy"})

@@ -1,4 +1,4 @@
-"""Auth mounts and logins: who gets in gets a token, who guesses is counted, and what a mount made ends with it."""
+"""Auth mounts and logins: token issuance, user lockout, and revocation when a mount is disabled."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""Mounts: enabled, moved, disabled; what a disabled one kept is removed, and nothing else."""
+"""Enabling, moving and disabling mounts. Disabling deletes only the mount's own data."""
 
 from typing import Any
 
@@ -79,7 +79,7 @@ async def test_remount_preserves_data() -> None:
     for data in ({"from": "nowhere", "to": "x"}, {"from": "moved/here", "to": "sys/x"}, {"from": "moved/here"}):
         with pytest.raises((NotFound, InvalidArgument)):
             await node.ask("update", "sys/remount", data)
-    await node.ask("update", "sys/remount", {"from": "moved/here/", "to": "moved"})  # beside nothing but itself
+    await node.ask("update", "sys/remount", {"from": "moved/here/", "to": "moved"})  # overlaps only itself
     assert (await node.ask("read", "moved/data/x"))["data"] == {"a": 1}
 
 
@@ -101,7 +101,7 @@ async def test_disabled_mount_stops_immediately_and_is_deleted_in_batches(
         await node.ask("update", lost[0], {"data": {}})
     assert len((await table(node)).dropping) == 1
 
-    await node.ask("update", "sys/mounts/gone", {"type": "kv"})  # a new one under the old path meets nothing old
+    await node.ask("update", "sys/mounts/gone", {"type": "kv"})  # a new mount at the old path sees no old data
     await node.ask("update", "gone/data/fresh", {"data": {"a": 1}})
     with pytest.raises(NotFound):
         await node.ask("read", lost[0])
@@ -113,7 +113,7 @@ async def test_disabled_mount_stops_immediately_and_is_deleted_in_batches(
         assert (await node.ask("read", path))["data"] == {"path": path}
     assert (await node.ask("read", "gone/data/fresh"))["data"] == {"a": 1}
     await node.ask("delete", "sys/mounts/gone")
-    await node.ask("delete", "sys/mounts/gone")  # as Vault has it
+    await node.ask("delete", "sys/mounts/gone")  # as in Vault
 
 
 async def test_write_in_flight_does_not_reach_disabled_mount() -> None:
@@ -134,7 +134,7 @@ async def test_leader_sweeps_expired_tokens_at_election_and_hourly() -> None:
     assert len(node.consensus.records) == records
     node.consensus.term += 1
     await settled(keeper)
-    # Gone are its own three; noted is that what it left is to be cleared away.
+    # Its three records are deleted, and a cleanup marker is added.
     assert len(node.consensus.records) == records - 3 + 1
     await node.ask("update", "auth/token/create", {"ttl": "60s", "policies": "default"})
     node.time += housekeeping.SWEEP_S

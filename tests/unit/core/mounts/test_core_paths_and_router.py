@@ -1,4 +1,4 @@
-"""Paths, patterns, the mount table and the router: what is served, and how everything else is refused."""
+"""Path validation, patterns, the mount table and routing."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""What a mount is tuned to is in force: TTLs of leases and tokens, token types, audit keys, listing."""
+"""Mount tuning: lease and token TTLs, token types, audit keys and listing visibility."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Lenient requests, as Vault's clients send them: what a path does not know is left out, and told."""
+"""Unknown parameters from Vault's clients are ignored with a warning."""
 
 import pytest
 from support.core_node import CoreNode
@@ -19,7 +19,7 @@ async def test_ignore_unknown_drops_parameters_with_warning() -> None:
     warning = "Endpoint ignored these unrecognized parameters: [colour config.size]"
     assert (await lenient(node, "update", "sys/mounts/team", mount)).warnings == (warning,)
     assert (await node.ask("read", "sys/mounts/team"))["config"]["max_lease_ttl"] == 3600
-    for _ in range(3):  # the decision on a request is kept; what it says of its members is not
+    for _ in range(3):  # the decision is cached, but the parameter warnings are not
         written = await lenient(node, "update", "secret/data/a", {"data": {"b": 1}, "other": "x"})
         assert written.warnings == ("Endpoint ignored these unrecognized parameters: [other]",)
         assert not (await lenient(node, "update", "secret/data/a", {"data": {"b": 1}})).warnings

@@ -1,4 +1,4 @@
-"""Which namespace a request belongs to, and where each keeps what is its own."""
+"""Namespace resolution and storage prefixes."""
 
 from __future__ import annotations
 

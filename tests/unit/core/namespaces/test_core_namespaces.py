@@ -1,4 +1,4 @@
-"""Namespaces: what is made in one is its own, what stands above reaches in, and what is removed leaves nothing."""
+"""Namespaces: isolation, access from ancestors, locking and deletion."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ async def made(*paths: str) -> CoreNode:
 
 
 async def token_in(node: CoreNode, namespace: str, policy: str = EVERYTHING, **data: Any) -> Any:
-    """A token of a namespace with a policy of that namespace, as `auth` of the answer."""
+    """Return the `auth` object of a token in a namespace, with a policy of that namespace."""
     name = "p" + secrets.token_hex(4)
     await node.ask("update", f"sys/policies/acl/{name}", {"policy": policy}, namespace=namespace)
     return await node.auth("auth/token/create", {"policies": [name], **data}, namespace=namespace)
@@ -105,7 +105,7 @@ async def test_policy_names_are_scoped_to_namespace() -> None:
         await node.ask("update", "kv/data/x", {"data": {}}, namespace=namespace)
         making = node.request("update", "auth/token/create", {"policies": ["p"]}, namespace=namespace)
         tokens[namespace] = ((await node.core.handle(making)).auth or {})["client_token"]
-    for _ in range(2):  # the second time from what is kept
+    for _ in range(2):  # the second is served from the cache
         await node.ask("update", "kv/data/x", {"data": {}}, namespace="c", token=tokens["c"])
         with pytest.raises(PermissionDenied):
             await node.ask("update", "kv/data/x", {"data": {}}, namespace="a", token=tokens["a"])
@@ -169,13 +169,13 @@ async def test_root_only_paths_are_rejected_in_namespaces_after_authorization() 
     async def answer(ctx: HandlerContext, view: StorageView) -> Response:
         return Response(data={})
 
-    class Rooted:
+    class RootPathEngine:
         type = "rooted"
 
         def paths(self) -> list[PathSpec]:
             return [PathSpec("", {Operation.READ: OperationSpec(answer, "")})]
 
-    node = await CoreNode(system=[SystemMount("sys/rooted/", Rooted(), "local/rooted")]).bootstrap()
+    node = await CoreNode(system=[SystemMount("sys/rooted/", RootPathEngine(), "local/rooted")]).bootstrap()
     await node.ask("update", "sys/namespaces/a")
     assert await node.ask("read", "sys/rooted") == {}
     with pytest.raises(Unimplemented, match="root namespace only"):
@@ -346,7 +346,7 @@ async def test_namespace_mount_data_and_expired_tokens_are_cleaned_up() -> None:
     keeper = node.housekeeper()
     node.time += SWEEP_S * 2
     await settled(keeper)
-    assert len(node.consensus.records) == before + 1  # noted: what the token left is to be cleared away
+    assert len(node.consensus.records) == before + 1  # the token's cleanup marker
 
 
 async def test_locked_namespace_and_descendants_serve_only_unlock() -> None:

@@ -1,4 +1,4 @@
-"""Network rules on the request path: enforced, staged, not locking out who sets them, and a way in."""
+"""Network rules: enforcement, staging, self-lockout protection and break-glass access."""
 
 from datetime import UTC, datetime
 from typing import Any
@@ -20,8 +20,8 @@ from holdfast.storage.transaction import Transaction
 OFFICE, HOME = "10.1.2.3:5000", "203.0.113.9:5000"
 
 
-class Ruled(CoreNode):
-    """refused: what the listener was told. events: those to be audited."""
+class NetworkRuleNode(CoreNode):
+    """refused: the rejections reported to the listener. events: the events to be audited."""
 
     def __init__(self) -> None:
         self.time = 0.0
@@ -49,7 +49,7 @@ class Ruled(CoreNode):
 
 
 async def test_enforced_rule_checks_cidrs_before_authentication() -> None:
-    node = await Ruled().bootstrap()
+    node = await NetworkRuleNode().bootstrap()
     await node.rule("app", path="secret/data/app", cidrs="10.0.0.0/8, 2001:db8::/32", mode="enforced")
     assert await node.passes("secret/data/app/x", OFFICE)
     assert await node.passes("secret/data/app", "[2001:db8::1]:5")
@@ -65,7 +65,7 @@ async def test_enforced_rule_checks_cidrs_before_authentication() -> None:
 
 
 async def test_staged_rule_reports_without_rejecting() -> None:
-    node = await Ruled().bootstrap()
+    node = await NetworkRuleNode().bootstrap()
     await node.rule("app", path="secret/", cidrs=["10.0.0.0/8"])
     assert await node.passes("secret/data/a", HOME)
     assert await node.passes("secret/data/a", "203.0.113.77:1")
@@ -84,7 +84,7 @@ async def test_staged_rule_reports_without_rejecting() -> None:
 
 
 async def test_promotion_enforces_exactly_the_staged_rule() -> None:
-    node = await Ruled().bootstrap()
+    node = await NetworkRuleNode().bootstrap()
     await node.rule("app", path="secret/", cidrs=["10.0.0.0/8"], mode="enforced")
     await node.rule("app", path="secret/", cidrs=["10.1.0.0/16"], mode="staged")
     assert await node.passes("secret/data/a", "10.2.0.1:1")
@@ -99,7 +99,7 @@ async def test_promotion_enforces_exactly_the_staged_rule() -> None:
 
 
 async def test_self_lockout_requires_force() -> None:
-    node = await Ruled().bootstrap()
+    node = await NetworkRuleNode().bootstrap()
     for path in ("", "sys/", "sys/network-rules", "sys/network-rules/rule*"):
         with pytest.raises(FailedPrecondition):
             await node.rule("own", path=path, cidrs=["192.0.2.0/24"], mode="enforced")
@@ -108,28 +108,28 @@ async def test_self_lockout_requires_force() -> None:
         await node.ask("update", "sys/network-rules/rule/own/promote", remote_address=OFFICE)
     await node.rule("wide", path="sys", cidrs=["10.0.0.0/8"], mode="enforced")
     await node.ask("update", "sys/network-rules/rule/own/promote", remote_address=OFFICE)
-    with pytest.raises(FailedPrecondition):  # without it the wider one decides, and lets nobody in
+    with pytest.raises(FailedPrecondition):  # without it the broader rule applies and denies everyone
         await node.ask("delete", "sys/network-rules/rule/wide", remote_address=OFFICE)
     assert await node.passes("sys/network-rules", OFFICE)
     await node.ask("delete", "sys/network-rules/rule/wide", {"force": True}, remote_address=OFFICE)
     assert not await node.passes("sys/network-rules", OFFICE)
 
 
-async def ceremony(node: Ruled) -> str:
-    """A root token as share holders make one."""
+async def ceremony(node: NetworkRuleNode) -> str:
+    """Return a root token as generate-root creates it."""
     txn = Transaction(node.consensus, node.barrier)
     token = await node.core.create_root_token(txn)
     await node.consensus.propose(txn.batch(), timeout_s=1)
     return token
 
 
-async def locked_out(node: Ruled) -> None:
+async def locked_out(node: NetworkRuleNode) -> None:
     await node.rule("own", path="", cidrs=["192.0.2.0/24"], mode="enforced", force=True)
     assert not await node.passes("sys/network-rules", OFFICE)
 
 
 async def test_fresh_root_token_opens_temporary_break_glass_access() -> None:
-    node = await Ruled().bootstrap()
+    node = await NetworkRuleNode().bootstrap()
     await locked_out(node)
     opening = {"duration": "10m", "reason": "the rules cut everybody off"}
     token = await ceremony(node)
@@ -150,7 +150,7 @@ async def test_fresh_root_token_opens_temporary_break_glass_access() -> None:
 
 
 async def test_leader_with_slow_clock_accepts_break_glass_token() -> None:
-    node = await Ruled().bootstrap()
+    node = await NetworkRuleNode().bootstrap()
     await locked_out(node)
     token = await ceremony(node)
     node.time -= 60
@@ -159,7 +159,7 @@ async def test_leader_with_slow_clock_accepts_break_glass_token() -> None:
 
 
 async def test_break_glass_access_allows_rule_repair_and_can_be_closed() -> None:
-    node = await Ruled().bootstrap()
+    node = await NetworkRuleNode().bootstrap()
     await locked_out(node)
     token = await ceremony(node)
     await node.ask("update", "sys/network-rules/break-glass", {"reason": "x"}, token=token, remote_address=HOME)
@@ -170,7 +170,7 @@ async def test_break_glass_access_allows_rule_repair_and_can_be_closed() -> None
 
 
 async def test_break_glass_rejects_other_tokens() -> None:
-    node = await Ruled().bootstrap()
+    node = await NetworkRuleNode().bootstrap()
     await locked_out(node)
     opening = {"reason": "x"}
     token = await ceremony(node)
@@ -188,7 +188,7 @@ async def test_break_glass_rejects_other_tokens() -> None:
 
 
 async def test_namespace_and_ancestor_rules_apply() -> None:
-    node = await Ruled().bootstrap()
+    node = await NetworkRuleNode().bootstrap()
     team = Scope("abcde", "0" * 32, "team/")
     txn = Transaction(node.consensus, node.barrier)
     txn.put(TABLE_PATH, Namespaces({"team/": Namespace(id=team.id, uuid=team.uuid)}).encode())
@@ -228,7 +228,7 @@ async def test_namespace_and_ancestor_rules_apply() -> None:
     ],
 )
 async def test_invalid_rule_is_rejected_and_changes_nothing(members: dict[str, Any], field: str) -> None:
-    node = await Ruled().bootstrap()
+    node = await NetworkRuleNode().bootstrap()
     with pytest.raises(InvalidArgument) as refused:
         await node.rule("r", **members)
     assert refused.value.field == field

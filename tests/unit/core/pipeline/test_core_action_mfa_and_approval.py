@@ -1,4 +1,4 @@
-"""What is no write asks for codes and approval as every other path does: actions, streams and watches."""
+"""MFA and approval requirements also apply to actions, streams and watches."""
 
 from typing import Any
 
@@ -20,8 +20,8 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Permissio
 CODE = 'mfa_methods = ["phone"]'
 
 
-class Lever:
-    """`sys/lever` is pulled on the leader, `sys/lever/node` on the node that is asked."""
+class ActionEngine:
+    """`sys/lever` runs on the leader, and `sys/lever/node` on the node that receives the request."""
 
     def __init__(self) -> None:
         self.pulled: list[ActionContext] = []
@@ -54,8 +54,8 @@ class ToLeader:
         return await self.leader.core.authorize(request)
 
 
-async def at_two_nodes(lever: Lever, own: Lever) -> tuple[People, People]:
-    """The same people at the leader, and at a follower with a lever of its own."""
+async def at_two_nodes(lever: ActionEngine, own: ActionEngine) -> tuple[People, People]:
+    """The same users at the leader and at a follower, which has its own engine instance."""
     leads, follows = LocalConsensus("node-1"), LocalConsensus("node-2", role=Role.FOLLOWER, leader_id="node-1")
     leads.attach(follows)
     them = await people(lever.mount, consensus=leads)
@@ -71,7 +71,7 @@ def code(node: CoreNode, key: Key, ahead: int = 0) -> tuple[str, ...]:
 
 
 async def test_action_consumes_single_use_mfa_code() -> None:
-    lever = Lever()
+    lever = ActionEngine()
     them = await people(lever.mount)
     _, key = await them.phone("ada")
     await them.policy("ada", rule(CODE, "sys/lever"))
@@ -92,7 +92,7 @@ async def test_action_consumes_single_use_mfa_code() -> None:
 
 
 async def test_node_action_verifies_mfa_at_leader_and_runs_locally() -> None:
-    lever, own = Lever(), Lever()
+    lever, own = ActionEngine(), ActionEngine()
     them, there = await at_two_nodes(lever, own)
     _, key = await them.phone("ada")
     await them.policy("ada", rule(CODE, "sys/lever/node"))
@@ -104,7 +104,7 @@ async def test_node_action_verifies_mfa_at_leader_and_runs_locally() -> None:
 
 
 async def test_approved_action_runs_on_unwrap() -> None:
-    lever = Lever()
+    lever = ActionEngine()
     them = await people(lever.mount)
     await them.policy("ada", rule(control_group(), "sys/lever"))
     waiting = await them.ask("ada", "update", "sys/lever")
@@ -119,7 +119,7 @@ async def test_approved_action_runs_on_unwrap() -> None:
     await them.approve("bob", accessor["accessor"])
     assert not lever.pulled
     await them.policy("ada", rule("", "sys/elsewhere"))
-    with pytest.raises(PermissionDenied):  # she may not do it any more
+    with pytest.raises(PermissionDenied):  # she has lost the permission
         await them.ask("ada", "update", "sys/wrapping/unwrap", token)
     await them.policy("ada", rule(control_group(), "sys/lever"))
 
@@ -137,7 +137,7 @@ async def test_approved_action_runs_on_unwrap() -> None:
 
 
 async def test_approved_node_action_runs_only_on_that_node() -> None:
-    lever, own = Lever(), Lever()
+    lever, own = ActionEngine(), ActionEngine()
     them, there = await at_two_nodes(lever, own)
     await them.policy("ada", rule(control_group(), "sys/lever/*"))
     waiting = await there.ask("ada", "update", "sys/lever/node")
@@ -159,7 +159,7 @@ async def test_approved_node_action_runs_only_on_that_node() -> None:
 
 
 async def test_stream_accepts_mfa_code_and_rejects_approval() -> None:
-    lever = Lever()
+    lever = ActionEngine()
     them = await people(lever.mount)
     _, key = await them.phone("ada")
     await them.policy("ada", rule(CODE, "sys/lever", '"update", "sudo"'))

@@ -1,4 +1,4 @@
-"""Actions of the core's own engines: who may have them done, where, that they are done once, and what is recorded."""
+"""Actions of the core's engines: authorization, forwarding, idempotency and auditing."""
 
 import asyncio
 import gc
@@ -37,8 +37,8 @@ from holdfast.proto.errors import (
 from holdfast.storage.keyring import Keyring
 
 
-class Levers:
-    """`sys/levers`: an action for each way of guarding one. `error` is what the next ones raise."""
+class ActionEngine:
+    """`sys/levers`: one action for each kind of authorization. `error`: raised by subsequent actions."""
 
     type = "levers"
     help = "Levers."
@@ -102,13 +102,13 @@ class ToLeader:
         return await self.target.core.handle(request)
 
 
-async def node_with(levers: Levers, device: Recording | None = None, **more: Any) -> CoreNode:
+async def node_with(levers: ActionEngine, device: Recording | None = None, **more: Any) -> CoreNode:
     audit = AuditBroker(()) if device is None else AuditBroker([device])
     return CoreNode(system=[SystemMount("sys/levers/", levers, "")], audit=audit, **more)
 
 
-async def with_levers() -> tuple[CoreNode, Levers, Recording]:
-    levers, device = Levers(), Recording()
+async def with_levers() -> tuple[CoreNode, ActionEngine, Recording]:
+    levers, device = ActionEngine(), Recording()
     return await (await node_with(levers, device)).bootstrap(), levers, device
 
 
@@ -183,7 +183,7 @@ async def test_action_validation_errors_require_authorization() -> None:
 
 async def test_follower_forwards_cluster_actions_and_runs_node_actions() -> None:
     keyring, way = Keyring.generate(secrets.token_bytes), ToLeader()
-    ours, theirs = Levers(), Levers()
+    ours, theirs = ActionEngine(), ActionEngine()
     leader = await node_with(theirs, consensus=LocalConsensus("node-1"), keyring=keyring)
     way.target = leader
     follower = await node_with(
@@ -307,9 +307,9 @@ async def test_retried_action_runs_once_and_returns_first_response() -> None:
 async def test_a_sealed_node_retains_nothing_of_an_action_whose_outcome_became_unknown_after_sealing() -> None:
     keys: weakref.WeakSet[asyncio.Event] = weakref.WeakSet()
 
-    class SealedMeanwhile(Levers):
+    class SealedMeanwhile(ActionEngine):
         async def _pull(self, context: ActionContext) -> Response:
-            root_key = asyncio.Event()  # stands for the key, a local variable of a rekey
+            root_key = asyncio.Event()  # represents the key, a local variable of a rekey
             keys.add(root_key)
             node.sealed = True
             node.core.clear_caches()
@@ -357,7 +357,7 @@ async def test_audit_failure_prevents_action() -> None:
 
 def test_actions_are_restricted_to_core_engines() -> None:
     with pytest.raises(ValueError, match="the core's own"):
-        Router({"levers": Levers()}, [])
+        Router({"levers": ActionEngine()}, [])
 
 
 async def test_help_lists_action_requirements() -> None:

@@ -1,4 +1,4 @@
-"""Work within a deadline: ended in time, cancelled as any other, and without a timer when it waits for nothing."""
+"""Deadlines: timeout, cancellation, and no timer for work that never suspends."""
 
 import asyncio
 from typing import NoReturn

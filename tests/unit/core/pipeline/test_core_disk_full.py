@@ -1,4 +1,4 @@
-"""When the disks are nearly full, nothing more is stored in secret engines, and everything else goes on."""
+"""Nearly full disks block new data in secrets engines, but no other requests."""
 
 import pytest
 from support.core_node import CoreNode, request_id

@@ -45,7 +45,7 @@ async def test_retried_request_returns_first_response() -> None:
     assert await put(node, 1, {"options": {}, "data": {"b": [2**80], "a": 1}}) == first  # order does not matter
     assert (await put(node, 2))["version"] == 2
     assert await versions(node) == 2
-    assert len(node.consensus.proposed) == 2  # the repetitions were found before evaluation
+    assert len(node.consensus.proposed) == 2  # the retries were detected before evaluation
 
 
 async def test_deposed_leader_replays_no_response_to_revoked_token() -> None:
@@ -84,7 +84,7 @@ async def test_late_first_attempt_is_deduplicated_against_retry() -> None:
 async def test_concurrent_attempts_apply_once() -> None:
     keyring = Keyring.generate(secrets.token_bytes)
     node = await CoreNode(keyring=keyring).bootstrap()
-    other = CoreNode(node.consensus, keyring=keyring)  # another front end: its locks are its own
+    other = CoreNode(node.consensus, keyring=keyring)  # another front end, with separate locks
     other.token = node.token
     answers = await asyncio.gather(*(put(which, 1) for which in (node, other, node, other)))
     assert all(answer == answers[0] for answer in answers)

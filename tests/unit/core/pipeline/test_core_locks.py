@@ -1,4 +1,4 @@
-"""Locks by name: first come, first served, whoever gives up meanwhile."""
+"""Named locks are FIFO, even when waiters are cancelled."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""Reads that cannot be done without a write go the way of a write: once, on the leader, in one transaction."""
+"""A read that writes is handled as a write: once, on the leader, in one transaction."""
 
 import asyncio
 import secrets
@@ -26,7 +26,7 @@ from holdfast.storage.keyring import Keyring
 
 
 class Counting:
-    """Gives the next number with every read of "next"."""
+    """Returns the next number on every read of "next"."""
 
     type = "counting"
 
@@ -45,7 +45,7 @@ class Counting:
         return Response(data={}, lease=NewLease())
 
 
-class To:
+class DirectForwarder:
     def __init__(self, target: CoreNode) -> None:
         self.target = target
 
@@ -57,7 +57,7 @@ async def test_writing_read_is_applied_on_leader_from_any_node() -> None:
     keyring = Keyring.generate(secrets.token_bytes)
     leader = CoreNode(LocalConsensus("node-1"), keyring=keyring, engines=[Counting()])
     other = LocalConsensus("node-2", role=Role.FOLLOWER, leader_id="node-1")
-    follower = CoreNode(other, keyring=keyring, engines=[Counting()], forwarder=To(leader))
+    follower = CoreNode(other, keyring=keyring, engines=[Counting()], forwarder=DirectForwarder(leader))
     leader.consensus.attach(other)
     await leader.bootstrap()
     follower.token = leader.token
@@ -83,7 +83,7 @@ async def test_read_without_declared_write_issues_no_lease() -> None:
         await node.ask("read", "count/lease")
 
 
-class Doubling:
+class DoublingEngine:
     """An UPDATE that only reads, unless it is the first for a name."""
 
     type = "doubling"
@@ -105,9 +105,9 @@ class Doubling:
 async def doubling() -> tuple[CoreNode, CoreNode]:
     """A leader and a follower that serve it at `n/`."""
     keyring = Keyring.generate(secrets.token_bytes)
-    leader = CoreNode(LocalConsensus("node-1"), keyring=keyring, engines=[Doubling()])
+    leader = CoreNode(LocalConsensus("node-1"), keyring=keyring, engines=[DoublingEngine()])
     other = LocalConsensus("node-2", role=Role.FOLLOWER, leader_id="node-1")
-    follower = CoreNode(other, keyring=keyring, engines=[Doubling()], forwarder=To(leader))
+    follower = CoreNode(other, keyring=keyring, engines=[DoublingEngine()], forwarder=DirectForwarder(leader))
     leader.consensus.attach(other)
     await leader.bootstrap()
     follower.token = leader.token
@@ -136,7 +136,7 @@ async def test_read_only_update_requires_write_capabilities() -> None:
         made = await leader.core.handle(leader.request("update", "auth/token/create", {"policies": [policy]}))
         tokens[policy] = made.auth["client_token"]
     for node in (leader, follower):
-        with pytest.raises(PermissionDenied):  # it would make something
+        with pytest.raises(PermissionDenied):  # it would create a record
             await node.ask("update", "n/twice/a", {"by": 4}, token=tokens["use"])
     await leader.ask("update", "n/twice/a", {"by": 4})
     for node in (leader, follower) * 2:
@@ -146,7 +146,7 @@ async def test_read_only_update_requires_write_capabilities() -> None:
 
 
 async def test_writing_read_is_not_proposed_after_idempotency_window() -> None:
-    """What was recorded under the id is forgotten later on, and the read would take effect twice."""
+    """The request ID's record expires, so a late read would take effect twice."""
     node = await CoreNode(engines=[Counting()]).bootstrap()
     await node.ask("update", "sys/mounts/c", {"type": "counting"})
     allowed_s: list[float] = []

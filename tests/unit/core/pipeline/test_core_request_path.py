@@ -1,4 +1,4 @@
-"""The request path: gate, leader, forwarding, conflicts, limits, deadlines, and a seal that comes in between."""
+"""The request pipeline: admission, forwarding, conflicts, limits, deadlines and concurrent sealing."""
 
 import asyncio
 import secrets
@@ -39,7 +39,7 @@ PUT: dict[str, Any] = {"data": {"a": 1}}
 
 
 class ToNode:
-    """A Forwarder into another node's core, or into errors that are still to come."""
+    """A Forwarder to another node's core, which first raises any queued errors."""
 
     def __init__(self, *errors: HoldfastError) -> None:
         self.errors = list(errors)
@@ -55,7 +55,7 @@ class ToNode:
 
 
 async def pair(*errors: HoldfastError) -> tuple[CoreNode, CoreNode, ToNode]:
-    """A leader, a follower of it, and the way from one to the other."""
+    """Return a leader, its follower, and the forwarder between them."""
     keyring = Keyring.generate(secrets.token_bytes)
     leader = CoreNode(LocalConsensus("node-1"), keyring=keyring)
     way = ToNode(*errors)
@@ -226,7 +226,7 @@ async def test_seal_aborts_request_in_flight() -> None:
 
 
 class Probe:
-    """An engine whose handlers count, then do what a test asks."""
+    """An engine whose handlers count their calls and run a test callback."""
 
     type = "probe"
 
@@ -248,7 +248,7 @@ class Probe:
 
 
 async def mount_probe(node: CoreNode) -> None:
-    """Mount the probe at "probe/" behind core's back."""
+    """Mount the probe at "probe/", bypassing the core."""
     from holdfast.core.mounts.table import MountTable, new_mount
 
     txn = Transaction(node.consensus, node.barrier)
@@ -338,7 +338,7 @@ async def test_mount_removal_aborts_write_in_flight() -> None:
 
 
 async def test_rejection_requires_current_state() -> None:
-    """A deposed leader that knows it not yet must not answer from its old state."""
+    """A leader that has not noticed being deposed must not respond from stale state."""
     keyring = Keyring.generate(secrets.token_bytes)
     leader = await CoreNode(keyring=keyring).bootstrap()
     old = CoreNode(leader.consensus.restarted(), keyring=keyring)
@@ -427,7 +427,7 @@ async def test_deadline_error_reports_whether_outcome_is_unknown() -> None:
 
     node.consensus.propose = propose  # type: ignore[method-assign]
     with pytest.raises(OutcomeUnknown):
-        await node.ask("update", "probe/x", timeout_s=2)  # time enough to come as far as proposing
+        await node.ask("update", "probe/x", timeout_s=2)  # long enough to reach the proposal
 
 
 @pytest.mark.parametrize("timeout_s", [0.0, -1.0, float("nan")])
@@ -467,7 +467,7 @@ async def test_read_parameters_are_same_with_cached_decision() -> None:
 
 
 async def test_create_and_update_do_not_share_cached_decision() -> None:
-    """Who may make secrets may not change them, however often the same was asked before, and the reverse."""
+    """A cached decision for create must not allow update, or the reverse."""
     node = await CoreNode().bootstrap()
 
     async def token(name: str) -> str:

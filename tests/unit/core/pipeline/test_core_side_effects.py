@@ -1,4 +1,4 @@
-"""What a caller sees of a request that acts outside."""
+"""Requests with external side effects, from the caller's point of view."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -163,8 +163,8 @@ async def test_credential_created_during_revocation_is_revoked_even_with_sync() 
     assert await count_lease_records(rigs[0]) == 0
 
 
-class Numbering(AccountsEngine):
-    """An outside system that chooses something of the answer."""
+class NumberingEngine(AccountsEngine):
+    """An external system that determines part of the response."""
 
     async def _issue(self, ctx: HandlerContext, view: StorageView) -> Response:
         response = await super()._issue(ctx, view)
@@ -178,7 +178,7 @@ class Numbering(AccountsEngine):
 
 
 async def test_side_effect_result_is_included_in_wrapped_response() -> None:
-    rig = await lease_node(Numbering(Outside()))
+    rig = await lease_node(NumberingEngine(Outside()))
     given = await issue_lease(rig)
     assert given.data["key"] == "chosen outside"
     assert given.data.keys() > {"key", "number"}
@@ -217,7 +217,7 @@ async def test_retry_during_side_effect_gets_first_response() -> None:
 async def test_retry_reports_unresponsive_backend() -> None:
     begun, gives_up, acts = asyncio.Event(), asyncio.Event(), list[str]()
 
-    class Away(AccountsEngine):
+    class UnavailableEngine(AccountsEngine):
         async def _issue(self, ctx: HandlerContext, view: StorageView) -> Response:
             async def do(context: object) -> None:
                 acts.append("tried")
@@ -227,10 +227,10 @@ async def test_retry_reports_unresponsive_backend() -> None:
 
             return Response(data={}, act=SideEffect(do=do))
 
-    rig = await lease_node(Away(Outside()))
+    rig = await lease_node(UnavailableEngine(Outside()))
     first = asyncio.create_task(issue_lease(rig, request_id=request_id(8)))
     await begun.wait()
-    first.cancel()  # its client had less patience than the engine
+    first.cancel()  # its client timed out before the engine
     again = asyncio.create_task(issue_lease(rig, request_id=request_id(8)))
     for _ in range(100):
         await asyncio.sleep(0)

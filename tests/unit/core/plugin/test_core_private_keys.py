@@ -1,4 +1,4 @@
-"""Keys that somebody brings are checked without the library's own check, which holds up a node."""
+"""Imported private keys are validated without the library's check, which would block the node."""
 
 from typing import Any
 
@@ -24,7 +24,7 @@ def test_a_key_is_read_in_each_form(key: Any) -> None:
 
 
 def rsa_key(**changed: int) -> rsa.RSAPrivateKey:
-    """The key with other numbers, taken unseen."""
+    """Return the key with modified numbers, without validation."""
     own = KEY.private_numbers()
     numbers = {name: changed.get(name, getattr(own, name)) for name in ("p", "q", "d", "dmp1", "dmq1", "iqmp")}
     public = rsa.RSAPublicNumbers(changed.get("e", own.public_numbers.e), changed.get("n", own.public_numbers.n))

@@ -1,5 +1,4 @@
-"""Rules that want more than a capability: a network, a time, a code, or the approval of others; by no way is any of it
-left out, and a request whose policies have none of it is decided as before."""
+"""Policy conditions (CIDRs, time windows, MFA, control groups) cannot be bypassed and affect no other request."""
 
 from datetime import UTC, datetime
 from typing import Any
@@ -131,7 +130,7 @@ async def test_control_group_holds_response_until_enough_approvals() -> None:
     with pytest.raises(PermissionDenied, match="not in any of the groups"):
         await them.approve("dan", accessor)
     assert not await them.approve("bob", accessor)
-    assert not await them.approve("bob", accessor)  # who approves twice is one
+    assert not await them.approve("bob", accessor)  # a repeated approval counts once
     shown = (await them.ask("cid", "update", "sys/control-group/request", {"accessor": accessor})).data
     assert shown is not None
     assert (shown["request_path"], shown["request_operation"]) == ("secret/data/db", "read")
@@ -148,16 +147,16 @@ async def test_control_group_holds_response_until_enough_approvals() -> None:
 async def test_approved_write_is_evaluated_against_current_state() -> None:
     them = await people()
     await them.policy("ada", rule(control_group(1, 'controlled_capabilities = ["update", "create"]')))
-    assert (await them.ask("ada", "read", "secret/data/db")).data is not None  # reading takes no approval
+    assert (await them.ask("ada", "read", "secret/data/db")).data is not None  # reading needs no approval
     waiting = await them.waiting("ada", "update", "secret/data/db", {"data": {"a": 1}})
     assert (await them.node.ask("read", "secret/data/db"))["metadata"]["version"] == 1
     await them.approve("bob", waiting["accessor"])
     token = {"token": waiting["token"]}
     await them.policy("ada", rule('bound_cidrs = ["192.0.2.1"]'))
-    with pytest.raises(PermissionDenied):  # she may not do it any more
+    with pytest.raises(PermissionDenied):  # she has lost the permission
         await them.ask("ada", "update", "sys/wrapping/unwrap", token)
     await them.policy("ada", rule(control_group(2)))
-    with pytest.raises(FailedPrecondition, match="require additional"):  # than what it has waited for
+    with pytest.raises(FailedPrecondition, match="require additional"):  # the policy now needs two approvals
         await them.ask("ada", "update", "sys/wrapping/unwrap", token)
     await them.policy("ada", rule(control_group()))
     answer = await them.ask("ada", "update", "sys/wrapping/unwrap", token)
@@ -192,7 +191,7 @@ async def test_merged_approvers_count_once() -> None:
     await merge("bob", "cid")
     assert not await them.approve("cid", accessor)
     assert await them.approve("eve", accessor)
-    await merge("ada", "eve")  # who has approved what is her own
+    await merge("ada", "eve")  # she has approved her own request
     with pytest.raises(FailedPrecondition, match="needs further approval"):
         await them.node.ask("update", "sys/wrapping/unwrap", token)
 
@@ -256,12 +255,12 @@ async def test_a_group_of_the_same_name_in_another_namespace_approves_nothing() 
 
 
 async def test_approved_request_grants_nothing_to_others() -> None:
-    """Decisions are kept by token, and what has waited comes without one."""
+    """Decisions are cached by token, and an approved request runs without one."""
     them = await people()
     await them.policy("ada", rule(control_group()))
     waiting = await them.waiting("ada", "read", "secret/data/db")
     await them.approve("bob", waiting["accessor"])
-    await them.policy("ada", rule(""))  # by which reading takes no approval any more
+    await them.policy("ada", rule(""))  # reading no longer needs approval
     answer = await them.ask("ada", "update", "sys/wrapping/unwrap", {"token": waiting["token"]})
     assert answer.data is not None
     with pytest.raises(Unauthenticated):
@@ -279,7 +278,7 @@ async def test_pending_request_is_revoked_with_its_token() -> None:
 
 
 async def test_just_in_time_permission_expires() -> None:
-    """Approval for a token of a role: it ends by itself."""
+    """The approval grants a role's token, which expires automatically."""
     them = await people()
     await them.policy("prod", 'path "secret/data/db" { capabilities = ["read"] }')
     await them.node.ask(

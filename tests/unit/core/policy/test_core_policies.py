@@ -1,4 +1,4 @@
-"""Policies on the request path: what a token may do, at once after a policy changed, and how a refusal is explained."""
+"""ACL policies: capabilities, immediate effect of changes, and denial explanations."""
 
 import asyncio
 import itertools
@@ -55,7 +55,7 @@ async def test_token_has_exactly_its_policy_capabilities() -> None:
     await node.ask("update", "secret/data/app/x", {"data": {"a": 1}}, token=token)
     assert (await node.ask("read", "secret/data/app/x", token=token))["data"] == {"a": 1}
     for operation, path in (
-        ("update", "secret/data/app/x"),  # it is there now: this takes "update"
+        ("update", "secret/data/app/x"),  # it exists now, so this needs "update"
         ("read", "secret/data/other"),
         ("delete", "secret/data/app/x"),
         ("list", "secret/metadata/app"),

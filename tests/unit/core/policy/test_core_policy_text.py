@@ -1,4 +1,4 @@
-"""Policies as written: what is understood, and where an error is said to be."""
+"""Policy parsing and error positions."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Lease quotas: never more leases live than the most that are allowed, however they are asked for, and no fewer."""
+"""Lease count quotas admit exactly the configured number of live leases."""
 
 import asyncio
 from typing import Any
@@ -29,7 +29,7 @@ async def quota(rig: CoreNode, name: str, most: int, path: str = "", **more: Any
 
 
 async def ask_at_once(rig: CoreNode, count: int, **more: Any) -> tuple[list[Response], list[Overloaded]]:
-    """Those given, and the refusals, of so many requests at once."""
+    """Send concurrent requests, and return the successes and the rejections."""
     answers = await asyncio.gather(*(issue_lease(rig, **more) for _ in range(count)), return_exceptions=True)
     given = [answer for answer in answers if isinstance(answer, Response)]
     refused = [answer for answer in answers if isinstance(answer, Overloaded)]
@@ -198,7 +198,7 @@ async def test_quotas_are_read_listed_replaced_and_removed() -> None:
     assert await rig.ask("list", "sys/quotas/lease-count") == {"keys": ["q"]}
     with pytest.raises(AlreadyExists):
         await quota(rig, "other", 1, "lease")
-    await rig.ask("update", "sys/quotas/rate-limit/q", {"rate": 1000})  # the kinds do not meet
+    await rig.ask("update", "sys/quotas/rate-limit/q", {"rate": 1000})  # the quota types are independent
     await rig.ask("delete", "sys/quotas/lease-count/q")
     with pytest.raises(NotFound):
         await rig.ask("read", "sys/quotas/lease-count/q")

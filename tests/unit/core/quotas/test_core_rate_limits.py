@@ -1,4 +1,4 @@
-"""Rate limits on the request path: before the token, the most specific, and those of the namespaces above."""
+"""Rate limit quotas: enforcement before authentication, precedence and ancestor namespaces."""
 
 from typing import Any
 
@@ -19,8 +19,8 @@ from holdfast.proto.errors import AlreadyExists, HoldfastError, InvalidArgument,
 from holdfast.storage.transaction import Transaction
 
 
-class Limited(CoreNode):
-    """now: monotonic seconds. refused: the quotas that refused."""
+class RateLimitedNode(CoreNode):
+    """now: monotonic seconds. refused: the quotas that rejected a request."""
 
     def __init__(self, **more: Any) -> None:
         consensus = LocalConsensus()
@@ -35,7 +35,7 @@ class Limited(CoreNode):
         await self.ask("update", f"sys/quotas/rate-limit/{name}", members)
 
     async def let_in(self, path: str, count: int = 20, **more: Any) -> int:
-        """How many of so many requests are let in."""
+        """Return how many of the requests are admitted."""
         passed = 0
         for _ in range(count):
             try:
@@ -49,7 +49,7 @@ class Limited(CoreNode):
 
 
 async def test_unauthenticated_clients_are_limited_per_address() -> None:
-    node = await Limited().bootstrap()
+    node = await RateLimitedNode().bootstrap()
     await node.limit("all", rate=3)
     assert await node.let_in("secret/data/a", token="wrong", remote_address="10.0.0.1:1000") == 3
     assert await node.let_in("secret/data/a", token="wrong", remote_address="10.0.0.1:2000") == 0
@@ -60,7 +60,7 @@ async def test_unauthenticated_clients_are_limited_per_address() -> None:
 
 
 async def test_request_succeeds_after_retry_after() -> None:
-    node = await Limited().bootstrap()
+    node = await RateLimitedNode().bootstrap()
     await node.limit("slow", path="secret/", rate="0.5", interval="1s")
     assert await node.let_in("secret/data/a", 1) == 1
     with pytest.raises(Overloaded) as refused:
@@ -74,7 +74,7 @@ async def test_request_succeeds_after_retry_after() -> None:
 
 
 async def test_limited_client_is_blocked_for_block_interval() -> None:
-    node = await Limited().bootstrap()
+    node = await RateLimitedNode().bootstrap()
     await node.limit("block", rate=1, block_interval="30s")
     await node.let_in("secret/data/a", 1)
     with pytest.raises(Overloaded) as refused:
@@ -87,7 +87,7 @@ async def test_limited_client_is_blocked_for_block_interval() -> None:
 
 
 async def test_most_specific_rate_limit_applies_and_group_by_none_is_shared() -> None:
-    node = await Limited().bootstrap()
+    node = await RateLimitedNode().bootstrap()
     await node.limit("all", rate=10)
     await node.limit("mount", path="secret/", rate=5, group_by="none")
     await node.limit("place", path="secret/data/app*", rate=2)
@@ -98,7 +98,7 @@ async def test_most_specific_rate_limit_applies_and_group_by_none_is_shared() ->
 
 
 async def test_role_logins_have_separate_rate_limit() -> None:
-    node = await Limited().bootstrap()
+    node = await RateLimitedNode().bootstrap()
     await node.limit("logins", path="auth/userpass", rate=5)
     await node.limit("mallory", path="auth/userpass", role="mallory", rate=1)
     counts = []
@@ -121,7 +121,7 @@ async def test_role_logins_have_separate_rate_limit() -> None:
 
 
 async def test_ancestor_namespace_limits_apply() -> None:
-    node = await Limited().bootstrap()
+    node = await RateLimitedNode().bootstrap()
     txn = Transaction(node.consensus, node.barrier)
     txn.put(TABLE_PATH, Namespaces({"team/": Namespace(id="abcde", uuid="0" * 32)}).encode())
     txn.put(Scope("abcde", "0" * 32, "team/").shared(MOUNTS_NAME), MountTable({}).encode())
@@ -135,7 +135,7 @@ async def test_ancestor_namespace_limits_apply() -> None:
 async def test_namespace_limit_is_isolated_and_covers_cached_responses(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    node = await Limited().bootstrap()
+    node = await RateLimitedNode().bootstrap()
     for namespace in ("limited", "free"):
         await node.ask("update", f"sys/namespaces/{namespace}")
     await node.ask("update", "sys/namespaces/child", namespace="limited")
@@ -160,7 +160,7 @@ async def test_namespace_limit_is_isolated_and_covers_cached_responses(
 
 
 async def test_exempt_paths_and_the_quotas_themselves_are_never_limited() -> None:
-    node = await Limited().bootstrap()
+    node = await RateLimitedNode().bootstrap()
     await node.limit("all", rate=0.001)
     await node.ask("update", "sys/quotas/config", {"rate_limit_exempt_paths": "sys/mounts,secret/data/open*"})
     assert await node.let_in("sys/mounts") == 20
@@ -172,14 +172,14 @@ async def test_exempt_paths_and_the_quotas_themselves_are_never_limited() -> Non
 
 
 async def test_forwarded_request_counts_only_on_receiving_node() -> None:
-    node = await Limited().bootstrap()
+    node = await RateLimitedNode().bootstrap()
     await node.limit("all", rate=1)
     assert await node.let_in("secret/data/a", forwarded_by="node-2") == 20
 
 
 async def test_rate_limit_rejections_are_audited_when_enabled() -> None:
     device = Recording()
-    node = await Limited(audit=AuditBroker([device])).bootstrap()
+    node = await RateLimitedNode(audit=AuditBroker([device])).bootstrap()
     await node.limit("all", rate=1)
     await node.let_in("secret/data/a", 2)
     assert not any(entry.error == "RESOURCE_EXHAUSTED" for entry in device.entries)
@@ -192,7 +192,7 @@ async def test_rate_limit_rejections_are_audited_when_enabled() -> None:
 
 
 async def test_quotas_are_read_listed_replaced_and_removed() -> None:
-    node = await Limited().bootstrap()
+    node = await RateLimitedNode().bootstrap()
     await node.limit("q", path="secret/", rate="2.5", interval="10s", block_interval=7, role="r", group_by="none")
     assert await node.ask("read", "sys/quotas/rate-limit/q") == {
         "name": "q",
@@ -235,7 +235,7 @@ async def test_quotas_are_read_listed_replaced_and_removed() -> None:
     ],
 )
 async def test_invalid_limit_is_rejected_and_changes_nothing(members: dict[str, Any], field: str) -> None:
-    node = await Limited().bootstrap()
+    node = await RateLimitedNode().bootstrap()
     with pytest.raises(InvalidArgument) as refused:
         await node.limit("q", **members)
     assert refused.value.field == field
@@ -250,7 +250,7 @@ def test_clients_are_keyed_by_ipv4_address_or_ipv6_prefix() -> None:
 
 
 async def test_absolute_exempt_path_is_exempt_from_the_quotas_of_its_namespace() -> None:
-    node = await Limited().bootstrap()
+    node = await RateLimitedNode().bootstrap()
     await node.ask("update", "sys/namespaces/team")
     await node.ask("update", "sys/quotas/rate-limit/all", {"rate": 2}, namespace="team")
     exempt = {"absolute_rate_limit_exempt_paths": ["team/cubbyhole/a"]}
@@ -261,7 +261,7 @@ async def test_absolute_exempt_path_is_exempt_from_the_quotas_of_its_namespace()
 
 
 async def test_role_quota_finds_the_role_that_a_login_does_not_name() -> None:
-    node = await Limited(methods=[CertMethod(), JwtMethod()]).bootstrap()
+    node = await RateLimitedNode(methods=[CertMethod(), JwtMethod()]).bootstrap()
     authority, other = Authority(), Authority()
     for method in ("approle", "cert", "jwt"):
         await node.ask("update", f"sys/auth/{method}")

@@ -1,4 +1,4 @@
-"""Reads that come together are answered as each would be alone, and recorded as such."""
+"""Batched reads have the same responses and audit entries as single reads."""
 
 import asyncio
 from collections.abc import Sequence
@@ -128,7 +128,7 @@ async def test_audit_failure_seal_or_corruption_withholds_batch() -> None:
 
 
 async def test_waiting_read_does_not_make_others_stale() -> None:
-    """Reads that come together share what they have read, as long as nothing of it changes."""
+    """Batched reads share the records that they read until one changes."""
 
     class Slow(NotesEngine):
         def paths(self) -> Sequence[PathSpec]:
@@ -147,7 +147,7 @@ async def test_waiting_read_does_not_make_others_stale() -> None:
     await node.ask("update", "sys/mounts/plain", {"type": "kv", "options": {"version": "1"}})
     await node.ask("update", "plain/a", {"is": "old"})
     asked = [node.request("read", path) for path in ("plain/a", "n/x", "plain/a")]
-    await node.core.read_all(asked)  # decided on once, so that they share a transaction
+    await node.core.read_all(asked)  # authorized once, so that they share a transaction
     node.changes.append("new")
     answers = await node.core.read_all(asked)
     found = [answer.data for answer in answers if isinstance(answer, Response) and answer.data]

@@ -1,4 +1,4 @@
-"""Reads that come at the same time from many clients are answered together, each as it would be alone."""
+"""Concurrent reads from many clients are coalesced without changing their responses."""
 
 import asyncio
 from collections.abc import Sequence
@@ -17,7 +17,7 @@ from holdfast.storage.transaction import Transaction
 
 
 class Device:
-    """Keeps what is recorded, once the gate is open."""
+    """Stores entries once the gate is open."""
 
     name = "device"
 
@@ -38,7 +38,7 @@ class Device:
 
 
 async def a_node(secrets: int = 3) -> tuple[CoreNode, Device]:
-    """A node that has answered reads of its secrets before, so that the answers are kept."""
+    """Return a node whose responses to secret reads are already cached."""
     device = Device()
     node = await CoreNode(audit=AuditBroker([device])).bootstrap()
     for number in range(secrets):
@@ -77,7 +77,7 @@ async def test_coalesced_reads_share_transactions_with_own_responses_and_audit_e
     assert device.entries == [
         (kind, f"id{number}", f"secret/data/{number}") for number in range(70) for kind in ("request", "response")
     ]
-    assert len(begun) == 3  # of at most 32 reads each, so that others have their turn
+    assert len(begun) == 3  # at most 32 reads each, so that other work can run
 
 
 async def test_uncached_reads_and_reads_with_parameters_share_a_transaction() -> None:

@@ -1,4 +1,4 @@
-"""Large secrets that are read together are read one after the other, so that a node's other work goes on."""
+"""Concurrent reads of large secrets run sequentially, so that they do not block other work."""
 
 from collections.abc import Sequence
 from typing import Any

@@ -1,4 +1,4 @@
-"""Batch tokens: nothing is stored of them, and they end when they should all the same."""
+"""Batch tokens are not stored, but still expire and are revoked with their parent."""
 
 import secrets
 from typing import Any

@@ -1,4 +1,4 @@
-"""The life of tokens: made within bounds, renewed, used up, revoked with all below them, at once."""
+"""The token lifecycle: creation limits, renewal, use counts and immediate tree revocation."""
 
 import asyncio
 import contextlib
@@ -228,7 +228,7 @@ async def test_reads_and_rejections_consume_token_uses(node: CoreNode) -> None:
 
 @in_node
 async def test_every_kind_of_rejection_consumes_a_use(node: CoreNode) -> None:
-    """Policies are not all that refuses: a one-use token is worth one request in another's namespace, too."""
+    """Rejections other than policy denials also consume a use, such as a request in another namespace."""
     for name in ("a", "b"):
         await node.ask("update", f"sys/namespaces/{name}")
     for operation, refusal in (("read", PermissionDenied), ("update", PermissionDenied), ("read", NamespaceLocked)):

@@ -1,4 +1,4 @@
-"""Tokens: what is stored, what is recognised, and that every refusal looks the same."""
+"""Token storage, lookup and indistinguishable rejections."""
 
 import asyncio
 import secrets

@@ -1,4 +1,4 @@
-"""Watches: who watches hears of every change of what it may read, of nothing else, and for as long as it may."""
+"""A watch reports exactly the changes that the caller may read, for as long as it is authorized."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class Rig:
         )
 
     def requests(self, *paths: str, token: str = "", mount: str = "secret", namespace: str = "") -> list[Request]:
-        """Those of a watch; a path that ends in "/" is a folder."""
+        """Return the requests for a watch. A path that ends in "/" is a folder."""
         return [
             Request(
                 operation=Operation.LIST if path.endswith("/") else Operation.READ,
@@ -90,7 +90,7 @@ async def told(watch: Watch) -> Message:
 
 
 async def stands(watch: Watch) -> int:
-    """Take the messages with which a watch begins; the revision that it stands from."""
+    """Consume a watch's initial messages, and return its starting revision."""
     first = await told(watch)
     assert isinstance(first, Established)
     assert isinstance(await told(watch), Heartbeat)
@@ -174,14 +174,14 @@ async def test_a_secret_that_is_watched_by_its_path_and_by_its_folder_is_reporte
 async def test_unrelated_change_evaluates_no_watch(monkeypatch: pytest.MonkeyPatch) -> None:
     async with running() as rig, rig.watch("db") as watch:
         await stands(watch)
-        monkeypatch.setattr(rig.watches, "_watches", _Untouchable(rig.watches._watches))
+        monkeypatch.setattr(rig.watches, "_watches", _NonIterableWatches(rig.watches._watches))
         await rig.put("other")
         monkeypatch.undo()
         await rig.put("db")
         assert await change(watch) == ("db", "written", 1)
 
 
-class _Untouchable(dict[Watch, None]):
+class _NonIterableWatches(dict[Watch, None]):
     def __iter__(self) -> Any:
         pytest.fail("a change made the node go through its watches")
 
@@ -223,7 +223,7 @@ async def test_watch_closes_when_permission_is_lost(what: str, monkeypatch: pyte
             else:
                 await rig.node.ask("update", "auth/token/revoke", {"token": parent})
             if what in ("policy", "token", "parent"):
-                await rig.put("db")  # nothing of this is told
+                await rig.put("db")  # none of this is reported
             error = await ends(watch)
             expected = {"policy": PermissionDenied, "mount": (NotFound, PermissionDenied)}.get(what, Unauthenticated)
             assert isinstance(error, expected)  # type: ignore[arg-type]
@@ -294,7 +294,7 @@ async def test_slow_watcher_is_notified_of_gap_and_continues() -> None:
         await stands(watch)
         for number in range(WAITING_MAX + 2):
             await rig.put(f"x{number}")
-        async with rig.watch("last") as other:  # has been told when all before it were
+        async with rig.watch("last") as other:  # reported after all earlier changes
             await stands(other)
             await rig.put("last")
             await change(other)
@@ -312,8 +312,8 @@ async def test_heartbeats_report_freshness_and_stop_when_it_is_unknown(
         assert isinstance(before, Heartbeat)
         assert isinstance(after, Heartbeat)
         assert before.current_ms <= after.current_ms
-        rig.node.consensus.set_role(Role.FOLLOWER)  # of nobody
-        for _ in range(2):  # the first one may have asked before
+        rig.node.consensus.set_role(Role.FOLLOWER)  # without a leader
+        for _ in range(2):  # the first may have been requested earlier
             while watch._waiting:
                 await told(watch)
             await rig.watches._pulse()

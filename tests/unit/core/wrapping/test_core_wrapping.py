@@ -1,4 +1,4 @@
-"""Wrapped answers and the cubbyhole: an answer can be had once, by who has its token, and a token's own is its own."""
+"""Response wrapping is single-use, and a cubbyhole is private to its token."""
 
 import asyncio
 from typing import Any
@@ -92,7 +92,7 @@ async def test_expired_wrapped_response_is_deleted() -> None:
 
 
 class Slow(LocalConsensus):
-    """Read barriers wait for `quorum`, each noted in `waiting`."""
+    """Read barriers wait for `quorum` and are recorded in `waiting`."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""What the database engine makes names, passwords and times of, without a database."""
+"""The database engine's usernames, passwords and schedules, without a database."""
 
 import hashlib
 import sys
@@ -105,8 +105,8 @@ async def test_missing_driver_error_names_package(monkeypatch: pytest.MonkeyPatc
         await Connections().driver("postgresql-database-plugin")
 
 
-class Unanswered(FakeDriver):
-    """answers: whether it says what it did. tried: the passwords of who logged in last."""
+class LostResponseDriver(FakeDriver):
+    """answers: whether responses arrive. tried: the passwords of the last login."""
 
     answers = True
     tried: Sequence[str] = ()
@@ -119,7 +119,7 @@ class Unanswered(FakeDriver):
 
 
 async def test_connection_write_after_lost_response_retains_pending_password() -> None:
-    driver = Unanswered()
+    driver = LostResponseDriver()
     config = {
         "plugin_name": "fake", "connection_url": "fake://{{username}}:{{password}}@db", "username": "admin",
         "password": "s3cr3t-first", "allowed_roles": "*",

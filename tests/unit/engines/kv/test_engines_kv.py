@@ -1,4 +1,4 @@
-"""KV version 2 through the whole request path: every operation and every refusal, with Vault's meanings."""
+"""KV version 2 through the request pipeline: every operation and error, with Vault's semantics."""
 
 from typing import Any
 
@@ -11,7 +11,7 @@ from holdfast.proto.errors import Conflict, InvalidArgument, NotFound, Unimpleme
 DAY_S = 86_400
 
 ERASURE_LOG = 1
-"""The record in which a mount notes that values of one secret were destroyed or purged."""
+"""The record in which a mount logs a secret's destroyed or purged values."""
 
 
 async def put(node: CoreNode, path: str, data: dict[str, Any], **options: Any) -> Any:

@@ -1,4 +1,4 @@
-"""Many secrets that are taken over with one request."""
+"""Bulk import of KV secrets in one request."""
 
 import pytest
 from support.core_node import CoreNode

@@ -1,4 +1,4 @@
-"""KV mounts: without versions, with versions turned on later, with settings of their own; and lists of all kinds."""
+"""KV mounts: version 1, upgrade to version 2, mount settings and lists."""
 
 import asyncio
 from typing import Any

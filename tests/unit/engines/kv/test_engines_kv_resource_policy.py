@@ -1,4 +1,4 @@
-"""Resource policies: what could not be kept to is refused when it is written."""
+"""An unenforceable resource policy is rejected when it is written."""
 
 import json
 from typing import Any

@@ -1,4 +1,4 @@
-"""Rotation in its four steps: what is stored and served meanwhile, failures, schedules, and who rotates."""
+"""Four-step secret rotation: intermediate state, failures, schedules and rotators."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -14,7 +14,7 @@ DAY_S = 86_400
 
 
 class FakeDatabases:
-    """Users and their passwords; `away` while it cannot be reached."""
+    """Users and their passwords. `away` simulates an outage."""
 
     def __init__(self, **users: str) -> None:
         self.users = users

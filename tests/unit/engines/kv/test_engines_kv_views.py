@@ -1,4 +1,4 @@
-"""One secret as three protocols see it: objects and texts, stage labels, ids, attributes, recovery windows."""
+"""One secret through three protocols: JSON and text values, staging labels, IDs, attributes and recovery windows."""
 
 import base64
 from typing import Any
@@ -21,7 +21,7 @@ RELEASED = (
     "X3ZlcnNpb25zAKxjYXNfcmVxdWlyZWTCtmRlbGV0ZV92ZXJzaW9uX2FmdGVyX3MAr2N1c3RvbV9tZXRhZGF0YYGhYaFiqHZlcnNpb25zgwGT1v9rDg4A"
     "wMMCk9b/aw4OAcDCA5PW/2sODgLAwqZmb3JtYXQB"
 )
-"""Metadata that commit 4d218e3 made: three versions, the first destroyed."""
+"""Metadata written by commit 4d218e3: three versions, the first destroyed."""
 
 
 async def write(node: CoreNode, **members: Any) -> Any:
@@ -79,7 +79,7 @@ async def test_pending_version_is_read_only_on_request() -> None:
     assert (metadata["current_version"], list(metadata["versions"])) == (1, ["1", "2"])
 
     now = (await read(node))["metadata"]["version_id"]
-    with pytest.raises(InvalidArgument):  # it stands on another version, which has to be named
+    with pytest.raises(InvalidArgument):  # it is attached to another version, which must be named
         await node.ask("update", "secret/stages/app", {"stage": "AWSCURRENT", "move_to": ID})
     await node.ask("update", "secret/stages/app", {"stage": "AWSCURRENT", "move_to": ID, "remove_from": now})
     assert await vault(node) == {"value": "next"}

@@ -1,4 +1,4 @@
-"""ACME, by a client in the same process; whether hosts answer is decided by the test."""
+"""ACME with an in-process client and stubbed challenge validation."""
 
 import base64
 import hmac
@@ -24,7 +24,7 @@ WEB = {"allowed_domains": "example.com", "allow_subdomains": True, "key_type": "
 
 
 class Hosts:
-    """asked: what was looked for. failing: of which hosts nothing is right."""
+    """asked: the requested challenges. failing: the hosts that fail validation."""
 
     def __init__(self) -> None:
         self.asked: list[Challenge] = []
@@ -41,7 +41,7 @@ def hosts(monkeypatch: pytest.MonkeyPatch) -> Hosts:
     found = Hosts()
     monkeypatch.setattr(challenges, "check", found.check)
     monkeypatch.setattr(challenges, "SIDE_EFFECT_S", 0.1)
-    monkeypatch.setattr(challenges, "_SPARE_S", 14.9)  # of the 15 s that an act has
+    monkeypatch.setattr(challenges, "_SPARE_S", 14.9)  # of the 15 s allowed for a side effect
     return found
 
 
@@ -193,7 +193,7 @@ async def test_nonce_is_single_use_and_expires() -> None:
     for stale in (nonce, "", "AAAA", b64(b"x" * 37)):
         with pytest.raises(Refused, match="badNonce"):
             await client.ask(url, nonce=stale)
-        await client.ask(url)  # with the one that came with the refusal
+        await client.ask(url)  # with the nonce from the error response
     old = await client.new_nonce()
     made.time += 1801
     with pytest.raises(Refused, match="badNonce"):

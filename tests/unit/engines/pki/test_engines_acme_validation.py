@@ -1,4 +1,4 @@
-"""Whom a node asks to find out whether a challenge is answered, and what it takes for an answer."""
+"""ACME challenge validation: allowed addresses and accepted responses."""
 
 import hashlib
 import ipaddress
@@ -18,7 +18,7 @@ LOOPBACK = ("127.0.0.0/8",)
 
 
 class Host(ThreadingHTTPServer):
-    """answers: by path, a status, a body and where else to look."""
+    """answers: the status, body and redirect location for each path."""
 
     def __init__(self) -> None:
         self.answers: dict[str, tuple[int, bytes, str]] = {}

@@ -1,4 +1,4 @@
-"""What the PKI engine signs and takes back, with Vault's meanings; OpenSSL judges in test_pki_with_openssl.py."""
+"""PKI issuance and revocation with Vault's semantics. test_pki_with_openssl.py verifies them with OpenSSL."""
 
 import asyncio
 import base64
@@ -210,7 +210,7 @@ async def test_crl_is_cached_and_shows_revocation_immediately() -> None:
     number = [one.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number for one in (before, after)]
     assert number[0] < number[1]
     assert await crl(node) == after
-    node.time += 18 * 3600  # a quarter of its time
+    node.time += 18 * 3600  # a quarter of its lifetime
     later = await crl(node)
     assert later.next_update_utc > after.next_update_utc
     assert later.get_revoked_certificate_by_serial_number(second.serial_number) is None

@@ -1,4 +1,4 @@
-"""Certificates that the PKI engine keeps: renewed before their end, and gone when they can be recovered no more."""
+"""Managed PKI certificates are renewed before expiry and purged after their retention period."""
 
 from typing import Any
 
@@ -39,7 +39,7 @@ async def test_renewal_reuses_key_when_policy_requires() -> None:
     node = await pki()
     await node.ask("update", "pki/managed/certificates/web", {**POLICY, "reuse_key": True})
     _, first, _ = await kept(node)
-    node.time += 300 * DAY_S  # four fifths of its time are over
+    node.time += 300 * DAY_S  # four fifths of its lifetime have passed
     await work(node)
     number, second, _ = await kept(node)
     assert (number, second.public_key()) == (2, first.public_key())

@@ -1,4 +1,4 @@
-"""What the roles of the SSH engine allow, with Vault's meanings; test_ssh_certificates.py tries it with OpenSSH."""
+"""SSH role restrictions with Vault's semantics. test_ssh_certificates.py verifies them with OpenSSH."""
 
 import base64
 from typing import Any

@@ -1,4 +1,4 @@
-"""One-time passwords through the whole request path, with Vault's meanings."""
+"""The TOTP engine through the request pipeline, with Vault's semantics."""
 
 import asyncio
 import base64

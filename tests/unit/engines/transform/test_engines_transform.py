@@ -1,4 +1,4 @@
-"""Format-preserving encryption by the published samples, and the transform engine as applications use it."""
+"""The transform engine, and format-preserving encryption against the published test vectors."""
 
 from typing import Any
 
@@ -245,7 +245,7 @@ async def test_deletion_by_value_succeeds_only_if_no_matching_token_remains(monk
 
 
 async def remaining(txn: Transaction) -> list[str]:
-    """What is stored of tokens."""
+    """Return the stored token records."""
     mounts = await txn.list("shared/mount")
     return [
         name
@@ -256,7 +256,7 @@ async def remaining(txn: Transaction) -> list[str]:
 
 
 async def _work(made: CoreNode) -> int:
-    """Returns how many pieces there were."""
+    """Return the number of periodic steps."""
     engine = TransformEngine()
     periodic = PeriodicWork(
         made.consensus, engines={"transform": engine}, methods={}, barrier=made.open_barrier, runtime=made.runtime

@@ -30,7 +30,7 @@ async def transit() -> CoreNode:
 
 
 async def work_until_idle(node: CoreNode) -> None:
-    """What the leader does by itself in the next minutes."""
+    """Run the leader's periodic tasks for the next few minutes."""
     engine = TransitEngine()
     work = PeriodicWork(
         node.consensus, engines={engine.type: engine}, methods={}, barrier=node.open_barrier, runtime=node.runtime,

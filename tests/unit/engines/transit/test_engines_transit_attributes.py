@@ -1,4 +1,4 @@
-"""Versions of keys with attributes, and deleted keys, whatever protocol uses them."""
+"""Transit key version attributes and soft deletion, independent of the protocol."""
 
 import base64
 from typing import Any
@@ -88,7 +88,7 @@ async def test_key_is_not_overwritten_by_same_name() -> None:
     node = await transit()
     await node.ask("update", "transit/keys/k")
     await node.ask("delete", "transit/versions/k")
-    await node.ask("update", "transit/keys/k")  # as Vault's clients make one
+    await node.ask("update", "transit/keys/k")  # as Vault's clients create one
     for operation, path in (("delete", "versions/k"), ("update", "recover/k")):
         with pytest.raises(AlreadyExists):
             await node.ask(operation, f"transit/{path}")

@@ -1,5 +1,7 @@
-"""The requests of `support/transit_requests.txt` are answered as Vault 1.21.4 answered them, which our own run of it
-told (`support/vault_transit.py`): the same statuses and the same members."""
+"""The requests in `support/transit_requests.txt` return the same statuses and fields as in Vault 1.21.4.
+
+`support/vault_transit.py` recorded Vault's responses.
+"""
 
 import asyncio
 import json
@@ -12,7 +14,7 @@ from support.vault_transit import GOLDEN, answers
 from holdfast.engines.transit import TransitEngine
 
 DIFFERENT = {
-    "POST encrypt/s",  # a batch in which some items have a context; here each stands for itself
+    "POST encrypt/s",  # only some batch items have a context; here items are independent
     "POST hmac/h",  # Vault's has `valid`, which means nothing there
 }
 
@@ -52,6 +54,6 @@ async def test_without_vault_mode_vaults_special_cases_do_not_apply() -> None:
 
 
 def as_ours(answer: list[Any]) -> list[Any]:
-    """Vault answers 500 to some requests that are wrong."""
+    """Vault returns 500 for some invalid requests."""
     path, status, data = answer
     return [path, 400 if status == 500 else status, data]

@@ -1,5 +1,7 @@
-"""What Vault 1.21.4 encrypted, signed and HMACed decrypts and verifies here, after its backups were restored or its
-keys imported. `support/vault_transit.json` was made by our own run of it: see `support/vault_transit.py`."""
+"""Ciphertexts, signatures and HMACs from Vault 1.21.4 stay valid after a backup restore or key import.
+
+`support/vault_transit.py` generated `support/vault_transit.json` by running Vault.
+"""
 
 import base64
 import itertools
@@ -41,8 +43,7 @@ async def test_vault_output_is_accepted_after_backup_restore(name: str) -> None:
 
 
 async def test_vault_output_is_accepted_after_key_import() -> None:
-    """Convergent keys cannot be imported, in Vault neither. HMACs beside another key are left out: their key is not
-    what is imported."""
+    """Convergent keys cannot be imported, as in Vault. HMACs of other key types are omitted: their key is separate."""
     node = await transit()
     public = (await node.ask("read", "transit/wrapping_key"))["public_key"]
     for name in (name for name in KEYS if "convergent" not in name):
@@ -69,7 +70,7 @@ async def test_convergent_ciphertexts_match_vault(name: str) -> None:
 
 @pytest.mark.parametrize("name", KEYS)
 async def test_backup_of_restored_key_matches_vault_backup(name: str) -> None:
-    """So Vault can restore ours: `tests/integration/engines/test_transit_against_vault.py` has it do so."""
+    """This lets Vault restore our backups, as `tests/integration/engines/test_transit_against_vault.py` verifies."""
     node = await transit()
     await node.ask("update", f"transit/restore/{name}", {"backup": MADE[name]["backup"]})
     answer = await node.ask("read", f"transit/backup/{name}")
@@ -79,7 +80,7 @@ async def test_backup_of_restored_key_matches_vault_backup(name: str) -> None:
             policy.pop(changing)
     for backup in (ours, theirs):
         for entry in [*backup["policy"]["keys"].values(), *backup["archived_keys"]["keys"]]:
-            entry["time"] = entry["time"][:26]  # nanoseconds are not kept
+            entry["time"] = entry["time"][:26]  # nanoseconds are not stored
     assert ours["archived_keys"] == theirs["archived_keys"]
     assert ours["policy"].items() <= {"key_size": 0, **theirs["policy"]}.items()
 
@@ -88,7 +89,7 @@ ODD = (None, "", "x", "AAAA", -1, 0, 3, 2**70, 1.5, True, [], {}, ["x"], {"x": 1
 
 
 def changed(value: Any, path: tuple[Any, ...] = ()) -> Iterator[tuple[Any, ...]]:
-    """A document with one of its parts odd or missing, and which; each in turn."""
+    """Generate variants of a document, each with one invalid or missing part and that part's location."""
     inner = value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ()
     for name, part in list(inner):
         for odd in ODD:
@@ -105,12 +106,12 @@ def changed(value: Any, path: tuple[Any, ...] = ()) -> Iterator[tuple[Any, ...]]
 @pytest.mark.parametrize("name", ["convergent-aes256-gcm96", "ecdsa-p256", "ed25519", "rsa-2048", "hmac"])
 def test_backup_that_was_tampered_with_is_rejected_or_gives_a_key_that_works(name: str) -> None:
     backup = json.loads(base64.b64decode(MADE[name]["backup"]))
-    backup["archived_keys"]["keys"] = []  # one version will do, and stands among the policy's keys
+    backup["archived_keys"]["keys"] = []  # one version is enough, and it is among the policy's keys
     del backup["policy"]["keys"]["1"]
     for oldest in ("min_available_version", "min_decryption_version", "min_encryption_version"):
         backup["policy"][oldest] = 2
     taken = 0
-    # A private key of RSA takes 10 ms to read and has nothing odd of its own, so it is tried with every fourth.
+    # An RSA private key takes 10 ms to parse and has no special cases, so it gets every fourth variant.
     for where in itertools.islice(changed(backup), 0, None, 4 if name.startswith("rsa") else 1):
         try:
             named, key, material = decode_backup(base64.b64encode(json.dumps(backup).encode()).decode(), "id")

@@ -1,4 +1,4 @@
-"""What boto3 and programs over it make of answers, where AWS's own words or an absent member count."""
+"""AWS responses whose exact messages or omitted fields matter to boto3 and its users."""
 
 import time
 from typing import Any
@@ -11,7 +11,7 @@ from support.core_node import CoreNode
 
 async def client(node: CoreNode | None = None) -> Any:
     node = await (node or CoreNode()).bootstrap()
-    node.time = time.time()  # by which boto3 signs
+    node.time = time.time()  # boto3 signs with the real clock
     return await boto3_client(node)
 
 

@@ -1,4 +1,4 @@
-"""What AWS's gateway takes from a request before core is asked: signatures, as botocore makes them, and names."""
+"""Request handling in the AWS gateway: botocore's signatures and secret names."""
 
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta
@@ -45,7 +45,7 @@ Headers = list[tuple[bytes, bytes]]
 
 @pytest.fixture
 def headers() -> Headers:
-    """Of a request that botocore signed now."""
+    """Return the headers of a request that botocore has just signed."""
     request = AWSRequest(
         "POST",
         "https://127.0.0.1:8200/",

@@ -1,4 +1,4 @@
-"""The Azure gateway without a network: what its clients cannot be made to send, and which vault is meant."""
+"""The Azure gateway without a network: vault selection, and requests that the SDKs cannot send."""
 
 import json
 from typing import Any
@@ -33,7 +33,7 @@ async def told(
     token: str | None = None,
     places: AzureConfig | None = None,
 ) -> tuple[int, dict[str, str], Any]:
-    """The status, the headers and the JSON of an answer."""
+    """Return the status, headers and JSON body of a response."""
     sent = list[Event]()
 
     async def receive() -> Event:
@@ -53,7 +53,7 @@ async def told(
         "extensions": {},
     }
     interceptor = Interceptor(meter=Meter(), runtime=Runtime(on_fatal=pytest.fail))
-    authenticate = getattr(node.core, "authenticate", None)  # the stand-ins get no large body
+    authenticate = getattr(node.core, "authenticate", None)  # the stubs get no large body
     await AzureGateway(interceptor, node.core.handle, authenticate, places or AzureConfig())(scope, receive, send)
     found = {name.decode(): value.decode() for name, value in sent[0]["headers"]}
     return sent[0]["status"], found, json.loads(sent[1]["body"] or b"null")
@@ -70,7 +70,7 @@ async def test_missing_token_gets_authentication_challenge() -> None:
 
 
 class Listening:
-    """Takes the place of a node, and keeps what it is asked."""
+    """A fake node that records its requests."""
 
     token = ""
 

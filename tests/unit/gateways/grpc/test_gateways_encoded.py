@@ -1,4 +1,4 @@
-"""An answer that is encoded already goes out as it is: to encode it again would hold up the node's other work."""
+"""A pre-encoded response is sent unchanged, because encoding it again would block the event loop."""
 
 import asyncio
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""One translation from the error tree to gRPC statuses: every class, its code and its details."""
+"""Every error class maps to a gRPC status code and details."""
 
 import base64
 from urllib.parse import unquote

@@ -1,4 +1,4 @@
-"""gRPC over the real server, as grpcio's own client sees it: frames, deadlines, cancellation, streams and refusals."""
+"""The real gRPC server with grpcio's client: frames, deadlines, cancellation, streams and errors."""
 
 import asyncio
 import math
@@ -27,7 +27,7 @@ LIST, SAVE, RESTORE = (f"/{SERVICE.full_name}/{name}" for name in ("ListSnapshot
 
 
 class Snapshots:
-    """Answers of all kinds, chosen by the token, under the names of a service that has every kind of method."""
+    """A stub of a service that has every kind of method. The token selects the response."""
 
     def __init__(self) -> None:
         self.begun = asyncio.Event()
@@ -151,7 +151,7 @@ async def test_partial_messages_use_bounded_memory(tmp_path: Path) -> None:
 
 async def test_deadline_or_client_cancellation_stops_work(tmp_path: Path) -> None:
     async with serving(tmp_path) as (_, channel, snapshots):
-        while not snapshots.begun.is_set():  # the call may not come so far within its time on a busy machine
+        while not snapshots.begun.is_set():  # on a busy machine the call may time out before this point
             with pytest.raises(grpc.aio.AioRpcError) as caught:
                 await ask(channel, "hang", timeout=0.2)
             assert caught.value.code() is grpc.StatusCode.DEADLINE_EXCEEDED
@@ -164,13 +164,13 @@ async def test_deadline_or_client_cancellation_stops_work(tmp_path: Path) -> Non
             await snapshots.begun.wait()
             call.cancel()
             await snapshots.cancelled.wait()
-            reading.cancel()  # grpcio does not always end what reads from a call that was cancelled
+            reading.cancel()  # grpcio does not always stop the reader of a cancelled call
             await asyncio.wait({reading})
 
 
 async def test_a_call_that_ignores_its_deadline_is_ended_by_the_interceptor(tmp_path: Path) -> None:
     async with serving(tmp_path) as (front, channel, snapshots):
-        # the client's own deadline is later than the one that it tells
+        # the client's real deadline is later than the one that it sends
         code, _, reason = await refusal(
             channel.unary_unary(LIST)(b"", metadata=[("x-holdfast-token", "hang"), ("grpc-timeout", "1m")])
         )
@@ -217,7 +217,7 @@ async def test_shutdown_drains_calls_and_closes_open_streams(tmp_path: Path) -> 
         draining = asyncio.create_task(front.interceptor.drain(60))
         assert (await refusal(reading))[0] is grpc.StatusCode.UNAVAILABLE
         assert not hanging.done()
-        await front.interceptor.drain(0)  # its time is over
+        await front.interceptor.drain(0)  # the drain period is over
         assert (await hanging)[2] == "OUTCOME_UNKNOWN"
         await draining
 

@@ -1,4 +1,4 @@
-"""The health service follows the node, and says NOT_SERVING for good once the node stops."""
+"""The health service tracks the node's state, and reports NOT_SERVING permanently after shutdown."""
 
 import asyncio
 

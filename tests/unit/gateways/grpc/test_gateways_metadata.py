@@ -1,4 +1,4 @@
-"""What a call carries beside its message."""
+"""Parsing of gRPC call metadata."""
 
 import pytest
 

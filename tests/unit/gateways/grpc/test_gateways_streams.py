@@ -1,4 +1,4 @@
-"""Streams without end or token take a bounded share of a node, over the real server."""
+"""Long-lived and unauthenticated streams use bounded resources on the real server."""
 
 import asyncio
 from pathlib import Path
@@ -31,11 +31,11 @@ async def test_stream_cap_does_not_affect_unary_calls(tmp_path: Path) -> None:
     async with asyncio.timeout(30), served(tmp_path, methods, streams_max=1) as front, front.channel() as channel:
         health = health_pb2_grpc.HealthStub(channel)
         mirror = reflection_pb2_grpc.ServerReflectionStub(channel)
-        silent = mirror.ServerReflectionInfo()  # opened, and never asks
+        silent = mirror.ServerReflectionInfo()  # opened, but sends no request
         await silent.write(LIST)
         assert not await refused(silent)
         assert await refused(mirror.ServerReflectionInfo(iter([LIST])))
-        watching = [health.Watch(WATCH) for _ in range(2)]  # clients that check health use no node that refuses this
+        watching = [health.Watch(WATCH) for _ in range(2)]  # health-checking clients avoid a node that rejects this
         assert [await refused(call) for call in watching] == [False, False]
         assert await refused(health.Watch(WATCH))
         assert (await health.Check(WATCH)).status == health_pb2.HealthCheckResponse.SERVING

@@ -1,4 +1,4 @@
-"""The typed services' fields: what is taken, what is refused, and by which name."""
+"""Field validation in the typed gRPC services."""
 
 from collections.abc import Callable
 

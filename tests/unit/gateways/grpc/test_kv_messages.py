@@ -1,4 +1,4 @@
-"""Answers to a batch, which are encoded here and not by protobuf."""
+"""The custom encoder for batch responses matches protobuf."""
 
 import pytest
 

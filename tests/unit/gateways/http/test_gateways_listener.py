@@ -1,4 +1,4 @@
-"""The client port: connections, certificates and its end, over the real server."""
+"""The real client listener: connection limits and certificates."""
 
 import asyncio
 import resource
@@ -112,7 +112,7 @@ async def test_certificate_reload_applies_to_new_connections_without_dropping_ca
 
 
 def test_a_grpc_call_carries_the_client_certificate_if_there_is_one(tmp_path: Path) -> None:
-    class Teller:
+    class CertificateEchoService:
         @rpc
         async def ReplicaState(self, message: pb.ReplicaStateRequest, call: Call) -> pb.ReplicaStateResponse:
             return pb.ReplicaStateResponse(node_id="".join(call.certificates))
@@ -128,7 +128,7 @@ def test_a_grpc_call_carries_the_client_certificate_if_there_is_one(tmp_path: Pa
             folder.mkdir(mode=0o700)
         create_ca(theirs, "others")
         leaf = issue_node(theirs, "node-1").cert_file.read_text()
-        async with asyncio.timeout(60), served(ours, methods_of(SERVICE, Teller())) as front:
+        async with asyncio.timeout(60), served(ours, methods_of(SERVICE, CertificateEchoService())) as front:
             assert (await told(front, theirs)).strip() == leaf.strip()
             async with front.channel() as channel:
                 assert await channel.unary_unary(PATH)(b"") == b""

@@ -1,4 +1,4 @@
-"""Snapshots in the archive that Vault's clients look into, and back."""
+"""Conversion of snapshots to and from the archive format that Vault's clients inspect."""
 
 import asyncio
 import gzip

@@ -1,4 +1,4 @@
-"""Requests of clients that do not repeat them, over a change of leader."""
+"""The gateway retries requests across a leader change for clients that do not retry."""
 
 import asyncio
 from collections.abc import Sequence
@@ -19,7 +19,7 @@ ELECTION, LOST = NoLeader("an election"), OutcomeUnknown("lost")
 
 
 def served(request: Request, outcomes: Sequence[HoldfastError | None]) -> list[Request]:
-    """What core was asked until it had answered. Raises what the client is told."""
+    """Return the requests that the core received. Raises the error that the client gets."""
     asked: list[Request] = []
 
     async def handle(request: Request) -> Response:

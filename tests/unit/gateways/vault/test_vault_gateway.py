@@ -1,4 +1,4 @@
-"""Vault's API over ASGI, with a core that answers as the test says."""
+"""Vault's API over ASGI, with a stubbed core."""
 
 import re
 from typing import Any

@@ -1,4 +1,4 @@
-"""HTTP requests of Vault's API as what core is asked."""
+"""Translation of Vault HTTP requests into core requests."""
 
 import gzip
 import json

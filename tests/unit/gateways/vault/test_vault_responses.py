@@ -1,4 +1,4 @@
-"""Answers and refusals in the form that Vault's clients read."""
+"""Responses and errors in Vault's format."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""Certificates as they are found on disk: good ones, and every way in which they are not."""
+"""Diagnostic checks of valid and invalid certificate files."""
 
 import os
 import shutil

@@ -1,4 +1,4 @@
-"""The data folder and the host, as they are and as they may be."""
+"""Diagnostic checks of the data directory and the host."""
 
 import fcntl
 import os
@@ -29,7 +29,7 @@ def test_data_directory_that_is_a_file_fails(tmp_path: Path) -> None:
 
 
 def test_data_directory_with_another_owner_is_reported() -> None:
-    finding = data_folder.check_folder(Path("/proc/sys"))  # root's, and nobody can write there
+    finding = data_folder.check_folder(Path("/proc/sys"))  # owned by root and not writable
     assert finding.result in ("warn", "fail")
 
 
@@ -75,7 +75,7 @@ def test_held_lock_is_detected_without_acquiring_it(tmp_path: Path) -> None:
     descriptor = os.open(lock, os.O_RDWR | os.O_CREAT)
     try:
         assert held_by_a_process(lock) is False
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)  # not taken by the look before
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)  # the previous check did not acquire it
         assert held_by_a_process(lock) is True
         assert "a node runs" in data_folder.check_lock(tmp_path).detail
     finally:

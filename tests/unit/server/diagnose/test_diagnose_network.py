@@ -1,4 +1,4 @@
-"""Names, ports and peers, with real sockets and certificates; and what nodes say of themselves."""
+"""Diagnostic checks of DNS, ports, peers and peer status, with real sockets and certificates."""
 
 import asyncio
 import socket
@@ -36,7 +36,7 @@ def look(
 def look_at_running(
     certs: Certs, as_id: str, *, as_node: str = "node-1", folder: Path | None = None, known: bool = True
 ) -> Finding:
-    """At a real peer port whose certificate is `as_id`'s."""
+    """Check a real peer port that has the certificate of `as_id`."""
 
     async def main() -> Finding:
         async with node(certs, as_id, allow=lambda *_: known) as other:

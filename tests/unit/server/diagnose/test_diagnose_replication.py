@@ -1,4 +1,4 @@
-"""What diagnose makes of the state of the replication."""
+"""Diagnostic checks of the replication status."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""All checks together, and what is shown of them."""
+"""The combined diagnostic report and its output formats."""
 
 import json
 import time

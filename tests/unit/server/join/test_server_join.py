@@ -1,4 +1,4 @@
-"""Joining by token: the token's line, what redeeming it demands, and that it can be done once."""
+"""Join tokens: format, validation and single use."""
 
 import asyncio
 import base64
@@ -326,7 +326,7 @@ def test_machine_with_old_node_files_sends_no_join_request(tmp_path: Path) -> No
 
 
 class Trust:
-    """What a node remembers of who may have the keys, on a cluster of one."""
+    """The record of nodes that are trusted with keys, on a single-node cluster."""
 
     def __init__(self, joins: Joins, node: CoreNode) -> None:
         tls = TlsFiles(cert_file=str(joins.ca.cert_file), key_file="", ca_file=str(joins.ca.cert_file))
@@ -348,7 +348,7 @@ async def test_only_founders_and_manually_added_nodes_are_trusted_with_keys(join
     assert await trust.trusts("node-1")
     await redeem(node, await create(node))
     assert not await trust.trusts("node-4")
-    await trust.admitted("node-4")  # joining it once more by hand does not lift what a token said
+    await trust.admitted("node-4")  # a manual rejoin does not lift the token's restriction
     assert not await trust.trusts("node-4")
     await trust.admitted("node-2")
     assert await trust.trusts("node-2")

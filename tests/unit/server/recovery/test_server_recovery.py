@@ -1,4 +1,4 @@
-"""Recovery on real folders: what is refused, what a report is worth, and whose a data folder is."""
+"""Quorum recovery on real data directories: preconditions, survivor reports and ownership."""
 
 import hashlib
 import json
@@ -30,7 +30,7 @@ MEMBERS = tuple(
 
 
 def stopped(folder: Path, node_id: str, count: int) -> Path:
-    """The folder of a stopped node with `count` entries after the founding one."""
+    """Return the data directory of a stopped node with `count` entries after the bootstrap entry."""
     with DataFolder(folder):
         identity.claim(folder, node_id=node_id, cluster_name="production")
         store = RocksStore.open(folder / "journal")
@@ -126,7 +126,7 @@ def test_only_best_survivor_is_modified(tmp_path: Path) -> None:
 
 
 def with_restore(folder: Path, sha256: bytes) -> Path:
-    """The log ends with a restore that is not carried out."""
+    """The log ends with a restore that has not been applied."""
     store = RocksStore.open(folder / "journal")
     journal = Journal(store, initial=None)
     payload = restore.encode(Restoration(sha256, replace_keys=False))

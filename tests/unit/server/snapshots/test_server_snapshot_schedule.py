@@ -1,4 +1,4 @@
-"""When a scheduled snapshot is tried again: soon where only room was missing, later and later after other failures."""
+"""Scheduled snapshots retry soon after a full disk, and back off after other failures."""
 
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
@@ -20,7 +20,7 @@ from holdfast.server.telemetry.metrics import Metrics
 
 
 class Failing:
-    """A SnapshotMaker that counts how often it was asked."""
+    """A SnapshotMaker that counts its calls."""
 
     def __init__(self) -> None:
         self.asked = 0
@@ -60,16 +60,16 @@ async def test_full_disk_postpones_snapshot_and_unexpected_error_is_counted(tmp_
     for attempt in range(1, 6):
         await schedule.step()
         assert failures() == attempt
-        now_s += BACKOFF_S_MIN  # as soon each time
+        now_s += BACKOFF_S_MIN  # no backoff
     assert not maker.asked
     full = False
-    with pytest.raises(RuntimeError, match="unforeseen"):  # the LeaderLoop tells of it and goes on
+    with pytest.raises(RuntimeError, match="unforeseen"):  # the LeaderLoop reports it and continues
         await schedule.step()
     assert (maker.asked, failures()) == (1, 6)
     schedule.stop()
 
 
-class Saving:
+class FakeSnapshotMaker:
     """A SnapshotMaker for an empty state. Its snapshots are dated by `clock`."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
@@ -92,7 +92,7 @@ async def test_clusters_with_one_id_and_one_target_prune_only_their_own_snapshot
             SnapshotSettings(target=str(target), keep=2),
             FolderTarget(target),
             folder=tmp_path / f"work-{copy_id}",
-            maker=Saving(lambda: now_s),
+            maker=FakeSnapshotMaker(lambda: now_s),
             consensus=LocalConsensus(),
             seal=seal,
             metrics=Metrics(version="test"),

@@ -1,4 +1,4 @@
-"""Scheduled snapshots: which are kept, what a place must returned different data, and what of node.yaml is refused."""
+"""Snapshot targets: retention, read-back verification and validation of node.yaml."""
 
 import base64
 import hashlib

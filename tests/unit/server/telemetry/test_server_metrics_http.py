@@ -1,4 +1,4 @@
-"""The HTTPS port of metrics and health: its two answers, its refusals, and that it never speaks plaintext."""
+"""The HTTPS port for metrics and health: both endpoints, errors, and rejection of plaintext."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""The KMS provider against moto's real server: what works, and what each failure is called."""
+"""The AWS KMS provider against a moto server: wrapping and error classification."""
 
 from collections.abc import Iterator
 

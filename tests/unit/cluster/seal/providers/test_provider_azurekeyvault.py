@@ -1,4 +1,4 @@
-"""What the provider for Azure Key Vault makes of answers and parameters; test_seal_azure_key_vault.py asks a vault."""
+"""Azure Key Vault provider errors and parameters. test_seal_azure_key_vault.py tests against a server."""
 
 import json
 import threading

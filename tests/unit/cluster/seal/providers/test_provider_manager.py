@@ -1,4 +1,4 @@
-"""What a node does with its providers by itself: checks while unsealed, attempts while sealed."""
+"""The provider manager: health checks while unsealed, and auto-unseal while sealed."""
 
 import asyncio
 import gc
@@ -276,7 +276,7 @@ async def test_seal_discards_key_received_by_health_check() -> None:
     responses: weakref.WeakSet[asyncio.Event] = weakref.WeakSet()
 
     async def wait_for_the_process_to_exit(_request) -> bytes:
-        response = asyncio.Event()  # stands for the wrapping key, a local variable of the real call
+        response = asyncio.Event()  # represents the wrapping key, a local variable of the real call
         responses.add(response)
         await response.wait()
         return b""

@@ -1,4 +1,4 @@
-"""The PKCS#11 provider against the real SoftHSM 2: what works, and what each failure is called."""
+"""The PKCS#11 provider against a real SoftHSM 2: wrapping and error classification."""
 
 import contextlib
 from pathlib import Path

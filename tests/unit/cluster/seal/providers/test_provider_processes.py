@@ -1,4 +1,4 @@
-"""Calls of providers in real processes: they end, one way or the other, and nothing of theirs stays."""
+"""Provider calls in subprocesses always terminate and are cleaned up."""
 
 import asyncio
 import time
@@ -41,7 +41,7 @@ def identity(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def worker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., ProviderProcesses]:
-    """Processes that run a program of the test in the worker's place."""
+    """Provider processes that run a test program instead of the worker."""
 
     def make(program: str, timeout_s: float = 60.0) -> ProviderProcesses:
         (tmp_path / "stand_in.py").write_text(program)

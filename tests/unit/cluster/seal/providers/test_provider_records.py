@@ -1,4 +1,4 @@
-"""The stored form of providers and of their wraps: what goes in comes out, and nothing else is taken."""
+"""Provider and wrap records round-trip, and invalid ones are rejected."""
 
 import contextlib
 

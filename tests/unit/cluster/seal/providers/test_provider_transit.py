@@ -1,4 +1,4 @@
-"""The transit provider against a server that speaks Vault's API: what works, and what each failure is called."""
+"""The transit provider against a server with Vault's API: wrapping and error classification."""
 
 import os
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Adding, removing, opening and renewing wraps: what is stored, and that nothing is where something is wrong."""
+"""Adding, removing, unwrapping and renewing wraps. A failed operation stores nothing."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable

@@ -1,4 +1,4 @@
-"""The engines that the build brings conform to the plug-in contract."""
+"""The built-in engines conform to the plug-in contract."""
 
 import asyncio
 import contextlib
@@ -74,7 +74,7 @@ def test_the_engine_conforms(check: Callable[[], None]) -> None:
 
 
 async def test_all_mounted_engines_follow_declaration_contract() -> None:
-    """The core's own engines too, whose handlers reach further than a view in memory."""
+    """Includes the core's engines, whose handlers need more than an in-memory view."""
 
     node = await product(Recorder())
     mounts = [mount for namespace in NAMESPACES for mount in await mounted(node, namespace)]

@@ -1,4 +1,4 @@
-"""The conformance kit finds what is wrong with leases and periodic work: an engine with one fault fails the check."""
+"""The conformance kit detects faults in lease and periodic hooks: each faulty engine fails its check."""
 
 import json
 from collections.abc import Callable, Sequence
@@ -27,8 +27,7 @@ SAMPLES = [Sample("read", "keys/a"), Sample("read", "keys/a"), Sample("read", "k
 
 
 class Keys:
-    """Keys under leases, kept in an outside system too, and an hourly sweep. Without a fault. The engines below have
-    one each."""
+    """A correct engine with leased keys in an external system and an hourly sweep. Its subclasses inject faults."""
 
     type = "keys"
     help = "Keys."
@@ -36,7 +35,7 @@ class Keys:
     private: ClassVar[dict[str, Any]] = {}
     terms: ClassVar[dict[str, Any]] = {"ttl_s": 60, "max_ttl_s": 600}
     outside: ClassVar[set[str]] = set()
-    """Ids of leases that the outside system has taken back."""
+    """The IDs of the leases that the external system has revoked."""
 
     def paths(self) -> Sequence[PathSpec]:
         give = OperationSpec(self.give, "Have a key.", writes=True)
@@ -61,32 +60,32 @@ class Keys:
         return bool(names)
 
 
-class TooMuchToKeep(Keys):
+class OversizedLeaseData(Keys):
     private: ClassVar[dict[str, Any]] = {"all": "x" * 20_000}
 
 
-class BeginningTooLong(Keys):
+class TtlAboveMaximum(Keys):
     terms: ClassVar[dict[str, Any]] = {"ttl_s": 700, "max_ttl_s": 600}
 
 
-class RenewingForEver(Keys):
+class UnboundedRenewal(Keys):
     async def renew(self, context: LeaseContext, view: StorageView) -> NewLease | None:
         return NewLease(ttl_s=context.increment_s, private=dict(context.private))
 
 
-class RenewingBadly(Keys):
+class CrashingRenewal(Keys):
     async def renew(self, context: LeaseContext, view: StorageView) -> NewLease | None:
         return NewLease(ttl_s=600 // context.increment_s)
 
 
-class MissingWhatIsGone(Keys):
+class NonIdempotentRevocation(Keys):
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         if await view.get(f"live/{context.private['id']}") is None:
             raise NotFound("there is no such key")
         await super().revoke(context, view)
 
 
-class BringingBack(Keys):
+class RecreatingRevocation(Keys):
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         path = f"live/{context.private['id']}"
         if await view.get(path) is None:
@@ -95,8 +94,8 @@ class BringingBack(Keys):
             view.delete(path)
 
 
-class RefusedOutside(Keys):
-    """The outside system does not know what it took back."""
+class RejectedRevocation(Keys):
+    """The external system rejects a repeated revocation."""
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         if context.lease_id in self.outside:
@@ -104,15 +103,15 @@ class RefusedOutside(Keys):
         await super().revoke(context, view)
 
 
-class RememberingRevocations(Keys):
-    """What it did stands outside of its view, and decides what it does."""
+class StatefulRevocation(Keys):
+    """Its revocation depends on state outside its view."""
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         if context.lease_id not in self.outside:
             await super().revoke(context, view)
 
 
-class ActingOutside(Keys):
+class UndeclaredSideEffect(Keys):
     revokes_in_view = True
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
@@ -133,7 +132,7 @@ class WithoutAPeriod(Keys):
     period_s = None
 
 
-class NeverDone(Keys):
+class EndlessPeriodicTask(Keys):
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         return True
 
@@ -143,8 +142,8 @@ class Failing(Keys):
         return bool(await view.get("a//b"))
 
 
-class GoingOnFromMemory(Keys):
-    """It remembers which piece it did last."""
+class StatefulPeriodicTask(Keys):
+    """Tracks its periodic progress in memory."""
 
     done: ClassVar[int] = 0
 
@@ -154,8 +153,8 @@ class GoingOnFromMemory(Keys):
         return False
 
 
-class SayingNothing(Keys):
-    """It takes back many and says so of none."""
+class MissingBatchResults(Keys):
+    """Revokes a batch but reports no results."""
 
     async def revoke_many(self, contexts: Sequence[LeaseContext], view: StorageView) -> dict[str, None]:
         for context in contexts:
@@ -163,14 +162,14 @@ class SayingNothing(Keys):
         return {}
 
 
-class TakingBackTheFirst(Keys):
+class PartialBatchRevocation(Keys):
     async def revoke_many(self, contexts: Sequence[LeaseContext], view: StorageView) -> dict[str, None]:
         await self.revoke(contexts[0], view)
         return dict.fromkeys(context.lease_id for context in contexts)
 
 
 class Accounts(Keys):
-    """Its keys are accounts of an outside system."""
+    """Its keys are accounts in an external system."""
 
     accounts: ClassVar[set[str]] = set()
 
@@ -188,8 +187,8 @@ class Accounts(Keys):
         await super().revoke(context, view)
 
 
-class UndoingOnce(Accounts):
-    """It takes what its records do not name for undone."""
+class IncompleteRollback(Accounts):
+    """Assumes that a side effect without a record was rolled back."""
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         if await view.get(f"live/{context.private['id']}") is not None:
@@ -209,22 +208,22 @@ def test_an_engine_without_a_fault_conforms() -> None:
 @pytest.mark.parametrize(
     ("engine", "check", "message"),
     [
-        (TooMuchToKeep, "leases_are_given_on_terms_that_can_be_kept", "private data is invalid"),
-        (BeginningTooLong, "leases_are_given_on_terms_that_can_be_kept", "exceeds its maximum TTL"),
-        (RenewingForEver, "leases_are_renewed_within_bounds", "maximum TTL of 600 s"),
-        (RenewingBadly, "leases_are_renewed_within_bounds", "raises ZeroDivisionError instead of"),
-        (MissingWhatIsGone, "leases_can_be_taken_back_again", "a second revocation raises NotFound"),
-        (BringingBack, "leases_can_be_taken_back_again", "a second revocation leaves different records"),
-        (RefusedOutside, "a_crash_between_taking_back_and_the_commit_leaves_nothing", "raises FailedPrecondition"),
-        (RememberingRevocations, "a_crash_between_taking_back_and_the_commit_leaves_nothing", "different records"),
-        (ActingOutside, "leases_taken_back_in_view_need_nothing_else", "has a side effect: open"),
+        (OversizedLeaseData, "leases_are_given_on_terms_that_can_be_kept", "private data is invalid"),
+        (TtlAboveMaximum, "leases_are_given_on_terms_that_can_be_kept", "exceeds its maximum TTL"),
+        (UnboundedRenewal, "leases_are_renewed_within_bounds", "maximum TTL of 600 s"),
+        (CrashingRenewal, "leases_are_renewed_within_bounds", "raises ZeroDivisionError instead of"),
+        (NonIdempotentRevocation, "leases_can_be_taken_back_again", "a second revocation raises NotFound"),
+        (RecreatingRevocation, "leases_can_be_taken_back_again", "a second revocation leaves different records"),
+        (RejectedRevocation, "a_crash_between_taking_back_and_the_commit_leaves_nothing", "raises FailedPrecondition"),
+        (StatefulRevocation, "a_crash_between_taking_back_and_the_commit_leaves_nothing", "different records"),
+        (UndeclaredSideEffect, "leases_taken_back_in_view_need_nothing_else", "has a side effect: open"),
         (CountingCommitted, "leases_taken_back_in_view_need_nothing_else", "leave different records"),
-        (SayingNothing, "leases_taken_back_in_one_call_end_as_one_by_one", "does not report success"),
-        (TakingBackTheFirst, "leases_taken_back_in_one_call_end_as_one_by_one", "leave different records"),
+        (MissingBatchResults, "leases_taken_back_in_one_call_end_as_one_by_one", "does not report success"),
+        (PartialBatchRevocation, "leases_taken_back_in_one_call_end_as_one_by_one", "leave different records"),
         (WithoutAPeriod, "periodic_work_comes_to_an_end", "no `period_s`"),
-        (NeverDone, "periodic_work_comes_to_an_end", "is not done after"),
+        (EndlessPeriodicTask, "periodic_work_comes_to_an_end", "is not done after"),
         (Failing, "periodic_work_comes_to_an_end", "raises InvalidArgument"),
-        (GoingOnFromMemory, "periodic_work_can_be_done_again", "leaves different records"),
+        (StatefulPeriodicTask, "periodic_work_can_be_done_again", "leaves different records"),
     ],
     ids=lambda value: getattr(value, "__name__", None),
 )
@@ -240,7 +239,7 @@ def test_engine_that_rolls_back_side_effects_conforms() -> None:
 
 
 def test_late_side_effect_without_rollback_is_detected() -> None:
-    kit = Conformance(UndoingOnce, SAMPLES, outside=lambda: set(Accounts.accounts))
+    kit = Conformance(IncompleteRollback, SAMPLES, outside=lambda: set(Accounts.accounts))
     with pytest.raises(NotConforming, match="revoke, act, revoke leaves something in the external system"):
         {one.__name__: one for one in kit.checks}["acts_are_undone_whatever_became_of_them"]()
 

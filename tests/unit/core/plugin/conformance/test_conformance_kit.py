@@ -1,4 +1,4 @@
-"""The conformance kit finds what it is there to find: an engine with one fault fails the check for it."""
+"""The conformance kit detects faults: each faulty engine fails its check."""
 
 import logging
 import socket
@@ -31,7 +31,7 @@ SAMPLES = [
 
 
 class Counters:
-    """Without a fault. The engines below have one each."""
+    """A correct engine. Each engine below has one fault."""
 
     type = "counters"
     help = "Counts."
@@ -85,17 +85,17 @@ class RequiredWithDefault(Counters):
     by = Integer("How much.", default=1, required=True)
 
 
-class Repeating(Counters):
-    class Loud(Integer):
+class EchoingInput(Counters):
+    class EchoingInteger(Integer):
         def read(self, value: Any, name: str) -> Any:
             if not isinstance(value, int):
                 raise InvalidArgument(f"{value} is no number", field=name)
             return value
 
-    by = Loud("How much.", default=1)
+    by = EchoingInteger("How much.", default=1)
 
 
-class Careless(Counters):
+class UncheckedType(Counters):
     class AnyNumber(Integer):
         def read(self, value: Any, name: str) -> Any:
             return value + 0
@@ -103,7 +103,7 @@ class Careless(Counters):
     by = AnyNumber("How much.", default=1)
 
 
-class Remembering(Counters):
+class InMemoryState(Counters):
     def __init__(self) -> None:
         self.counted: dict[str, int] = {}
 
@@ -114,7 +114,7 @@ class Remembering(Counters):
         return Response(data={"value": self.counted[name]})
 
 
-class WithAClockOfItsOwn(Counters):
+class UsingSystemClock(Counters):
     async def add(self, ctx: HandlerContext, view: StorageView) -> Response:
         view.put(f"at/{ctx.fields['name']}", str(time.perf_counter_ns()).encode())
         return await super().add(ctx, view)
@@ -126,7 +126,7 @@ class WritingReader(Counters):
         return await super().read(ctx, view)
 
 
-class Talking(Counters):
+class LoggingSecrets(Counters):
     async def add(self, ctx: HandlerContext, view: StorageView) -> Response:
         logging.getLogger("counters").info("adding because of %s", ctx.data["note"])
         return await super().add(ctx, view)
@@ -139,7 +139,7 @@ class Dialling(Counters):
         return await super().add(ctx, view)
 
 
-class Trusting(Counters):
+class UncheckedRecords(Counters):
     async def value(self, ctx: HandlerContext, view: StorageView) -> int | None:
         record = await view.get(ctx.fields["name"])
         return None if record is None else int(record)
@@ -161,17 +161,17 @@ def test_an_engine_without_a_fault_conforms() -> None:
         (WithoutHelpForACapture, "everything_has_help", "{name} has no help"),
         (RequiredWithDefault, "declarations_are_well_formed", "by is required and has a default"),
         (Ambiguous, "declarations_are_well_formed", "an earlier pattern matches all"),
-        (Repeating, "malformed_members_are_refused_by_name_and_never_repeated", "the error for by echoes"),
-        (Careless, "malformed_members_are_refused_by_name_and_never_repeated", "a malformed by raises TypeError"),
-        (Careless, "handlers_meet_odd_values_with_an_error_of_the_tree", "raises TypeError"),
-        (Remembering, "a_repeated_handler_has_one_effect", "after a conflict"),
-        (Remembering, "an_engine_keeps_nothing_outside_its_view", "with a new engine instance"),
-        (Remembering, "a_mount_made_anew_sees_nothing_old", "in a recreated mount"),
-        (WithAClockOfItsOwn, "an_engine_keeps_nothing_outside_its_view", "the stored records differ"),
+        (EchoingInput, "malformed_members_are_refused_by_name_and_never_repeated", "the error for by echoes"),
+        (UncheckedType, "malformed_members_are_refused_by_name_and_never_repeated", "a malformed by raises TypeError"),
+        (UncheckedType, "handlers_meet_odd_values_with_an_error_of_the_tree", "raises TypeError"),
+        (InMemoryState, "a_repeated_handler_has_one_effect", "after a conflict"),
+        (InMemoryState, "an_engine_keeps_nothing_outside_its_view", "with a new engine instance"),
+        (InMemoryState, "a_mount_made_anew_sees_nothing_old", "in a recreated mount"),
+        (UsingSystemClock, "an_engine_keeps_nothing_outside_its_view", "the stored records differ"),
         (WritingReader, "reads_write_only_where_that_is_declared", "has written"),
-        (Talking, "nothing_secret_shows", "the log or the output shows a secret"),
+        (LoggingSecrets, "nothing_secret_shows", "the log or the output shows a secret"),
         (Dialling, "handlers_do_nothing_outside_their_view", "socket.sendto"),
-        (Trusting, "damaged_records_are_corruption", "raises ValueError"),
+        (UncheckedRecords, "damaged_records_are_corruption", "raises ValueError"),
     ],
     ids=lambda value: getattr(value, "__name__", None),
 )

@@ -1,5 +1,4 @@
-"""The engine in docs/development/writing-an-engine.md works as it stands there: it conforms, and is loaded and
-mounted."""
+"""The example in docs/development/writing-an-engine.md conforms, loads and mounts as written."""
 
 import re
 import sys
@@ -19,7 +18,7 @@ ENGINE, ACTING, TESTS = re.findall(r"```python\n(.*?)```", DOCUMENT.read_text(),
 
 
 class Users:
-    """An outside system."""
+    """A fake external system."""
 
     def __init__(self) -> None:
         self.there: dict[str, str] = {}
