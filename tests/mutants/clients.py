@@ -174,7 +174,7 @@ MUTANTS = (
             "self.fail(queued=lambda: not_leader(leader_id), appended=lambda: not_leader(leader_id))",
         ),
         (
-            unit("parts", "leadership_loss_distinguishes_queued_from_appended_proposals"),
+            unit("components", "leadership_loss_distinguishes_queued_from_appended_proposals"),
             scene("thesis_6_2_check_quorum"),
         ),
     ),

@@ -13,7 +13,7 @@ MUTANTS = (
             "asked_term == own_term and voted_for in (None, candidate) and up_to_date",
             "asked_term == own_term and up_to_date",
         ),
-        (unit("parts", "vote_granting_rules"), scene("paper_5_2_one_vote_a_term")),
+        (unit("components", "vote_granting_rules"), scene("paper_5_2_one_vote_a_term")),
     ),
     Mutant(
         "vote_without_log_check",
@@ -35,7 +35,7 @@ MUTANTS = (
             "(candidate_term, candidate_index) >= (last_term, last_index)",
             "candidate_index >= last_index",
         ),
-        (unit("parts", "a_log_is_compared_by_term_first"), scene("paper_5_4_1_election_restriction")),
+        (unit("components", "a_log_is_compared_by_term_first"), scene("paper_5_4_1_election_restriction")),
     ),
     Mutant(
         "vote_not_durable_before_the_reply",
@@ -87,7 +87,7 @@ MUTANTS = (
             "asked_term > own_term and up_to_date and (not votes_held)",
             "asked_term > own_term and up_to_date",
         ),
-        (unit("parts", "pre_vote_granting_rules"), scene("paper_6_removed_server")),
+        (unit("components", "pre_vote_granting_rules"), scene("paper_6_removed_server")),
     ),
     Mutant(
         "votes_while_a_leader_lives",

@@ -11,7 +11,7 @@ _KEPT = ("tests/property/core/test_core_decision_cache.py::test_cached_decision_
 
 
 def _settled(name: str) -> tuple[str, ...]:
-    return (f"tests/unit/cluster/raft/test_raft_settled.py::{name}",)
+    return (f"tests/unit/cluster/raft/test_raft_pending_writes.py::{name}",)
 
 
 def _life(name: str) -> tuple[str, ...]:

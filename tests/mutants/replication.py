@@ -136,7 +136,7 @@ MUTANTS = (
         "applied_answer_to_the_wrong_client",
         "a client is told that its write was applied when another leader's entry took its place",
         Edit(raft("proposals"), "Proposals.applied", "appended_term != term", "appended_term < 0"),
-        (unit("parts", "proposal_does_not_match_entry_from_another_term"),),
+        (unit("components", "proposal_does_not_match_entry_from_another_term"),),
     ),
     Mutant(
         "older_session_is_still_heard",
