@@ -178,6 +178,21 @@ class Area:
         differing = {key: current.get(key) for key, value in wanted.items() if not is_same(value, current.get(key))}
         return self.may_discard(kind, name, changed_fields(digests or "{}", differing))
 
+    def may_replace(
+        self,
+        kind: str,
+        name: str,
+        digests: str | None,
+        wanted: Mapping[str, Any] | None,
+        current: Mapping[str, Any] | None,
+    ) -> bool:
+        """Like `may_update`, for an object that may be missing (None) on either side."""
+        if current is None:
+            return wanted is None or not digests or self.may_recreate(kind, name)
+        if wanted is None:
+            return self.may_discard(kind, name, changed_fields(digests or "{}", current))
+        return self.may_update(kind, name, digests, wanted, current)
+
     def was_left_out(self, name: str) -> bool:
         """Return whether a finding of the import has this name."""
         return self.imported_path is not None and self.imported_path + name in self.run.baseline.left_out

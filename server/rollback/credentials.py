@@ -7,13 +7,16 @@ import ssl
 from functools import partial
 
 from holdfast.auth.approle import records as approle
-from holdfast.common.content_digest import changed_fields
+from holdfast.common.content_digest import changed_fields, is_same
 from holdfast.core.plugin.records import find
 from holdfast.engines.ssh import keys as ssh_keys
 from holdfast.server.rollback.area import Area, for_each
 from holdfast.server.rollback.objects import Data, Unenforceable, read_optional
 from holdfast.server.rollback.report import Severity
 from holdfast.storage.paths import local_path
+
+_TOTP_SETTINGS = {**{name: name for name in ("issuer", "account_name", "algorithm", "digits")}, "period": "period_s"}
+"""The fields that Vault returns for a TOTP key, each with the attribute of our record."""
 
 
 async def carry_ssh(area: Area) -> None:
@@ -26,35 +29,44 @@ async def carry_ssh(area: Area) -> None:
         if current and not area.was_imported("ca"):
             area.report_left_out("SSH CA", "config/ca")
             return
+        digests = area.imported_detail("ca")
+        wanted = {"public_key": ours["written"] or f"{ours['public']}\n"} if ours else None
+        is_resumed = not current and area.run.has_begun and changed_fields(digests or "{}", wanted or {})
+        present = {"public_key": current} if current else None
+        if not (is_resumed or area.may_replace("SSH CA", "config/ca", digests, wanted, present)):
+            return
         if current:
             area.changed("delete", "SSH CA", "config/ca")
             await area.delete("config/ca")
-        if ours:
+        if wanted:
             area.changed("create", "SSH CA", "config/ca")
-            pair = {"private_key": ssh_keys.pem_of(ours["private"]), "public_key": ours["written"] or ours["public"]}
-            await area.write("config/ca", pair, secret=True)
+            await area.write("config/ca", {"private_key": ssh_keys.pem_of(ours["private"]), **wanted}, secret=True)
 
 
 async def carry_totp(area: Area) -> None:
-    """Write the TOTP keys. Vault does not reveal a key, so all of them are written."""
+    """Bring the TOTP keys up to date. Vault does not reveal a secret, so one that only Vault has replaced remains."""
     for name in sorted({*await area.records("keys"), *area.imported("keys/")}):
         path = f"keys/{name}"
         with area.carrying("TOTP key", path):
-            key, exists = await area.record(path), await area.read_vault(path) is not None
-            if exists and area.was_left_out(name):
+            key, current, digests = await area.record(path), await area.read_vault(path), area.imported_detail(path)
+            wanted = {field: key[stored] for field, stored in _TOTP_SETTINGS.items()} if key else None
+            if current and area.was_left_out(name):
                 area.report_left_out("TOTP key", path)
-            elif key:
-                area.changed("update" if exists else "create", "TOTP key", path)
-                data = {field: key[field] for field in ("issuer", "account_name", "algorithm", "digits", "skew")}
-                data |= {"key": base64.b32encode(key["secret"]).decode(), "period": key["period_s"]}
-                await area.write(path, data, secret=True)
-            elif exists:
+            elif not area.may_replace("TOTP key", path, digests, wanted, current):
+                continue
+            elif wanted:
+                secret = base64.b32encode(key["secret"]).decode()
+                hidden = {"key": secret.rstrip("="), "skew": key["skew"]}
+                if not is_same(wanted, current) or changed_fields(digests or "{}", hidden):
+                    area.changed("update" if current else "create", "TOTP key", path)
+                    await area.write(path, wanted | hidden | {"key": secret}, secret=True)
+            elif current:
                 area.changed("delete", "TOTP key", path)
                 await area.delete(path)
 
 
 async def carry_rabbitmq(area: Area) -> None:
-    """Write the connection, which neither side can read."""
+    """Write the connection if Holdfast has changed it. Neither side can read it."""
     path = "config/connection"
     if connection := await area.record(path):
         if area.was_left_out(path):
@@ -63,9 +75,11 @@ async def carry_rabbitmq(area: Area) -> None:
         if connection["certificate"]:
             area.add(Severity.NOTE, "configuration", path, "Vault trusts its system's CAs instead of certificate")
         names = ("connection_uri", "username", "password", "username_template", "password_policy")
+        data = {name: connection[name] for name in names}
+        if not changed_fields(area.imported_detail(path) or "{}", data):
+            return
         with area.carrying("configuration", path):
             area.changed("update", "configuration", path)
-            data = {name: connection[name] for name in names}
             await area.write(path, {**data, "verify_connection": False}, secret=True)
 
 
@@ -91,18 +105,29 @@ async def carry_crls(area: Area) -> None:
         path = f"crls/{name}"
         with area.carrying("CRL", path):
             ours, current = await area.record(path), await read_optional(area, path)
-            if not ours:
+            wanted = _crl_fields(await area.read_holdfast(path)) if ours else None
+            if ours.get("serials_only"):
+                if not (current and area.was_imported(path)):
+                    raise Unenforceable(f"only the serial numbers of {path} are known, and Vault needs the CRL")
+            elif not area.may_replace("CRL", path, area.imported_detail(path), wanted, _crl_fields(current)):
+                continue
+            elif not ours:
                 if current is not None:
                     area.changed("delete", "CRL", path)
                     await area.delete(path)
-            elif ours.get("serials_only"):
-                if not (current and area.was_imported(path)):
-                    raise Unenforceable(f"only the serial numbers of {path} are known, and Vault needs the CRL")
             else:
                 area.changed("create" if current is None else "update", "CRL", path)
                 pem = ssl.DER_cert_to_PEM_cert(await area.view().get(f"revoked/{name}") or b"")
                 crl = {"crl": pem.replace("CERTIFICATE", "X509 CRL")}
                 await area.write(path, {"url": ours["url"]} if ours.get("url") else crl)
+
+
+def _crl_fields(read: Data | None) -> Data | None:
+    """Return what identifies a CRL: its URL, or else its serial numbers."""
+    if read is None:
+        return None
+    url = (read.get("cdp") or {}).get("url")
+    return {"url": url, "serials": None if url else list(read.get("serials") or ())}
 
 
 async def carry_approle(area: Area) -> None:

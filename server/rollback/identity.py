@@ -81,7 +81,10 @@ async def _release(area: Area, owner: Entity | Group) -> None:
         current = await area.read_vault(path) or {}
         for alias in filter(None, current.get("aliases") or [current.get("alias")]):
             alias_path = f"{kind}-alias/id/{alias['id']}"
-            if (alias["mount_accessor"], alias["name"]) not in wanted and area.was_imported(alias_path):
+            if (alias["mount_accessor"], alias["name"]) in wanted or not area.was_imported(alias_path):
+                continue
+            fields = {name: alias.get(name) for name in ("name", "mount_accessor", "custom_metadata", "canonical_id")}
+            if area.may_replace(f"{kind} alias", alias["id"], area.imported_detail(alias_path), None, fields):
                 area.changed("delete", f"{kind} alias", f"{owner.name} ({alias['name']})")
                 await area.delete(alias_path)
 
@@ -136,10 +139,28 @@ async def _carry_aliases(
         theirs = current.get((accessor or "", name))
         if accessor is None or (theirs and is_same(ours.custom_metadata, theirs.get("custom_metadata"))):
             continue  # without an accessor, Vault does not have the auth method
+        if not await _may_write_alias(area, kind, owner, ours, theirs):
+            continue
         area.changed("update" if theirs else "create", label, f"{owner.name} ({name})")
         data: Data = {"name": name, "mount_accessor": accessor, "canonical_id": identifiers[owner.id]}
         data |= {"custom_metadata": ours.custom_metadata} if kind == "entity" else {}
         await area.write(f"{kind}-alias/id/{theirs['id']}" if theirs else f"{kind}-alias", data)
+
+
+async def _may_write_alias(area: Area, kind: str, owner: Entity | Group, ours: Alias, theirs: Data | None) -> bool:
+    """Return whether writing an alias discards nothing that was changed in Vault, or the loss is accepted."""
+    alias_id = theirs["id"] if theirs else ours.id
+    path = f"{kind}-alias/id/{alias_id}"
+    digests = area.imported_detail(path)
+    if theirs:
+        return area.may_update(f"{kind} alias", alias_id, digests, {"custom_metadata": ours.custom_metadata}, theirs)
+    if not digests or not await area.read_vault(f"{kind}/id/{owner.id}"):  # a deleted owner is a case of its own
+        return True
+    place = {"name": ours.name, "mount_accessor": area.run.translate(ours.mount_accessor), "canonical_id": owner.id}
+    is_moved = changed_fields(digests, place)  # then `_release` deletes it
+    if is_moved and (area.run.has_begun or await read_optional(area, path)):
+        return True
+    return area.may_recreate(f"{kind} alias", alias_id)
 
 
 async def _carry_members(area: Area, group: Group, entity_ids: list[str]) -> None:
@@ -211,7 +232,9 @@ async def carry_enforcements(namespace: Area) -> None:
                 area.report_left_out(MFA_ENFORCEMENTS.name, path)
             elif not (any(targets.values()) or run.report.dry_run):  # a preview has not created the new targets
                 area.add(Severity.NOTE, MFA_ENFORCEMENTS.name, path, "it is not written: Vault has none of its targets")
-            elif current is None or any(not is_same(value, current.get(name)) for name, value in wanted.items()):
+            elif current is not None and all(is_same(value, current.get(name)) for name, value in wanted.items()):
+                continue
+            elif area.may_replace(MFA_ENFORCEMENTS.name, path, area.imported_detail(path), wanted, current):
                 area.changed("create" if current is None else "update", MFA_ENFORCEMENTS.name, path)
                 await area.write(path, wanted)
 

@@ -7,26 +7,19 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from holdfast.common.content_digest import is_same
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import AUTH_PREFIX, Kind, LockoutConfig, Mount
+from holdfast.core.mounts.table import AUTH_PREFIX, Kind, Mount
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.server.rollback import kinds, plugins
 from holdfast.server.rollback.area import Area, Run
 from holdfast.server.rollback.late_writes import may_delete_unversioned, may_disable_engine
-from holdfast.server.rollback.objects import Data, read_optional
+from holdfast.server.rollback.objects import Data
 from holdfast.server.rollback.report import Severity
+from holdfast.server.rollback.tuning import carry_tuning, table_path
 from holdfast.server.rollback.vault import Rejected
 
 BUILT_IN_TYPES = frozenset({"system", "cubbyhole", "identity", "token", "agent_registry"})
 
-_TTLS = ("default_lease_ttl", "max_lease_ttl")
-_LISTS = (
-    "audit_non_hmac_request_keys",
-    "audit_non_hmac_response_keys",
-    "passthrough_request_headers",
-    "allowed_response_headers",
-)
 _POLL_S, _POLLS_MAX = 0.2, 3000
 
 
@@ -95,7 +88,7 @@ async def carry_mounts(namespace: Area) -> list[Area]:
         if tokens := (await namespace.read_vault("sys/auth") or {}).get("token/"):
             ours = (await namespace.read_holdfast("sys/auth") or {})["token/"]
             run.identifiers[ours["accessor"]] = tokens["accessor"]  # token roles create aliases too
-            await _tune(namespace, "auth/token/", "auth/token/", tokens, None)
+            await carry_tuning(namespace, "auth/token/", "auth/token/", tokens, None)
     return areas
 
 
@@ -110,7 +103,7 @@ async def withhold_mount(area: Area, reason: str) -> None:
         area.changed("delete", "mount", "")
         area.run.vacated.add(area.vault_path)
         if not area.run.report.dry_run:  # not at its path in Holdfast, which may have moved it
-            path = _table_path(area.vault_path.removeprefix(area.scope.path))
+            path = table_path(area.vault_path.removeprefix(area.scope.path))
             await area.run.vault.send("DELETE", area.scope.path + path)
 
 
@@ -122,10 +115,6 @@ def _may_disable(area: Area, path: str, imported_path: str | None) -> bool:
     """Return whether an auth method may be disabled, which is the only way to stop its logins."""
     reason = "it must be disabled, which also deletes the objects in it that the import left out"
     return not _has_left_out(area.run, imported_path) or area.confirm(Severity.OVERWRITTEN, "auth method", path, reason)
-
-
-def _table_path(path: str) -> str:
-    return f"sys/{path}"[:-1] if path.startswith(AUTH_PREFIX) else f"sys/mounts/{path}"[:-1]
 
 
 async def _disable_removed(namespace: Area, path: str, entry: Data) -> bool:
@@ -143,7 +132,7 @@ async def _disable_removed(namespace: Area, path: str, entry: Data) -> bool:
     namespace.changed("delete", "mount", path)
     namespace.run.vacated.add(namespace.path + path)
     await _discard_leases(namespace, path)
-    await namespace.delete(_table_path(path))
+    await namespace.delete(table_path(path))
     return True
 
 
@@ -161,7 +150,7 @@ async def _carry_mount(namespace: Area, path: str, mount: Mount, present: dict[s
     at = next((at for at, entry in present.items() if entry["uuid"] == mount.uuid), None)
     if at == path and await plugins.is_as_imported(namespace, mount):
         run.identifiers[mount.accessor] = present[path]["accessor"]
-        await _tune(namespace, path, path, present[path], mount)
+        await carry_tuning(namespace, path, path, present[path], mount)
         return None
     if not kinds.is_known(mount):
         _report_unknown(namespace, path, mount, at)
@@ -192,7 +181,7 @@ async def _carry_mount(namespace: Area, path: str, mount: Mount, present: dict[s
     entry = present[path]
     run.identifiers[mount.accessor] = entry["accessor"]
     area = Area(run, scope, path, scope.path + at, imported_path, mount, entry["uuid"])
-    await _tune(namespace, path, at, entry, mount)
+    await carry_tuning(namespace, path, at, entry, mount)
     return await _upgrade_kv(namespace, area, entry) if is_versioned(mount) else area
 
 
@@ -223,7 +212,7 @@ async def _enable(namespace: Area, path: str, mount: Mount) -> None:
     options = {**mount.options, "version": "2"} if is_versioned(mount) else mount.options
     flags = {name: getattr(mount, name) for name in ("local", "seal_wrap", "external_entropy_access")}
     namespace.changed("create", "mount", path)
-    await namespace.write(_table_path(path), {"type": mount.type, "options": options, **flags})
+    await namespace.write(table_path(path), {"type": mount.type, "options": options, **flags})
 
 
 async def _move(namespace: Area, old: str, new: str) -> None:
@@ -242,58 +231,6 @@ async def _move(namespace: Area, old: str, new: str) -> None:
         raise Rejected(500, f"it could not move the mount from {old}")
 
 
-async def _tune(namespace: Area, path: str, at: str, entry: Mapping[str, Any], mount: Mount | None) -> None:
-    is_auth = path.startswith(AUTH_PREFIX)
-    table = await namespace.read_holdfast("sys/auth" if is_auth else "sys/mounts") or {}
-    ours = table[path.removeprefix(AUTH_PREFIX)]
-    wanted, current = ({"description": side["description"], **side["config"]} for side in (ours, entry))
-    empty: Data = {"description": "", **dict.fromkeys(_TTLS, "system")}
-    if mount is not None:
-        empty |= {"listing_visibility": "hidden", **dict.fromkeys(_LISTS, ())}
-        empty |= {"token_type": "default-service"} if is_auth else {}
-    changes = {
-        name: wanted.get(name) or unset
-        for name, unset in empty.items()
-        if not is_same(wanted.get(name) or unset, current.get(name) or unset)
-    }
-    if mount is not None and (lockout := mount.config.user_lockout) and mount.type in ("userpass", "ldap", "approle"):
-        changes |= _lockout_changes(lockout, await namespace.read_vault(f"{_table_path(at)}/tune") or {})
-    if changes:
-        namespace.changed("update", "mount", path)
-        await namespace.write(f"{_table_path(path)}/tune", changes)
-
-
-async def carry_token_key(namespace: Area, area: Area, entries: Mapping[str, Data]) -> None:
-    """Set a mount's `identity_token_key`, once Vault has the OIDC keys. entries: Vault's mounts."""
-    assert area.mount is not None
-    entry = entries.get((area.vault_path or "").removeprefix(namespace.path))
-    key = area.mount.config.identity_token_key or "default"
-    current = (entry["config"].get("identity_token_key") if entry else None) or "default"
-    if key == current or area.path in area.run.disabled:
-        return
-    path = f"identity/oidc/key/{key}"
-    with area.carrying("identity_token_key", ""):
-        if key == "default" or await namespace.read_holdfast(path) or await read_optional(namespace, path):
-            area.changed("update", "mount", "")
-            await namespace.write(f"{_table_path(area.mount_path)}/tune", {"identity_token_key": key})
-        else:
-            area.add(Severity.NOT_CARRIED, "identity_token_key", "", f"the key {key} does not exist, as Vault requires")
-
-
-def _lockout_changes(lockout: LockoutConfig, tuning: Mapping[str, Any]) -> Data:
-    default = LockoutConfig()
-    wanted = (lockout.threshold, lockout.duration_s, lockout.counter_reset_s, lockout.disabled)
-    current = (
-        tuning.get("user_lockout_threshold") or default.threshold,
-        tuning.get("user_lockout_duration") or default.duration_s,
-        tuning.get("user_lockout_counter_reset_duration") or default.counter_reset_s,
-        bool(tuning.get("user_lockout_disable")),
-    )
-    names = ("lockout_threshold", "lockout_duration", "lockout_counter_reset_duration")
-    settings = {**dict(zip(names, map(str, wanted), strict=False)), "lockout_disable": lockout.disabled}
-    return {} if wanted == current else {"user_lockout_config": settings}
-
-
 async def _upgrade_kv(namespace: Area, area: Area, entry: Mapping[str, Any]) -> Area | None:
     """Enable versioning in Vault if Holdfast did, and wait until the mount serves requests."""
     if (entry.get("options") or {}).get("version") != "2":
@@ -304,7 +241,7 @@ async def _upgrade_kv(namespace: Area, area: Area, entry: Mapping[str, Any]) -> 
             return Area(area.run, area.scope, area.mount_path, None, area.imported_path, area.mount)
         for name in area.imported(""):  # Vault would turn its outdated value into version 1
             await area.delete(name)
-        await namespace.write(f"{_table_path(area.mount_path)}/tune", {"options": {"version": "2"}})
+        await namespace.write(f"{table_path(area.mount_path)}/tune", {"options": {"version": "2"}})
     for attempt in range(_POLLS_MAX):
         try:
             await area.read_vault("config")

@@ -6,6 +6,7 @@ import ssl
 
 from cryptography.hazmat.primitives import serialization
 
+from holdfast.common.content_digest import changed_fields
 from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.engines.pki import records
 from holdfast.engines.pki.records import Certificate, Index, Issuer
@@ -21,6 +22,8 @@ _DEFAULTS = tuple(Kind(f"config/{name}", "configuration", is_prepared=True) for 
 async def carry_pki(area: Area) -> None:
     """Bring the CAs of a mount up to date. Revocations precede deletions, because they need their issuer."""
     index = await records.load_index(area.view())
+    if not await _may_change_cas(area, index):
+        return
     present = await _read_issuers(area)
     await _add_keys(area, index, present)
     issuers = {issuer_id: (await records.resolve_issuer(area.view(), issuer_id))[1] for issuer_id in index.issuers}
@@ -32,6 +35,33 @@ async def carry_pki(area: Area) -> None:
     if await area.records("managed"):
         reason = "Vault has no managed certificates: they stay valid, but nothing renews or serves them"
         area.add(Severity.NOT_CARRIED, "managed certificates", "", reason)
+
+
+async def _may_change_cas(area: Area, index: Index) -> bool:
+    """Return whether the imported issuers, keys and defaults are unchanged in Vault, or each loss is accepted.
+
+    They are compared first, because importing, renaming or deleting one of them changes the others.
+    """
+    objects = [("configuration", kind.path, kind.path, True) for kind in _DEFAULTS if area.was_imported(kind.path)]
+    is_changed = False
+    for kind, ours in (("issuer", index.issuers), ("key", index.keys)):
+        imported = area.imported(f"{kind}s/")
+        is_changed |= set(imported) != set(ours)
+        ids = [id_ for id_ in imported if not area.was_left_out(id_)]
+        objects += [(f"pki {kind}", f"{kind}/{id_}", f"{kind}s/{id_}", id_ in ours) for id_ in ids]
+    comparisons = []
+    for kind, path, imported_path, exists in objects:
+        stored, current = await area.read_holdfast(path) if exists else None, await read_optional(area, path)
+        fields = await area.run.snapshot.fields(area.scope, area.mount_path + path)
+        names = fields.keys() & (current or stored or {}).keys()
+        wanted, current = (side and {name: side.get(name) for name in names} for side in (stored, current))
+        digests = area.imported_detail(imported_path)
+        is_changed |= bool(changed_fields(digests or "{}", wanted or {}))
+        comparisons.append((kind, path, digests, wanted, current))
+    if is_changed and area.run.has_begun:  # a difference may be from an interrupted run
+        return True
+    results = [area.may_replace(*comparison) for comparison in comparisons]
+    return all(results)
 
 
 async def _read_issuers(area: Area) -> dict[bytes, Data]:

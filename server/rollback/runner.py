@@ -21,6 +21,7 @@ from holdfast.server.rollback.static_roles import carry_static_roles
 from holdfast.server.rollback.target import Target, mark
 from holdfast.server.rollback.tokens import carry_leases, carry_tokens
 from holdfast.server.rollback.transit import carry_transit
+from holdfast.server.rollback.tuning import carry_token_key
 from holdfast.server.rollback.vault import Vault
 
 Carry = Callable[[Area], Awaitable[None]]
@@ -112,7 +113,7 @@ class Rollback:
                 await objects.carry_kind(namespace, kind)
             entries = await mounts.list_mounts(namespace)
             for area in areas[namespace.path]:  # Vault does not delete a key that a mount uses
-                await mounts.carry_token_key(namespace, area, entries)
+                await carry_token_key(namespace, area, entries)
             await _delete_removed(
                 namespace, (kinds.PASSWORD_POLICIES, kinds.MFA_METHODS, kinds.MFA_ENFORCEMENTS, *kinds.NAMESPACE)
             )

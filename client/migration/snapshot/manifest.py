@@ -26,9 +26,15 @@ _NAMESPACE = "sys/import/namespace/"
 _POLICY = "sys/import/policy"
 _NOT_READ = ("bindpass", "connection_url", "password", "role_id", "secret_key")
 _KV_SETTINGS = ("cas_required", "custom_metadata", "delete_version_after", "max_versions")
-_NOT_COMPARED = re.compile(
-    r"(^|/)sys/(?!policies/password/|quotas/rate-limit/)|/import/(acme-|crls/|issuers/|(ca|key|wrapping-key)$)"
-)
+_NOT_COMPARED = re.compile(r"(^|/)sys/(?!policies/password/|quotas/rate-limit/)|/import/(acme-|(key|wrapping-key)$)")
+_ENFORCEMENT_FIELDS = {
+    "name": "name",
+    "mfa_method_ids": "methods",
+    "auth_method_accessors": "accessors",
+    "auth_method_types": "types",
+    "identity_group_ids": "groups",
+    "identity_entity_ids": "entities",
+}
 _PAGE_OBJECTS_MAX = 2000
 
 
@@ -71,6 +77,8 @@ def _objects_of(client: Client, step: Step) -> Iterator[tuple[str, str]]:
             yield from _objects_of_item(step, name, item)
     elif step.kind == "mount" and (match := _MOUNT.fullmatch(step.path)):
         yield f"{match[1]}{'auth/' if match[2] == 'auth' else ''}{match[3]}/", step.data["uuid"]
+        tuning = {**step.data, **step.data.get("config", {})}
+        yield f"sys/tuning/{step.data['uuid']}", field_digests(tuning | tuning.get("user_lockout_config", {}))
     elif step.path.startswith(_NAMESPACE):
         parent, separator, name = step.path.removeprefix(_NAMESPACE).rpartition("/")
         yield f"{parent}{separator}sys/namespaces/{name}", ""
@@ -84,23 +92,42 @@ def _objects_of(client: Client, step: Step) -> Iterator[tuple[str, str]]:
         base = step.path.removesuffix("import/mfa")
         for path in (f"{base}mfa/method/totp/{method['id']}" for method in step.data["methods"]):
             yield path, _read_back(client, path, step)
-        yield from ((f"{base}mfa/login-enforcement/{rule['name']}", "") for rule in step.data["enforcements"])
+        for rule in step.data["enforcements"]:
+            fields = {name: rule[stored] for name, stored in _ENFORCEMENT_FIELDS.items()}
+            yield f"{base}mfa/login-enforcement/{rule['name']}", field_digests(fields)
     elif step.kind == "kv configuration":
         yield f"sys/kv/{step.path}", field_digests(step.data)  # its own path could be that of a secret
     else:
         # An import path is the public path with "import/" after the mount, whose own path may contain that too.
         mount = _common_folder(step.path, step.names[0])
         path = mount + step.path.removeprefix(mount).removeprefix("import/")
-        yield path, "" if _NOT_COMPARED.search(step.path) else _read_back(client, path, step)
+        yield path, "" if _NOT_COMPARED.search(step.path) else _describe_object(client, path, step)
 
 
-def _read_back(client: Client, path: str, step: Step) -> str:
+def _describe_object(client: Client, path: str, step: Step) -> str:
+    """Return the digests of the fields that a rollback compares."""
+    folder, _, name = path.rpartition("/")
+    if step.kind == "CRL":  # Vault refreshes the serial numbers of a CRL that has a URL
+        url = step.data.get("url")
+        return field_digests({"url": url} if url else {"serials": step.data.get("serials", "").split()})
+    if "connection_uri" in step.data:  # RabbitMQ's connection has no read
+        return field_digests(step.data)
+    if step.kind == "totp key":
+        return _read_back(client, path, step, key=step.data["key"].upper().rstrip("="), skew=step.data.get("skew"))
+    if step.path.endswith("/import/ca"):
+        path = f"{folder}/config/ca"
+    elif step.kind in ("pki issuer", "pki key"):  # imported at issuers/ID, but read at issuer/ID
+        path = f"{folder.removesuffix('s')}/{name}"
+    return _read_back(client, path, step)
+
+
+def _read_back(client: Client, path: str, step: Step, **not_read: object) -> str:
     """Return the digests of an object's fields, or "" if it has no read. The cluster spells them as Vault does."""
     try:
         data = client.logical.read(path).data
     except (FailedPrecondition, InvalidArgument, NotFound, Unimplemented):
         return ""
-    return field_digests({**{name: step.data.get(name) for name in _NOT_READ}, **data}) if data else ""
+    return field_digests({**{name: step.data.get(name) for name in _NOT_READ}, **not_read, **data}) if data else ""
 
 
 def _objects_of_item(step: Step, name: str, item: Any) -> Iterator[tuple[str, str]]:
@@ -118,10 +145,11 @@ def _objects_of_item(step: Step, name: str, item: Any) -> Iterator[tuple[str, st
     elif step.batch_field == "groups":
         yield f"{base}group/id/{item['id']}", _describe_member(item, item["parents"])
         if item.get("alias"):
-            yield f"{base}group-alias/id/{item['alias']['id']}", ""
+            yield f"{base}group-alias/id/{item['alias']['id']}", _describe_alias(item["alias"], item["id"])
     elif step.batch_field == "entities":
         yield f"{base}entity/id/{item['id']}", _describe_member(item, item["groups"])
-        yield from ((f"{base}entity-alias/id/{alias['id']}", "") for alias in item.get("aliases") or ())
+        for alias in item.get("aliases") or ():
+            yield f"{base}entity-alias/id/{alias['id']}", _describe_alias(alias, item["id"])
         for secret in item.get("totp_secrets") or ():
             key = base64.b32decode(secret["key"] + "=" * (-len(secret["key"]) % 8), casefold=True)
             yield f"{base}mfa/secret/{item['id']}/{secret['method_id']}", hashlib.sha256(key).hexdigest()
@@ -131,6 +159,11 @@ def _describe_member(item: Any, group_ids: list[str]) -> str:
     """Return the digests of an entity or a group. Each of its memberships is a field."""
     fields = {name: item.get(name) for name in ("metadata", "policies", "disabled")}
     return field_digests(fields | dict.fromkeys(group_ids, True))
+
+
+def _describe_alias(alias: Any, owner_id: str) -> str:
+    fields = {name: alias.get(name) for name in ("name", "mount_accessor", "custom_metadata")}
+    return field_digests(fields | {"canonical_id": owner_id})
 
 
 def _describe_secret(item: Any) -> str:
