@@ -74,8 +74,6 @@ def imported_actors(versions: Iterable[Mapping[str, Any]], name: str) -> dict[in
 
 def with_actors_from(secret: Secret, source: Secret, numbers: Mapping[int, int]) -> Secret:
     """Return the secret with the authors of versions from another history. numbers: maps the source's to its own."""
-    if not numbers:
-        return secret
     record = _decode(source)
     created, deleted = (
         {numbers[number]: record.actors[index] for number, index in stored.items() if number in numbers}
@@ -110,9 +108,12 @@ def add_to_metadata(metadata: dict[str, Any], secret: Secret) -> dict[str, Any]:
         return {name: value for name, value in msgspec.structs.asdict(record.actors[index]).items() if value}
 
     for number, version in secret.versions.items():
+        deleter = record.deleted.get(number) if version.deletion else None
+        if secret.deleted:  # a deleted secret rejects changes, so its deletion is the last one
+            deleter = record.last
         metadata["versions"][str(number)] |= {
             "created_by": describe(record.created.get(number)),
-            "deleted_by": describe(record.deleted.get(number) if version.deletion else None),
+            "deleted_by": describe(deleter),
         }
     return metadata | {"last_updated_by": describe(record.last)}
 

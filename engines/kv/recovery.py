@@ -14,6 +14,7 @@ from holdfast.core.plugin import HandlerContext, Operation, Response, StorageVie
 from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.kv import effects
+from holdfast.engines.kv.attribution import attributed
 from holdfast.engines.kv.details import details_in_list
 from holdfast.engines.kv.records import (
     PURGE,
@@ -73,7 +74,7 @@ async def delete_secret(ctx: HandlerContext, view: StorageView) -> Response:
         return Response()
     if secret.deleted is None:
         purged = ctx.now + timedelta(seconds=window_s)
-        deleted = secret.with_deletion(ctx.now, purged)
+        deleted = attributed(ctx, secret.with_deletion(ctx.now, purged), "delete")
         store(ctx, view, secret, deleted)
         view.put(purge_index_key(deleted, purged), ctx.fields["path"].encode())
         secret = deleted
@@ -87,7 +88,7 @@ async def recover_secret(ctx: HandlerContext, view: StorageView) -> Response:
         raise not_found()
     if secret.purged is not None:
         view.delete(purge_index_key(secret, secret.purged))
-        recovered = secret.with_deletion(None, None)
+        recovered = attributed(ctx, secret.with_deletion(None, None), "recover")
         store(ctx, view, secret, recovered)
         secret = recovered
     return Response(data=details_in_list(secret))

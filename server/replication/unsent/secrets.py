@@ -186,7 +186,8 @@ class RetainedSecret:
                 planned.put(records.version_data_key(merged, merged.newest), body)
                 applied[number] = merged.newest
                 await records.prune(planned, self.name, earlier, pruned, settings, now)
-        merged = with_actors_from(merged, ours, applied)
+        if applied or (ours.id and ours.deleted != before.deleted):
+            merged = with_actors_from(merged, ours, applied)
         if ours.id:
             merged = merged.with_deletion(ours.deleted, ours.purged).with_settings(
                 max_versions=ours.max_versions,

@@ -509,3 +509,17 @@ async def test_reapplied_changes_retain_their_authors() -> None:
     versions = (await sites.paris.ask("read", "secret/metadata/x"))["versions"]
     assert versions["1"]["deleted_by"]["actor"] == "token-ann"
     assert [version["created_by"]["actor"] == "token-ann" for version in versions.values()] == [False, False, True]
+
+
+async def test_reapplied_recoverable_deletion_retains_its_author() -> None:
+    sites = await Failover.start()
+    await put(sites.london, "secret/x", "1")
+    await sites.promote()
+    ann = await sites.london.token_by("auth/token/create", {"display_name": "ann"})
+    await sites.london.ask("delete", "secret/metadata/x", {"recovery_window": 3600}, token=ann)
+    await put(sites.paris, "secret/x", "newer")
+
+    await sites.unsent.apply(force=True)
+
+    versions = (await sites.paris.ask("read", "secret/metadata/x"))["versions"]
+    assert [version["deleted_by"]["actor"] for version in versions.values()] == ["token-ann"] * 2
