@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-VAULT_ROUTES = ("data", "metadata", "subkeys", "delete", "undelete", "destroy")
+_READ_ROUTES = ("data", "metadata", "subkeys")
+
+VAULT_ROUTES = (*_READ_ROUTES, "delete", "undelete", "destroy")
 
 SECRET_ROUTES = (
     *VAULT_ROUTES, "attributes", "backup", "import", "purge", "recover", "resource-policy", "rotation", "stages"
@@ -53,6 +55,11 @@ class KvPath(NamedTuple):
         if self.is_api_path:
             return self.mount + self.relative
         return self.with_route("metadata" if operation == "list" else "data")
+
+    def template_path(self) -> str:
+        """Return the path that an agent's template requests. As in Vault's agent, other routes count as folders."""
+        route, separator, _ = self.relative.partition("/")
+        return self.mount + self.relative if separator and route in _READ_ROUTES else self.with_route("data")
 
     def short_path(self) -> str:
         """Return the path without one of Vault's routes. The other routes are more likely the names of folders."""

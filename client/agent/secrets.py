@@ -24,6 +24,7 @@ from holdfast.client.results import KvEventKind, LogicalResponse
 from holdfast.common import json_codec
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.gotemplate.values import JsonNumber, StringMap, Struct, is_number
+from holdfast.common.kv_paths import KvPath
 from holdfast.proto.errors import (
     HoldfastError,
     NotFound,
@@ -459,8 +460,7 @@ def _key(path: str, parameters: tuple[str, ...]) -> Key:
 
 def _versioned_path(mount: str, path: str) -> str:
     """Insert `data/` into a path of a KV version 2 mount, unless the path already names an endpoint."""
-    name = path.removeprefix(mount).strip("/")
-    return path if name.startswith(("data/", "metadata/", "subkeys/")) else f"{mount}/data/{name}"
+    return KvPath(f"{mount}/", path.removeprefix(mount).strip("/")).template_path()
 
 
 def _template_value(value: Any) -> Any:

@@ -72,15 +72,14 @@ async def analyze_path(services: Services, ctx: HandlerContext, txn: Transaction
     deadline = monotonic() + requested_timeout_s(ctx)
     operation, path = Operation(ctx.data["operation"] or "read"), ctx.data["path"].removeprefix("/")
     split(path, operation)
+    path, path_notes = await resolve_api_path(txn, ctx.scope, path, operation)
     namespaces = await stored_namespaces(txn)
     target = namespaces.locate(ctx.scope.path, path)
     namespaces.check_open(target.scope)
     routes = await Routes.load(services, txn, target.scope)
     found: dict[str, list[dict[str, Any]]] = {kind: [] for kind in KINDS}
     totals, problems = dict.fromkeys(KINDS, 0), list[str]()
-    api_path, path_notes = resolve_api_path(routes.table, target.path, operation)
-    path = path.removesuffix(target.path) + api_path
-    access = AccessRequest(api_path, operation)
+    access = AccessRequest(target.path, operation)
     restriction = await _find_restriction(services, ctx, txn, routes, access)
     for scope in filter(ctx.scope.contains, namespaces.from_root(target.scope)):
         holders = _Holders(services, ctx, txn, scope, routes, access, problems, restriction=restriction)
@@ -98,7 +97,7 @@ async def analyze_path(services: Services, ctx: HandlerContext, txn: Transaction
                 problems.append(f"not all {kind} of {scope.path or 'the root namespace'} were examined: time ran out")
     for items in found.values():
         items.sort(key=lambda item: (item["namespace"], item.get("name") or item.get("display_name") or ""))
-    notes = [*path_notes, *problems, *_general_notes(ctx.scope, routes, api_path, operation)]
+    notes = [*path_notes, *problems, *_general_notes(ctx.scope, routes, target.path, operation)]
     if restriction is not None:
         notes.append(f"{restriction.name} has denials for this operation, so those whom it denies are not listed")
     summary = {"path": path, "operation": operation.value, "totals": totals, "complete": not problems, "notes": notes}

@@ -144,17 +144,29 @@ async def _requested_filter(txn: Transaction, scope: Scope, data: Mapping[str, A
         raise InvalidArgument("remote_address must be an IP address or a CIDR block", field="remote_address") from None
     if "*" in data["path"][:-1]:
         raise InvalidArgument('path may contain "*" only at the end', field="path")
-    path = data["path"].removeprefix("/")
-    return Filter(
+    filter_ = Filter(
         recursive=data["recursive"],
         type=data["type"] or "response",
-        path=path,
-        other_paths=await _other_spellings(txn, scope, path, recursive=data["recursive"]) if path else (),
         accessor=await hash_credential(txn, data["accessor"]),
         token=await hash_credential(txn, data["token"]),
         network=network,
         **{name: data[name] for name in ("operation", "outcome", "request_id", "entity_id", "display_name")},
     )
+    return await _with_path(txn, scope, filter_, data["path"]) if data["path"].removeprefix("/") else filter_
+
+
+async def _with_path(txn: Transaction, scope: Scope, filter_: Filter, typed: str) -> Filter:
+    """Return the filter with every meaning of a typed path. An entry's path has neither "/v1/" nor a namespace."""
+    path, without_api_prefix = typed.removeprefix("/"), typed.removeprefix("/v1/").removeprefix("/")
+    others = await _other_spellings(txn, scope, path, recursive=filter_.recursive)
+    if without_api_prefix not in (path, ""):
+        others += (without_api_prefix,)
+    filter_ = msgspec.structs.replace(filter_, path=path, other_paths=others)
+    child = (await stored_namespaces(txn)).locate(scope.path, without_api_prefix)
+    if child.scope.path == scope.path:
+        return filter_
+    others = await _other_spellings(txn, child.scope, child.path, recursive=False)
+    return msgspec.structs.replace(filter_, child=child.scope.path, child_paths=(child.path, *others))
 
 
 async def _other_spellings(txn: Transaction, scope: Scope, path: str, *, recursive: bool) -> tuple[str, ...]:

@@ -241,7 +241,7 @@ class Matcher:
         if filter_.namespace or not filter_.recursive:
             self._require_namespace(filter_)
         if filter_.path:
-            self._require_path(filter_.path, *filter_.other_paths)
+            self._require_path(filter_)
         if filter_.network:
             self._require_network(filter_.network)
 
@@ -269,17 +269,26 @@ class Matcher:
         if filter_.namespace:
             self.needles.append(_path_needle(filter_.namespace))
 
-    def _require_path(self, *patterns: str) -> None:
+    def _require_path(self, filter_: Filter) -> None:
         """Require one of the spellings of a path. Either all or none of them end in "*"."""
-        is_prefix = patterns[0].endswith("*")
-        wanted = tuple(pattern.removesuffix("*" if is_prefix else "/") for pattern in patterns)
+        is_prefix = filter_.path.endswith("*")
+        anywhere, in_child = (
+            tuple(pattern.removesuffix("*" if is_prefix else "/") for pattern in patterns)
+            for patterns in ((filter_.path, *filter_.other_paths), filter_.child_paths)
+        )
+        qualified = tuple(filter_.child + path for path in in_child)
 
-        def is_wanted(path: str) -> bool:
+        def is_among(path: str, wanted: tuple[str, ...]) -> bool:
             return path.startswith(wanted) if is_prefix else path.removesuffix("/") in wanted
 
-        self.needles.append(_path_needle(wanted[0]) if len(wanted) == 1 else _common_suffix_needle(wanted))
+        def is_wanted(line: Line, path: str) -> bool:
+            return is_among(path, anywhere) or is_among(line.request.namespace.path + path, qualified)
+
+        logged = anywhere + in_child
+        if needle := _path_needle(logged[0]) if len(logged) == 1 else _common_suffix_needle(logged):
+            self.needles.append(needle)
         self._conditions.append(
-            lambda line: is_wanted(line.request.path) or any(is_wanted(effect.path) for effect in line.effects)
+            lambda line: is_wanted(line, line.request.path) or any(is_wanted(line, one.path) for one in line.effects)
         )
 
     def _require_network(self, cidr: str) -> None:

@@ -37,6 +37,7 @@ class Filter(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=T
     type: "request", "response", "event" or "any". "response" includes each request that has no response.
     path: an exact path, or a prefix followed by "*".
     other_paths: other spellings of `path`, which match too.
+    child, child_paths: the full path of the namespace with which `path` begins, and the spellings of the rest.
     accessor, token: hashes.
     network: a CIDR block.
     policy: the name of a policy that the caller had.
@@ -48,6 +49,8 @@ class Filter(_Message, kw_only=True, omit_defaults=True, forbid_unknown_fields=T
     type: str = "response"
     path: str = ""
     other_paths: tuple[str, ...] = ()
+    child: str = ""
+    child_paths: tuple[str, ...] = ()
     operation: str = ""
     outcome: str = ""
     request_id: str = ""

@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from holdfast.common.kv_paths import SECRET_ROUTES, VAULT_ROUTES, KvPath
-from holdfast.core.mounts.table import MountTable
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import MountTable, find_mount_table
+from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.proto.errors import NotFound
+from holdfast.storage.transaction import Transaction
 
 _SYSTEM_PREFIXES = ("auth/", "cubbyhole/", "identity/", "sys/")
 
@@ -23,9 +26,17 @@ def find_kv_path(table: MountTable, path: str) -> KvPath | None:
     return KvPath(mount_path, "/".join(below)) if mount.type == "kv" and mount.options.get("version") != "1" else None
 
 
-def resolve_api_path(table: MountTable, path: str, operation: str) -> tuple[str, list[str]]:
+async def locate_kv_path(txn: Transaction, scope: Scope, path: str) -> KvPath | None:
+    """Like `find_kv_path`, for a path that may begin with child namespaces. They become part of the mount."""
+    target = (await stored_namespaces(txn)).locate(scope.path, path)
+    table = await find_mount_table(txn, target.scope)
+    found = None if table is None else find_kv_path(table, target.path)
+    return found and KvPath(path.removesuffix(target.path) + found.mount, found.relative)
+
+
+async def resolve_api_path(txn: Transaction, scope: Scope, path: str, operation: str) -> tuple[str, list[str]]:
     """Return the API path that a typed path stands for, and notes that explain a translation or an ambiguity."""
-    found = find_kv_path(table, path)
+    found = await locate_kv_path(txn, scope, path)
     if found is None or not (found.relative or operation == "list"):
         return path, []
     if not found.is_api_path:

@@ -16,7 +16,7 @@ from holdfast.common.hcl import TEXT_BYTES_MAX, plain
 from holdfast.core import tokens
 from holdfast.core.identity import identity_prefix, policies_of
 from holdfast.core.identity.context import alias_mounts
-from holdfast.core.mounts.kv_paths import resolve_api_path
+from holdfast.core.mounts.kv_paths import find_kv_path, resolve_api_path
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.router import MatchedPath, Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
@@ -170,8 +170,9 @@ class _Policies:
         if not rules:
             return Response(warnings=("the policy has no rules, so it allows nothing",))
         unused = [f"{word} has no effect in Holdfast" for word in ignored if word != "comment"]
-        if not ctx.vault_api:  # Vault's clients expect 204, and a warning makes it 200
-            unused += islice(short_kv_paths(rules, await mount_table_in(view)), _PROBLEMS_MAX)
+        if not ctx.like_vault:  # Vault returns 204, and a warning makes it 200
+            find = partial(find_kv_path, await mount_table_in(view))
+            unused += islice(short_kv_paths(rules, accessors, find), _PROBLEMS_MAX)
         return Response(warnings=(*unmatchable, *islice(weak_restrictions(rules), _PROBLEMS_MAX), *unused))
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:
@@ -346,7 +347,7 @@ class _CapabilityQueries:
         path = ctx.data["path"].removeprefix("/")
         split(path, operation)
         table = await mount_table(_tree(view), ctx.scope)
-        path, notes = resolve_api_path(table, path, operation)
+        path, notes = await resolve_api_path(_tree(view), ctx.scope, path, operation)
         names = ctx.data["policies"]
         holder = None if names else await _holder_by_accessor(ctx, view)
         summary: dict[str, Any] = {"path": path, "operation": operation.value}

@@ -5,10 +5,9 @@ Vault accepts such rules, so they cause warnings. `insecure_settings: forbid` re
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 
-from holdfast.core.mounts.kv_paths import find_kv_path
-from holdfast.core.mounts.table import MountTable
+from holdfast.common.kv_paths import KvPath
 from holdfast.core.policy.rules import Capability, Rule
 from holdfast.core.policy.templates import UNKNOWN, Directive
 from holdfast.proto.errors import InvalidArgument
@@ -44,18 +43,24 @@ def unmatchable_rules(rules: Sequence[Rule], accessors: Container[str]) -> Itera
             )
 
 
-def short_kv_paths(rules: Sequence[Rule], table: MountTable) -> Iterator[str]:
+def short_kv_paths(
+    rules: Sequence[Rule], accessors: Container[str], find: Callable[[str], KvPath | None]
+) -> Iterator[str]:
     """Yield a message for each rule that names KV version 2 secrets without a route such as `data/`."""
     for rule in rules:
-        found = find_kv_path(table, rule.pattern)
-        if found is not None and found.relative and not found.is_api_pattern:
-            accessors = {mount.accessor for mount in table.mounts.values()} if rule.template else ()
-            if any(unmatchable_rules((rule,), accessors)):
-                continue  # a route would not make it match
+        found = find(rule.pattern)
+        if found is None or found.is_api_pattern or any(unmatchable_rules((rule,), accessors)):
+            continue
+        if found.relative:
             verb = "denies" if Capability.DENY in rule.capabilities else "matches"
             yield (
                 f"line {rule.line}: the rule {verb} no secret, because {found.mount} is a KV version 2 mount: use"
                 f' "{found.with_route("data")}" for values, and "{found.with_route("metadata")}" for lists and history'
+            )
+        elif Capability.LIST in rule.capabilities:
+            yield (
+                f"line {rule.line}: the rule allows no list, because {found.mount} is a KV version 2 mount: use"
+                f' "{found.with_route("metadata")}"'
             )
 
 

@@ -2,23 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import islice
 from typing import Any
 
 from holdfast.common import insecure
 from holdfast.common.hcl import TEXT_BYTES_MAX, plain
+from holdfast.common.kv_paths import KvPath
+from holdfast.core.mounts.kv_paths import locate_kv_path
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import MountTable, mount_table_in
+from holdfast.core.mounts.table import mount_table
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.policy.conditions import zone_of
 from holdfast.core.policy.lint import short_kv_paths, unmatchable_rules, weak_restrictions
 from holdfast.core.policy.rules import Rule
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.proto.errors import InvalidArgument
+from holdfast.storage.transaction import Transaction
 
 PROBLEMS_MAX = 50
 """The maximum number of errors, and of warnings, in a response."""
@@ -37,7 +41,8 @@ _FIELDS = {
 def validation_mounts(policies: StoredPolicies) -> Sequence[SystemMount]:
     """Return the system mounts for `sys/policy-validate`."""
     operation = OperationSpec(partial(_validate, policies), _HELP, _FIELDS, reads=True, serialize=False)
-    paths = Paths("policy-validate", _HELP, (PathSpec("", {Operation.UPDATE: operation}, _HELP),), sole_routes=("",))
+    path = PathSpec("", {Operation.UPDATE: operation}, _HELP, tree=True)  # reads the mounts of child namespaces
+    paths = Paths("policy-validate", _HELP, (path,), sole_routes=("",))
     return [SystemMount("sys/policy-validate/", paths, Scope.shared)]
 
 
@@ -49,19 +54,25 @@ async def _validate(policies: StoredPolicies, ctx: HandlerContext, view: Storage
         line, column = (int(error.details.get(name, 0)) for name in ("line", "column"))
         problems = [_describe("error", line, error.message, column)]
     else:
-        problems = await ctx.compute(partial(_check, text, rules, await mount_table_in(view)))
+        assert isinstance(view, Transaction)
+        accessors = {mount.accessor for mount in (await mount_table(view, ctx.scope)).mounts.values()}
+        kv_paths = {rule.pattern: await locate_kv_path(view, ctx.scope, rule.pattern) async for rule in paced(rules)}
+        problems = await ctx.compute(partial(_check, text, rules, accessors, kv_paths))
     return Response(data={"valid": all(problem["severity"] != "error" for problem in problems), "problems": problems})
 
 
-def _check(text: str, rules: Sequence[Rule], table: MountTable) -> list[dict[str, Any]]:
+def _check(
+    text: str, rules: Sequence[Rule], accessors: Container[str], kv_paths: Mapping[str, KvPath | None]
+) -> list[dict[str, Any]]:
     if not text.strip():
         return [_describe("error", 0, "the policy is empty")]
     if not rules:
         return [_describe("warning", 0, "the policy has no rules, so it allows nothing")]
-    accessors = {mount.accessor for mount in table.mounts.values()}
     errors = (_describe("error", rule.line, error) for rule in rules for error in _find_errors(rule, accessors))
     warnings = (
-        _describe("warning", rule.line, warning) for rule in rules for warning in _find_warnings(rule, accessors, table)
+        _describe("warning", rule.line, warning)
+        for rule in rules
+        for warning in _find_warnings(rule, accessors, kv_paths)
     )
     return sorted((*islice(errors, PROBLEMS_MAX), *islice(warnings, PROBLEMS_MAX)), key=lambda item: item["line"])
 
@@ -74,10 +85,10 @@ def _find_errors(rule: Rule, accessors: Container[str]) -> Iterator[str]:
         yield from unmatchable_rules((rule,), accessors)
 
 
-def _find_warnings(rule: Rule, accessors: Container[str], table: MountTable) -> Iterator[str]:
+def _find_warnings(rule: Rule, accessors: Container[str], kv_paths: Mapping[str, KvPath | None]) -> Iterator[str]:
     if not insecure.is_forbidden():
         yield from unmatchable_rules((rule,), accessors)
-    yield from short_kv_paths((rule,), table)
+    yield from short_kv_paths((rule,), accessors, kv_paths.get)
     yield from weak_restrictions((rule,))
     yield from (f"{word} has no effect in Holdfast" for word in sorted(rule.ignored) if word != "comment")
 

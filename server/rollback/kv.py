@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from holdfast.common import json_codec
 from holdfast.common.content_digest import content_digest, is_same
+from holdfast.common.kv_paths import VAULT_ROUTES
 from holdfast.core.plugin.times import go_duration
 from holdfast.engines.kv import records
 from holdfast.engines.kv.secret import DEFAULT_ATTRIBUTES, MAX_VERSIONS_DEFAULT, Secret
@@ -28,7 +29,6 @@ from holdfast.server.rollback.snapshot import parse_time
 _KIND, _METADATA = SECRET, "kv metadata"
 _WRITTEN_LATE = "Vault has versions that were written after the cutover: save them, then delete the secret"
 _DURATION, _UNITS = re.compile(r"([\d.]+)(h|m(?!s)|s)"), {"h": 3600, "m": 60, "s": 1}
-ROUTES = ("data", "metadata", "subkeys", "delete", "undelete", "destroy")
 
 
 @dataclass(frozen=True)
@@ -137,7 +137,7 @@ async def _carry_versioned(area: Area, path: str) -> None:
 def _report_features(area: Area, path: str, secret: Secret) -> None:
     if secret.guarded or secret.key or any(version.key for version in secret.versions.values()):
         what = "a resource policy" if secret.guarded else "the right to use a transit key"
-        area.deny(_KIND, path, f"Vault cannot require {what}", [f"{route}/{path}" for route in ROUTES])
+        area.deny(_KIND, path, f"Vault cannot require {what}", [f"{route}/{path}" for route in VAULT_ROUTES])
     if secret.rotates:
         area.add(Severity.NOT_CARRIED, "rotation", path, "Vault does not rotate KV secrets: its value stays the same")
     if secret.stages:

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from holdfast.common.kv_paths import VAULT_ROUTES
 from holdfast.core.mounts.table import Kind, Mount
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.network.guard import rules_path
 from holdfast.core.network.rules import NetworkRules
-from holdfast.server.rollback import kinds, kv, routes, transit
+from holdfast.server.rollback import kinds, routes, transit
 from holdfast.server.rollback.area import Area
 from holdfast.server.rollback.mounts import is_versioned
 from holdfast.server.rollback.patterns import PatternIndex
 
-_OBJECT_ROUTES = {"kv": kv.ROUTES, "transit": (*transit.USES, "keys", "restore")}
+_OBJECT_ROUTES = {"kv": VAULT_ROUTES, "transit": (*transit.USES, "keys", "restore")}
 _WITH_EQUIVALENT_ROUTES = ("aws", "gcp", "pki", "ssh")
 
 

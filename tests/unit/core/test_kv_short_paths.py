@@ -1,5 +1,6 @@
 """Audit search, access analysis and policy validation understand a KV secret's short path."""
 
+from functools import partial
 from itertools import product
 from pathlib import Path
 
@@ -77,4 +78,30 @@ async def test_policy_with_short_path_causes_a_warning(tmp_path: Path) -> None:
             assert f'"secret/data/{name}"' in problem["message"]
             assert warning == f"line {problem['line']}: {problem['message']}"
         from_vault_client = node.request("update", "sys/policies/acl/a", {"policy": text}, lenient=True)
-        assert not (await node.core.handle(from_vault_client)).warnings
+        assert (await node.core.handle(from_vault_client)).warnings == written.warnings
+
+
+async def test_policy_that_lists_the_bare_mount_causes_a_warning() -> None:
+    async with audited_node(None) as node:
+        result = await node.ask("update", "sys/policy-validate", {"policy": rule("secret/", "list")})
+        assert '"secret/metadata/"' in result["problems"][0]["message"]
+
+
+@pytest.mark.parametrize(("namespace", "prefix"), [("", "a/b/"), ("a", "b/"), ("a/b", "")])
+async def test_short_path_may_begin_with_child_namespaces(tmp_path: Path, namespace: str, prefix: str) -> None:
+    short, api = f"{prefix}apps/kv/team/db", f"{prefix}apps/kv/data/team/db"
+    async with audited_node(tmp_path) as node:
+        for parent, name in (("", "a"), ("a/", "b"), ("a/", "sibling")):
+            await node.ask("update", f"{parent}sys/namespaces/{name}")
+            await node.ask("update", f"{parent}{name}/sys/mounts/apps/kv", {"type": "kv"})
+            await node.attempt("read", f"{parent}{name}/apps/kv/data/team/db")
+        for typed in (short, api, f"/v1/{api}", f"{prefix}apps/kv/te*", f"{prefix}*"):
+            entries = (await node.search(path=typed, operation="read", namespace=namespace))["entries"]
+            assert [entry["namespace"] + entry["path"] for entry in entries] == ["a/b/apps/kv/data/team/db"], typed
+
+        await node.write_policy("team", rule(api, "read"), namespace)
+        ask = partial(node.ask, "update", namespace=namespace)
+        assert (await ask("sys/why-denied", {"path": short, "policies": "team"}))["allowed"]
+        assert api in (await ask("sys/access-analysis/path", {"path": short}))["notes"][0]
+        (problem,) = (await ask("sys/policy-validate", {"policy": rule(short, "read")}))["problems"]
+        assert f'"{api}"' in problem["message"]
