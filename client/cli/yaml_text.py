@@ -21,7 +21,7 @@ class _Dumper(yaml.SafeDumper):
 
 def _text(dumper: _Dumper, value: str) -> yaml.ScalarNode:
     """Represent a string. PyYAML quotes a multi-line string if a literal block cannot hold it exactly."""
-    if re.search("[\x85\u2028\u2029]", value):  # line breaks in YAML 1.1 only
+    if re.search("[\x85\u2028\u2029\xa0]", value):  # line breaks in YAML 1.1 only, and a no-break space
         style = '"'
     else:
         style = "|" if "\n" in value else "'" if _OTHER.fullmatch(value) else ""

@@ -2,12 +2,15 @@
 import { readFileSync } from "node:fs";
 import { parseJson, stringifyJson } from "../../ui/src/lib/json";
 import { mergePatchOf } from "../../ui/src/screens/secrets/draft";
-import { decodeFile, formatFile, parseFile } from "../../ui/src/screens/secrets/files";
+import { decodeFile, formatFile, formatOfName, parseFile } from "../../ui/src/screens/secrets/files";
+import { shellOnlyKeys } from "../../ui/src/screens/secrets/files/dotenv";
 import { applyEdit } from "../../ui/src/screens/secrets/text";
 
 const functions = {
   read: (hex, format) => parseFile(decodeFile(Buffer.from(hex, "hex")), format),
   formatFile,
+  shellOnlyKeys,
+  formatOfName,
   applyEdit,
   mergePatchOf,
 };

@@ -15,7 +15,8 @@ import yaml
 from dotenv import dotenv_values
 from support.prerequisites import require
 
-from holdfast.client.cli.data_files import FORMATS, format_file, parse_file
+from holdfast.client.cli.data_files import FORMATS, format_file, format_of, parse_file
+from holdfast.client.cli.data_files.dotenv import shell_only_keys
 from holdfast.client.cli.text import decode_document
 from holdfast.client.local_errors import LocalError
 from holdfast.common import json_codec
@@ -133,7 +134,7 @@ def test_dotenv_import_matches_bash_or_names_the_line(run_ui: RunUi, rng: Random
     for (text, data), by_bash in zip(accepted.items(), source_in_bash(list(accepted), tmp_path), strict=True):
         # Libraries decide what is no plain assignment: unquoted spaces, and \n in double quotes.
         if by_bash is None or re.search(r'(?s)=".*\\n|=[^\n]*[ \t]\w+=', text):
-            if not re.search(r"'(\\.|\"'\")'|=[ \t]+#|\xa0|\$\{", text):
+            if not re.search(r"'(\\.|\"'\")'|=[ \t]+#|\xa0#|\$\{", text):
                 assert data == dotenv_values(stream=io.StringIO(text)), repr(text)
         else:
             assert data == by_bash, repr(text)
@@ -149,6 +150,14 @@ def test_dotenv_export_is_safe_to_source_and_round_trips(run_ui: RunUi, rng: Ran
     assert source_in_bash(texts, tmp_path) == secrets
     assert not (tmp_path / "executed").exists()
     assert read_both(run_ui, [save(rng, text) for text in texts], "env") == [(data, data) for data in secrets]
+
+
+def test_dotenv_export_matches_python_dotenv_or_warns(run_ui: RunUi, rng: Random) -> None:
+    secrets = [{name: random_text(rng, [*HOSTILE_PIECES, "${X}"]) for name in "AB"} for _ in range(CASES)]
+    assert run_ui("shellOnlyKeys", [[data] for data in secrets]) == list(map(shell_only_keys, secrets))
+    portable = [data for data in secrets if not shell_only_keys(data)]
+    assert [dotenv_values(stream=io.StringIO(format_file(data, "env"))) for data in portable] == portable
+    assert len(portable) > CASES / 2
 
 
 def test_dotenv_export_rejects_variables_that_bash_evaluates(run_ui: RunUi, tmp_path: Path) -> None:
@@ -178,7 +187,7 @@ def test_export_round_trips_between_ui_and_cli(run_ui: RunUi, rng: Random, file_
         assert (json.loads if file_format == "json" else yaml.safe_load)(text) == data, repr(text)
 
 
-def test_typed_yaml_never_has_two_results(run_ui: RunUi, rng: Random) -> None:
+def test_yaml_import_is_equal_in_ui_and_cli(run_ui: RunUi, rng: Random) -> None:
     """The two YAML libraries reject different malformed files, but must agree on every file that both accept."""
 
     def entry(name: str) -> str:
@@ -191,6 +200,34 @@ def test_typed_yaml_never_has_two_results(run_ui: RunUi, rng: Random) -> None:
     for text, (cli, ui) in accepted.items():
         assert exact(cli) == exact(ui), repr(text)
     assert len(accepted) > CASES * 2
+
+
+@pytest.mark.parametrize("file_format", FORMATS)
+def test_import_ignores_a_markdown_fence(run_ui: RunUi, rng: Random, file_format: str) -> None:
+    data = {"A": "1", "README": "```sh\nls\n```\n"}
+    text = format_file(data, file_format)
+    files = [save(rng, form) for form in (text, f"```{file_format}\n{text}```", f"\n```\n{text}```\n\n")]
+    assert read_both(run_ui, files, file_format) == [(data, data)] * 3
+
+
+def test_file_name_selects_the_format(run_ui: RunUi) -> None:
+    names = dict.fromkeys((".env", "APP.ENV", ".env.local", ".env-prod", ".env_prod", ".envrc", "env.txt"), "env")
+    names |= {".env.json": "json", "env.yml": "yaml"}
+    assert run_ui("formatOfName", [[name] for name in names]) == list(map(format_of, names)) == list(names.values())
+
+
+def test_yaml_booleans_and_nulls_match_pyyaml_in_every_letter_case(run_ui: RunUi) -> None:
+    words = [case(word) for word in ("tRUE", "fALSE", "nULL", "~") for case in (str, str.lower, str.title, str.upper)]
+    text = "".join(f"k{number}: [{word}, '{word}']\n" for number, word in enumerate(words))
+    assert read_both(run_ui, [text.encode()], "yaml") == [(yaml.safe_load(text),) * 2]
+
+
+def test_yaml_with_a_no_break_space_as_syntax_is_rejected(run_ui: RunUi) -> None:
+    text = "a: 1\nb:\n  c: x\nd:\n  - y\ne: 2\n"
+    texts = [text.replace(" ", "\xa0")]
+    texts += [text[: space.start()] + "\xa0" + text[space.end() :] for space in re.finditer(" ", text)]
+    for changed, pair in zip(texts, read_both(run_ui, [one.encode() for one in texts], "yaml"), strict=True):
+        assert all("no-break space" in str(result) for result in pair), (changed, pair)
 
 
 def test_ambiguous_scalars_keep_their_text(run_ui: RunUi) -> None:
@@ -216,6 +253,9 @@ def test_ambiguous_scalars_keep_their_text(run_ui: RunUi) -> None:
             {b"a: 1\n'a': q7": "line 2: duplicate key", b"a: &q7": "anchors", b"a: !q7": "tags", b"q7": "mapping"},
         ),
         ("yaml", {b"a: 1\n---\nb: q7": "line 2: a second", b"a:\n\tb: q7": "line 2.*tabs", b"a: {{ q7 }}": "Quote"}),
+        *((name, dict.fromkeys((b"", b"\xef\xbb\xbf \r\n", b"```\n```"), "is empty")) for name in FORMATS),
+        ("json", {b"# note\nexport A=q7": "looks like a .env", b"---\na: q7": "looks like a .?yaml"}),
+        ("env", {b"\n```sh\nq7\n```": "line 3: expected", b"A=\xc2\xa0q7": "invisible character precedes"}),
     ],
 )
 def test_import_error_names_the_cause_and_no_value(run_ui: RunUi, file_format: str, causes: dict[bytes, str]) -> None:

@@ -6,6 +6,7 @@ The web UI has the same rules in ui/src/screens/secrets/files/, and a test compa
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Mapping
 from pathlib import PurePath
 from typing import Any
@@ -17,18 +18,32 @@ from holdfast.common import json_codec
 
 FORMATS = ("env", "json", "yaml")
 
+_CODE_FENCE = re.compile(r"(\s*+)```[\w. ]*+(\n(?:.*\n)?)[ \t]*+```\s*+", re.DOTALL)
+_FIRST_ASSIGNMENT = re.compile(r"(?:\s|#.*|---)*+(?:export )?[\w.-]+ *(?:(?P<env>=)|:\s)")
+
 
 def format_of(name: str) -> str:
     """Return the format that a file's name indicates. The default is JSON."""
     base = PurePath(name).name.lower()
     if base.endswith((".yaml", ".yml")):
         return "yaml"
-    return "env" if ".env." in f"{base}." else "json"
+    return "env" if re.search(r"(^|\.)env(rc)?($|[._-])", base) and not base.endswith(".json") else "json"
 
 
 def parse_file(text: str, file_format: str, source: str) -> dict[str, Any]:
     """Return the data in a file. A JSON object is accepted as any format. Raises LocalError, which names `source`."""
     text = without_mark(text).replace("\r\n" if "\n" in text else "\r", "\n")
+    if fenced := _CODE_FENCE.fullmatch(text):
+        text = fenced[1] + fenced[2]  # lines keep their numbers
+    if not text.strip():
+        raise LocalError(f"{source} is empty.", field="data")
+    if file_format == "json" and (assignment := _FIRST_ASSIGNMENT.match(text)):
+        likely = "env" if assignment["env"] else "yaml"
+        raise LocalError(
+            f"{source} is not valid JSON, but looks like a .{likely} file. Use a file name that ends in .{likely}, or"
+            f" give `kv put` or `kv patch` -input-format={likely}.",
+            field="data",
+        )
     if file_format == "yaml":
         with contextlib.suppress(LocalError):
             return parse_json(text, source)

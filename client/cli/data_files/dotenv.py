@@ -50,6 +50,8 @@ def _shell_ambiguity(text: str, setting: Setting) -> str:
     quoted = opening in "'\""
     if not _LINE_END.match(text, setting.end + quoted):
         return "an invisible character follows it; remove that"
+    if not quoted and setting.value[:1].isspace():
+        return "an invisible character precedes it; remove that"
     if (opening != "'" and _EXPANDED.search(setting.value)) or (
         not quoted and _INTERPRETED_UNQUOTED.search(setting.value)
     ):
@@ -61,11 +63,20 @@ def format_dotenv(data: Mapping[str, Any]) -> str:
     """Return one assignment for each key. Values other than strings become JSON text. Raises LocalError."""
     lines = []
     for key, value in data.items():
-        text = value if isinstance(value, str) else json_codec.dumps(value)
+        text = _as_text(value)
         if problem := _export_problem(key, text):
             raise LocalError(f"the key {key!r} {problem}. Export JSON or YAML instead.", field="export")
         lines.append(f"{key}={_quote(text)}\n")
     return "".join(lines)
+
+
+def shell_only_keys(data: Mapping[str, Any]) -> list[str]:
+    """Return the keys whose exported values a shell reads exactly, but a dotenv library drops or expands."""
+    return [key for key, value in data.items() if re.search(r"^'[^']*'\\|\$\{", _quote(_as_text(value)))]
+
+
+def _as_text(value: Any) -> str:
+    return value if isinstance(value, str) else json_codec.dumps(value)
 
 
 def _export_problem(key: str, text: str) -> str:

@@ -12,7 +12,12 @@ from holdfast.client.cli.app import SETTINGS, App, Group, field_option, mount_op
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data_files import FORMATS, format_file
 from holdfast.client.cli.kv.metadata import metadata
-from holdfast.client.cli.kv.paths import SecretLocation, locate, locate_versioned, mount_and_path, short_path_hint
+from holdfast.client.cli.kv.paths import (
+    SecretLocation,
+    connect,
+    mount_and_path,
+    warn_of_api_path,
+)
 from holdfast.client.cli.kv.writes import delete_plain, list_plain, patch_secret, put_plain, show_plain
 from holdfast.client.cli.output import pairs, section, table, timestamp
 from holdfast.client.cli.responses import envelope
@@ -109,12 +114,12 @@ def put(
     if not data:
         raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
     fields = app.data(data, input_format).fields
-    with app.client() as client:
-        location = locate(app, client, mount, path) if cas is None else locate_versioned(app, client, mount, path)
+    with connect(app, mount, path, versioned=cas is not None) as (client, location):
         if not location.versioned:
             put_plain(app, client, location, fields)
             return
         written = client.kv.put(location.name, fields, cas=cas, mount=location.mount)
+    warn_of_api_path(app, location)
     _show_version(app, written, field)
 
 
@@ -157,8 +162,7 @@ def patch(
     fields.update(dict.fromkeys(remove_data))
     if not fields:
         raise LocalError("no data was given. Use key=value, key=@file, key=- or @file.json.", field="data")
-    with app.client() as client:
-        location = locate_versioned(app, client, mount, path)
+    with connect(app, mount, path, versioned=True) as (client, location):
         written = patch_secret(app, client, location, fields, cas=cas, method=method)
     _show_version(app, written, field)
 
@@ -188,8 +192,7 @@ def get(app: App, path: str, version: int, export: str | None, mount: str, field
     """
     if export and field:
         raise LocalError("-export prints the whole secret. Omit either -export or -field.", field="export")
-    with app.client() as client:
-        location = locate_versioned(app, client, mount, path) if version else locate(app, client, mount, path)
+    with connect(app, mount, path, versioned=bool(version)) as (client, location):
         if not location.versioned:
             if export:
                 _export(app, client.logical.read(location.path).data or {}, export)
@@ -219,15 +222,17 @@ def get(app: App, path: str, version: int, export: str | None, mount: str, field
 
 def _not_found_hint(location: SecretLocation, typed: str) -> str:
     """Return a hint for a path that has no secret."""
-    if hint := short_path_hint(location, "get"):
-        return hint
     folder = location.path if typed.endswith("/") else location.path.rpartition("/")[0]
     return f"List the existing secrets with `holdfast kv list {folder}/`."
 
 
 def _export(app: App, data: Mapping[str, Any], file_format: str) -> None:
     """Print a secret as a file, in UTF-8 whatever the locale."""
+    from holdfast.client.cli.data_files.dotenv import shell_only_keys
+
     text = format_file(data, file_format)
+    if file_format == "env" and (keys := shell_only_keys(data)):
+        app.caution(f"dotenv libraries may misread {', '.join(keys)}. Source the file in a shell, or export JSON.")
     if file_format == "env" and (typed := [key for key, value in data.items() if not isinstance(value, str)]):
         app.caution(f"a .env file holds only text, so these values lose their type: {', '.join(typed)}.")
     click.echo(text.encode(), nl=False)
@@ -250,15 +255,14 @@ def list_(app: App, path: str, recursive: bool, filtered: bool, mount: str) -> N
       holdfast kv list -mount=secret
       holdfast kv list -recursive -format=json secret/myapp
     """
-    with app.client() as client:
-        location = locate(app, client, mount, path, whole_mount=True)
+    with connect(app, mount, path, whole_mount=True) as (client, location):
         if location.versioned:
             names = client.kv.list(location.name, recursive=recursive, filtered=filtered, mount=location.mount)
         else:
             names = list_plain(client, location, recursive=recursive, filtered=filtered)
         keys = sorted(names)
-    if not keys:
-        raise NotFound("no keys exist under this path.")
+        if not keys:
+            raise NotFound("no keys exist under this path.")
     app.show(keys, lambda: table(["Keys"], [[key] for key in keys]))
 
 
@@ -279,12 +283,12 @@ def delete(app: App, path: str, versions: tuple[list[int], ...], mount: str) -> 
       holdfast kv delete -versions=1,2 secret/myapp/db
     """
     chosen = _merge_versions(versions)
-    with app.client() as client:
-        location = locate_versioned(app, client, mount, path) if chosen else locate(app, client, mount, path)
+    with connect(app, mount, path, versioned=bool(chosen)) as (client, location):
         if not location.versioned:
             delete_plain(app, client, location)
             return
         client.kv.delete(location.name, chosen, mount=location.mount)
+    warn_of_api_path(app, location)
     app.print_message(
         f"Deleted {_format_versions(chosen) if chosen else 'the current version'} of {location.path}, if it existed."
     )
@@ -304,9 +308,9 @@ def undelete(app: App, path: str, versions: tuple[list[int], ...], mount: str) -
       holdfast kv undelete -versions=3 secret/myapp/db
     """
     chosen = _require_versions(versions)
-    with app.client() as client:
-        location = locate_versioned(app, client, mount, path)
+    with connect(app, mount, path, versioned=True) as (client, location):
         client.kv.undelete(location.name, chosen, mount=location.mount)
+    warn_of_api_path(app, location)
     app.print_message(f"Undeleted {_format_versions(chosen)}.")
 
 
@@ -326,9 +330,9 @@ def destroy(app: App, path: str, versions: tuple[list[int], ...], mount: str, ye
     mount_and_path(mount, path)
     chosen = _require_versions(versions)
     app.confirm(f"This permanently destroys {_format_versions(chosen)}.", yes=yes)
-    with app.client() as client:
-        location = locate_versioned(app, client, mount, path)
+    with connect(app, mount, path, versioned=True) as (client, location):
         client.kv.destroy(location.name, chosen, mount=location.mount)
+    warn_of_api_path(app, location)
     app.print_message(f"Destroyed {_format_versions(chosen)}.")
 
 
@@ -345,8 +349,7 @@ def rollback(app: App, path: str, version: int, mount: str, field: str) -> None:
     Example:
       holdfast kv rollback -version=2 secret/myapp/db
     """
-    with app.client() as client, app.preparing(client) as reading:
-        location = locate_versioned(app, client, mount, path)
+    with connect(app, mount, path, versioned=True) as (client, location), app.preparing(client) as reading:
         name, where = location.name, location.mount
         current = reading.kv.get_metadata(name, mount=where).current_version
         earlier = reading.kv.get(name, version=version, mount=where)

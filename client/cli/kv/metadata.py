@@ -10,7 +10,7 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Group, field_option, mount_option, pass_app, yes_option
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
-from holdfast.client.cli.kv.paths import SecretLocation, locate_versioned, mount_and_path
+from holdfast.client.cli.kv.paths import SecretLocation, connect, mount_and_path, warn_of_api_path
 from holdfast.client.cli.output import pairs, section, table, timestamp
 from holdfast.client.cli.responses import envelope
 from holdfast.client.durations import format_duration, parse_duration
@@ -46,8 +46,7 @@ def get(app: App, path: str, mount: str, field: str) -> None:
     Example:
       holdfast kv metadata get secret/myapp/db
     """
-    with app.client() as client:
-        location = locate_versioned(app, client, mount, path)
+    with connect(app, mount, path, versioned=True) as (client, location):
         stored = client.kv.get_metadata(location.name, mount=location.mount)
     facts = _facts(stored)
     if field:
@@ -92,9 +91,9 @@ def put(app: App, /, path: str, custom_metadata: tuple[str, ...], mount: str, **
     """
     mount_and_path(mount, path)
     custom, settings = _custom(custom_metadata), _parse_settings(options)
-    with app.client() as client:
-        location = locate_versioned(app, client, mount, path)
+    with connect(app, mount, path, versioned=True) as (client, location):
         client.kv.put_metadata(location.name, custom_metadata=custom or None, mount=location.mount, **settings)
+    warn_of_api_path(app, location)
     app.print_message("Metadata written.")
 
 
@@ -136,8 +135,7 @@ def patch(
             "specify a change, such as -custom-metadata=key=value or -max-versions=N.", field="custom_metadata"
         )
     _parse_settings(options)
-    with app.client() as client:
-        location = locate_versioned(app, client, mount, path)
+    with connect(app, mount, path, versioned=True) as (client, location):
         try:
             client.logical.patch(f"{location.mount}/metadata/{location.name}", changes)
         except (PermissionDenied, Unimplemented) as denial:
@@ -195,9 +193,9 @@ def delete(app: App, path: str, mount: str, yes: bool) -> None:  # noqa: FBT001
     """
     mount_and_path(mount, path)
     app.confirm("This permanently deletes the secret and all its versions.", yes=yes)
-    with app.client() as client:
-        location = locate_versioned(app, client, mount, path)
+    with connect(app, mount, path, versioned=True) as (client, location):
         client.kv.delete_metadata(location.name, mount=location.mount)
+    warn_of_api_path(app, location)
     app.print_message("Deleted the secret and all its versions.")
 
 
@@ -230,7 +228,11 @@ def _author(author: KvAuthor | None) -> dict[str, str] | None:
 
 
 def _actor(author: dict[str, str] | None) -> str | None:
-    return None if author is None else author.get("actor")
+    """Name an author. Whoever imported a version did not write it."""
+    if author is None:
+        return None
+    name = author.get("actor") or author.get("entity_id")
+    return f"imported by {name}" if author.get("operation") == "import" else name
 
 
 def _text(facts: dict[str, Any]) -> str:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -88,10 +90,35 @@ def locate_versioned(app: App, client: Client, mount: str, path: str) -> SecretL
     return location
 
 
-def short_path_hint(location: SecretLocation, command: str) -> str:
+def short_path_hint(location: SecretLocation) -> str:
     """Return advice for a user who gave an API path to a `holdfast kv` command, or "" for any other path."""
     typed = KvPath(f"{location.mount}/", location.name)
     if not location.versioned or typed.short_path() == typed.mount + typed.relative:
         return ""
     route = location.name.partition("/")[0]
-    return f"Only API and policy paths include {route}/. Use `holdfast kv {command} {typed.short_path()}`."
+    return f"Only API and policy paths include {route}/. Unless that is a folder, use {typed.short_path()}."
+
+
+@contextmanager
+def connect(
+    app: App, mount: str, path: str, *, versioned: bool = False, whole_mount: bool = False
+) -> Iterator[tuple[Client, SecretLocation]]:
+    """Yield a client and the location of a path. An error that an API path would explain gets `short_path_hint`."""
+    with app.client() as client:
+        if versioned:
+            location = locate_versioned(app, client, mount, path)
+        else:
+            location = locate(app, client, mount, path, whole_mount=whole_mount)
+        try:
+            yield client, location
+        except (NotFound, PermissionDenied) as error:
+            if hint := short_path_hint(location):
+                error.message = f"{error.message.removesuffix('.')}. {hint}"
+                error.args = (error.message,)
+            raise
+
+
+def warn_of_api_path(app: App, location: SecretLocation) -> None:
+    """Print `short_path_hint` after a command that succeeds whether or not the secret exists."""
+    if hint := short_path_hint(location):
+        app.warn(hint)

@@ -11,7 +11,7 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Command, mount_option, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.kv.pages import print_line
-from holdfast.client.cli.kv.paths import SecretLocation, locate, short_path_hint
+from holdfast.client.cli.kv.paths import SecretLocation, connect, short_path_hint
 from holdfast.client.cli.output import Format
 from holdfast.proto.errors import NotFound
 
@@ -45,14 +45,13 @@ def search(app: App, path: str, words: tuple[str, ...], search_in: str, limit: i
       holdfast kv search -in=metadata secret/shop owner=payments
     """
     matches = []
-    with app.client() as client:
-        location = locate(app, client, mount, path, whole_mount=True)
+    with connect(app, mount, path, whole_mount=True) as (client, location):
         for match in islice(_matches(client, location, {"search": " ".join(words), "search_in": search_in}), limit):
             matches.append(match)
             pairs = match["custom_metadata"].items() if match["matched"] == "metadata" else ()
             print_line(app, "    ".join([match["path"], *(f"{key}={value}" for key, value in pairs)]))
     if not matches:
-        raise NotFound(f"no secret below {location.path}/ matches. {short_path_hint(location, 'search')}".rstrip())
+        raise NotFound(f"no secret below {location.path}/ matches. {short_path_hint(location)}".rstrip())
     if app.format is not Format.TABLE:
         app.show(matches, str)
 

@@ -9,6 +9,7 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Command, mount_option, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.kv.pages import count_secrets, full_path, pages, preview_option, print_line
+from holdfast.client.cli.kv.paths import locate, short_path_hint
 from holdfast.common.kv_paths import NO_SECRET
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
@@ -72,9 +73,11 @@ def _transfer(app: App, verb: str, source: str, destination: str, *, preview: bo
         except NotFound as missing:
             if NO_SECRET not in missing.message:
                 raise
-            raise NotFound(f"{missing.message}: {source}. To {verb} a folder, end its path in /.") from None
-    if not results:
-        raise NotFound(f"no secrets exist below {source}.")
+            hint = short_path_hint(locate(app, client, "", source)) or f"To {verb} a folder, end its path in /."
+            raise NotFound(f"{missing.message}: {source}. {hint}") from None
+        if not results:
+            hint = short_path_hint(locate(app, client, "", source, whole_mount=True))
+            raise NotFound(f"no secrets exist below {source}. {hint}".rstrip())
     done = count_secrets(sum(result["status"] in ("moved", "copied") for result in results))
     summary = (
         f"Would {verb} {done}. Nothing was changed."

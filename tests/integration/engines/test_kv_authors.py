@@ -13,7 +13,7 @@ from support.aws_clients import POLICY, AwsAccount
 from support.azure_clients import AzureClients
 from support.command import Holdfast
 from support.hvac_clients import hvac_client
-from support.running import Running, own_cluster
+from support.running import Running, configured, eventually, own_cluster, running_cluster
 from support.vault_server import vault_server
 
 pytestmark = pytest.mark.slow
@@ -93,4 +93,34 @@ def test_authors_through_each_protocol_and_after_restore_and_move(running: Runni
         ("token-bob", "import"),
     ]
     assert [(v.version, v.deleted_by.actor) for v in versions if v.deleted_by] == [(2, "token-ann")]
-    assert "token-bob" in holdfast("kv metadata get secret/moved")
+    assert "imported by token-bob" in holdfast("kv metadata get secret/moved")
+
+
+def test_recoverable_deletion_and_recovery_record_their_authors(running: Running, holdfast: Holdfast) -> None:
+    holdfast("kv put secret/retired key=value")
+    client, aws = hvac_client(running, running.cluster.nodes[0]), AwsAccount(running).client()
+    creator = authors(client, "retired")["last"]
+    aws.delete_secret(SecretId="retired")
+    deleter = authors(client, "retired")["last"]
+    assert deleter["actor"] != creator["actor"]
+    assert authors(client, "retired")["1"] == [creator, deleter]
+    client.write_data("secret/recover/retired")
+    assert authors(client, "retired") == {"1": [creator, None], "last": creator | {"operation": "recover"}}
+
+
+@pytest.mark.exhaustive
+def test_authors_are_equal_through_followers_workers_and_a_secondary() -> None:
+    base = "sys/replication/performance"
+    prepare = configured(workers=1, raft={"election_timeout": "8s"}, seal={"quorum_loss_grace": "60s"})
+    with running_cluster(2, prepare) as primary, running_cluster(1, prepare) as secondary:
+        Holdfast(primary)(f"write -f {base}/primary/enable")
+        token = Holdfast(primary)(f"write -field=token {base}/primary/secondary-token id=s")
+        Holdfast(secondary)(f"write {base}/secondary/enable token={token}")
+        eventually(lambda: Holdfast(secondary).run("kv put secret/ready a=1").code == 0, "the secondary serves")
+        histories = []
+        for site in (primary, secondary):
+            site.cluster.wait_for_workers()
+            for node in site.cluster.nodes:
+                name = f"via{len(histories)}"
+                histories.append(json.dumps(generate_history(hvac_client(site, node), name)).replace(name, "NAME"))
+        assert len(set(histories)) == 1

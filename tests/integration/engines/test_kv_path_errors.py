@@ -2,9 +2,11 @@
 
 import pytest
 from support.command import Holdfast
+from support.hvac_clients import hvac_client
 from support.running import Running
 
 from holdfast.client import AsyncClient
+from holdfast.client.cli.app import App
 from holdfast.proto.errors import NotFound
 
 pytestmark = pytest.mark.slow
@@ -20,5 +22,29 @@ async def test_missing_secret_error_names_the_mount(running: Running) -> None:
     assert 'in the mount "secret"' in str(result)
 
 
-def test_search_below_api_path_names_the_short_path(holdfast: Holdfast) -> None:
-    assert "`holdfast kv search secret/shop`" in holdfast("kv search secret/data/shop db", code=2)
+def test_kv_error_for_api_path_names_the_short_path(holdfast: Holdfast) -> None:
+    commands = ["get {}", "list {}", "search {} db", "patch {} a=1", "rollback -version=1 {}", "metadata get {}"]
+    for command in (*commands, "move {} secret/new", "copy {}/ secret/new/"):
+        assert "use secret/absent." in holdfast(f"kv {command.format('secret/data/absent')}", code=2)
+    holdfast("policy write narrow -", stdin='path "secret/data/absent" { capabilities = ["read"] }')
+    token = holdfast("token create -policy=narrow -field=token")
+    for command in commands:
+        assert (
+            "use secret/absent." in holdfast.run(f"kv {command.format('secret/data/absent')}", HOLDFAST_TOKEN=token).err
+        )
+
+
+def test_kv_change_at_api_path_warns_on_a_terminal(holdfast: Holdfast, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(App, "warn", App.caution)
+    for command in ("put {} a=1", "delete {}", "destroy -yes -versions=1 {}", "metadata delete -yes {}"):
+        assert "use secret/typed." in holdfast.run(f"kv {command.format('secret/data/typed')}").err
+        assert "API" not in holdfast.run(f"kv {command.format('secret/typed')}").err
+
+
+def test_short_path_in_policy_warns_vault_clients_except_in_vault_mode(running: Running, holdfast: Holdfast) -> None:
+    client, policy = hvac_client(running, running.cluster.nodes[0]), 'path "secret/a" { capabilities = ["read"] }'
+    holdfast("write sys/config/vault-mode enabled=true")
+    response = client.sys.create_or_update_policy("short", policy)
+    holdfast("write sys/config/vault-mode enabled=false")
+    assert response.status_code == 204
+    assert "secret/data/a" in client.sys.create_or_update_policy("short", policy)["warnings"][0]

@@ -64,7 +64,7 @@ def test_node_is_added_with_common_address_formats(holdfast: Command) -> None:
 
 def test_missing_secret_suggests_existing_paths(holdfast: Command) -> None:
     holdfast("kv put secret/shop/db a=1")
-    assert "`holdfast kv get secret/shop/db`" in holdfast("kv get secret/data/shop/db", code=2).err
+    assert "use secret/shop/db." in holdfast("kv get secret/data/shop/db", code=2).err
     for mistyped in ("secret/shop/bd", "secret/shop/"):
         missing = holdfast("kv get", mistyped, code=2).err
         assert f"{mistyped.rstrip('/')}. List the existing secrets with `holdfast kv list secret/shop/`" in missing

@@ -7,6 +7,8 @@ const NAME = /(?:export[ \t]+)?([\p{L}\p{N}_.-]+)[ \t]*(?:=|:[ \t])[ \t]*/uy;
 /** Single-quoted parts that are joined as only a shell does it: 'it'\''s'. */
 const JOINED = /'([^']*(?<!\\)(?:'(?:\\['\\]|"'")'[^']*)+)'/y;
 const QUOTED = /(["'`])((?:\\.|(?!\1)[^\\])*)\1/sy;
+// biome-ignore lint/suspicious/noControlCharactersInRegex: Python's libraries strip these too
+const SPACE = /[\p{White_Space}\x1c-\x1f]/u;
 const BEFORE_COMMENT = /[^\n]*?(?=(?<=[ \t])#|\n|$)/y;
 
 /** Variables that bash evaluates or does not let a file set, or that select the code that later commands run. */
@@ -53,8 +55,8 @@ function findAmbiguity(quote: string, quoted: string, rest: string): string {
   if (/\$[\p{L}\p{N}_{($]/u.test(expandable)) {
     return 'some programs expand the "$" in it as a variable; put it in single quotes';
   }
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: Python's libraries strip these too
-  if (/[\p{White_Space}\x1c-\x1f]$/u.test(rest)) return "an invisible character follows it; remove that";
+  if (SPACE.test(rest.slice(-1))) return "an invisible character follows it; remove that";
+  if (!quote && SPACE.test(rest.charAt(0))) return "an invisible character precedes it; remove that";
   if (quote && (rest || quote === "`")) return "programs differ in how they read its quotes";
   if (/^['"]/.test(rest)) return "its quote is not closed";
   if (rest.includes("#")) return "some programs read a part of it as a comment; put it in single quotes";
@@ -69,13 +71,19 @@ function findAmbiguity(quote: string, quoted: string, rest: string): string {
 /** Return one assignment for each key. Values other than strings become JSON text. */
 export function formatDotenv(data: JsonObject): string {
   const lines = Object.entries(data).map(([key, value]) => {
-    const text = typeof value === "string" ? value : stringifyJson(value);
+    const text = asText(value);
     const problem = findExportProblem(key, text);
     if (problem) throw new Error(`The key "${key}" ${problem}. Export JSON or YAML instead.`);
     return `${key}=${quoteValue(text)}\n`;
   });
   return lines.join("");
 }
+
+/** Return the keys whose exported values a shell reads exactly, but a dotenv library drops or expands. */
+export const shellOnlyKeys = (data: JsonObject): string[] =>
+  Object.keys(data).filter((key) => /^'[^']*'\\|\$\{/.test(quoteValue(asText(data[key]))));
+
+const asText = (value: unknown): string => (typeof value === "string" ? value : stringifyJson(value));
 
 function findExportProblem(key: string, text: string): string {
   if (!/^[A-Za-z_]\w*$/.test(key)) return "is not a valid variable name";

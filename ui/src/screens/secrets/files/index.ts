@@ -15,10 +15,13 @@ export const FORMATS: { value: Format; label: string }[] = [
   { value: "yaml", label: "YAML" },
 ];
 
+const CODE_FENCE = /^(\s*)```[\w. ]*(\n(?:.*\n)?)[ \t]*```\s*$/s;
+const FIRST_ASSIGNMENT = /^(?:\s|#.*\n|---\s)*(?:export )?[\w.-]+ *(?:(=)|:\s)/;
+
 export function formatOfName(name: string): Format | undefined {
   if (/\.ya?ml$/i.test(name)) return "yaml";
   if (/\.json$/i.test(name)) return "json";
-  return /\.env(\.|$)/i.test(name) ? "env" : undefined;
+  return /(^|\.)env(rc)?($|[._-])/i.test(name) ? "env" : undefined;
 }
 
 /** Decode UTF-8 or UTF-16. Without a byte-order mark, the zero byte of the first ASCII character shows UTF-16. */
@@ -35,7 +38,17 @@ export function decodeFile(bytes: Uint8Array): string {
 
 /** Return the data in a file. A JSON object is accepted as any format. */
 export function parseFile(content: string, format: Format): JsonObject {
-  const text = content.replace(/^\ufeff/, "").replaceAll(content.includes("\n") ? "\r\n" : "\r", "\n");
+  const text = content
+    .replace(/^\ufeff/, "")
+    .replaceAll(content.includes("\n") ? "\r\n" : "\r", "\n")
+    .replace(CODE_FENCE, "$1$2"); // lines keep their numbers
+  if (!text.trim()) throw new Error("The file is empty.");
+  const assignment = format === "json" && FIRST_ASSIGNMENT.exec(text);
+  if (assignment) {
+    throw new Error(
+      `This is not valid JSON, but looks like a ${assignment[1] ? ".env" : "YAML"} file. Select that format.`,
+    );
+  }
   if (format !== "yaml") return format === "json" || /^\s*\{/.test(text) ? parseObject(text) : parseDotenv(text);
   try {
     return parseObject(text);

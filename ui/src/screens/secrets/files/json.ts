@@ -3,6 +3,7 @@ import { DUPLICATE_KEY, errorAt, lineAt } from "./errors";
 
 /** Return the object in a JSON text. Throws an Error that names the line, also for a duplicate key. */
 export function parseObject(text: string): JsonObject {
+  if (!text.trim()) throw new Error('The text is empty. Enter a JSON object, such as {"key": "value"}.');
   let value: Json;
   try {
     value = parseJson(text);

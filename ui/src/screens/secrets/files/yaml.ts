@@ -5,6 +5,10 @@ import { DUPLICATE_KEY, errorAt } from "./errors";
 
 /** The unquoted values that JSON, YAML 1.1 and YAML 1.2 all read as the same number, boolean or null. */
 const LITERAL = /^(true|false|null|0|-?[1-9]\d*|-?(0|[1-9]\d*)\.\d+([eE][-+]\d+)?)$/;
+/** Other spellings that both YAML versions know. */
+const KEYWORD = /^(True|TRUE|False|FALSE|Null|NULL|~)$/;
+/** A no-break space as indentation or as a separator, as in text that was copied from a web page. */
+const MISPLACED_SPACE = /(^ *-?|:)\xa0/m;
 const NUMBER = /^-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d+)?$/;
 const [STRING_TAG, FLOAT_TAG] = ["tag:yaml.org,2002:str", "tag:yaml.org,2002:float"];
 
@@ -13,6 +17,7 @@ const NEEDS_ESCAPE = /(?![\t\n])[\p{Cc}\u2028\u2029\ufeff\ufffe\uffff]/gu;
 const IMPLICIT_KEY_MAX = 1000;
 
 const UNSUPPORTED = "anchors, aliases, merges and tags are not supported. Quote a value that begins with &, * or !";
+const NO_BREAK_SPACE = "a no-break space is used where YAML needs a space. Replace it, or quote the text";
 const INVALID = "invalid YAML. Use spaces instead of tabs, check the indentation, and quote values with punctuation";
 const SECOND_DOCUMENT = "a second YAML document begins. Import one at a time";
 
@@ -22,12 +27,15 @@ export function parseYaml(content: string): JsonObject {
   const control = text.search(NEEDS_ESCAPE);
   if (control >= 0) throw errorAt(text, control, "a control character must be escaped in double quotes");
   const { contents, errors } = parseDocument(text, { schema: "failsafe", uniqueKeys: false, prettyErrors: false });
+  const space = text.search(MISPLACED_SPACE);
+  if (space >= 0 && (errors[0] || !isMap(contents))) throw errorAt(text, space, NO_BREAK_SPACE);
   if (errors[0]) throw errorAt(text, errors[0].pos[0], errors[0].code === "MULTIPLE_DOCS" ? SECOND_DOCUMENT : INVALID);
   if (!isMap(contents)) throw new Error("The file must contain a YAML mapping, such as `key: value`.");
 
   const errorOf = (node: ParsedNode, problem: string) => errorAt(text, node.range[0], problem);
   const readText = (node: Scalar.Parsed): string => {
     if (node.anchor || (node.tag && node.tag !== STRING_TAG)) throw errorOf(node, UNSUPPORTED);
+    if (node.type === "PLAIN" && MISPLACED_SPACE.test(node.source)) throw errorOf(node, NO_BREAK_SPACE);
     return node.source;
   };
   const readValue = (node: ParsedNode | null): Json => {
@@ -35,7 +43,9 @@ export function parseYaml(content: string): JsonObject {
     if (isScalar(node)) {
       if (node.tag === FLOAT_TAG && !node.anchor && NUMBER.test(node.source)) return parseJson(node.source);
       const value = readText(node);
-      return node.type === "PLAIN" && !node.tag && LITERAL.test(value) ? parseJson(value) : value;
+      if (node.type !== "PLAIN" || node.tag) return value;
+      if (KEYWORD.test(value)) return value === "~" ? null : parseJson(value.toLowerCase());
+      return LITERAL.test(value) ? parseJson(value) : value;
     }
     if (isAlias(node) || node.anchor || node.tag) throw errorOf(node, UNSUPPORTED);
     if (isSeq(node)) return node.items.map(readValue);
