@@ -33,20 +33,20 @@ def leaked(api: Api, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 
 @pytest.mark.usefixtures("running")  # for its fork server
-def test_a_cluster_without_a_file_device_says_how_to_enable_one(ui: Ui) -> None:
+def test_audit_search_without_file_device_shows_setup_hint(ui: Ui) -> None:
     with running_cluster(1) as single:
         ui.open("/audit", token=single.token, node=single.cluster.nodes[0])
         ui.expect_text("No file audit device is enabled")
         ui.check("audit-no-device")
 
 
-def test_a_token_without_sudo_is_told_that_it_is_denied(ui: Ui, api: Api) -> None:
+def test_audit_search_without_sudo_is_denied(ui: Ui, api: Api) -> None:
     ui.open("/audit", token=api.create_token("no-sudo", 'path "sys/audit-search" { capabilities = ["update"] }'))
     ui.expect_text("You do not have access")
 
 
 @pytest.mark.usefixtures("leaked")
-def test_filters_the_chart_and_an_entry_lead_to_the_denying_policy(ui: Ui) -> None:
+def test_audit_filters_chart_and_entry_link_to_denying_policy(ui: Ui) -> None:
     page = ui.open("/audit?start=15m")
     ui.fill("Path", "ledger/data/*")
     ui.click("Search")
@@ -71,7 +71,7 @@ def test_filters_the_chart_and_an_entry_lead_to_the_denying_policy(ui: Ui) -> No
 
 
 @pytest.mark.usefixtures("leaked")
-def test_text_stays_text_on_the_screen_and_in_the_export(ui: Ui) -> None:
+def test_audit_entries_are_escaped_on_screen_and_in_export(ui: Ui) -> None:
     page = ui.open("/audit?outcome=denied&display_name=token-ledger-app")
     ui.expect_text(FORMULA)
     with page.expect_download() as download:
@@ -81,7 +81,7 @@ def test_text_stays_text_on_the_screen_and_in_the_export(ui: Ui) -> None:
     assert [row["path"] for row in rows] == [f"'{FORMULA}", "ledger/data/db"]
 
 
-def test_a_node_that_cannot_be_searched_is_named(ui: Ui, running: Running, leaked: str) -> None:
+def test_audit_search_reports_unavailable_node(ui: Ui, running: Running, leaked: str) -> None:
     leader = running.cluster.wait_serving()
     # Api sends to the first node, which therefore has the token's reads in its log and must stay unsealed.
     follower = next(node for node in running.cluster.nodes[1:] if node is not leader)
@@ -105,7 +105,7 @@ def test_a_node_that_cannot_be_searched_is_named(ui: Ui, running: Running, leake
 
 
 @pytest.mark.usefixtures("leaked")
-def test_a_draft_shows_the_requests_that_it_would_deny_before_it_is_saved(ui: Ui, api: Api) -> None:
+def test_policy_impact_preview_lists_denied_requests(ui: Ui, api: Api) -> None:
     page = ui.open("/policies/view/ledger-reader")
     ui.fill("Policy", POLICY.replace("*", "db"))
     ui.click("Preview the effect")
@@ -117,14 +117,14 @@ def test_a_draft_shows_the_requests_that_it_would_deny_before_it_is_saved(ui: Ui
 
 
 @pytest.mark.usefixtures("leaked")
-def test_who_has_access_lists_the_policy_and_its_token(ui: Ui) -> None:
+def test_access_analysis_lists_policy_and_token(ui: Ui) -> None:
     page = ui.open("/policies/who?path=ledger/data/db")
     expect(page.get_by_role("table", name="Policies")).to_contain_text("ledger-reader")
     expect(page.get_by_role("table", name="Tokens")).to_contain_text("token-ledger-app")
     ui.check("who-has-access")
 
 
-def test_a_leaked_token_is_investigated_and_revoked(ui: Ui, api: Api, leaked: str) -> None:
+def test_leaked_token_investigation_and_revocation(ui: Ui, api: Api, leaked: str) -> None:
     token = api.create_token("ledger-leaked", POLICY, display_name="ci")
     api.read("ledger/data/stripe", token=token)
     page = ui.open("/audit/token")

@@ -1,5 +1,6 @@
 """Importing, exporting, patching and comparing secrets, and drafts across a login."""
 
+import re
 import subprocess
 import sys
 import time
@@ -10,6 +11,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import pytest
 from playwright.sync_api import Locator, Route, expect
 from support.browser import Api, Ui
+from support.command import Holdfast
 from support.issuer import issuer
 
 PASSWORD = "correct horse"
@@ -70,6 +72,7 @@ def test_import_is_previewed_and_export_matches_the_cli(ui: Ui, api: Api, tmp_pa
     ui.check("export")
     with page.expect_download() as download:
         ui.click("Download")
+    ui.expect_text("Dotenv libraries may misread value.")
     exported = download.value.path().read_bytes()
 
     def run_kv(*arguments: str, stdin: bytes = b"") -> bytes:
@@ -89,6 +92,7 @@ def test_import_is_previewed_and_export_matches_the_cli(ui: Ui, api: Api, tmp_pa
     put(api, "imported", name="old")
     run_kv("patch", "edit/imported", f"@{tmp_path}/app.yml")
     assert run_kv("get", "-export=env", "edit/imported") == run_kv("get", "-export=env", "edit-v1/copy") == exported
+    assert "may misread value." in Holdfast(ui.running).run("kv get -export=env edit/imported").err
     assert run_kv("get", "-field=value", "edit/imported").decode() == expected["value"]
 
 
@@ -206,7 +210,7 @@ def test_narrow_policy_searches_by_path_and_is_offered_only_copy(ui: Ui, api: Ap
         page.get_by_role("combobox", name="Secret, mount or page").fill(typed)
         expect(found).to_have_count(count)
     found.click()
-    ui.click("Move or copy")
+    ui.click("Copy to another path")
     ui.expect_text("Moving needs delete on edit/metadata/team/pay/stripe")
     expect(page.get_by_role("button", name="Move", exact=True)).to_have_count(0)
     ui.fill("Destination", "edit/forbidden")
@@ -222,6 +226,77 @@ def test_history_shows_who_wrote_and_deleted_a_version(ui: Ui, api: Api) -> None
     ada, bob = (api.create_token("editors", TEAM, display_name=name) for name in ("ada", "bob"))
     api.write("edit/data/team/authored", {"data": {"key": "value"}}, token=ada)
     api.delete("edit/data/team/authored", token=bob)
+    api.write("edit/import/team/authored", {"versions": [{"version": 2, "data": {}}]})
     ui.open("/secrets/edit/team/authored?view=history", token=ada)
-    expect(rows(ui, "Versions")).to_contain_text(["token-adaDeleted by token-bob"])
+    expect(rows(ui, "Versions")).to_contain_text(["Imported by root", "token-adaDeleted by token-bob"])
     ui.check("history-authors")
+
+
+def test_folder_comparison_reports_nested_keys_disabled_secrets_and_an_empty_side(ui: Ui, api: Api) -> None:
+    put(api, "left/app", db={"host": "a", "password": "b"})
+    put(api, "right/app", db={"host": "c"})
+    api.write("edit/data/left/off", {"data": {}, "enabled": False})
+    ui.open("/secrets/edit/left/?view=compare&other=edit/right")
+    expect(rows(ui)).to_have_text([re.compile("app db . passwordpresentmissing")])
+    ui.expect_text("edit/left/off: this version is disabled")
+    ui.fill("Other folder", "edit/data/right")
+    ui.click("Compare")
+    ui.expect_text("No secrets exist below edit/data/right/.")
+    ui.expect_text("use edit/right/.")
+    ui.check("compare-problems")
+
+
+def test_folder_actions_follow_the_capabilities(ui: Ui, api: Api) -> None:
+    put(api, "team/rights/one", key="value")
+    deleting = TEAM + '\npath "edit/%s" { capabilities = ["read", "delete"] }'
+    for policy, offered in (
+        ('path "edit/metadata/team/*" { capabilities = ["list"] }', ()),
+        (deleting % "metadata/team/rights/one", ("New secret", "Move or copy")),
+        (deleting % "*", ("New secret", "Copy to another path")),  # the folder's own rule overrides it
+    ):
+        page = ui.open("/secrets/edit/team/rights/", token=api.create_token("folder-rights", policy))
+        page.wait_for_load_state("networkidle")
+        for name in ("New secret", "Move or copy", "Copy to another path"):
+            action = page.get_by_role("link" if name == "New secret" else "button", name=name)
+            expect(action).to_have_count(offered.count(name))
+    ui.click("Copy to another path")
+    ui.fill("Destination", "edit/team/rights-copy")
+    ui.click("Preview")
+    ui.expect_text("1 secret will be copied")
+
+
+def test_api_path_leads_to_the_secret(ui: Ui, api: Api) -> None:
+    put(api, "team/spelled", key="value")
+    for token in (None, api.create_token("editors", TEAM)):
+        page = ui.open("/secrets/edit/data/team/spelled", token=token)
+        ui.click("edit/team/spelled")
+        ui.expect_text("Version 1")
+        page.get_by_role("button", name="Search secrets and pages").click()
+        page.get_by_role("combobox", name="Secret, mount or page").fill("edit/data/team/spelled")
+        expect(page.get_by_role("option", name="edit/team/spelled")).to_be_visible()
+
+
+def test_corrected_file_is_read_again_and_its_draft_survives_in_a_namespace(ui: Ui, api: Api, tmp_path: Path) -> None:
+    api.write("sys/namespaces/drafts")
+    api.write("drafts/sys/mounts/apps/kv", {"type": "kv", "options": {"version": "2"}})
+    api.write("drafts/sys/auth/people", {"type": "userpass"})
+    api.write("drafts/sys/policies/acl/editors", {"policy": TEAM.replace("edit/", "apps/kv/").replace("team", "data")})
+    api.write("drafts/auth/people/users/ada", {"password": PASSWORD, "token_policies": "editors"})
+    page = ui.open("/secrets/apps/kv/data/?namespace=drafts&with=userpass:people", token="")
+    log_in(ui, "ada")
+    ui.click("New secret")
+    ui.fill("Name", "db")
+    ui.click("Import .env")
+    for content, result in (("A=$B", "the value is ambiguous"), ("A='$B'", "1 key read")):
+        (tmp_path / ".env").write_text(content)
+        with page.expect_file_chooser() as chooser:
+            page.get_by_label("File", exact=True).click()
+        chooser.value.set_files(tmp_path / ".env")
+        ui.expect_text(result)
+    ui.click("Add to the draft")
+    api.write("drafts/sys/leases/revoke-prefix/auth/people")
+    ui.click("Save")
+    log_in(ui, "ada")
+    ui.click("Save")
+    ui.expect_text("Saved apps/kv/data/db")
+    assert api.read("drafts/apps/kv/data/data/db")["data"] == {"A": "$B"}

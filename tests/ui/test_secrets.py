@@ -57,7 +57,7 @@ def import_secrets(api: Api, versions_by_path: dict[str, list[dict[str, Any]]]) 
     api.write("apps/import", {"secrets": secrets})
 
 
-def test_a_value_is_fetched_only_when_it_is_revealed_or_copied(ui: Ui, api: Api) -> None:
+def test_secret_value_is_fetched_only_on_reveal_or_copy(ui: Ui, api: Api) -> None:
     for path in ("billing/stripe", "shop/staging/database", "shop/production/redis", "shop/production/smtp"):
         put(api, path, key="value")
     for password in ("old", "correct-horse"):
@@ -96,7 +96,7 @@ def test_a_value_is_fetched_only_when_it_is_revealed_or_copied(ui: Ui, api: Api)
     ui.check("secret", dark=True)
 
 
-def test_editing_one_key_changes_no_other_key(ui: Ui, api: Api) -> None:
+def test_editor_preserves_untouched_keys(ui: Ui, api: Api) -> None:
     api.write("apps/data/awkward", f'{{"data":{AWKWARD}}}')
     expected = parse_exactly(AWKWARD)
     assert get_exactly(api, "awkward") == expected
@@ -123,7 +123,7 @@ def test_editing_one_key_changes_no_other_key(ui: Ui, api: Api) -> None:
     assert get_exactly(api, "awkward") == expected | {"password": "second-password", "digits": ("7",)}
 
 
-def test_a_new_secret_keeps_markup_as_text_and_overwrites_nothing(ui: Ui, api: Api) -> None:
+def test_create_secret_escapes_markup_and_never_overwrites(ui: Ui, api: Api) -> None:
     put(api, "new/taken", key="kept")
     page = ui.open("/secrets/apps/new/?view=create")
     ui.fill("Key 1", MARKUP)
@@ -159,7 +159,7 @@ def test_a_new_secret_keeps_markup_as_text_and_overwrites_nothing(ui: Ui, api: A
     assert get(api, "new/taken") == {"key": "kept"}
 
 
-def test_a_concurrent_change_is_merged(ui: Ui, api: Api) -> None:
+def test_editor_merges_concurrent_write(ui: Ui, api: Api) -> None:
     put(api, "contested", mine="0", theirs="0", both="0", yielded="0", removed="0")
     page = ui.open("/secrets/apps/contested?view=edit")
     for key in ("mine", "both", "yielded"):
@@ -176,7 +176,7 @@ def test_a_concurrent_change_is_merged(ui: Ui, api: Api) -> None:
     assert get(api, "contested") == {"mine": "me", "theirs": "them", "both": "me", "yielded": "them", "added": 1}
 
 
-def test_edits_survive_the_death_of_the_leader(ui: Ui, api: Api) -> None:
+def test_editor_saves_after_leader_failover(ui: Ui, api: Api) -> None:
     running = ui.running
     leader = running.cluster.wait_serving()
     follower = next(node for node in running.cluster.nodes if node is not leader)
@@ -208,7 +208,7 @@ def test_edits_survive_the_death_of_the_leader(ui: Ui, api: Api) -> None:
         assert (stored["data"], stored["metadata"]["version"]) == ({"password": "new"}, 2)
 
 
-def test_versions_are_compared_deleted_undeleted_rolled_back_and_destroyed(ui: Ui, api: Api) -> None:
+def test_history_compare_delete_undelete_rollback_and_destroy(ui: Ui, api: Api) -> None:
     put(api, "history", same="x", port="1", dropped="x")
     put(api, "history", same="x", port=1, added="x")
     ui.open("/secrets/apps/history")
@@ -244,7 +244,7 @@ def test_versions_are_compared_deleted_undeleted_rolled_back_and_destroyed(ui: U
     assert api.read("apps/metadata/history")["versions"]["1"]["destroyed"]
 
 
-def test_settings_rotation_removal_and_recovery(ui: Ui, api: Api) -> None:
+def test_secret_settings_rotation_deletion_and_recovery(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/tuned", {"type": "kv", "options": {"version": "2"}})
     api.write("tuned/data/db", {"data": {"password": "first"}})
     page = ui.open("/secrets/tuned/?view=settings")
@@ -289,7 +289,7 @@ def test_settings_rotation_removal_and_recovery(ui: Ui, api: Api) -> None:
 
 @pytest.mark.slow
 @pytest.mark.exhaustive
-def test_rotate_now_shows_the_new_version_even_if_the_rotation_ends_before_the_next_poll(ui: Ui, api: Api) -> None:
+def test_rotate_now_shows_version_completed_between_polls(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/rotated", {"type": "kv", "options": {"version": "2"}})
     api.write("rotated/data/db", {"data": {"password": "first"}})
     api.write("rotated/rotators/default", {"type": "password"})
@@ -311,7 +311,7 @@ def test_rotate_now_shows_the_new_version_even_if_the_rotation_ends_before_the_n
     assert api.read("rotated/rotation/db")["after_days"] == 14
 
 
-def test_kv_version_1(ui: Ui, api: Api) -> None:
+def test_editor_on_kv_version_1_mount(ui: Ui, api: Api) -> None:
     api.write("old/kv/app", {"a": "1", "b": 2})
     ui.open("/secrets/old/kv/app")
     ui.expect_text("The secret has not been read")
@@ -333,7 +333,7 @@ def test_kv_version_1(ui: Ui, api: Api) -> None:
     ui.expect_text("No secrets here yet")
 
 
-def test_a_save_does_not_continue_in_another_namespace(ui: Ui, api: Api) -> None:
+def test_namespace_switch_cancels_pending_save(ui: Ui, api: Api) -> None:
     api.write("sys/namespaces/neighbor")
     api.write("sys/mounts/old/kv", {"type": "kv", "options": {"version": "1"}}, namespace="neighbor")
     api.write("old/kv/twin", {"owner": "root"})
@@ -358,7 +358,7 @@ def test_a_save_does_not_continue_in_another_namespace(ui: Ui, api: Api) -> None
     assert "POST old/kv/twin" not in ui.requests
 
 
-def test_editing_custom_metadata_keeps_a_concurrent_change(ui: Ui, api: Api) -> None:
+def test_custom_metadata_edit_preserves_concurrent_change(ui: Ui, api: Api) -> None:
     put(api, "tagged", key="value")
     api.write("apps/metadata/tagged", {"custom_metadata": {"owner": "a", "tier": "1"}})
     ui.open("/secrets/apps/tagged?view=settings")
@@ -369,7 +369,7 @@ def test_editing_custom_metadata_keeps_a_concurrent_change(ui: Ui, api: Api) -> 
     assert api.read("apps/metadata/tagged")["custom_metadata"] == {"owner": "b", "tier": "2", "region": "eu"}
 
 
-def test_a_policy_for_one_path_is_enough(ui: Ui, api: Api) -> None:
+def test_single_path_policy_opens_secret(ui: Ui, api: Api) -> None:
     put(api, "narrow/team/db", pin="1357")
     put(api, "narrow/dropbox", key="unseen")
     policy = """path "apps/data/narrow/team/db" { capabilities = ["read"] }
@@ -397,7 +397,7 @@ def test_a_policy_for_one_path_is_enough(ui: Ui, api: Api) -> None:
     assert get(api, "narrow/dropbox") == {"key": "replaced"}
 
 
-def test_a_shared_secret_opens_once_without_a_login(ui: Ui, api: Api) -> None:
+def test_share_link_opens_once_without_login(ui: Ui, api: Api) -> None:
     put(api, "shared", pin="2468")
     page = ui.open("/secrets/apps/shared")
     page.get_by_role("button", name="Share").click()
@@ -426,7 +426,7 @@ def test_a_shared_secret_opens_once_without_a_login(ui: Ui, api: Api) -> None:
     assert api.send("POST", "sys/wrapping/lookup", {"token": tokens[0]}).status == 400
 
 
-def test_a_large_folder_is_paged_and_searched(ui: Ui, api: Api) -> None:
+def test_large_folder_pagination_and_search(ui: Ui, api: Api) -> None:
     for start in range(0, 10_001, 500):
         numbers = range(start, min(start + 500, 10_001))
         import_secrets(api, {f"large/s{number:05}": [{"data": {}}] for number in numbers})
@@ -443,7 +443,7 @@ def test_a_large_folder_is_paged_and_searched(ui: Ui, api: Api) -> None:
     ui.check("search")
 
 
-def test_a_secret_is_copied_and_a_folder_is_moved_after_a_preview(ui: Ui, api: Api) -> None:
+def test_copy_secret_and_move_folder_with_preview(ui: Ui, api: Api) -> None:
     for path in ("from/a", "from/deep/b", "from/blocked", "to/blocked"):
         put(api, path, origin=path)
     ui.open("/secrets/apps/from/a")
@@ -468,7 +468,7 @@ def test_a_secret_is_copied_and_a_folder_is_moved_after_a_preview(ui: Ui, api: A
     expect(table(ui, "Secrets and folders").get_by_role("link")).to_have_text(["blocked"])
 
 
-def test_a_folder_is_restored_as_previewed(ui: Ui, api: Api) -> None:
+def test_folder_restore_matches_preview(ui: Ui, api: Api) -> None:
     then = datetime.now().astimezone() - timedelta(hours=2)
 
     def version(value: str, hours_later: int) -> dict[str, Any]:

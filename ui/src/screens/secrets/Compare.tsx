@@ -18,8 +18,9 @@ import { formatCount } from "../../lib/format";
 import { compareFolders, type Mismatch } from "./comparison";
 import { crumbsOf, titleOf } from "./crumbs";
 import { findMount, fullPath, type Item, storesSecrets, urlOf } from "./kv";
+import { ShortPathHint } from "./ShortPathHint";
 
-const DENIED_SHOWN_MAX = 10;
+const PATHS_SHOWN_MAX = 10;
 
 interface Choice {
   path: string;
@@ -93,12 +94,19 @@ function Results({ folder, choice }: { folder: Item; choice: Choice }) {
   const compared = choice.values ? "keys and values" : "keys";
   return (
     <Async query={query}>
-      {({ other, mismatches, matching, denied }) => (
+      {({ other, mismatches, matching, denied, unreadable, empty }) => (
         <div class="stack comparison">
+          {empty.length > 0 && <Alert tone="warning">No secrets exist below {empty.map(fullPath).join(" or ")}.</Alert>}
+          {empty.includes(other) && <ShortPathHint item={other} />}
+          {unreadable.length > 0 && (
+            <Alert tone="warning" title={`${formatCount(unreadable.length, "secret")} could not be read`}>
+              {unreadable.slice(0, PATHS_SHOWN_MAX).join("\n")}
+            </Alert>
+          )}
           {denied.length > 0 && (
             <Alert tone="warning" title={`${formatCount(denied.length, "path")} could not be compared`}>
-              Access was denied to {denied.slice(0, DENIED_SHOWN_MAX).join(", ")}
-              {denied.length > DENIED_SHOWN_MAX && " and others"}. A folder needs list, and a secret needs read
+              Access was denied to {denied.slice(0, PATHS_SHOWN_MAX).join(", ")}
+              {denied.length > PATHS_SHOWN_MAX && " and others"}. A folder needs list, and a secret needs read
               {choice.values ? " without MFA or approval." : " on its subkeys/ path, unless you compare values too."}
             </Alert>
           )}
@@ -109,14 +117,15 @@ function Results({ folder, choice }: { folder: Item; choice: Choice }) {
             <Table
               label="Differences"
               rows={mismatches}
-              rowKey={({ name, key }) => JSON.stringify([name, key])}
+              rowKey={({ name, keys }) => JSON.stringify([name, keys])}
               empty={<Empty title={matching ? "The compared secrets match" : "No secrets were compared"} />}
               columns={[
                 {
                   header: "Secret and key",
-                  cell: ({ name, key }) => (
+                  cell: ({ name, keys }) => (
                     <span class="row">
-                      {name} {key === undefined ? <span class="muted">all keys</span> : <code>{key}</code>}
+                      {name}{" "}
+                      {keys === undefined ? <span class="muted">all keys</span> : <code>{keys.join(" › ")}</code>}
                     </span>
                   ),
                 },

@@ -3,6 +3,7 @@ import { ConfirmDialog, Select, toast } from "../../components";
 import { download } from "../../lib/download";
 import { titleOf } from "./crumbs";
 import { FORMATS, type Format, formatFile } from "./files";
+import { shellOnlyKeys } from "./files/dotenv";
 import { type Item, readContents } from "./kv";
 
 const DOTENV_HINT = "Safe to source in bash. Numbers, booleans and nested values become text.";
@@ -11,8 +12,11 @@ export function ExportDialog({ secret, version, onClose }: { secret: Item; versi
   const [format, setFormat] = useState<Format>("env");
   const save = async () => {
     const name = `${titleOf(secret)}.${format}`;
-    download(name, formatFile((await readContents(secret, version)).data, format));
-    toast(`Exported ${name}`);
+    const { data } = await readContents(secret, version);
+    download(name, formatFile(data, format));
+    const keys = format === "env" ? shellOnlyKeys(data).join(", ") : "";
+    if (keys) toast(`Dotenv libraries may misread ${keys}. Source ${name} in a shell, or export JSON.`, "danger");
+    else toast(`Exported ${name}`);
   };
   return (
     <ConfirmDialog title={`Export ${titleOf(secret)}`} confirmLabel="Download" onConfirm={save} onClose={onClose}>

@@ -1,5 +1,6 @@
 import { Folder, FolderInput, FolderOpen, GitCompareArrows, History, KeyRound, Plus, SearchX, Settings } from "lucide";
 import { useState } from "preact/hooks";
+import { useGrantedUnder } from "../../api/access";
 import { isDenied } from "../../api/client";
 import { type QueryState, useQuery } from "../../api/query";
 import { Link, setQuery, useLocation } from "../../app/router";
@@ -23,7 +24,9 @@ import {
 import { formatCount } from "../../lib/format";
 import { useStore } from "../../lib/store";
 import { crumbsOf, titleOf } from "./crumbs";
+import { useCanRemoveBelow } from "./granted";
 import {
+  apiPath,
   changes,
   fullPath,
   type Item,
@@ -37,6 +40,7 @@ import {
 } from "./kv";
 import { MoveDialog } from "./Move";
 import { OpenPath } from "./OpenPath";
+import { ShortPathHint } from "./ShortPathHint";
 import { useSearch } from "./search";
 import { foldersFirst } from "./Tree";
 
@@ -49,6 +53,10 @@ export function FolderPage({ folder }: { folder: Item }) {
   const listing = useQuery(() => listFolder(folder), [useStore(changes)]);
   const isKv = mount.type === "kv";
   const listable = isKv && !isDenied(listing.error);
+  const isGranted = useGrantedUnder();
+  const canRead = isGranted(apiPath(folder, "data"), [["read"]]);
+  const canWrite = isGranted(apiPath(folder, "data"), [["create", "update"]]);
+  const canMove = useCanRemoveBelow(folder);
   return (
     <Page
       title={titleOf(folder)}
@@ -62,24 +70,34 @@ export function FolderPage({ folder }: { folder: Item }) {
           )}
           {listable && (
             <>
-              <LinkButton
-                to="/restore"
-                query={{ path: fullPath(folder) }}
-                icon={History}
-                label="Restore to a point in time"
-              />
+              {canWrite && (
+                <LinkButton
+                  to="/restore"
+                  query={{ path: fullPath(folder) }}
+                  icon={History}
+                  label="Restore to a point in time"
+                />
+              )}
               <LinkButton
                 to={urlOf(folder)}
                 query={{ view: "compare" }}
                 icon={GitCompareArrows}
                 label="Compare with another folder"
               />
-              <Button icon={FolderInput} label="Move or copy" onClick={() => setMoving(true)} />
+              {canRead && (
+                <Button
+                  icon={FolderInput}
+                  label={canMove ? "Move or copy" : "Copy to another path"}
+                  onClick={() => setMoving(true)}
+                />
+              )}
             </>
           )}
-          <LinkButton to={urlOf(folder)} query={{ view: "create" }} variant="primary" icon={Plus}>
-            New secret
-          </LinkButton>
+          {canWrite && (
+            <LinkButton to={urlOf(folder)} query={{ view: "create" }} variant="primary" icon={Plus}>
+              New secret
+            </LinkButton>
+          )}
         </>
       }
     >
@@ -90,6 +108,7 @@ export function FolderPage({ folder }: { folder: Item }) {
           onChange={(q) => setQuery({ q })}
         />
       )}
+      {(isDenied(listing.error) || listing.data?.keys.length === 0) && <ShortPathHint item={folder} />}
       <Card flush>
         {listable && text.trim() ? (
           <SearchResults key={text} folder={folder} text={text.trim()} />
@@ -97,7 +116,7 @@ export function FolderPage({ folder }: { folder: Item }) {
           <Names folder={folder} query={listing} />
         )}
       </Card>
-      {moving && <MoveDialog item={folder} onClose={() => setMoving(false)} />}
+      {moving && <MoveDialog item={folder} copyOnly={!canMove} onClose={() => setMoving(false)} />}
     </Page>
   );
 }

@@ -187,7 +187,11 @@ export function History({ secret, metadata, can }: { secret: Item; metadata: Met
 function AuthorName({ author }: { author: Author | null | undefined }) {
   const name = author?.actor || author?.entity_id;
   if (!name) return <span class="muted">Not recorded</span>;
-  return <span title={author.entity_id && `Entity ${author.entity_id}`}>{name}</span>;
+  return (
+    <span title={author.entity_id && `Entity ${author.entity_id}`}>
+      {author.operation === "import" ? `Imported by ${name}` : name}
+    </span>
+  );
 }
 
 /** Compares two readable versions: at first, `version` and the one before it. `readable` is newest first. */

@@ -47,8 +47,9 @@ export function ImportDialog({ current, source, onSource, onImport, onClose }: I
     if (!file) return;
     try {
       if (file.size > FILE_BYTES_MAX) throw new Error("The file is larger than 1 MiB, the maximum size of a secret.");
-      if (!file.size) throw new Error("The file is empty.");
-      change({ text: decodeFile(new Uint8Array(await file.arrayBuffer())), format: formatOfName(file.name) ?? format });
+      const content = decodeFile(new Uint8Array(await file.arrayBuffer()));
+      if (!content) throw new Error("The file is empty.");
+      change({ text: content, format: formatOfName(file.name) ?? format });
     } catch (failure) {
       setFileError(messageOf(failure));
     }
@@ -66,6 +67,9 @@ export function ImportDialog({ current, source, onSource, onImport, onClose }: I
             File
             <input
               type="file"
+              onClick={(event) => {
+                event.currentTarget.value = ""; // or choosing the same file after a correction would not read it again
+              }}
               onCancel={(event) => event.stopPropagation() /* closing the file picker must not close the dialog */}
               onChange={(event) => open(event.currentTarget.files?.[0])}
             />

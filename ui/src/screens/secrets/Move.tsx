@@ -1,6 +1,5 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { api, messageOf } from "../../api/client";
-import { useCapabilities } from "../../api/query";
 import { href, navigate } from "../../app/router";
 import { Alert, Badge, Button, Card, Dialog, Empty, Form, Segmented, Table, TextField, toast } from "../../components";
 import { formatCount } from "../../lib/format";
@@ -24,14 +23,11 @@ function withPaths(message: string, { source, destination }: Pick<Result, "sourc
 }
 
 /** Moves or copies a secret, or a folder after a preview. Closing the dialog stops a folder between two pages. */
-export function MoveDialog({ item, onClose }: { item: Item; onClose: () => void }) {
+export function MoveDialog({ item, copyOnly, onClose }: { item: Item; copyOnly: boolean; onClose: () => void }) {
   const source = fullPath(item);
   const folder = isFolder(item.path);
   const [chosen, setAction] = useState<"Move" | "Copy">("Move");
   const deletePath = apiPath(item, "metadata") + (folder ? "*" : "");
-  const canDelete = useCapabilities([deletePath])(deletePath, "delete");
-  // Rules for single secrets may still allow moving a folder. Its preview shows that.
-  const copyOnly = !canDelete && !folder;
   const action = copyOnly ? "Copy" : chosen;
   const [text, setText] = useState(source);
   const [run, setRun] = useState<{ request: string; preview: boolean; done: boolean; results: Result[] }>();
@@ -92,7 +88,7 @@ export function MoveDialog({ item, onClose }: { item: Item; onClose: () => void 
             <Segmented label="Action" value={action} options={["Move", "Copy"]} onChange={setAction} />
           </div>
         )}
-        {!canDelete && chosen === "Move" && (
+        {copyOnly && (
           <Alert>
             Moving needs delete on <code>{deletePath}</code>, which your policies do not grant.
           </Alert>

@@ -46,6 +46,7 @@ import { MoveDialog } from "./Move";
 import { Rotation } from "./Rotation";
 import { SecretSettings } from "./SecretSettings";
 import { ShareDialog } from "./Share";
+import { ShortPathHint } from "./ShortPathHint";
 import { Values } from "./Values";
 
 /** Tells whether the token has a capability for an operation on the secret, such as "data" or "destroy". */
@@ -71,6 +72,7 @@ export function SecretPage({ secret }: { secret: Item }) {
   if (isNotFound(metadata.error)) {
     return (
       <Page {...page}>
+        <ShortPathHint item={secret} />
         <Card>
           <Missing secret={secret} />
         </Card>
@@ -92,7 +94,11 @@ export function SecretPage({ secret }: { secret: Item }) {
             <Button icon={Trash2} label="Delete" onClick={() => setDialog("delete")} />
           )}
           {can("data", "read") && type === "kv" && (
-            <Button icon={FolderInput} label="Move or copy" onClick={() => setDialog("move")} />
+            <Button
+              icon={FolderInput}
+              label={can("metadata", "delete") ? "Move or copy" : "Copy to another path"}
+              onClick={() => setDialog("move")}
+            />
           )}
           {can("data", "read") && (!deleted || version) && (
             <Button icon={Download} label="Export" onClick={() => setDialog("export")} />
@@ -110,6 +116,7 @@ export function SecretPage({ secret }: { secret: Item }) {
         </>
       }
     >
+      {isDenied(metadata.error) && !can("data", "read") && <ShortPathHint item={secret} />}
       {versioned && (
         <Tabs
           current={current}
@@ -131,7 +138,7 @@ export function SecretPage({ secret }: { secret: Item }) {
       {current === "Rotation" && <Rotation secret={secret} can={can} />}
       {dialog === "share" && <ShareDialog secret={secret} version={version} onClose={close} />}
       {dialog === "export" && <ExportDialog secret={secret} version={version} onClose={close} />}
-      {dialog === "move" && <MoveDialog item={secret} onClose={close} />}
+      {dialog === "move" && <MoveDialog item={secret} copyOnly={!can("metadata", "delete")} onClose={close} />}
       {dialog === "delete" && <DeleteDialog secret={secret} onClose={close} />}
     </Page>
   );

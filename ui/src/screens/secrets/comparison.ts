@@ -1,16 +1,16 @@
 /** Compares the secrets below two folders by key. The result holds no values. */
-import { isDenied, isNotFound } from "../../api/client";
-import type { JsonObject } from "../../lib/json";
+import { detailsOf, isDenied, isNotFound, messageOf } from "../../api/client";
+import { isJsonObject, type JsonObject } from "../../lib/json";
 import { compare } from "./draft";
-import { fullPath, type Item, isFolder, listFolder, readContents, readKeys } from "./kv";
+import { fullPath, type Item, isFolder, listFolder, readContents, readKeyTree } from "./kv";
 
 const PARALLEL_SECRETS = 3;
 
 export interface Mismatch {
   /** Relative to both folders. */
   name: string;
-  /** Undefined if one folder lacks the whole secret. */
-  key?: string;
+  /** A key, after those of the objects that contain it. Undefined if one folder lacks the whole secret. */
+  keys?: string[];
   /** "added" is only in the second folder, and "removed" only in the first. */
   kind: "added" | "changed" | "removed";
 }
@@ -19,8 +19,12 @@ export interface Comparison {
   mismatches: Mismatch[];
   /** The number of secrets without a mismatch. */
   matching: number;
-  /** The secrets and subfolders that could not be compared. */
+  /** The secrets and subfolders to which access was denied. */
   denied: string[];
+  /** Secrets that nobody can read, such as one whose version is disabled, each with the reason. */
+  unreadable: string[];
+  /** Those of the two folders that list nothing. */
+  empty: Item[];
 }
 
 const below = (folder: Item, name: string): Item => ({ ...folder, path: folder.path + name });
@@ -39,12 +43,18 @@ async function listAll(folder: Item, signal: AbortSignal): Promise<Set<string>> 
 async function readSecret(secret: Item, values: boolean, signal: AbortSignal): Promise<JsonObject | undefined> {
   try {
     if (values) return (await readContents(secret, undefined, signal)).data ?? undefined;
-    const { keys } = await readKeys(secret, undefined, signal);
-    return keys && Object.fromEntries(keys.map((key) => [key, null]));
+    return (await readKeyTree(secret, signal)) ?? undefined;
   } catch (error) {
     if (isNotFound(error)) return undefined;
     throw error;
   }
+}
+
+function compareKeys(first: JsonObject, second: JsonObject, above: string[] = []): Omit<Mismatch, "name">[] {
+  return compare(first, second).flatMap(({ key, kind, before, after }) => {
+    const keys = [...above, key];
+    return isJsonObject(before) && isJsonObject(after) ? compareKeys(before, after, keys) : [{ keys, kind }];
+  });
 }
 
 /** Walks folder by folder, because a recursive list would omit a denied subfolder, which would then look missing. */
@@ -52,29 +62,30 @@ export async function compareFolders(folders: [Item, Item], values: boolean, sig
   if (!values && folders.some(({ mount }) => !mount.versioned)) {
     throw new Error('Only KV version 2 can list keys without reading values. Select "Compare values too".');
   }
-  const result: Comparison = { mismatches: [], matching: 0, denied: [] };
+  const result: Comparison = { mismatches: [], matching: 0, denied: [], unreadable: [], empty: [] };
 
-  /** Load `name` on each side that lists it. Return undefined if a side is denied. */
+  /** Load `name` on each side that lists it. Return undefined if a side cannot be read. */
   const loadBoth = async <T>(name: string, listed: boolean[], load: (item: Item) => Promise<T>) => {
-    const denied: string[] = [];
+    let skipped = false;
     const loading = folders.map(async (folder, side) => {
       try {
         return listed[side] ? await load(below(folder, name)) : undefined;
       } catch (error) {
-        if (!isDenied(error) || !name) throw error;
-        denied.push(fullPath(folder) + name);
+        if (!name || !(isDenied(error) || detailsOf(error).reason === "FAILED_PRECONDITION")) throw error;
+        if (isDenied(error)) result.denied.push(fullPath(folder) + name);
+        else result.unreadable.push(`${fullPath(folder)}${name}: ${messageOf(error)}`);
+        skipped = true;
         return undefined;
       }
     });
     const sides = await Promise.all(loading);
-    result.denied.push(...denied);
-    return denied.length ? undefined : sides;
+    return skipped ? undefined : sides;
   };
   const compareSecret = async (name: string, listed: boolean[]) => {
     const [first, second] = (await loadBoth(name, listed, (item) => readSecret(item, values, signal))) ?? [];
     if (first && second) {
-      const differences = compare(first, second);
-      for (const { key, kind } of differences) result.mismatches.push({ name, key, kind });
+      const differences = compareKeys(first, second);
+      for (const { keys, kind } of differences) result.mismatches.push({ name, keys, kind });
       if (!differences.length) result.matching++;
     } else if (first || second) {
       result.mismatches.push({ name, kind: first ? "removed" : "added" });
@@ -82,6 +93,7 @@ export async function compareFolders(folders: [Item, Item], values: boolean, sig
   };
   const walk = async (prefix: string, listed: boolean[]) => {
     const sides = (await loadBoth(prefix, listed, (item) => listAll(item, signal))) ?? [];
+    if (!prefix) result.empty = folders.filter((_, side) => !sides[side]?.size);
     const names = [...new Set(sides.flatMap((side) => [...(side ?? [])]))];
     const sidesWith = (name: string) => sides.map((side) => Boolean(side?.has(name)));
     const queue = names.filter((name) => !isFolder(name)).values();
@@ -92,7 +104,7 @@ export async function compareFolders(folders: [Item, Item], values: boolean, sig
     for (const name of names.filter(isFolder)) await walk(prefix + name, sidesWith(name));
   };
   await walk("", [true, true]);
-  result.mismatches.sort((a, b) => a.name.localeCompare(b.name) || (a.key ?? "").localeCompare(b.key ?? ""));
+  result.mismatches.sort((a, b) => a.name.localeCompare(b.name) || String(a.keys).localeCompare(String(b.keys)));
   result.denied.sort();
   return result;
 }

@@ -1,5 +1,6 @@
 /** Finds the parts of a mount that a narrow policy opens. */
-import type { Grant } from "../../api/access";
+import { type Grant, readGrants } from "../../api/access";
+import { useCapabilities, useQuery } from "../../api/query";
 import { apiPath, type Item, isFolder, type Mount, parentOf } from "./kv";
 
 /** Return the paths below a folder, relative to it, that the token's policies name. */
@@ -23,4 +24,14 @@ export function searchRoots(mount: Mount, grants: Grant[]): Item[] {
   return folders
     .filter((path) => !folders.some((other) => other !== path && path.startsWith(other)))
     .map((path) => ({ mount, path }));
+}
+
+/** Return whether the token may remove a folder's secrets, or has a rule for some of them. True while unknown. */
+export function useCanRemoveBelow(folder: Item): boolean {
+  const prefix = apiPath(folder, "metadata");
+  const canRemoveAny = useCapabilities([`${prefix}*`])(`${prefix}*`, "delete");
+  const grants = useQuery(readGrants, []).data ?? [];
+  return (
+    canRemoveAny || grants.some(({ path, capabilities }) => path.startsWith(prefix) && capabilities?.includes("delete"))
+  );
 }

@@ -69,6 +69,12 @@ export function apiPath({ mount, path }: Item, operation: string): string {
   return mount.versioned ? `${mount.path}${operation}/${path}` : mount.path + path;
 }
 
+/** Return what the path of an item names if the user typed an API path, as `KvPath.short_path` does in Python. */
+export function withoutRoute({ mount, path }: Item): Item | undefined {
+  const route = mount.versioned && /^(data|metadata|subkeys|delete|undelete|destroy)\//.exec(path);
+  return route ? { mount, path: path.slice(route[0].length) } : undefined;
+}
+
 /** Return the screen that opens a mount of any type. */
 export function screenOf(mount: Mount): string {
   return storesSecrets(mount) ? `/secrets/${mount.path}` : `/engines/${mount.path.slice(0, -1)}`;
@@ -151,6 +157,7 @@ export interface Author {
   /** The token's display name. */
   actor?: string;
   entity_id?: string;
+  operation?: string;
 }
 
 type Authors = Record<number, { created_by?: Author | null; deleted_by?: Author | null }>;
@@ -170,6 +177,11 @@ export async function readKeys(secret: Item, version: number | undefined, signal
     },
   );
   return { keys: subkeys ? Object.keys(subkeys) : undefined, version: metadata.version };
+}
+
+/** Read the current version's keys at every depth, with null for each value. A deleted version has none. */
+export async function readKeyTree(secret: Item, signal: AbortSignal): Promise<JsonObject | null> {
+  return (await api.read<{ subkeys: JsonObject | null }>(apiPath(secret, "subkeys"), { signal })).subkeys;
 }
 
 /** Read a version's values. Call this only when the user asks for them: the audit log records it as their read. */

@@ -2,7 +2,7 @@ import { useEffect, useState } from "preact/hooks";
 import { api } from "../../api/client";
 import { useStore } from "../../lib/store";
 import { matchesFilter } from "../../lib/text";
-import { apiPath, changes, fullPath, type Item } from "./kv";
+import { apiPath, changes, fullPath, type Item, withoutRoute } from "./kv";
 
 const DEBOUNCE_MS = 200;
 
@@ -27,6 +27,12 @@ function partBelow(root: Item, word: string): string {
   let overlap = word.length;
   while (!above.endsWith(word.slice(0, overlap))) overlap--;
   return word.slice(overlap);
+}
+
+/** Remove the mount and the route from an API path. The rest also matches a secret in a folder named like the route. */
+function withoutApiPrefix({ mount }: Item, word: string): string {
+  if (!word.startsWith(mount.path.toLowerCase())) return word;
+  return withoutRoute({ mount, path: word.slice(mount.path.length) })?.path || word;
 }
 
 /** Read one page of matches, with paths relative to `root`. Without `search`, every secret matches. */
@@ -63,7 +69,10 @@ export function useSearch(roots: Item[], text: string, limit: number, scope: "mo
     const publish = () => signal.aborted || setState({ ...search, matches: [...search.matches], key });
 
     const searchRoot = async (root: Item) => {
-      const words = text.toLowerCase().split(/\s+/);
+      const words = text
+        .toLowerCase()
+        .split(/\s+/)
+        .map((word) => withoutApiPrefix(root, word));
       const parts = scope === "mount" ? words.map((word) => partBelow(root, word)) : words;
       const shortened = words.filter((word, index) => word !== parts[index]);
       let after = "";
