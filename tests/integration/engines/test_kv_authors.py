@@ -96,6 +96,19 @@ def test_authors_through_each_protocol_and_after_restore_and_move(running: Runni
     assert "imported by token-bob" in holdfast("kv metadata get secret/moved")
 
 
+def test_authors_after_enable_versioning_rollback_and_copy_in_a_namespace(running: Running, holdfast: Holdfast) -> None:
+    ann = holdfast("token create -display-name=ann -field=token")
+    holdfast("namespace create team")
+    team = Holdfast(running, HOLDFAST_NAMESPACE="team")
+    team("secrets enable -path=apps/kv -version=1 kv")
+    team("kv put apps/kv/data/db key=value")
+    team("kv enable-versioning apps/kv")
+    team("kv rollback -version=1 apps/kv/data/db", HOLDFAST_TOKEN=ann)
+    team("kv copy apps/kv/data/db apps/kv/metadata/db")
+    versions = team.json("kv metadata get apps/kv/metadata/db")["data"]["versions"]
+    assert (versions["1"]["created_by"], versions["2"]["created_by"]["actor"]) == (None, "token-ann")
+
+
 def test_recoverable_deletion_and_recovery_record_their_authors(running: Running, holdfast: Holdfast) -> None:
     holdfast("kv put secret/retired key=value")
     client, aws = hvac_client(running, running.cluster.nodes[0]), AwsAccount(running).client()

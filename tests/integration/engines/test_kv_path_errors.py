@@ -3,13 +3,15 @@
 import pytest
 from support.command import Holdfast
 from support.hvac_clients import hvac_client
-from support.running import Running
+from support.running import Running, own_cluster
 
 from holdfast.client import AsyncClient
 from holdfast.client.cli.app import App
 from holdfast.proto.errors import NotFound
 
 pytestmark = pytest.mark.slow
+
+running = own_cluster(1)  # Vault mode changes the whole cluster
 
 
 async def test_missing_secret_error_names_the_mount(running: Running) -> None:
