@@ -1,4 +1,4 @@
-"""Faults for a cluster that replicates to a second cluster (`World.elsewhere`)."""
+"""Faults for a cluster that replicates to a second cluster (`World.second_cluster`)."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
 """The canary: a write that a primary makes every few seconds, and that each secondary reports once it has committed it.
 It measures replication latency even when the cluster is idle.
+
+It travels in the feed like any write, so it also reveals a secondary that responds but makes no progress.
 """
 
 from __future__ import annotations

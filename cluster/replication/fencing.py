@@ -4,6 +4,15 @@ A primary may write only while every secondary has confirmed contact within `sto
 contact by echoing the primary's previous response in its next status report, and the primary measures the time from
 when it sent that response. A secondary that is being promoted stops reporting, and waits until the limit has passed, so
 that the two clusters never accept writes at the same time.
+
+Periodic work, lease revocations and renewals reach an external system before they write, so rejecting their write is
+too late. They and the side effects of requests start only in the first half of the limit. A promotion also waits for
+that half and for the 15-second deadline of such an operation. A plug-in that ignores that deadline is not covered.
+
+After a promotion the new primary inherits the setting, and must not be stopped by the loss that it recovers from. The
+old primary and its other secondaries count only when they have left `announce_to`, and are sent no data until then. The
+loss bound applies again when one secondary has caught up (`ReplicationState.awaiting_secondary`). The same holds for a
+primary without secondaries, for example after the last was revoked.
 """
 
 from __future__ import annotations

@@ -1,4 +1,13 @@
-"""A secondary's checks that its primary still has everything that the secondary received from it."""
+"""A secondary's checks that its primary still has everything that the secondary received from it.
+
+The secondary checks before each copy, and stores the stop in its bookmark, because the primary's log soon grows past
+the fork. It then reports no position and ignores the primary's settings. A node that may only be lagging is waited for.
+
+Release 0.3.0 ignores timelines, so they need no feature level beyond 2, at which a forced restore can carry one.
+Without them, a secondary still stops if the leader's log is shorter than its position, or if the primary's restore
+precedes it. The marker of a restore into a new cluster also changes the `lineage` that the primary sends, which stops a
+0.3.0 secondary.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,11 @@
 """Adoption of another cluster's keys. The join tokens and the key rotation policy are re-encrypted. The cluster's other
 encrypted records belong to the old data and are deleted.
+
+All of that is one batch. The leader suspends other proposals from the scan until that batch is applied
+(`RaftNode.exclusive`), and they then conflict with the new keyring. Otherwise a record that was written in between
+would stay undecryptable, and a deletion would be undone. A request that conflicted is evaluated again, when the mount
+table may not have arrived. Shared records therefore cannot be read during a full copy (`Replication.check_read`), even
+by requests and jobs that began earlier.
 """
 
 from __future__ import annotations

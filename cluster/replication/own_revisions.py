@@ -4,6 +4,8 @@ A record that came from a snapshot restore stores no revision, and reports the r
 (`StateMachine.restored_at`). A secondary replaces `restored_at` with its primary's value. Its own restored records
 would then report an earlier revision, or 0, which means "absent" in a precondition. They are therefore rewritten, which
 gives each a stored revision, before a full copy from the primary.
+
+The rewrite uses bounded batches. A demotion itself thus writes a constant amount, whatever the cluster retains.
 """
 
 from __future__ import annotations

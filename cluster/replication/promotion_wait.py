@@ -2,6 +2,10 @@
 
 The phase exists only in the leader's memory and changes nothing that is stored. However it ends without a promotion,
 the reports resume, and with them the primary's writes.
+
+The phase shows in the status, and can be cancelled. It outlives the request, which returns early if the wait is long.
+The `promoting` flag ends it: from then on any leader finishes, and an error says so. Storing the wait would need a new
+format, and a promotion that nobody is watching any more could complete hours later, when a quorum returns.
 """
 
 from __future__ import annotations

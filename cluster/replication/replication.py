@@ -251,6 +251,12 @@ class Replication:
         """On the leader, raise FailedPrecondition for a retried request whose outcome is unknown after a failover.
 
         That is a request whose first attempt is older than the request ids that this cluster stores for deduplication.
+
+        Request IDs are replicated by the feed but not by a copy, and an old primary still has the IDs of its unsent
+        writes. A secondary therefore stores the cluster time since which its request records are exact: the end of the
+        last copy. After a promotion, its leader rejects a retry whose first attempt was earlier; clients send the age
+        of each retry. Rejected alternative: copying the IDs. They would have to come from a single log position, and
+        take effect atomically with it.
         """
         replication_state, now_ms = self.state_tracker.current, self._raft.cluster_time_ms
         parts = () if replication_state is None else (replication_state, replication_state.upstream)

@@ -1,5 +1,10 @@
 """Tells a secondary that it was revoked. It cannot find out by asking: its primary no longer accepts its certificate,
 which looks like any other failed connection.
+
+The primary therefore tells it before `revoke-secondary` returns, and keeps trying if it cannot. A notice names the
+revision of the revocation, so a late one is void once the secondary was activated again and has passed that revision.
+Rejected alternative: taking a rejected handshake for a revocation. A rebuilt primary and a failing proxy look the same,
+and a real failover would end in a drill.
 """
 
 from __future__ import annotations

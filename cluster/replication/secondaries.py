@@ -1,4 +1,9 @@
-"""A primary's management of its secondaries: tokens, activation, revocation, filters and fencing."""
+"""A primary's management of its secondaries: tokens, activation, revocation, filters and fencing.
+
+A performance secondary that is activated again as a DR secondary leaves its own DR secondaries behind. Those that it
+has not revoked stay named (`Secondary.former_downstream`) until it is revoked itself. They receive no data and no keys.
+Release 0.3.0 drops the list, and then rejects them.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,12 @@
 The secondary evaluates a request on its copy, and the primary commits the changes to shared data. The copy has the
 primary's revisions, so a request that read stale data conflicts as usual. The response waits until the write has been
 replicated back, which gives read-your-writes consistency.
+
+The primary's commit decides a write that has a shared and a local part. The local preconditions are checked before the
+shared part is sent. The shared part's request record holds the encrypted local part, under a derived key, and only the
+local part records the response. A retry therefore commits the local part before it gets the response. If the local part
+conflicts, or the retry goes to another cluster, the outcome is unknown. Rejected alternative: committing the local part
+first. A crash would then lose a revocation whose lease is already deleted.
 """
 
 from __future__ import annotations

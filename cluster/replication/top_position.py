@@ -2,6 +2,9 @@
 
 One of them may replace it, and must then check that the top primary still has the shared data (`forks.py`). The
 position is sent with the data and is never older than that data. It is newer while the DR secondary is lagging.
+
+Rejected alternative: taking the newest shared record for a promoted DR secondary's position at the top primary. That
+misses later deletions.
 """
 
 from __future__ import annotations

@@ -1,4 +1,10 @@
-"""Role transitions: how a cluster becomes, and stops being, a primary or a secondary."""
+"""Role transitions: how a cluster becomes, and stops being, a primary or a secondary.
+
+`announce_to` lists the clusters that have not acknowledged a promotion, and survives a demotion. A detached secondary
+keeps its former primary as a sibling. A primary also repeats the announcement to every former primary that does not
+report, so one that returns from an old snapshot or disk is superseded again. The siblings arrive with the activation or
+the announcement, so a secondary that is promoted before its first report has them too.
+"""
 
 from __future__ import annotations
 
@@ -397,6 +403,11 @@ class Transitions(Secondaries):
 
         When a performance secondary is promoted, the DR secondaries stay with the old primary. A former primary among
         them may have missed that cluster's promotion, and would keep serving if that cluster is lost.
+
+        From feature level 3, it is listed as `demote_only` and sent `StepDown`, until it acknowledges or a secondary
+        reports that it replicates there. Its own primary can still supersede it; if that one is lost, `update-primary`
+        retains its changes. It is not superseded from here: as a DR secondary it would lose its tokens and leases, as a
+        performance secondary it would serve revoked ones, and either would take it from a primary that may be running.
         """
         siblings = [entry for entry in part.siblings if part.mode is Mode.DR or entry.mode is part.mode]
         if not compatibility.knows_demote_only(self._raft.state.feature_level):
@@ -534,7 +545,16 @@ class Transitions(Secondaries):
     async def _retain_before_following(
         self, part: ReplicationState, wanted: ReplicationState, divergence: Divergence
     ) -> None:
-        """Save the data that the primary of `wanted` lacks."""
+        """Save the data that the primary of `wanted` lacks.
+
+        In a chain, shared records have the top primary's revisions, so a fork between a performance secondary and its
+        DR secondary does not locate them. `update-primary` at such a DR secondary therefore retains all shared data,
+        unless the new primary follows the same top epoch and lacks nothing of its log. A promoted DR secondary records
+        the revision of its newest shared record in its epoch (`Promotion.shared_after`). The clusters that it
+        supersedes retain the shared changes after that, because the top primary may be lost as well. They retain all
+        shared data if that revision is unknown, or if they finished a copy after the fork (`Bookmark.copied_at`), since
+        a copy brings records of any revision.
+        """
         theirs, end = wanted.epochs, None
         fork = epochs.with_divergence(epochs.find_fork(part.epochs, theirs, wanted.mode), divergence, theirs)
         if part.upstream is not None:  # the shared data has the top primary's revisions, not those of the fork
@@ -560,7 +580,7 @@ class Transitions(Secondaries):
         can re-apply it.
 
         Nothing is saved during a first copy. The records are then a part of the primary's data, mixed with remains of
-        the replaced data whose keys this cluster no longer has.
+        the replaced data whose keys this cluster no longer has. The safety copy has the earlier data.
         """
         bookmark = self._receiver.bookmark
         if fork is None or (bookmark is not None and not bookmark.usable):

@@ -1,6 +1,14 @@
 """Undo data: the records that a full copy from the primary replaces, kept until the copy is complete.
 
 A secondary that loses its primary during a full copy can thus return to its earlier, consistent data and be promoted.
+
+A cluster whose first copy is unfinished has nothing to roll back to, and cannot be promoted. Request IDs are not stored
+until a copy is complete: a client that retries a rolled-back write would be told that it succeeded.
+
+An unfinished copy is rolled back before a cluster is promoted, disabled, superseded or given another primary. A
+performance secondary also rolls back when its primary has been unreachable for ten seconds, and serves again. Until
+then, and during a first copy, its policies may be incomplete, so it accepts an operation token in place of its own
+tokens.
 """
 
 from __future__ import annotations

@@ -204,8 +204,8 @@ class SealManager:
     async def unseal(self, share: str) -> SealStatus:
         """Submit one share, and unseal the node if it reaches the threshold. Does nothing on an unsealed node.
 
-        Raises Uninitialized; ShareRejected (see `shares.decode` and `UnsealProgress.give`); or Corruption if the shares
-        are correct but a record cannot be decrypted.
+        Raises Uninitialized; ShareRejected (see `shares.decode` and `UnsealProgress.submit_share`); or Corruption if
+        the shares are correct but a record cannot be decrypted.
         """
         if self.sealed:
             await self._give(share, for_cluster=False)

@@ -2,7 +2,7 @@
 
 It depends on nothing that may have failed. Its hash is one of the cluster's own records, which a fenced primary and a
 secondary can write, and its use is recorded in a local file. It is not a token of the token store, so it authorizes
-only the actions that are declared with `OperationTokens.act`. None of those may return a secret or add a secondary.
+only the actions that `OperationTokens.node_operation` declares. None of those may return a secret or add a secondary.
 """
 
 from __future__ import annotations
