@@ -90,7 +90,7 @@ class Dialer:
         except OSError as error:  # includes TimeoutError and ssl.SSLError
             raise self._failed(session, *describe(error)) from None
         except asyncio.CancelledError:
-            session.abort("cancelled")
+            session.abandon("cancelled")
             raise
         except ValueError as error:  # an invalid host name, such as an overlong label or a NUL (includes UnicodeError)
             raise self._failed(session, "address", type(error).__name__) from None
@@ -101,7 +101,7 @@ class Dialer:
         return session
 
     def _failed(self, session: Session, cause: str, detail: str) -> DialFailed:
-        session.abort(cause, detail)
+        session.abandon(cause, detail)
         self._counters.dial_failures[cause] += 1
         return DialFailed(cause, detail)
 

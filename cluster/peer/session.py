@@ -208,6 +208,15 @@ class Session(asyncio.Protocol):
         if self._transport is not None:
             cut(self._transport)
 
+    def abandon(self, cause: str, detail: str = "") -> None:
+        """Abort a session whose dial failed or was cancelled.
+
+        uvloop never calls `connection_lost` if the handshake ended before a cancelled dial saw its TCP connection.
+        """
+        self.abort(cause, detail)
+        if self._transport is not None:
+            self._loop.call_soon(self.connection_lost, None)
+
     def close(self, cause: str) -> None:
         """End the session gracefully. Nothing more is delivered, but queued frames are still sent for a short time."""
         self._flush()
@@ -245,7 +254,7 @@ class Session(asyncio.Protocol):
         self._transport = cast("asyncio.Transport", transport)
         self._sessions.add(self)
         if self.ended:  # the dial was abandoned meanwhile
-            cut(self._transport)
+            self.abandon(self.cause)
             return
         tune(transport.get_extra_info("socket"), self._limits)
         self.address = transport.get_extra_info("peername")[0]
@@ -311,6 +320,8 @@ class Session(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Clean up after either side closed the connection."""
+        if self.closed.is_set():  # by `abandon`
+            return
         self._end(*describe(exc))
         self._outbox.clear()
         self._transport = None
