@@ -18,6 +18,9 @@ INITIAL_ID_KEY = cluster_key("initial-id")
 """The key of the cluster id that this cluster had before it took another from a snapshot; missing or empty if it has
 never done so."""
 
+KEYS_RESTORED = "a snapshot with other keys was restored"
+"""The beginning of `reason_for_sealing`."""
+
 
 def copy_id(state: StateMachine, lineage: bytes) -> str:
     """Return eight hexadecimal digits that distinguish this cluster from the others with its cluster id.
@@ -31,7 +34,7 @@ def copy_id(state: StateMachine, lineage: bytes) -> str:
 
 def reason_for_sealing(state: StateMachine) -> str:
     """Return why a restore with other keys sealed the node. The operator who unseals it sees this after any restore."""
-    reason = "a snapshot with other keys was restored: unseal with the shares that belong to it"
+    reason = f"{KEYS_RESTORED}: unseal with the shares that belong to it"
     if in_drill(state) or not _initial_id(state):
         return reason
     return (

@@ -17,6 +17,7 @@ from holdfast.cluster.seal.providers.contract import Health
 from holdfast.cluster.seal.providers.health import ProviderStatus
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
+from holdfast.cluster.snapshot.copies import KEYS_RESTORED
 from holdfast.core.imports.state import Phase
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Boolean, Operation, PathSpec, Response
@@ -97,6 +98,8 @@ def _unseal(status: SealStatus, on_quorum_return: str) -> str:
         return f"Unsealing is in progress and needs {shares}: `holdfast operator unseal`."
     if status.last_seal_reason == OPERATOR_SEALED:
         return f"An operator sealed this node, so it must be unsealed manually: {by_hand}."
+    if status.last_seal_reason.startswith(KEYS_RESTORED):
+        return f"Unseal each node with the snapshot's key shares: `holdfast operator unseal`, {shares}."
     if on_quorum_return == "auto":
         return f"The node is trying its auto-unseal providers. If it stays sealed: {by_hand}."
     if on_quorum_return == "peers":

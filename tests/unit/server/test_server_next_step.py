@@ -5,6 +5,7 @@ import pytest
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.seal.state import SealStatus
+from holdfast.cluster.snapshot.copies import KEYS_RESTORED
 from holdfast.server.sys.seal import OPERATOR_SEALED, next_step
 
 WELL = SealStatus(
@@ -48,6 +49,7 @@ def test_serving_node_has_no_next_step() -> None:
         ({"sealed": True, "progress": 1, "nonce": "n"}, "2 more shares"),
         ({"sealed": True, "progress": 2, "nonce": "n"}, "1 more share:"),
         ({"sealed": True, "last_seal_reason": OPERATOR_SEALED, "on_quorum_return": "auto"}, "unsealed manually"),
+        ({"sealed": True, "last_seal_reason": f"{KEYS_RESTORED}: ...", "on_quorum_return": "auto"}, "snapshot's key"),
         ({"sealed": True, "on_quorum_return": "auto"}, "trying its auto-unseal providers"),
         ({"sealed": True, "on_quorum_return": "peers"}, "from an unsealed member"),
         ({"unhealthy": [("kms", "timeout")]}, "kms (timeout)"),
