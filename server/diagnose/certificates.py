@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import itertools
+import os
 import stat
 from collections.abc import Iterator
 from datetime import UTC, datetime
@@ -64,7 +65,7 @@ def check_key(section: str, tls: TlsFiles, certificate: x509.Certificate) -> Fin
     check, path = f"certificate.{section}.key", Path(tls.key_file)
     try:
         key = load_pem_private_key(path.read_bytes(), password=None)
-        mode = stat.S_IMODE(path.stat().st_mode)
+        status = path.stat()
     except OSError as error:
         return failed(check, f"{path} cannot be read: {error.strerror}", f"correct {section}.tls.key_file")
     except (ValueError, TypeError):
@@ -74,10 +75,13 @@ def check_key(section: str, tls: TlsFiles, certificate: x509.Certificate) -> Fin
         return failed(check, f"{path} is not the key of {tls.cert_file}", "configure a matching certificate and key")
     if in_kubernetes_volume(path):
         return passed(check, f"{path} matches the certificate, and is in a volume that only this pod sees")
+    mode, remedy = stat.S_IMODE(status.st_mode), f"make the node's user the file's owner, then chmod 0600 {path}"
+    if mode & 0o077 == 0o040 and status.st_uid != os.geteuid() and status.st_gid == os.getegid():
+        return passed(check, f"{path} matches the certificate, and only its owner and this user's group can read it")
     if mode & 0o007:
-        return failed(check, f"every user on this machine can access {path} (mode {mode:04o})", f"chmod 0600 {path}")
+        return failed(check, f"every user on this machine can access {path} (mode {mode:04o})", remedy)
     if mode & 0o070:
-        return warned(check, f"the group can access {path} (mode {mode:04o})", f"chmod 0600 {path}")
+        return warned(check, f"the group can access {path} (mode {mode:04o})", remedy)
     return passed(check, f"{path} matches the certificate, and only its owner can access it")
 
 

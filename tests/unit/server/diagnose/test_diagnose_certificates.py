@@ -72,6 +72,20 @@ def test_a_key_that_others_can_read_is_reported(folder: Path, mode: int, result:
     assert results(folder)["certificate.api.key"].result == result
 
 
+@pytest.mark.parametrize(
+    ("mode", "is_own_group", "result"),
+    [(0o640, True, "pass"), (0o640, False, "warn"), (0o660, True, "warn"), (0o644, True, "fail")],
+)
+def test_key_of_another_owner_may_be_readable_by_own_group(
+    folder: Path, monkeypatch: pytest.MonkeyPatch, mode: int, is_own_group: bool, result: str
+) -> None:
+    key = folder / "a/node-1.key"
+    key.chmod(mode)
+    monkeypatch.setattr(os, "geteuid", lambda: key.stat().st_uid + 1)
+    monkeypatch.setattr(os, "getegid", lambda: key.stat().st_gid + (not is_own_group))
+    assert results(folder)["certificate.api.key"].result == result
+
+
 def test_missing_or_invalid_key_fails(folder: Path) -> None:
     (folder / "a/node-1.key").write_text("no key")
     os.chmod(folder / "a/node-1.key", 0o600)
