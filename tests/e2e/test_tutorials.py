@@ -88,7 +88,7 @@ def test_first_application_tutorial(tutorial: Tutorial) -> None:
 
 
 @pytest.mark.exhaustive
-@pytest.mark.requires("jq")
+@pytest.mark.requires("curl", "jq")
 def test_production_cluster_tutorial(tutorial: Tutorial) -> None:
     home, addresses = tutorial.home, {n: f"10.0.0.{n}" for n in (1, 2, 3)}
     nodes: list[subprocess.Popen[bytes]] = []
@@ -112,6 +112,18 @@ def test_production_cluster_tutorial(tutorial: Tutorial) -> None:
         "/var/log/holdfast": str(home),
     }
     tutorial.follow("production-cluster", {"start-nodes": start_nodes})
+
+    # What the page's last section relies on: the DNS name in the certificates, and the metrics port.
+    metrics = "curl -fsS --cacert certs/ca.crt --connect-to ::10.0.0.1: https://$DNS_NAME:8202/metrics"
+    tutorial.check(metrics, "holdfast_sealed… 0…")
+    # In a new terminal, restore the scheduled snapshot.
+    output = tutorial.shell.run("""
+        . ./env.sh
+        holdfast policy write later - <<< 'path "a" { capabilities = ["read"] }' > /dev/null
+        holdfast operator raft snapshot restore -yes scheduled.hfsnap > /dev/null
+        holdfast policy list
+    """)
+    assert {"default", "later"} & set(output.split()) == {"default"}
 
 
 def start_sidecar(tutorial: Tutorial, api: KubeServer) -> None:
