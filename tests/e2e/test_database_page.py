@@ -16,7 +16,7 @@ PAGE = Path(__file__).resolve().parents[2] / "docs/secrets-engines/database.md"
 
 
 @pytest.mark.slow
-def test_the_examples_of_the_database_page_work_as_typed(tmp_path: Path) -> None:
+def test_database_page_examples_create_users_on_each_server(tmp_path: Path) -> None:
     with (
         postgres(tls=True) as postgresql,
         mysql_server("mysql") as mysql,

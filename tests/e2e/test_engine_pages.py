@@ -54,11 +54,11 @@ def shell(cluster: Running, tmp_path: Path) -> Shell:
 
 
 @pytest.mark.requires("certbot", "curl", "root")  # http-01 uses port 80
-def test_the_pki_page_and_then_renewal_and_revocation_with_certbot(shell: Shell) -> None:
+def test_pki_page_certificate_renews_and_revokes_with_certbot(shell: Shell) -> None:
     address = "127." + ".".join(str(1 + secrets.randbelow(250)) for _ in range(3))
     with DnsServer() as dns:
         dns.records["www.example.com", "A"] = [address]
-        # The function refuses to run without --server, because certbot's default is a public CA.
+        # The function fails without --server, because certbot's default is a public CA.
         certbot = f"""certbot() {{
             [[ "$*" == *"--server {shell.url}/"* ]]
             holdfast write pki/config/acme dns_resolver={dns.address} allowed_addresses={address}/32
@@ -82,14 +82,14 @@ def test_the_pki_page_and_then_renewal_and_revocation_with_certbot(shell: Shell)
 
 
 @pytest.mark.requires("ssh-keygen", "curl")
-def test_the_ssh_page(shell: Shell) -> None:
+def test_ssh_page_examples_sign_user_certificate(shell: Shell) -> None:
     shell.run("mkdir .ssh; ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519")
     shell.run_page("ssh")
     certificate = shell.run("ssh-keygen -L -f .ssh/id_ed25519-cert.pub").split()
     assert {"deploy", "permit-pty", shell.run("ssh-keygen -l -f ca.pub").split()[1]} <= set(certificate)
 
 
-def test_the_transit_page(shell: Shell) -> None:
+def test_transit_page_examples_decrypt_and_import_vault_key(shell: Shell) -> None:
     with vault_server() as vault:
         shell.environment |= vault.environment
         shell.environment["PATH"] += f":{Path(vault_command()).parent}"

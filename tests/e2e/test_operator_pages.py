@@ -1,4 +1,4 @@
-"""The commands of the operator's pages that `<!-- try: demo -->` marks, pasted into a shell beside a cluster."""
+"""Runs the manual's blocks that are marked `<!-- try: demo -->` against a cluster."""
 
 import os
 import re
@@ -12,13 +12,13 @@ from support.running import running_cluster
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 PAGES = (
     "kv", "kv-search-and-move", "kv-restore", "tokens", "policies",
-    "audit", "namespaces", "quotas", "network-rules", "members", "keys", "backup", "restore",  # the last needs its file
+    "audit", "namespaces", "quotas", "network-rules", "members", "keys", "backup", "restore",  # restore follows backup
 )  # fmt: skip
 BLOCK = re.compile(r"<!-- try: demo -->\n```sh\n(.*?)```", re.DOTALL)
 
 
 @pytest.mark.slow
-def test_the_commands_of_the_operators_pages_work_as_typed(tmp_path: Path) -> None:
+def test_operator_page_examples_succeed(tmp_path: Path) -> None:
     marked = {page.stem for page in DOCS.rglob("*.md") if BLOCK.search(page.read_text())}
     assert marked == set(PAGES)
     (tmp_path / "admin.hcl").write_text('path "*" { capabilities = ["read", "list"] }\n')
@@ -32,10 +32,10 @@ def test_the_commands_of_the_operators_pages_work_as_typed(tmp_path: Path) -> No
         }
         for page in PAGES:
             for block in BLOCK.findall(next(DOCS.rglob(f"{page}.md")).read_text()):
-                here = re.sub(r"/backups|/var/log/holdfast", str(tmp_path), block)
-                here = re.sub(r"holdfast-\d{4}-\d\d-\d\d\.", "holdfast-$(date +%F).", here)
-                pasted = subprocess.run(
-                    ["bash", "-e", "-o", "pipefail", "-c", here],
+                script = re.sub(r"/backups|/var/log/holdfast", str(tmp_path), block)
+                script = re.sub(r"holdfast-\d{4}-\d\d-\d\d\.", "holdfast-$(date +%F).", script)
+                result = subprocess.run(
+                    ["bash", "-e", "-o", "pipefail", "-c", script],
                     cwd=tmp_path,
                     env=environment,
                     capture_output=True,
@@ -43,4 +43,4 @@ def test_the_commands_of_the_operators_pages_work_as_typed(tmp_path: Path) -> No
                     timeout=120,
                     check=False,
                 )
-                assert pasted.returncode == 0, f"{page}.md:\n{here}\n{pasted.stdout}\n{pasted.stderr}"
+                assert result.returncode == 0, f"{page}.md:\n{script}\n{result.stdout}\n{result.stderr}"

@@ -60,7 +60,7 @@ def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
         yield Shell(folder, os.environ | ENVIRONMENT | variables)
 
 
-def test_the_ldap_pages(shell: Shell, tmp_path: Path) -> None:
+def test_ldap_page_examples_log_in_and_issue_credentials(shell: Shell, tmp_path: Path) -> None:
     engine_page = "secrets-engines/ldap.md"
     for text, name in re.findall(r"```ldif\n(# (\S+)\n.*?)```", (DOCS / engine_page).read_text(), re.DOTALL):
         (shell.folder / name).write_text(text)
@@ -80,7 +80,7 @@ def test_the_ldap_pages(shell: Shell, tmp_path: Path) -> None:
     assert re.search(r"check_ins .*admin-1", output)
 
 
-def test_the_aws_pages(shell: Shell) -> None:
+def test_aws_page_examples_log_in_and_create_iam_user(shell: Shell) -> None:
     with moto_server() as aws:
         iam, ec2, signer = aws.client("iam"), aws.client("ec2"), Vouching()
         iam.create_user(UserName="engine")
@@ -108,7 +108,7 @@ def test_the_aws_pages(shell: Shell) -> None:
         assert len(iam.list_users()["Users"]) == 2
 
 
-def test_the_gcp_page(shell: Shell) -> None:
+def test_gcp_page_examples_issue_access_token(shell: Shell) -> None:
     with google_cloud() as cloud:
         (shell.folder / "engine.json").write_text(cloud.config()["credentials"])
         endpoint = {"@engine.json": f"@engine.json endpoint={cloud.config()['endpoint']}"}

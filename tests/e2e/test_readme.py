@@ -17,7 +17,7 @@ BRING_UP_S = 120.0
 
 
 def block(name: str) -> str:
-    """The shell block of the README that stands after `<!-- try: name -->`."""
+    """Return the README's shell block after `<!-- try: name -->`."""
     found = re.search(rf"<!-- try: {name} -->\n```sh\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
     assert found, f"README.md has no block '{name}'"
     return found[1]
@@ -75,7 +75,7 @@ def demonstration(tmp_path: Path) -> Iterator[Demonstration]:
             demo.interrupt()
 
 
-def test_the_readme_works_as_typed(demonstration: Demonstration, tmp_path: Path) -> None:
+def test_readme_demo_serves_fails_over_and_resumes(demonstration: Demonstration, tmp_path: Path) -> None:
     demonstration.wait_for(r"Ctrl-C stops the cluster")
     shown = demonstration.printed()
     assert len(re.findall(r"share \d  \S+", shown)) == 5
@@ -96,7 +96,7 @@ def test_the_readme_works_as_typed(demonstration: Demonstration, tmp_path: Path)
     assert "still-here" in killed.stdout
 
     demonstration.wait_for(r"node-1 .*SEALED", 60)
-    # `holdfast status` exits with 2 for the sealed node, on purpose; a newcomer's shell goes on.
+    # `holdfast status` exits with 2 for the sealed node, on purpose; a newcomer's shell continues.
     unsealed = demonstration.paste("set +e\n" + environment + block("unseal"))
     assert re.search(r"Sealed\s+true", unsealed.stdout), unsealed.stdout + unsealed.stderr
     assert re.search(r"Sealed\s+false", unsealed.stdout), unsealed.stdout + unsealed.stderr
