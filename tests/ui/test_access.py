@@ -14,7 +14,7 @@ path "secret/data/billing/root" {
 """
 
 
-def test_the_editor_marks_an_error_before_saving_and_detects_a_concurrent_change(ui: Ui, api: Api) -> None:
+def test_policy_editor_marks_syntax_error_and_detects_concurrent_change(ui: Ui, api: Api) -> None:
     page = ui.open("/policies")
     ui.check("policies")
     ui.click("Create policy")
@@ -39,7 +39,7 @@ def test_the_editor_marks_an_error_before_saving_and_detects_a_concurrent_change
     expect(page.get_by_label("Policy", exact=True)).to_have_value(RULES + "# theirs\n")
 
 
-def test_a_token_that_may_not_validate_sees_the_error_on_its_line_when_saving(ui: Ui, api: Api) -> None:
+def test_policy_editor_marks_error_on_save_without_validate_capability(ui: Ui, api: Api) -> None:
     api.write("sys/policies/acl/owned", {"policy": RULES})
     token = api.create_token("owner", 'path "sys/policies/acl/owned" { capabilities = ["read", "update"] }')
     page = ui.open("/policies", token=token)
@@ -64,7 +64,7 @@ def test_why_denied_links_to_the_deciding_line(ui: Ui, api: Api) -> None:
     expect(page.locator(".policy-lines .marked")).to_contain_text("billing/root")
 
 
-def test_an_approver_finds_and_approves_a_pending_request(ui: Ui, api: Api) -> None:
+def test_control_group_request_is_listed_and_approved(ui: Ui, api: Api) -> None:
     api.write("sys/auth/oncall", {"type": "userpass"})
     group = 'control_group = { factor "ops" { identity { group_names = ["approvers"] approvals = 1 } } }'
     rules = {
@@ -93,7 +93,7 @@ def test_an_approver_finds_and_approves_a_pending_request(ui: Ui, api: Api) -> N
     assert "sys/" in api.write("sys/wrapping/unwrap", {"token": held["token"]}, **requester)
 
 
-def test_a_token_is_created_found_and_revoked(ui: Ui, api: Api) -> None:
+def test_token_create_search_and_revoke(ui: Ui, api: Api) -> None:
     page = ui.open("/tokens")
     ui.click("Create token")
     ui.fill("Display name", "deploy")
@@ -120,7 +120,7 @@ def test_a_token_is_created_found_and_revoked(ui: Ui, api: Api) -> None:
     assert auth["accessor"] not in page.url
 
 
-def test_an_entity_gets_an_alias_and_joins_a_group_without_displacing_a_member(ui: Ui, api: Api) -> None:
+def test_entity_alias_and_group_membership_keep_existing_members(ui: Ui, api: Api) -> None:
     api.write("sys/auth/accounts", {"type": "userpass"})
     page = ui.open("/identity")
     ui.click("Create entity")

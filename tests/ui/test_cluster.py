@@ -24,7 +24,7 @@ def wait_for_polls(ui: Ui, count: int) -> None:
             pass
 
 
-def test_the_topology_shows_the_leader_and_a_follower_that_is_sealed(ui: Ui, running: Running) -> None:
+def test_topology_shows_leader_and_sealed_follower(ui: Ui, running: Running) -> None:
     leader = running.cluster.wait_serving()
     follower = next(node for node in running.cluster.nodes if node is not leader)
     page = ui.open("/cluster", node=follower)
@@ -49,7 +49,7 @@ def test_the_topology_shows_the_leader_and_a_follower_that_is_sealed(ui: Ui, run
         running.unseal(follower)
 
 
-def test_polling_sends_no_limited_token_and_does_not_count_as_activity(ui: Ui, api: Api) -> None:
+def test_cluster_polling_skips_limited_use_token_and_idle_timer(ui: Ui, api: Api) -> None:
     token = api.create_token("cluster-viewer", 'path "sys/ha-status" { capabilities = ["read"] }', num_uses=20)
     page = ui.open("/login", token="")
     ui.fill("Token", token)
@@ -69,7 +69,7 @@ def test_polling_sends_no_limited_token_and_does_not_count_as_activity(ui: Ui, a
 
 
 @pytest.mark.usefixtures("running")  # for its fork server
-def test_a_partitioned_node_counts_down_to_its_seal(ui: Ui) -> None:
+def test_partitioned_node_shows_auto_seal_countdown(ui: Ui) -> None:
     with running_cluster(2, configured(seal={"quorum_loss_grace": "1h"})) as pair:
         survivor, lost = pair.cluster.nodes
         page = ui.open("/cluster", token=pair.token, node=survivor)
@@ -83,7 +83,7 @@ def test_a_partitioned_node_counts_down_to_its_seal(ui: Ui) -> None:
         ui.expect_text("This is the last known state")
 
 
-def test_replication_shows_lag_on_the_primary_and_readiness_on_the_secondary(ui: Ui, api: Api) -> None:
+def test_replication_shows_primary_lag_and_secondary_readiness(ui: Ui, api: Api) -> None:
     page = ui.open("/cluster/replication")
     expect(page.get_by_text("Not enabled")).to_have_count(2)
     api.write("sys/replication/dr/primary/enable")
@@ -111,7 +111,7 @@ def test_replication_shows_lag_on_the_primary_and_readiness_on_the_secondary(ui:
 
 
 @pytest.mark.usefixtures("running")
-def test_a_downloaded_snapshot_restores_the_cluster_after_confirmation(ui: Ui, tmp_path: Path) -> None:
+def test_snapshot_download_and_confirmed_restore(ui: Ui, tmp_path: Path) -> None:
     schedule = {"target": str(tmp_path / "snapshots"), "interval": "1h", "keep": 24}
     with running_cluster(1, configured(snapshots=schedule)) as single, single.client() as client:
         page = ui.open("/cluster/snapshots", token=single.token, node=single.cluster.nodes[0])
@@ -130,7 +130,7 @@ def test_a_downloaded_snapshot_restores_the_cluster_after_confirmation(ui: Ui, t
 
 
 @pytest.mark.usefixtures("running")
-def test_a_drill_and_a_skewed_clock_are_shown(ui: Ui, tmp_path: Path) -> None:
+def test_cluster_page_shows_drill_and_clock_skew(ui: Ui, tmp_path: Path) -> None:
     def skew_clocks(route: Route) -> None:
         state = client.logical.read("sys/storage/raft/autopilot/state").data or {}
         for server in state["servers"].values():
@@ -153,7 +153,7 @@ def test_a_drill_and_a_skewed_clock_are_shown(ui: Ui, tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.exhaustive
 @pytest.mark.usefixtures("running")
-def test_a_follower_transfers_leadership_and_restores_only_a_complete_snapshot(ui: Ui, tmp_path: Path) -> None:
+def test_leadership_transfer_and_snapshot_restore_through_follower(ui: Ui, tmp_path: Path) -> None:
     with running_cluster(3, lambda cluster: patient(cluster.nodes)) as own, own.client() as client:
         leader = own.cluster.wait_serving()
         follower = next(node for node in own.cluster.nodes if node is not leader)

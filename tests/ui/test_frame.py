@@ -8,7 +8,7 @@ from support.browser import PHONE, Api, Ui
 FIRST_LOAD_BYTES_MAX = 300_000
 
 
-def test_the_first_load_is_small_and_contacts_only_the_node(ui: Ui) -> None:
+def test_first_load_is_small_and_same_origin(ui: Ui) -> None:
     node = ui.running.cluster.nodes[1]
     ui.open("/assets/icon.svg", token="", node=node)
     responses = []
@@ -28,7 +28,7 @@ def test_the_first_load_is_small_and_contacts_only_the_node(ui: Ui) -> None:
     assert all(url.startswith(origin) for url in sizes)
 
 
-def test_the_keyboard_reaches_a_secret_in_the_only_folder_that_the_token_may_list(ui: Ui, api: Api) -> None:
+def test_keyboard_navigation_opens_secret_with_narrow_list_policy(ui: Ui, api: Api) -> None:
     api.write("secret/data/keyboard/needle", {"data": {"pin": "4711"}})
     policy = 'path "secret/+/keyboard/*" { capabilities = ["read", "list"] }'
     policy = " ".join(policy.replace("+", operation) for operation in ("data", "metadata", "subkeys"))
@@ -54,7 +54,7 @@ def test_the_keyboard_reaches_a_secret_in_the_only_folder_that_the_token_may_lis
     expect(page.get_by_role("button", name="Share")).to_be_focused()
 
 
-def test_a_bookmark_of_vaults_ui_opens_on_a_phone_in_the_chosen_theme(ui: Ui, api: Api) -> None:
+def test_vault_ui_bookmark_redirects_on_phone_and_keeps_theme(ui: Ui, api: Api) -> None:
     api.write("secret/data/bookmarks/a b", {"data": {"key": "value"}})
     ui.page.set_viewport_size(PHONE)
     page = ui.open("/vault/secrets/secret/kv/bookmarks%2Fa%20b/details")

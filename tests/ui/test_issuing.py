@@ -9,7 +9,7 @@ from support.browser import Api, Ui
 from support.postgres import CREATION, postgres
 
 
-def test_certificates_are_ordered_by_expiry_and_can_be_issued_and_revoked(ui: Ui, api: Api) -> None:
+def test_certificate_list_by_expiry_issue_and_revoke(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/ca", {"type": "pki", "config": {"max_lease_ttl": "87600h"}})
     page = ui.open("/certificates?mount=ca")
     ui.expect_text("No certificates are stored")
@@ -44,7 +44,7 @@ def test_certificates_are_ordered_by_expiry_and_can_be_issued_and_revoked(ui: Ui
     assert [one["common_name"] for one in listed if one["revocation_time"]] == ["api.example.com"]
 
 
-def test_a_transit_key_is_created_rotated_configured_and_used(ui: Ui, api: Api) -> None:
+def test_transit_key_create_rotate_configure_and_encrypt(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/crypto", {"type": "transit"})
     page = ui.open("/transit?mount=crypto")
     ui.click("Create key")
@@ -78,7 +78,7 @@ def test_a_transit_key_is_created_rotated_configured_and_used(ui: Ui, api: Api) 
 
 
 @pytest.mark.requires("initdb")
-def test_database_credentials_are_created_only_on_request_and_end_with_their_lease(ui: Ui, api: Api) -> None:
+def test_database_credentials_are_generated_on_request_and_revoked_with_lease(ui: Ui, api: Api) -> None:
     with postgres() as database:
         api.write("sys/mounts/orders-db", {"type": "database"})
         api.write("orders-db/config/main", database.config)

@@ -56,7 +56,7 @@ def totp_code(secret: str, periods_ahead: int = 0) -> str:
     return key.code(int(time.time()) // 30 + periods_ahead)
 
 
-def test_a_new_cluster_is_initialized_and_unsealed_in_the_browser(ui: Ui) -> None:
+def test_initialize_and_unseal_new_cluster(ui: Ui) -> None:
     with started_cluster(1) as cluster:
         eventually(cluster.leader, "the node leads")
         ui.open("/secrets/secret/", token="", node=cluster.nodes[0])
@@ -97,7 +97,7 @@ def test_a_new_cluster_is_initialized_and_unsealed_in_the_browser(ui: Ui) -> Non
         cluster.nodes[0].kill()
 
 
-def test_a_session_is_shared_between_tabs_renewed_while_in_use_and_ends_when_idle(ui: Ui, api: Api) -> None:
+def test_session_tab_sharing_renewal_and_idle_logout(ui: Ui, api: Api) -> None:
     api.write("auth/people/users/idle", {"password": PASSWORD, "token_ttl": "20m"})
     page = ui.open("/share", token="")
     log_in(ui, "idle", "wrong")
@@ -131,7 +131,7 @@ def test_a_session_is_shared_between_tabs_renewed_while_in_use_and_ends_when_idl
     assert is_valid(api, token), "revoking the token would also revoke the tokens and leases that it created"
 
 
-def test_a_revoked_token_ends_the_session(ui: Ui, api: Api) -> None:
+def test_token_revocation_ends_session(ui: Ui, api: Api) -> None:
     token = api.create_token("revoked", 'path "secret/*" { capabilities = ["list"] }')
     ui.open("/secrets", token=token)
     expect(ui.page.get_by_role("link", name="secret/")).to_be_visible()
@@ -140,7 +140,7 @@ def test_a_revoked_token_ends_the_session(ui: Ui, api: Api) -> None:
     ui.expect_text("Your token has expired or was revoked")
 
 
-def test_a_login_in_a_namespace_enrolls_in_mfa_and_a_policy_asks_for_another_code(ui: Ui, api: Api) -> None:
+def test_namespace_login_with_mfa_enrollment_and_step_up_code(ui: Ui, api: Api) -> None:
     api.write("sys/namespaces/mfa-team")
     team = {"namespace": "mfa-team"}
     api.write("sys/namespaces/web", **team)
@@ -189,7 +189,7 @@ def test_a_login_in_a_namespace_enrolls_in_mfa_and_a_policy_asks_for_another_cod
     expect(page.get_by_label("Code for phone")).to_be_hidden()
 
 
-def test_a_read_that_needs_approval_continues_once_it_is_approved(ui: Ui, api: Api) -> None:
+def test_control_group_read_continues_after_approval(ui: Ui, api: Api) -> None:
     api.write("secret/data/approved/db", {"data": {"pin": "9753"}})
     policy = """path "secret/data/approved/*" {
         capabilities = ["read"]
@@ -214,7 +214,7 @@ def test_a_read_that_needs_approval_continues_once_it_is_approved(ui: Ui, api: A
     ui.expect_text("9753")
 
 
-def test_an_ldap_login(ui: Ui, api: Api, tmp_path: Path) -> None:
+def test_ldap_login(ui: Ui, api: Api, tmp_path: Path) -> None:
     with slapd.slapd(tmp_path) as directory:
         api.write("sys/auth/directory", {"type": "ldap"})
         config = {"url": directory.secure, "certificate": directory.certificate, "userattr": "uid"}
@@ -228,7 +228,7 @@ def test_an_ldap_login(ui: Ui, api: Api, tmp_path: Path) -> None:
         expect(ui.page.get_by_label("Mount path")).to_have_value("directory")
 
 
-def test_an_oidc_login_uses_vaults_callback_address_and_returns_to_the_deep_link(ui: Ui, api: Api) -> None:
+def test_oidc_login_uses_vault_callback_url_and_returns_to_deep_link(ui: Ui, api: Api) -> None:
     callback = f"https://{ui.running.cluster.nodes[0].api_address}/ui/vault/auth/sso/oidc/callback"
     with issuer() as provider:
         api.write("sys/auth/sso", {"type": "oidc"})
