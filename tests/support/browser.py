@@ -188,6 +188,7 @@ class Ui:
         def save(variant: str) -> None:
             if folder:
                 whole = not page.locator("dialog[open]").count()
+                page.evaluate("scrollTo(0, 0)")  # otherwise the top bar covers the middle of the image
                 page.screenshot(path=Path(folder, f"{name}-{variant}.png"), full_page=whole)
 
         save("light")
