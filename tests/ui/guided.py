@@ -1,4 +1,4 @@
-"""Drives the guided tasks in one namespace."""
+"""Drives the guided tasks in one namespace, through a follower."""
 
 import uuid
 from collections.abc import Mapping
@@ -28,6 +28,8 @@ class Guided:
 
     def __init__(self, ui: Ui, api: Api, namespace: str | None = None) -> None:
         self.ui, self.api = ui, api
+        leader = ui.running.cluster.wait_serving()
+        self.node = next(node for node in ui.running.cluster.nodes if node is not leader)
         self.namespace = f"guided-{uuid.uuid4().hex[:8]}" if namespace is None else namespace
         if self.namespace:
             api.write(f"sys/namespaces/{self.namespace}")
@@ -57,7 +59,7 @@ class Guided:
 
     def open(self, path: str, token: str | None = None) -> None:
         """token: one from this namespace, which the session then records as a login does. Defaults to root."""
-        page = self.ui.open("/assets/icon.svg", token=token)  # runs no script
+        page = self.ui.open("/assets/icon.svg", token=token, node=self.node)  # runs no script
         if token:
             page.evaluate(_SET_SESSION_NAMESPACE, self.namespace)
         page.goto(urljoin(page.url, f"/ui{path}?namespace={self.namespace}"))

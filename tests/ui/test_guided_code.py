@@ -78,8 +78,18 @@ def run_script(guided: Guided, secrets: Mapping[str, str], folder: Path) -> None
     }
     script = guided.code("CLI")
     assert not any(secret in script for secret in secrets.values())
+    # As when it is pasted into zsh, where "#" begins no comment.
+    shell = ["bash", "--posix", "--norc", "--noediting", "-i"]
     result = subprocess.run(
-        ["sh", "-c", script], env=environment, cwd=folder, capture_output=True, text=True, timeout=300, check=False
+        shell,
+        input=f"shopt -u interactive_comments\n{script}",
+        start_new_session=True,
+        env=environment,
+        cwd=folder,
+        capture_output=True,
+        text=True,
+        timeout=300,
+        check=False,
     )
     assert result.returncode == 0, result.stderr
 
@@ -97,7 +107,7 @@ def run_terraform(guided: Guided, secrets: Mapping[str, str], folder: Path) -> N
 def connection_variables(guided: Guided) -> dict[str, str]:
     running = guided.ui.running
     return {
-        "VAULT_ADDR": f"https://{running.cluster.nodes[0].api_address}",
+        "VAULT_ADDR": f"https://{guided.node.api_address}",
         "VAULT_CACERT": str(running.cluster.ca_file.resolve()),
         "VAULT_TOKEN": running.token,
     }
@@ -128,7 +138,7 @@ def mounting(path: str, type_: str) -> Callable[[Guided], object]:
     return lambda guided: guided.write(f"sys/{path}", {"type": type_})
 
 
-def test_team_of_users(compare: Compare) -> None:
+def test_team_code_matches_apply_for_userpass_users(compare: Compare) -> None:
     def prepare(guided: Guided) -> None:
         guided.add_users("ann", "bob")
         guided.log_in("ann")
@@ -137,17 +147,25 @@ def test_team_of_users(compare: Compare) -> None:
     compare(Case("team", inputs, ["identity/group/name/web", "identity/entity/name/userpass-bob"], prepare))
 
 
-def test_team_from_external_group(compare: Compare) -> None:
+def test_team_code_matches_apply_for_external_group(compare: Compare) -> None:
     inputs = {"Team name": "web", "Members log in with": "sso", "Group at the identity provider": SPECIAL_TEXT}
     guided = compare(Case("team", inputs, ["identity/group/name/web"], mounting("auth/sso", "jwt")))
     assert guided.read("identity/group/name/web")["alias"]["name"] == SPECIAL_TEXT
+    with issuer() as sso:
+        guided.write("auth/sso/config", {"oidc_discovery_url": sso.url})
+        role = {"role_type": "jwt", "user_claim": "sub", "groups_claim": "groups", "bound_audiences": "web"}
+        guided.write("auth/sso/role/staff", role)
+        now = int(time.time())
+        jwt = sso.token(iss=sso.url, aud="web", sub="ann", iat=now, exp=now + 900, groups=[SPECIAL_TEXT])
+        token = guided.authenticate("sso/login", role="staff", jwt=jwt)["client_token"]
+    guided.write("web/data/db", {"data": {"key": "1"}}, token=token)
     for change in ({"Group at the identity provider": "other"}, {"Team name": "other"}):
         guided.preview("team", inputs | change)
         guided.expect_blocked()
 
 
 @pytest.mark.parametrize("complete", [run_script, run_terraform])
-def test_team_in_root_namespace(ui: Ui, api: Api, tmp_path: Path, complete: Callable[..., None]) -> None:
+def test_team_code_runs_in_root_namespace(ui: Ui, api: Api, tmp_path: Path, complete: Callable[..., None]) -> None:
     guided, inputs = Guided(ui, api, namespace=""), {"Team name": complete.__name__}
     guided.preview("team", inputs)
     complete(guided, {}, tmp_path)
@@ -156,7 +174,7 @@ def test_team_in_root_namespace(ui: Ui, api: Api, tmp_path: Path, complete: Call
 
 
 @pytest.mark.requires("etcd", "kube-apiserver")
-def test_kubernetes_workload(compare: Compare, tmp_path_factory: pytest.TempPathFactory) -> None:
+def test_workload_code_matches_apply_for_kubernetes(compare: Compare, tmp_path_factory: pytest.TempPathFactory) -> None:
     with kube_server(tmp_path_factory.mktemp("kubernetes")) as server:
         inputs = {"Workload name": "web", "API server URL": server.url, "CA certificate": server.ca_pem}
         case = Case(
@@ -164,14 +182,14 @@ def test_kubernetes_workload(compare: Compare, tmp_path_factory: pytest.TempPath
             inputs | {"Reviewer token": REVIEWER_TOKEN},
             ["auth/kubernetes/config", "auth/kubernetes/role/web"],
             mounting("mounts/apps", "kv-v2"),
-            {"token_reviewer_jwt": REVIEWER_TOKEN},
+            {"reviewer_token_web": REVIEWER_TOKEN},
             {"Workload token": server.token("web", "holdfast")},
         )
         guided = compare(case)
         assert guided.status("auth/kubernetes/login", {"role": "web", "jwt": server.token("other", "holdfast")}) == 403
 
 
-def test_gitlab_workload(compare: Compare) -> None:
+def test_workload_code_matches_apply_for_gitlab(compare: Compare) -> None:
     with issuer() as ci:
         branch, now = SPECIAL_TEXT.replace(" ", ""), int(time.time())
         claims = {"iss": ci.url, "aud": "holdfast", "iat": now, "exp": now + 900, "project_path": "a/b", "ref": branch}
@@ -187,14 +205,14 @@ def test_gitlab_workload(compare: Compare) -> None:
 
 
 @pytest.mark.requires("initdb")
-def test_postgresql(compare: Compare) -> None:
+def test_database_code_matches_apply_for_postgresql(compare: Compare) -> None:
     with postgres(tls=True) as server:
         inputs = prepare_postgres(server) | {"Access to the tables": "readwrite"}
         compare(Case("database", inputs, _DATABASE_PATHS, secrets={"db_password_orders": DATABASE_PASSWORD}))
 
 
 @pytest.mark.requires("mariadbd")
-def test_mysql_grant_covers_one_database(compare: Compare) -> None:
+def test_database_code_for_mysql_grants_one_database(compare: Compare) -> None:
     with mysql_server("mariadb") as server:
         for name in ("my_shop", "myxshop"):
             server.sql(f"CREATE DATABASE {name}")
@@ -218,13 +236,13 @@ def test_mysql_grant_covers_one_database(compare: Compare) -> None:
 
 
 @pytest.mark.parametrize(("key", "existing"), [("ec", "pki"), ("rsa", "pki-root")])
-def test_ca(compare: Compare, key: str, existing: str) -> None:
+def test_ca_code_matches_apply(compare: Compare, key: str, existing: str) -> None:
     paths = [f"{mount}/{path}" for mount in ("pki", "pki-root") for path in ("cert/ca", "config/urls")]
     inputs = CA_INPUTS | {"CA name": SPECIAL_TEXT, "Key type": key}
     compare(Case("ca", inputs, [*paths, "pki/roles/server"], mounting(f"mounts/{existing}", "pki")))
 
 
-def test_mfa(compare: Compare) -> None:
+def test_mfa_code_matches_apply(compare: Compare) -> None:
     paths = ["identity/mfa/method/totp/userpass-totp", "identity/mfa/login-enforcement/userpass-totp"]
     inputs, login = {"Name in the authenticator app": SPECIAL_TEXT}, {"Username": "ann", "Password": "ann-password"}
     compare(Case("mfa", inputs, paths, lambda guided: guided.add_users("ann"), check_inputs=login))

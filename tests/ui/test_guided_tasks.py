@@ -33,6 +33,7 @@ def test_team_task_grants_access_to_members_only(ui: Ui, guided: Guided) -> None
     inputs = {"Team name": "payments", "Members log in with": "userpass", "Usernames": "ann, Bob"}
     guided.preview_with_least_privilege("team", inputs)
     expect(guided.statuses).to_have_text(["To do"] * 2 + ["Exists"] * 2 + ["To do"] * 3)
+    ui.check("guided-plan")
     guided.apply()
     guided.run_check()
     assert guided.status("payments/metadata?list=true") == 404
@@ -75,6 +76,19 @@ def test_task_keeps_object_created_after_preview(ui: Ui, guided: Guided) -> None
     expect(guided.statuses).to_have_text(["Not checked"] * 3)
     guided.expect_blocked()
     ui.check("guided-capabilities")
+    ui.click("CLI")
+    ui.expect_text("may overwrite existing objects")
+
+
+def test_preview_rejects_unavailable_mount_path(guided: Guided) -> None:
+    guided.write("sys/mounts/apps/web", {"type": "kv"})
+    guided.write("sys/namespaces/eu")
+    guided.open("/guided/ca")
+    guided.enter(CA_INPUTS | {"Root engine path": "root"})
+    for path in ("apps", "apps/web/tls", "eu/tls", "audit", "sys/tls"):
+        guided.enter({"Issuing engine path": path})
+        guided.ui.click("Preview")
+        guided.ui.expect_text(f"The path {path}/ overlaps")
 
 
 def test_workload_task_admits_one_branch_to_one_folder(ui: Ui, guided: Guided) -> None:
@@ -89,6 +103,7 @@ def test_workload_task_admits_one_branch_to_one_folder(ui: Ui, guided: Guided) -
         guided.apply()
         guided.run_check({"Workload token": other}, "The login was rejected")
         guided.run_check({"Workload token": main})
+        ui.check("guided-workload-done")
         token = guided.authenticate("github/login", role="web", jwt=main)["client_token"]
     assert guided.read("apps/data/web/db", token=token)["data"] == {"owner": "web"}
     assert guided.status("apps/data/webshop/db", token=token) == 403
@@ -106,7 +121,9 @@ def test_database_task_resumes_after_wrong_password_and_issues_users(ui: Ui, gui
         guided.preview_with_least_privilege("database", prepare_postgres(server) | {"Password": "wrong"})
         guided.submit("Apply", "The step “Connect to the database” failed")
         ui.click("Change the inputs")
-        ui.fill("Password", DATABASE_PASSWORD)
+        ui.fill("Port", "65536")
+        guided.submit("Preview", "The port is too high")
+        guided.enter({"Port": str(server.port), "Password": DATABASE_PASSWORD})
         ui.check("guided-database-inputs")
         ui.click("Preview")
         expect(guided.statuses).to_have_text(["Exists", "To do", "To do", "To do"])
@@ -163,6 +180,9 @@ def test_ca_task_creates_ten_year_root_from_empty_engine(ui: Ui, guided: Guided)
 def test_mfa_task_enforces_only_after_operator_enters_valid_code(ui: Ui, guided: Guided) -> None:
     guided.add_users("ann", "bob", token_policies="operator")
     token = guided.log_in("ann")["client_token"]
+    guided.open("/guided/mfa")
+    ui.expect_text("Name in the authenticator app")
+    ui.check("guided-mfa-inputs")
     guided.preview_with_least_privilege("mfa", {}, token)
     guided.submit("Apply", "Enroll yourself first")
     guided.submit("Show my QR code", "Setup key")

@@ -47,8 +47,15 @@ function Code({ review, view }: { review: Review; view: "CLI" | "Terraform" }) {
       <p class="muted">
         Run this instead of Apply, then preview again for the final check. It omits what the preview found, and does not
         look for existing objects itself.
-        {view === "Terraform" && " It needs Terraform 1.11 and version 5.9 of the hashicorp/vault provider."}
+        {view === "Terraform" &&
+          " It needs Terraform 1.11 and version 5.9 of the hashicorp/vault provider, without a namespace in the provider or in VAULT_NAMESPACE."}
       </p>
+      {[...review.statuses.values()].some(({ state }) => state === "unreadable") && (
+        <Alert tone="warning">
+          Your token could not check every step, so this code may overwrite existing objects. The person who runs it
+          should preview the task first.
+        </Alert>
+      )}
       <CodeBlock
         label={`${view} code`}
         text={(view === "CLI" ? formatScript : formatTerraform)(review, currentNamespace())}

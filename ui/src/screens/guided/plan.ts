@@ -41,7 +41,7 @@ export interface Probe {
 export interface Step {
   /** An identifier for shell variables and Terraform labels. */
   id: string;
-  /** Becomes a comment in the script, so it must not contain the user's text. */
+  /** Becomes a comment in the Terraform, so it must not contain the user's text. */
   title: string;
   path: string;
   body: Fields;

@@ -50,7 +50,10 @@ function formatCommand(step: Step, outputs: Outputs): string {
   return output ? `${variableOf(step)}=$(${command})` : command;
 }
 
-/** The script is a subshell, so that pasting it neither changes nor ends the user's shell. */
+/**
+ * The script is a subshell, so that pasting it neither changes nor ends the user's shell.
+ * It has no comments, because an interactive zsh would run them as commands.
+ */
 export function formatScript(review: Review, namespace: string): string {
   const steps = pendingSteps(review);
   return [
@@ -60,7 +63,7 @@ export function formatScript(review: Review, namespace: string): string {
       ? `export HOLDFAST_NAMESPACE=${shellQuote(namespace)}`
       : "unset HOLDFAST_NAMESPACE VAULT_NAMESPACE BAO_NAMESPACE",
     ...steps.flatMap(secretsOf).map(({ variable }) => `: "\${${variable.toUpperCase()}:?set this variable first}"`),
-    ...steps.map((step) => `\n# ${step.title}\n${formatCommand(step, review.outputs)}`),
+    ...steps.map((step) => `\necho ${shellQuote(step.title)}\n${formatCommand(step, review.outputs)}`),
     ")\n",
   ].join("\n");
 }

@@ -1,8 +1,11 @@
 /** Probes and steps that several tasks share. */
-import { api, isNotFound } from "../../api/client";
+import { api, isDenied, isNotFound } from "../../api/client";
 import type { JsonObject } from "../../lib/json";
 import { KINDS, type MountKind } from "../mounts/mounts";
 import { CREATE_OR_UPDATE, type Need, type Probe, type Step } from "./plan";
+
+/** The other reserved paths are in the mount table. */
+const RESERVED_PATHS = ["auth/", "audit/"];
 
 export function ignoreNotFound(error: unknown): undefined {
   if (!isNotFound(error)) throw error;
@@ -13,9 +16,34 @@ export function readProbe(path: string, adapt = (data: JsonObject): JsonObject |
   return { needs: [[path, "read"]], find: () => api.read(path).then((data) => data && adapt(data), ignoreNotFound) };
 }
 
+/** Throw if the server would reject a new mount, which it would do only after the earlier steps have been applied. */
+async function requireAvailable(kind: MountKind, path: string, mounted: string[]): Promise<void> {
+  const taken = mounted.map((other) => ({ other, noun: KINDS[kind].noun as string }));
+  if (kind === "secret") {
+    const children = await api
+      .read<{ keys?: string[] }>("sys/internal/ui/namespaces")
+      .catch((error) => (isDenied(error) ? undefined : ignoreNotFound(error)));
+    taken.push(
+      ...RESERVED_PATHS.map((other) => ({ other, noun: "reserved path" })),
+      ...(children?.keys ?? []).filter(Boolean).map((other) => ({ other, noun: "namespace" })),
+    );
+  }
+  const found = taken.find(({ other }) => `${path}/`.startsWith(other) || other.startsWith(`${path}/`));
+  if (found)
+    throw new Error(`The path ${path}/ overlaps the ${found.noun} ${found.other}. Choose another name or path.`);
+}
+
 /** Reads the table, because reading a missing mount fails with the same status as an invalid request. */
 function mountProbe(kind: MountKind, path: string): Probe {
-  return readProbe(KINDS[kind].sys, (table) => table[`${path}/`] as JsonObject | undefined);
+  return {
+    needs: [[KINDS[kind].sys, "read"]],
+    async find() {
+      const table = await api.read<Record<string, JsonObject>>(KINDS[kind].sys);
+      const mount = table[`${path}/`];
+      if (!mount) await requireAvailable(kind, path, Object.keys(table));
+      return mount;
+    },
+  };
 }
 
 export type MountBody = {

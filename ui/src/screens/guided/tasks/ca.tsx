@@ -82,6 +82,18 @@ function issuerProbe(mount: string, root: string): Probe {
   };
 }
 
+/** Lists first, because in Vault mode the read of a missing key fails with status 500. */
+function keyProbe(mount: string, name: string): Probe {
+  const key = readProbe(`${mount}/key/${name}`);
+  return {
+    needs: [[`${mount}/keys/`, "list"], ...key.needs],
+    async find() {
+      const keys = await api.list(`${mount}/keys`).catch(ignoreNotFound);
+      return Object.values(keys?.key_info ?? {}).some(({ key_name }) => key_name === name) ? key.find() : undefined;
+    },
+  };
+}
+
 /** The key is a step of its own, so that repeating the other three after an interruption leaves no unused key. */
 function issuingSteps(values: Values<Name>, hours: number): Step[] {
   const { mount, root } = values;
@@ -98,7 +110,7 @@ function issuingSteps(values: Values<Name>, hours: number): Step[] {
       { key_name: "issuing", ...keyOf(values) },
       { type: "internal" },
     ),
-    probe: readProbe(`${mount}/key/issuing`),
+    probe: keyProbe(mount, "issuing"),
     expected: { key_type: values.key },
   };
   const csr: Step = {

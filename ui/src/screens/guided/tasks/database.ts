@@ -128,6 +128,7 @@ export const database: Task<Name> = {
 
   plan(values) {
     const { product, name, mount, username } = values;
+    if (Number(values.port) > 65_535) throw new Error("The port is too high. Enter a number up to 65535.");
     const { url, statements } = product === "mysql" ? mysql(values) : postgresql(values);
     const role = `${name}-${values.access}`;
     const policy = `database-${role}`;

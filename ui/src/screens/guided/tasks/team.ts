@@ -126,7 +126,7 @@ export const team: Task<"name" | "method" | "users" | "group"> = {
         name: "group",
         label: "Group at the identity provider",
         hidden: !GROUP_SOURCES.includes(type),
-        hint: "As the auth method reports it. An OIDC or JWT role needs a groups_claim.",
+        hint: "One group, as the auth method reports it. An OIDC or JWT role needs a groups_claim.",
       },
     ];
   },

@@ -51,7 +51,9 @@ function kubernetesSteps(values: Values<Name>): Step[] {
     kubernetes_ca_cert: values.ca || undefined,
     disable_iss_validation: true,
   };
-  const reviewer = values.reviewer ? new Secret("token_reviewer_jwt", values.reviewer) : undefined;
+  const reviewer = values.reviewer
+    ? new Secret(`reviewer_token_${values.name.replaceAll("-", "_")}`, values.reviewer.trim())
+    : undefined;
   return [
     authMethodStep(mount, "kubernetes"),
     {
