@@ -41,6 +41,7 @@ from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.imported import imported_groups
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.presentation import EnginePresentation, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
 PAGES_MAX = 25
@@ -68,7 +69,9 @@ class _Joined(Policies):
         return value if isinstance(value, str) else ",".join(items)
 
 
-_VALUE: Mapping[str, Field] = {"value": _Joined("Policies to attach to tokens.", null_value=NullMap())}
+_VALUE: Mapping[str, Field] = {
+    "value": _Joined("Policies to attach to tokens.", label="Policies", null_value=NullMap())
+}
 
 _CONFIG: Mapping[str, Field] = {
     "organization": Text(
@@ -142,6 +145,7 @@ class GithubMethod:
     kind = "auth"
 
     type = "github"
+    presentation = EnginePresentation(response_fields=unmasked("key", label="Name"))
     sole_routes = ("config", "map/teams", "map/teams/{name}", "map/users", "map/users/{name}")
 
     def paths(self) -> Sequence[PathSpec]:

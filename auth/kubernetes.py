@@ -42,7 +42,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.kubernetes_pod import read_pod_credentials
 from holdfast.core.plugin.helpers.label_selectors import Selector, matches_selector
-from holdfast.core.plugin.presentation import LOGIN_ROLE, Format
+from holdfast.core.plugin.presentation import LOGIN_ROLE, EnginePresentation, Format, unmasked
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 _REJECTED = "the service account token is invalid or expired, or the role does not accept it"
@@ -156,6 +156,7 @@ class KubernetesMethod:
     kind = "auth"
 
     type = "kubernetes"
+    presentation = EnginePresentation(response_fields=unmasked("token_reviewer_jwt_set"))
     sole_routes = ("config", "role", "role/{role}")
 
     def paths(self) -> Sequence[PathSpec]:

@@ -35,6 +35,7 @@ from holdfast.core.plugin import HandlerContext, Login, Operation, OperationSpec
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import common, contained
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.presentation import EnginePresentation, Format, masked, unmasked
 
 _REJECTED = "the role ID or secret ID is invalid or expired, or login is not allowed from this address"
 
@@ -52,6 +53,15 @@ class ApproleMethod:
     kind = "auth"
 
     type = "approle"
+    presentation = EnginePresentation(
+        response_fields=(
+            *masked("secret_id"),
+            *unmasked("secret_id_accessor secret_id_num_uses"),
+            *unmasked("secret_id_ttl", Format.DURATION),
+            *unmasked("cidr_list token_bound_cidrs local_secret_ids metadata removed"),
+            *unmasked("creation_time last_updated_time expiration_time", Format.TIME),
+        )
+    )
     sole_routes = (
         "role",
         "role/{role_name}",

@@ -32,7 +32,7 @@ from holdfast.proto.errors import AlreadyExists, InvalidArgument, Unimplemented
 DELETED_WITH_ROLE_MAX = 100
 """How many secret IDs are deleted in the same write as their role. The rest are unusable, and tidy removes them."""
 
-_ID = Text("Role ID. A new role gets a random one by default.", bytes_max=512)
+_ID = Text("Role ID. A new role gets a random one by default.", bytes_max=512, default=None)
 
 _OLDER = {"token_policies": "policies", "token_period": "period"}
 

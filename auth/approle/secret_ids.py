@@ -32,7 +32,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.forms import Metadata, Networks, inside
 from holdfast.core.plugin.names import scan
-from holdfast.core.plugin.presentation import PRIMARY
+from holdfast.core.plugin.presentation import Presentation
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
@@ -83,7 +83,9 @@ def secret_id_paths() -> Sequence[PathSpec]:
             f"{base}/secret-id",
             {
                 Operation.LIST: listing,
-                Operation.UPDATE: OperationSpec(_generate, "Generate a secret ID.", _NEW, presentation=PRIMARY),
+                Operation.UPDATE: OperationSpec(
+                    _generate, "Generate a secret ID.", _NEW, presentation=Presentation(primary=True, confirm=False)
+                ),
             },
             "Generate or list a role's secret IDs.",
             captures=ROLE_NAME,

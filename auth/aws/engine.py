@@ -47,7 +47,7 @@ from holdfast.core.plugin.diagnostics import Finding, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.presentation import LOGIN_ROLE
+from holdfast.core.plugin.presentation import LOGIN_ROLE, ROTATION_FIELDS, EnginePresentation, Format, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
 _REJECTED = "the AWS identity could not be verified, or the role does not accept it"
@@ -127,6 +127,15 @@ class AwsMethod:
         self._swept, self._next_sweep = "", 0.0
 
     type = "aws"
+    presentation = EnginePresentation(
+        response_fields=(
+            *unmasked("role role_id bound_iam_principal_id tag_key tag_value identity_token_audience"),
+            *unmasked("creation_time last_updated_time expiration_time pending_time", Format.TIME),
+            *ROTATION_FIELDS,
+        ),
+        main_list="role",
+        hidden_lists=("identity-whitelist", "roletag-blacklist"),
+    )
     sole_routes = (
         "config/certificate/{name}",
         "config/certificates",

@@ -26,7 +26,7 @@ from holdfast.core.plugin.helpers.credentials.root_settings import (
     IdentityTokenTtl,
 )
 from holdfast.core.plugin.helpers.http_json import JsonResponse, Server
-from holdfast.core.plugin.presentation import Format
+from holdfast.core.plugin.presentation import Format, Presentation
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
@@ -191,6 +191,7 @@ SETTINGS = Settings(
     help="Configure the Azure tenant and its signing keys.",
     deletes=True,
     merges=True,
+    presentation=Presentation(vault_resets=("root_password_ttl",)),  # the rest of _RESET has no effect
 )
 
 

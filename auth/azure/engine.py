@@ -36,7 +36,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.presentation import LOGIN_ROLE
+from holdfast.core.plugin.presentation import LOGIN_ROLE, ROTATION_FIELDS, EnginePresentation, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _REJECTED = "the Azure token is invalid or expired, or the role does not accept its identity"
@@ -118,6 +118,7 @@ class AzureMethod:
     work_folders = (RETIRED_KEY,)
 
     type = "azure"
+    presentation = EnginePresentation(response_fields=(*unmasked("identity_token_audience"), *ROTATION_FIELDS))
     sole_routes = ("config", "role", "role/{role}", "rotate-root")
 
     def paths(self) -> Sequence[PathSpec]:

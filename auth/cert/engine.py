@@ -41,6 +41,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.declared import no_effect, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.presentation import EnginePresentation, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 TRIED_MAX = 256
@@ -82,6 +83,9 @@ class CertMethod:
     period_s = 60.0
 
     type = "cert"
+    presentation = EnginePresentation(
+        response_fields=(*unmasked("cdp", label="CRL distribution point"), *unmasked("serials"))
+    )
     sole_routes = ("certs", "certs/{role}", "config", "crls", "crls/{name}")
 
     def paths(self) -> Sequence[PathSpec]:

@@ -15,7 +15,7 @@ from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_reco
 from holdfast.core.plugin.helpers.token_params import token_risks
 from holdfast.core.plugin.labels import label_of
 from holdfast.core.plugin.names import PAGING, all_names, names_in
-from holdfast.core.plugin.presentation import Capture, Reference
+from holdfast.core.plugin.presentation import Capture, Presentation, Reference
 from holdfast.core.plugin.records import find
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
@@ -37,6 +37,9 @@ class Records(ABC, Generic[T]):
     creates: whether writing a new record needs the "create" capability. count_max: the record limit, or 0 for none.
     calls_external: whether a write waits for an external server, and so uses a separate pool (see OperationSpec).
     """
+
+    _resets: Sequence[str] = ()
+    """The parameters that a write in Vault mode resets if it omits them."""
 
     def __init__(
         self,
@@ -94,7 +97,11 @@ class Records(ABC, Generic[T]):
         operations = {
             Operation.READ: OperationSpec(self._read, f"Read the {self._singular}. Secrets are omitted."),
             Operation.UPDATE: OperationSpec(
-                self._write, f"Create or update the {self._singular}.", self.fields, calls_external=self._calls_external
+                self._write,
+                f"Create or update the {self._singular}.",
+                self.fields,
+                calls_external=self._calls_external,
+                presentation=Presentation(vault_resets=tuple(self._resets)),
             ),
             Operation.DELETE: OperationSpec(self._delete, f"Delete the {self._singular}."),
         }

@@ -13,6 +13,7 @@ from holdfast.core.plugin.declared import require_levels, with_nulls
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.helpers.token_params import token_risks
+from holdfast.core.plugin.presentation import Presentation
 from holdfast.core.plugin.records import decoded, find
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
@@ -52,6 +53,7 @@ class Settings(Generic[T]):
         cached: bool = False,
         merges: bool = False,
         vault_default: Callable[[], T | None] | None = None,
+        presentation: Presentation | None = None,
     ) -> None:
         self._vault_default = vault_default
         self._merges = merges
@@ -68,6 +70,7 @@ class Settings(Generic[T]):
         self._deletes = deletes
         self._calls_external = calls_external
         self._stays = stays
+        self._presentation = presentation or Presentation()
 
     def spec(self) -> PathSpec:
         """Return the configuration's path."""
@@ -79,7 +82,9 @@ class Settings(Generic[T]):
             )
         operations = {
             Operation.READ: OperationSpec(self._read, "Read the configuration. Secrets are omitted."),
-            Operation.UPDATE: OperationSpec(self._write, help_, fields, calls_external=self._calls_external),
+            Operation.UPDATE: OperationSpec(
+                self._write, help_, fields, calls_external=self._calls_external, presentation=self._presentation
+            ),
         }
         if self._deletes:
             operations[Operation.DELETE] = OperationSpec(self._delete, "Delete the auth method's configuration.")

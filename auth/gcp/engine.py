@@ -50,7 +50,7 @@ from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.presentation import LOGIN_ROLE
+from holdfast.core.plugin.presentation import LOGIN_ROLE, ROTATION_FIELDS, EnginePresentation, unmasked
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 _REJECTED = "the JWT is invalid or expired, or the role does not accept its service account or instance"
@@ -156,6 +156,7 @@ class GcpMethod:
     work_folders = (RETIRED_KEY,)
 
     type = "gcp"
+    presentation = EnginePresentation(response_fields=(*unmasked("role_id identity_token_audience"), *ROTATION_FIELDS))
     sole_routes = (
         "config",
         "config/rotate-root",

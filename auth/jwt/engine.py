@@ -47,7 +47,7 @@ from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.forms import Objects
-from holdfast.core.plugin.presentation import LOGIN_ROLE, Format
+from holdfast.core.plugin.presentation import LOGIN_ROLE, EnginePresentation, Format, unmasked
 from holdfast.core.plugin.records import save
 from holdfast.proto.errors import InvalidArgument
 
@@ -96,6 +96,7 @@ class JwtMethod:
     kind = "auth"
 
     type = "jwt"
+    presentation = EnginePresentation(response_fields=unmasked("accepted reason"))
     sole_routes = ("config", "explain/{role}", "role", "role/{role}")
 
     def paths(self) -> Sequence[PathSpec]:

@@ -14,6 +14,7 @@ from holdfast.core.identity.oidc import imports as oidc_imports
 from holdfast.core.identity.oidc.provider import ProviderPaths
 from holdfast.core.identity.oidc.settings import settings_paths
 from holdfast.core.identity.oidc.tokens import token_paths
+from holdfast.core.identity.presentation import PRESENTATION
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import with_effects
@@ -37,6 +38,7 @@ class IdentityEngine:
 
     type = "identity"
     help = "The identity store: entities, groups and aliases, MFA, and the OIDC provider."
+    presentation = PRESENTATION
     sole_routes = (
         "group-alias/id",
         "group-alias/id/{id}",

@@ -26,6 +26,7 @@ from holdfast.core.mounts.tuning import effective_settings
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.presentation import presentation_of
 from holdfast.core.policy.acl import Acl
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.tokens import ROOT_POLICY
@@ -156,6 +157,8 @@ class Introspection:
                 mount.path,
                 mount.engine.type,
                 specs_in_vault_mode(mount, entries.get(mount.path)) if ctx.vault_mode else mount.specs,
+                presentation_of(mount.engine),
+                ctx.vault_mode,
             )
             for mount in seen
             if mount.path not in omitted

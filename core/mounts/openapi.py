@@ -15,7 +15,7 @@ from holdfast.core.mounts.path_help import capabilities
 from holdfast.core.plugin.contract import Guard, OperationSpec, PathSpec
 from holdfast.core.plugin.fields import Field, Text, form_schema, schema_of
 from holdfast.core.plugin.labels import path_label
-from holdfast.core.plugin.presentation import Capture
+from holdfast.core.plugin.presentation import Capture, EnginePresentation
 from holdfast.core.request import Operation
 
 VERSION = "3.1.0"
@@ -45,6 +45,8 @@ _ERRORS = {
     "503": "The node is sealed or has no leader.",
 }
 
+_UNDECLARED = EnginePresentation()
+
 
 @dataclass(frozen=True)
 class Mounted:
@@ -53,6 +55,8 @@ class Mounted:
     path: str
     type: str
     specs: Sequence[PathSpec]
+    presentation: EnginePresentation = _UNDECLARED
+    vault_mode: bool = False
 
 
 def document(mounts: Sequence[Mounted], *, version: str) -> dict[str, Any]:
@@ -74,6 +78,11 @@ def document(mounts: Sequence[Mounted], *, version: str) -> dict[str, Any]:
         "servers": [{"url": "/v1"}],
         "security": [{"token": []}],
         "paths": dict(sorted(paths.items())),
+        "x-holdfast-response-fields": {
+            mount.path: {one.name: one.describe() for one in mount.presentation.response_fields}
+            for mount in mounts
+            if mount.presentation.response_fields
+        },
         "components": {
             "securitySchemes": {"token": {"type": "apiKey", "in": "header", "name": "X-Vault-Token"}},
             "schemas": {"Answer": _RESPONSE_SCHEMA, "Errors": _ERROR_SCHEMA},
@@ -98,7 +107,7 @@ def _template(mount: str, pattern: str) -> str:
 
 
 def _path(mount: Mounted, spec: PathSpec) -> dict[str, Any]:
-    result: dict[str, Any] = {"description": spec.help}
+    result: dict[str, Any] = {"description": spec.help, "x-holdfast-mount": mount.path}
     captures = _CAPTURE.findall(spec.pattern)
     if captures:
         result["parameters"] = [
@@ -114,6 +123,10 @@ def _path(mount: Mounted, spec: PathSpec) -> dict[str, Any]:
     else:
         own_name = spec.pattern or mount.path.split("/")[-2]
         result["x-holdfast-label"] = spec.label or path_label(own_name, is_list=Operation.LIST in spec.operations)
+        if spec.pattern in mount.presentation.hidden_lists:
+            result["x-holdfast-listing"] = "hidden"
+        elif spec.pattern and spec.pattern == mount.presentation.main_list:
+            result["x-holdfast-listing"] = "main"
     for operation, declared in spec.operations.items():
         verb = _VERBS[operation]
         if verb in result and operation is not Operation.LIST and not _is_list(result[verb]):
@@ -124,7 +137,9 @@ def _path(mount: Mounted, spec: PathSpec) -> dict[str, Any]:
 
 def _capture_schema(name: str, text: str, *, allows_slashes: bool) -> dict[str, Any]:
     capture = text if isinstance(text, Capture) else Capture(text)
-    schema = form_schema(name, Text(text, required=True, choices=capture.choices, refers_to=capture.refers_to))
+    schema = form_schema(
+        name, Text(text, required=True, choices=capture.choices, refers_to=capture.refers_to, label=capture.label)
+    )
     return schema | ({"x-holdfast-allows-slashes": True} if allows_slashes else {})
 
 
@@ -140,7 +155,8 @@ def _presentation(spec: PathSpec, operation: Operation, declared: OperationSpec)
         "x-holdfast-edits": stores and shown.edits,
         "x-holdfast-id-field": shown.id_field,
         "x-holdfast-primary": shown.primary,
-        "x-holdfast-response-formats": {name: kind.value for name, kind in shown.response_formats.items()},
+        "x-holdfast-unconfirmed": declared.reads or not shown.confirm,
+        "x-holdfast-no-form": not shown.has_form,
     }
     return {name: value for name, value in extensions.items() if value}
 
@@ -166,6 +182,8 @@ def _operation(
         result["security"] = []
     if operation.writes and operation is not Operation.DELETE:
         result["x-holdfast-partial-update"] = operation is Operation.PATCH or _is_partial_update(declared)
+        if mount.vault_mode and declared.presentation.vault_resets and operation is not Operation.PATCH:
+            result["x-holdfast-resets"] = list(declared.presentation.vault_resets)
         schema = schema_of(declared.fields, free_form=declared.free_form)
         if schema["properties"] or declared.free_form:
             result["requestBody"] = {

@@ -267,9 +267,18 @@ class HasVariants(Protocol):
         ...
 
 
-def node_operation(run: Run, help: str, fields: Mapping[str, Field] | None = None, **how: Any) -> OperationSpec:  # noqa: A002
+def node_operation(
+    run: Run,
+    help: str,  # noqa: A002
+    fields: Mapping[str, Field] | None = None,
+    *,
+    presentation: Presentation | None = None,
+    **how: Any,
+) -> OperationSpec:
     """Declare an operation that runs once outside any transaction, such as sealing. how: the other fields of Action."""
-    return OperationSpec(_in_a_transaction, help, fields or {}, action=Action(run, **how))
+    return OperationSpec(
+        _in_a_transaction, help, fields or {}, action=Action(run, **how), presentation=presentation or Presentation()
+    )
 
 
 async def _in_a_transaction(ctx: HandlerContext, view: StorageView) -> NoReturn:  # noqa: ARG001

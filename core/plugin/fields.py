@@ -101,6 +101,8 @@ class Field(ABC):
     """The label in a form, if the one that `labels.label_of` derives from the name is not clear."""
     value_format: Format | None = None
     refers_to: Reference | None = None
+    prominent: bool = False
+    """Whether a long form shows it with the first parameters, instead of under "More options"."""
 
     kind: ClassVar[str] = "any"
     """The type's name in help."""
@@ -483,6 +485,8 @@ def form_schema(name: str, spec: Field) -> dict[str, Any]:
         schema["x-holdfast-format"] = spec.value_format.value
     if spec.refers_to:
         schema["x-holdfast-reference"] = spec.refers_to.describe()
+    if spec.prominent:
+        schema["x-holdfast-prominent"] = True
     return schema
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 
 _ACRONYMS = re.compile(
-    "(aad|acme|aia|ami|api|arn|aws|ca|cidr|cn|cors|crl|csr|db|dn|dns|dr|eab|ec2|gce|gcp|hmac|hsm|http|iam|id|ip|iv|json"
-    "|jwks|jwt|ldap|ldif|mfa|nas|oci|ocsp|oid|oidc|otp|ou|pem|pgp|pkcs7|pss|qr|san|sha|sha256|ssh|sts|tls|totp|ttl|ui"
-    "|uri|url|vm|vmss|vpc)(s?)"
+    "(aad|acme|aia|ami|api|arn|aws|ca|cbc|cidr|cn|cors|crl|csr|db|dn|dr|eab|ec2|gce|gcp|hmac|hsm|http|iam|id|ip|iv|json"
+    "|jwks|kdf|jwt|ldap|ldif|mfa|nas|oci|ocsp|oid|oidc|otp|ou|pem|pgp|pkcs7|pss|qr|rsa|san|sha|sha256|ssh|sts|tls|totp|ttl|ui"
+    "|uri|url|uuid|vm|vmss|vpc)(s?)"
 )
 
 _WORDS = {
@@ -23,9 +23,11 @@ _WORDS = {
     "config": "configuration",
     "denylist": "deny list",
     "displayname": "display name",
+    "dns": "DNS",
     "env": "environment",
     "exp": "expiration",
     "ext": "extended",
+    "groupattr": "group attribute",
     "iss": "issuer",
     "kubernetes": "Kubernetes",
     "meta": "metadata",
@@ -33,6 +35,7 @@ _WORDS = {
     "pubkeys": "public keys",
     "ref": "reference",
     "roletag": "role tag",
+    "userattr": "user attribute",
     "vhost": "virtual host",
     "vhosts": "virtual hosts",
 }

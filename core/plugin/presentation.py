@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, Self
+
+from holdfast.core.plugin.labels import label_of
 
 
 class Format(enum.StrEnum):
@@ -63,14 +64,17 @@ LOGIN_ROLE = Reference("role", "role", caseless=True)
 class Capture(str):
     """The help of a path capture, with the values that it takes. `PathSpec.captures` also accepts a plain string."""
 
-    __slots__ = ("choices", "refers_to")
+    __slots__ = ("choices", "label", "refers_to")
 
     refers_to: Reference | None
     choices: tuple[str, ...]
+    label: str
 
-    def __new__(cls, text: str, refers_to: Reference | None = None, *, choices: tuple[str, ...] = ()) -> Self:
+    def __new__(
+        cls, text: str, refers_to: Reference | None = None, *, choices: tuple[str, ...] = (), label: str = ""
+    ) -> Self:
         capture = super().__new__(cls, text)
-        capture.refers_to, capture.choices = refers_to, choices
+        capture.refers_to, capture.choices, capture.label = refers_to, choices, label
         return capture
 
 
@@ -85,10 +89,77 @@ class Presentation:
     """For a write to a list's path that creates an item: the response field with the generated ID."""
     primary: bool = False
     """Whether it is among the first actions that are offered for an object."""
-    response_formats: Mapping[str, Format] = field(default_factory=dict, hash=False)
+    confirm: bool = True
+    """Whether to ask before a write. Clear it only if the write cannot remove, replace or invalidate anything."""
+    has_form: bool = True
+    """False if the request needs its own client, because it is signed, binary or streamed."""
+    vault_resets: tuple[str, ...] = ()
+    """The parameters that a partial update resets in Vault mode if it omits them, so that a form sends them again."""
 
 
 CREATES_ONLY = Presentation(edits=False)
 EDITS_ONLY = Presentation(creates=False)
 STORES_NOTHING = Presentation(creates=False, edits=False)
 PRIMARY = Presentation(primary=True)
+UNCONFIRMED = Presentation(confirm=False)
+NO_FORM = Presentation(has_form=False)
+
+
+@dataclass(frozen=True)
+class ResponseField:
+    """A field of an engine's responses. The last three attributes are those of a parameter."""
+
+    name: str
+    public: bool = False
+    """Whether it is shown unmasked. It must then have no secret in any of the engine's responses."""
+    label: str = ""
+    value_format: Format | None = None
+    refers_to: Reference | None = None
+
+    def describe(self) -> dict[str, Any]:
+        """Return its entry in `x-holdfast-response-fields`."""
+        schema = {
+            "title": self.label or label_of(self.name),
+            "x-holdfast-public": self.public,
+            "x-holdfast-format": self.value_format and self.value_format.value,
+            "x-holdfast-reference": self.refers_to and self.refers_to.describe(),
+        }
+        return {name: value for name, value in schema.items() if value}
+
+
+def unmasked(
+    names: str, value_format: Format | None = None, *, label: str = "", refers_to: Reference | None = None
+) -> tuple[ResponseField, ...]:
+    """Declare response fields that are never secret. names: separated by spaces."""
+    return tuple(ResponseField(name, True, label, value_format, refers_to) for name in names.split())
+
+
+def masked(names: str, *, label: str = "") -> tuple[ResponseField, ...]:
+    """Declare response fields that may be secret. names: separated by spaces."""
+    return tuple(ResponseField(name, label=label) for name in names.split())
+
+
+ROTATION_FIELDS = (
+    *unmasked("last_vault_rotation", Format.TIME, label="Last rotation"),
+    *unmasked("next_vault_rotation", Format.TIME, label="Next rotation"),
+    *unmasked("rotation_schedule"),
+    *unmasked("rotation_period rotation_window", Format.DURATION),
+)
+
+
+@dataclass(frozen=True, kw_only=True)
+class EnginePresentation:
+    """An engine's optional `presentation` attribute."""
+
+    response_fields: tuple[ResponseField, ...] = ()
+    """In display order. A stored object's parameters need no entry. A client masks any other undeclared field."""
+    main_list: str = ""
+    """The path of the list that the mount's page opens with."""
+    hidden_lists: tuple[str, ...] = ()
+    """The paths of the lists that the page omits, because their objects are shown elsewhere."""
+
+
+def presentation_of(engine: object) -> EnginePresentation:
+    """Return an engine's declaration. An older plug-in may use the attribute for something else."""
+    declared = getattr(engine, "presentation", None)
+    return declared if isinstance(declared, EnginePresentation) else EnginePresentation()

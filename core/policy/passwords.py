@@ -16,7 +16,7 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.names import all_names
-from holdfast.core.plugin.presentation import Format
+from holdfast.core.plugin.presentation import EnginePresentation, Format, masked
 from holdfast.core.policy.store import policy_name
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.decoding import FORMAT, decode_record
@@ -149,6 +149,7 @@ class PasswordPolicies:
 
     type = "password-policy"
     help = "Password policies, which define how passwords are generated."
+    presentation = EnginePresentation(response_fields=masked("password"))
     sole_routes = ("", "{name}", "{name}/generate")
 
     def paths(self) -> Sequence[PathSpec]:

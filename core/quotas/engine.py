@@ -18,6 +18,7 @@ from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathS
 from holdfast.core.plugin.declared import no_effect
 from holdfast.core.plugin.fields import Boolean, Duration, Field, FormHints, Integer, Text
 from holdfast.core.plugin.forms import PathPattern, PathPatterns
+from holdfast.core.plugin.presentation import EnginePresentation, Presentation, unmasked
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import QUOTAS_NAME, rules_path
 from holdfast.core.quotas.rules import RULES_MAX, Config, LeaseCount, Quotas, R, RateLimit
@@ -121,6 +122,9 @@ class QuotasEngine:
 
     type = "quotas"
     help = "Rate limit quotas and lease count quotas."
+    presentation = EnginePresentation(
+        response_fields=(*unmasked("name type secondary_rate"), *unmasked("counter", label="Current leases"))
+    )
     sole_routes = ("config", "lease-count", "lease-count/{name}", "rate-limit", "rate-limit/{name}")
 
     def __init__(self, count_active: Callable[[Scope, str], Awaitable[int]]) -> None:
@@ -132,7 +136,12 @@ class QuotasEngine:
                 "config",
                 {
                     Operation.READ: OperationSpec(_read_config, "Read the rate limit configuration."),
-                    Operation.UPDATE: OperationSpec(_write_config, "Update the rate limit configuration.", _CONFIG),
+                    Operation.UPDATE: OperationSpec(
+                        _write_config,
+                        "Update the rate limit configuration.",
+                        _CONFIG,
+                        presentation=Presentation(vault_resets=tuple(_CONFIG)),
+                    ),
                 },
                 "The settings shared by all rate limit quotas of the namespace.",
                 null_clears=True,

@@ -32,7 +32,7 @@ from holdfast.core.plugin.effects import Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.fields import NotNull, missing
 from holdfast.core.plugin.forms import After, common
 from holdfast.core.plugin.names import PAGING, read_page
-from holdfast.core.plugin.presentation import Capture, Reference
+from holdfast.core.plugin.presentation import UNCONFIRMED, Capture, Presentation, Reference
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.names import DEFAULT_POLICY
 from holdfast.core.tokens import store, token_scope
@@ -41,6 +41,7 @@ from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchToken
 from holdfast.core.tokens.creation import CREATE_FIELDS, auth_of, create_token
 from holdfast.core.tokens.entries import TokenEntry, smaller
 from holdfast.core.tokens.imports import import_paths
+from holdfast.core.tokens.presentation import PRESENTATION
 from holdfast.core.tokens.roles import apply_role_limits, diagnose_roles, role_paths
 from holdfast.core.tokens.store import AuthenticatedToken
 from holdfast.core.tokens.tidy import sweep_page
@@ -155,6 +156,7 @@ class TokenEngine:
 
     type = "token"
     help = "Create, look up, renew and revoke tokens."
+    presentation = PRESENTATION
     sole_routes = ("accessors", "lookup-self", "renew-self", "revoke-self", "roles", "roles/{role}", "tidy")
 
     def __init__(self, batch: BatchTokens, methods: Mapping[str, Engine] | None = None) -> None:
@@ -167,7 +169,11 @@ class TokenEngine:
 
     def paths(self) -> Sequence[PathSpec]:
         create = OperationSpec(
-            functools.partial(create_token, batch=self._batch), "Create a token.", CREATE_FIELDS, serialize=False
+            functools.partial(create_token, batch=self._batch),
+            "Create a token.",
+            CREATE_FIELDS,
+            serialize=False,
+            presentation=UNCONFIRMED,
         )
         create_orphan = OperationSpec(
             functools.partial(create_token, batch=self._batch, orphan=True),
@@ -181,7 +187,7 @@ class TokenEngine:
             CREATE_FIELDS,
             serialize=False,
         )
-        self_lookup = OperationSpec(lookup_self, "Look up the calling token.")
+        self_lookup = OperationSpec(lookup_self, "Look up the calling token.", presentation=UNCONFIRMED)
         paths = (
             PathSpec(
                 "create",
@@ -230,7 +236,11 @@ class TokenEngine:
                 {
                     Operation.READ: self_lookup,
                     Operation.UPDATE: OperationSpec(
-                        self._lookup, "Look up the properties of a token.", _TOKEN_OR_SELF, serialize=False
+                        self._lookup,
+                        "Look up the properties of a token.",
+                        _TOKEN_OR_SELF,
+                        serialize=False,
+                        presentation=Presentation(creates=False, edits=False, confirm=False),
                     ),
                 },
                 "The properties of the given token or, for a read, of the calling token.",

@@ -34,6 +34,15 @@ from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, do_first_due, d
 from holdfast.core.plugin.helpers.http_json import check_http_url
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.presentation import (
+    ROTATION_FIELDS,
+    UNCONFIRMED,
+    EnginePresentation,
+    Format,
+    Presentation,
+    masked,
+    unmasked,
+)
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, SideEffectContext, Threads
 from holdfast.core.plugin.times import go_duration
@@ -99,6 +108,16 @@ class AwsEngine:
 
     type = "aws"
     help = "Dynamic AWS credentials, compatible with Vault's AWS engine."
+    presentation = EnginePresentation(
+        response_fields=(
+            *unmasked("access_key"),
+            *masked("secret_key session_token security_token"),
+            *unmasked("arn name id assume_role_arn assume_role_session_name external_id identity_token_audience"),
+            *unmasked("ttl", Format.DURATION),
+            *unmasked("expiration", Format.TIME),
+            *ROTATION_FIELDS,
+        )
+    )
     sole_routes = (
         "config/lease",
         "config/root",
@@ -125,10 +144,20 @@ class AwsEngine:
         role = self._roles.captures
         creds = {
             Operation.READ: OperationSpec(
-                self.creds, "Generate AWS credentials for the role.", _CREDS, writes=True, serialize=False
+                self.creds,
+                "Generate AWS credentials for the role.",
+                _CREDS,
+                writes=True,
+                serialize=False,
+                presentation=UNCONFIRMED,
             ),
             Operation.UPDATE: OperationSpec(
-                self.creds, "Generate AWS credentials for the role.", _CREDS, writes=True, serialize=False
+                self.creds,
+                "Generate AWS credentials for the role.",
+                _CREDS,
+                writes=True,
+                serialize=False,
+                presentation=UNCONFIRMED,
             ),
         }
         paths = (
@@ -140,6 +169,7 @@ class AwsEngine:
                         self.write_root,
                         "Create or update the configuration. Omitted parameters keep their values.",
                         parameters(RootConfig),
+                        presentation=Presentation(vault_resets=("username_template",)),
                     ),
                 },
                 "The credentials and endpoints that the engine uses to call AWS.",

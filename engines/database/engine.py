@@ -42,7 +42,16 @@ from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.presentation import PASSWORD_POLICY, Format, Reference
+from holdfast.core.plugin.presentation import (
+    PASSWORD_POLICY,
+    ROTATION_FIELDS,
+    UNCONFIRMED,
+    EnginePresentation,
+    Format,
+    Reference,
+    masked,
+    unmasked,
+)
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone, SideEffectContext
 from holdfast.core.plugin.usage import combine_reports
 from holdfast.engines.database import credentials, unused_details
@@ -196,7 +205,10 @@ _DETAILS = (
 
 _ROLE: Mapping[str, Field] = {
     "db_name": Text(
-        "The name of the connection under config/.", default=None, refers_to=Reference("connection", "config")
+        "The name of the connection under config/.",
+        default=None,
+        refers_to=Reference("connection", "config"),
+        label="Connection",
     ),
     "creation_statements": Statements(
         "The SQL statements that create a user from {{name}}, {{password}} and {{expiration}}."
@@ -207,7 +219,7 @@ _ROLE: Mapping[str, Field] = {
     "rollback_statements": Statements("The SQL statements that clean up if the creation of {{name}} fails partway."),
     "renew_statements": Statements("The SQL statements that extend the validity of {{name}} until {{expiration}}."),
     "default_ttl": Duration("The default TTL of a user's lease."),
-    "max_ttl": Duration("The maximum TTL of a user's lease, including renewals."),
+    "max_ttl": Duration("The maximum TTL of a user's lease, including renewals.", prominent=True),
     "credential_type": CREDENTIAL_TYPE,
     "credential_config": CREDENTIAL_CONFIG,
 }
@@ -219,7 +231,7 @@ _IMPORTED_CONFIG: Mapping[str, Field] = {
 _IMPORTED_LEASE: Mapping[str, Field] = {
     "username": Text("The name of the dynamic user.", required=True),
     "role": Text("The name of the role.", required=True),
-    "db_name": Text("The name of the connection under config/.", required=True),
+    "db_name": Text("The name of the connection under config/.", required=True, label="Connection"),
     "revocation_statements": Statements("The statements that drop the user once the role is deleted.", default=()),
 }
 
@@ -290,6 +302,17 @@ class DatabaseEngine:
 
     type = "database"
     help = "Dynamic database credentials, compatible with Vault's database engine."
+    presentation = EnginePresentation(
+        response_fields=(
+            *unmasked("username"),
+            *masked("password rsa_private_key private_key connection_details"),
+            *unmasked("ttl", Format.DURATION),
+            *unmasked("client_certificate private_key_type connections count"),
+            *unmasked("root_credentials_rotate_statements", label="Root rotation statements"),
+            *ROTATION_FIELDS,
+        ),
+        main_list="roles",
+    )
     sole_routes = (
         "config",
         "config/{name}",
@@ -355,7 +378,11 @@ class DatabaseEngine:
             ),
             PathSpec(
                 "creds/{name}",
-                {Operation.READ: OperationSpec(self.creds, "Create a dynamic user.", writes=True, serialize=False)},
+                {
+                    Operation.READ: OperationSpec(
+                        self.creds, "Create a dynamic user.", writes=True, serialize=False, presentation=UNCONFIRMED
+                    )
+                },
                 "Generates dynamic database credentials.",
                 captures=_ROLES.captures,
             ),

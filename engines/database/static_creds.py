@@ -58,7 +58,10 @@ _PERIOD_S_MIN, _WINDOW_S_MIN = 5, 3600
 
 _PARAMETERS: Mapping[str, Field] = {
     "db_name": Text(
-        "The name of the connection under config/.", default=None, refers_to=Reference("connection", "config")
+        "The name of the connection under config/.",
+        default=None,
+        refers_to=Reference("connection", "config"),
+        label="Connection",
     ),
     "username": Text("The name of an existing database user. Cannot be changed later.", default=None),
     "rotation_period": Duration("The interval between password rotations: at least 5 seconds."),

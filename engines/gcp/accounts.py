@@ -32,7 +32,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.helpers.import_paths import import_path
-from holdfast.core.plugin.presentation import Format
+from holdfast.core.plugin.presentation import UNCONFIRMED, Format
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone, SideEffectContext, Threads, in_order
 from holdfast.engines.gcp import bindings
@@ -139,7 +139,11 @@ class Accounts(Folder[Account]):
 
     def _token(self, path: str) -> PathSpec:
         operation = OperationSpec(
-            self.token, "Generate an OAuth access token for the service account.", writes=True, serialize=False
+            self.token,
+            "Generate an OAuth access token for the service account.",
+            writes=True,
+            serialize=False,
+            presentation=UNCONFIRMED,
         )
         return PathSpec(
             path,
@@ -150,7 +154,12 @@ class Accounts(Folder[Account]):
 
     def _key(self, path: str) -> PathSpec:
         operation = OperationSpec(
-            self.key, "Generate a leased key for the service account.", KEY_PARAMETERS, writes=True, serialize=False
+            self.key,
+            "Generate a leased key for the service account.",
+            KEY_PARAMETERS,
+            writes=True,
+            serialize=False,
+            presentation=UNCONFIRMED,
         )
         return PathSpec(
             path,

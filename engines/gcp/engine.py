@@ -35,6 +35,7 @@ from holdfast.core.plugin.helpers.due_index import DUE, do_first_due
 from holdfast.core.plugin.helpers.http_json import check_url
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.presentation import ROTATION_FIELDS, UNCONFIRMED, EnginePresentation, Format, masked, unmasked
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, SideEffectContext, Threads
 from holdfast.engines.gcp.accounts import Accounts
@@ -105,6 +106,18 @@ class GcpEngine:
 
     type = "gcp"
     help = "Dynamic Google Cloud service account keys and access tokens, compatible with Vault's GCP engine."
+    presentation = EnginePresentation(
+        response_fields=(
+            *masked("token private_key_data"),
+            *unmasked("token_ttl", Format.DURATION),
+            *unmasked("expires_at_seconds", Format.UNIX_TIME, label="Expiration"),
+            *unmasked(
+                "key_algorithm key_type service_account_email service_account_project project identity_token_audience"
+            ),
+            *ROTATION_FIELDS,
+        ),
+        main_list="roleset",
+    )
     sole_routes = (
         "config",
         "config/rotate-root",
@@ -131,7 +144,9 @@ class GcpEngine:
         ]
 
     def paths(self) -> Sequence[PathSpec]:
-        token = OperationSpec(self.impersonated_token, "Generate an access token.", writes=True, serialize=False)
+        token = OperationSpec(
+            self.impersonated_token, "Generate an access token.", writes=True, serialize=False, presentation=UNCONFIRMED
+        )
         paths = (
             PathSpec(
                 "config",

@@ -36,7 +36,7 @@ from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.helpers.label_selectors import Selector
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
-from holdfast.core.plugin.presentation import Format
+from holdfast.core.plugin.presentation import UNCONFIRMED, EnginePresentation, Format, masked, unmasked
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import SideEffectContext, Threads
 from holdfast.engines.kubernetes.client import CLUSTER_ROLE, ROLE, Account, Config, KubernetesClient, for_revocation
@@ -138,6 +138,12 @@ class KubernetesEngine:
 
     type = "kubernetes"
     help = "Dynamic Kubernetes service account tokens, compatible with Vault's Kubernetes engine."
+    presentation = EnginePresentation(
+        response_fields=(
+            *unmasked("name service_account_name service_account_namespace"),
+            *masked("service_account_token"),
+        )
+    )
     sole_routes = ("check", "config", "creds/{name}", "roles", "roles/{name}")
     imported_lease_fields = _IMPORTED_LEASE
 
@@ -165,7 +171,11 @@ class KubernetesEngine:
             ),
             PathSpec(
                 "check",
-                {Operation.READ: OperationSpec(self.check, "Test the connection to the API server.", writes=True)},
+                {
+                    Operation.READ: OperationSpec(
+                        self.check, "Test the connection to the API server.", writes=True, presentation=UNCONFIRMED
+                    )
+                },
                 "Checks that the API server accepts the engine's token.",
             ),
             *_ROLES.record_paths(
@@ -185,6 +195,7 @@ class KubernetesEngine:
                         _CREDS,
                         writes=True,
                         serialize=False,
+                        presentation=UNCONFIRMED,
                     )
                 },
                 "Generates service account tokens.",

@@ -38,7 +38,15 @@ from holdfast.core.plugin.helpers.ldap import (
 )
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.presentation import Format
+from holdfast.core.plugin.presentation import (
+    ROTATION_FIELDS,
+    UNCONFIRMED,
+    EnginePresentation,
+    Format,
+    Presentation,
+    masked,
+    unmasked,
+)
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, SideEffectContext, Threads
 from holdfast.core.plugin.usage import combine_reports
@@ -74,6 +82,16 @@ class LdapEngine:
 
     type = "ldap"
     help = "Dynamic LDAP accounts and password rotation, compatible with Vault's LDAP engine."
+    presentation = EnginePresentation(
+        response_fields=(
+            *unmasked("username service_account_name"),
+            *masked("password last_password"),
+            *unmasked("dn distinguished_names check_ins"),
+            *unmasked("ttl", Format.DURATION),
+            *ROTATION_FIELDS,
+        ),
+        main_list="role",
+    )
     sole_routes = (
         "config",
         "creds/{name...}",
@@ -111,6 +129,7 @@ class LdapEngine:
                         self.write_config,
                         "Create or update the configuration. Omitted parameters keep their values.",
                         parameters(Config),
+                        presentation=Presentation(vault_resets=("length", "credential_type")),
                     ),
                     Operation.DELETE: OperationSpec(self.delete_config, "Delete the connection to the directory."),
                 },
@@ -136,7 +155,11 @@ class LdapEngine:
             ),
             PathSpec(
                 "creds/{name...}",
-                {Operation.READ: OperationSpec(self.creds, "Create a dynamic account.", writes=True, serialize=False)},
+                {
+                    Operation.READ: OperationSpec(
+                        self.creds, "Create a dynamic account.", writes=True, serialize=False, presentation=UNCONFIRMED
+                    )
+                },
                 "Generates dynamic LDAP credentials.",
                 captures=self._roles.captures,
             ),

@@ -36,6 +36,7 @@ from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials.managed_accounts import check_unmanaged, manage, release
 from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
+from holdfast.core.plugin.presentation import UNCONFIRMED
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import LATE_S, SideEffectContext, Threads
 from holdfast.engines.ldap.client import LdapClient
@@ -103,7 +104,11 @@ class Libraries(Folder[Library]):
                 "library/{name...}/check-out",
                 {
                     Operation.UPDATE: OperationSpec(
-                        self.check_out, "Check out an account.", _CHECK_OUT_PARAMETERS, writes=True
+                        self.check_out,
+                        "Check out an account.",
+                        _CHECK_OUT_PARAMETERS,
+                        writes=True,
+                        presentation=UNCONFIRMED,
                     )
                 },
                 "Checks out an account.",

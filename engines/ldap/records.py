@@ -56,7 +56,9 @@ class Config(LdapEndpoint, frozen=True, kw_only=True):
         Text("The DN that the engine binds as, or with upndomain its account name.", required=True, label="Bind DN"),
     ]
     password: Annotated[
-        str, Text("The password of binddn. It is never returned.", secret=True), Stored(parameter="bindpass")
+        str,
+        Text("The password of binddn. It is never returned.", secret=True, label="Bind password"),
+        Stored(parameter="bindpass"),
     ] = ""
     userdn: Annotated[str, Text("The base DN for account searches.", label="User DN")] = ""
     userattr: Annotated[

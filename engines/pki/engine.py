@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
-from dataclasses import replace
 from typing import Any
 
 import msgspec
@@ -29,7 +28,7 @@ from holdfast.core.plugin.helpers.unmatchable import unmatchable
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.presentation import EDITS_ONLY, Capture, Format, Presentation, Reference
+from holdfast.core.plugin.presentation import EDITS_ONLY, NO_FORM, Capture, Presentation, Reference
 from holdfast.engines.pki import ca_generation as authorities
 from holdfast.engines.pki import config_endpoints as settings
 from holdfast.engines.pki import crl_signing, encoding, issuers, ocsp, records, role, snapshot_import
@@ -47,12 +46,13 @@ from holdfast.engines.pki.managed.contacts_and_issuers import ISSUERS
 from holdfast.engines.pki.managed.paths import managed_paths
 from holdfast.engines.pki.managed.store import FOLDER
 from holdfast.engines.pki.name_validation import check_other_sans, check_patterns
+from holdfast.engines.pki.presentation import PRESENTATION
 from holdfast.engines.pki.references import ISSUER_REFERENCE, KEY_REFERENCE
 from holdfast.engines.pki.usage import report_usage
 from holdfast.proto.errors import InvalidArgument
 
 _DEFAULT = Text("The id or name of the new default issuer.", refers_to=ISSUER_REFERENCE)
-_TIMES = Presentation(response_formats=dict.fromkeys(("expiration", "revocation_time"), Format.UNIX_TIME))
+_ISSUES = Presentation(primary=True, confirm=False)
 _CAPTURES = {
     "issuer": Capture('An issuer\'s id or name, or "default".', ISSUER_REFERENCE),
     "key": Capture("A key's id or name.", KEY_REFERENCE),
@@ -71,6 +71,7 @@ class PkiEngine:
 
     type = "pki"
     help = "X.509 certificates: CAs, roles and revocation, compatible with Vault's PKI engine."
+    presentation = PRESENTATION
     sole_routes = (
         "acme/mgmt/account/keyid",
         "acme/mgmt/account/keyid/{account}",
@@ -200,7 +201,7 @@ def _path(
 
 
 def _public(pattern: str, handler: Handler, help_: str) -> PathSpec:
-    return _path(pattern, help_, public=True, read=OperationSpec(handler, help_, presentation=_TIMES))
+    return _path(pattern, help_, public=True, read=OperationSpec(handler, help_))
 
 
 def _default_issuer(pattern: str, handler: Handler, help_: str) -> PathSpec:
@@ -208,11 +209,11 @@ def _default_issuer(pattern: str, handler: Handler, help_: str) -> PathSpec:
 
 
 def _update(handler: Handler, help_: str, fields: Mapping[str, Field] | None = None) -> OperationSpec:
-    return OperationSpec(handler, help_, fields or {}, presentation=_TIMES)
+    return OperationSpec(handler, help_, fields or {})
 
 
-def _signing(handler: Handler, help_: str, fields: Mapping[str, Field], *, primary: bool = False) -> OperationSpec:
-    return OperationSpec(handler, help_, fields, serialize=False, presentation=replace(_TIMES, primary=primary))
+def _signing(handler: Handler, help_: str, fields: Mapping[str, Field]) -> OperationSpec:
+    return OperationSpec(handler, help_, fields, serialize=False)
 
 
 def _stateless_signing(handler: Handler, help_: str, fields: Mapping[str, Field]) -> OperationSpec:
@@ -307,14 +308,21 @@ _PUBLIC = (
             ocsp.handle_request,
             "Query the revocation status of a certificate.",
             ocsp.REQUEST,
+            presentation=NO_FORM,
             serialize=False,
             reads=True,
         ),
     ),
 )
 
-_ISSUE = _signing(issuing.issue, "Generate a private key and issue a certificate for it.", issuing.ISSUE, primary=True)
-_SIGN = _signing(issuing.sign_csr, "Sign a CSR.", issuing.SIGN, primary=True)
+_ISSUE = OperationSpec(
+    issuing.issue,
+    "Generate a private key and issue a certificate for it.",
+    issuing.ISSUE,
+    serialize=False,
+    presentation=_ISSUES,
+)
+_SIGN = OperationSpec(issuing.sign_csr, "Sign a CSR.", issuing.SIGN, serialize=False, presentation=_ISSUES)
 _VERBATIM = _signing(issuing.sign_verbatim, "Sign a CSR verbatim, without checking its names.", issuing.SIGN_VERBATIM)
 
 _CERTIFICATES = (
@@ -430,7 +438,10 @@ _AUTHORITIES = (
         "An issuer and its settings.",
         read=OperationSpec(issuers.read, "Read the issuer."),
         update=OperationSpec(
-            issuers.update_issuer, "Update the issuer.", issuers.UPDATE_FIELDS, presentation=EDITS_ONLY
+            issuers.update_issuer,
+            "Update the issuer.",
+            issuers.UPDATE_FIELDS,
+            presentation=Presentation(creates=False, vault_resets=tuple(issuers.UPDATE_FIELDS)),
         ),
         patch=_update(issuers.update_issuer, "Update the issuer.", issuers.UPDATE_FIELDS),
         delete=_update(issuers.remove, "Delete the issuer, but not its key."),

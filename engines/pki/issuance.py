@@ -41,7 +41,7 @@ FORMAT: Mapping[str, Field] = {
     "remove_roots_from_chain": Boolean("Omit root certificates from ca_chain.", default=False),
 }
 VALIDITY_FIELDS: Mapping[str, Field] = {
-    "ttl": Duration("The validity period of the certificate."),
+    "ttl": Duration("The validity period of the certificate.", prominent=True),
     "not_after": Text("The expiry time, instead of ttl, such as 2027-01-31T00:00:00Z.", value_format=Format.TIME),
 }
 

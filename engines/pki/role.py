@@ -56,13 +56,15 @@ class Role(Record, frozen=True, kw_only=True):
     allow_localhost: Annotated[bool, Boolean("Allow certificates for localhost.")] = True
     allowed_domains: Annotated[
         tuple[str, ...],
-        _AsWritten("The allowed domains. See allow_bare_domains, allow_subdomains and allow_glob_domains."),
+        _AsWritten(
+            "The allowed domains. See allow_bare_domains, allow_subdomains and allow_glob_domains.", prominent=True
+        ),
     ] = ()
     allowed_domains_template: Annotated[
         bool, Boolean("Expand identity templates in allowed_domains, such as {{identity.entity.name}}.")
     ] = False
     allow_bare_domains: Annotated[bool, Boolean("Allow the domains in allowed_domains themselves.")] = False
-    allow_subdomains: Annotated[bool, Boolean("Allow subdomains of allowed_domains.")] = False
+    allow_subdomains: Annotated[bool, Boolean("Allow subdomains of allowed_domains.", prominent=True)] = False
     allow_glob_domains: Annotated[
         bool, Boolean("Treat * in allowed_domains as a glob that matches any characters.")
     ] = False

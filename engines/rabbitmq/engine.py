@@ -36,7 +36,7 @@ from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
-from holdfast.core.plugin.presentation import PASSWORD_POLICY, Format
+from holdfast.core.plugin.presentation import PASSWORD_POLICY, UNCONFIRMED, EnginePresentation, Format, masked, unmasked
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import SideEffectContext, Threads
 from holdfast.engines.rabbitmq.client import Connection, RabbitmqClient, Role
@@ -126,6 +126,7 @@ class RabbitmqEngine:
 
     type = "rabbitmq"
     help = "Dynamic RabbitMQ credentials, compatible with Vault's RabbitMQ engine."
+    presentation = EnginePresentation(response_fields=(*unmasked("username"), *masked("password")))
     sole_routes = ("config/connection", "config/lease", "creds/{name}", "roles", "roles/{name}")
     imported_lease_fields: Mapping[str, Field] = {"username": Text("The name of the dynamic user.", required=True)}
 
@@ -160,7 +161,11 @@ class RabbitmqEngine:
             ),
             PathSpec(
                 "creds/{name}",
-                {Operation.READ: OperationSpec(self.creds, "Create a dynamic user.", writes=True, serialize=False)},
+                {
+                    Operation.READ: OperationSpec(
+                        self.creds, "Create a dynamic user.", writes=True, serialize=False, presentation=UNCONFIRMED
+                    )
+                },
                 "Generates dynamic RabbitMQ credentials.",
                 captures=_ROLES.captures,
             ),

@@ -40,7 +40,7 @@ from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.helpers.unmatchable import unmatchable
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.names import all_names, paced
-from holdfast.core.plugin.presentation import CREATES_ONLY, Format
+from holdfast.core.plugin.presentation import CREATES_ONLY, UNCONFIRMED, EnginePresentation, Format, masked, unmasked
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.ssh import keys, zero_address
 from holdfast.engines.ssh import otp as passwords
@@ -168,6 +168,14 @@ class SshEngine:
 
     type = "ssh"
     help = "SSH certificates and one-time passwords, compatible with Vault's SSH engine."
+    presentation = EnginePresentation(
+        response_fields=(
+            *unmasked("signed_key public_key serial_number"),
+            *masked("private_key"),
+            *masked("key", label="One-time password"),
+            *unmasked("private_key_type key_type username ip port role_name roles key_info message"),
+        )
+    )
     sole_routes = (
         "config/ca",
         "config/zeroaddress",
@@ -237,6 +245,7 @@ class SshEngine:
                         passwords.CREDENTIAL,
                         serialize=False,
                         writes=True,
+                        presentation=UNCONFIRMED,
                     )
                 },
                 "One-time passwords for a server.",

@@ -64,11 +64,11 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, tag="ca"):
     ] = ""
     default_user_template: Annotated[bool, Boolean("Expand identity templates in default_user.")] = False
     allowed_domains: Annotated[
-        tuple[str, ...], CommaList("The domains that host certificates may contain. * allows all.")
+        tuple[str, ...], CommaList("The domains that host certificates may contain. * allows all.", prominent=True)
     ] = ()
     allowed_domains_template: Annotated[bool, Boolean("Expand identity templates in allowed_domains.")] = False
     allow_bare_domains: Annotated[bool, Boolean("Allow the domains in allowed_domains themselves.")] = False
-    allow_subdomains: Annotated[bool, Boolean("Allow subdomains of allowed_domains.")] = False
+    allow_subdomains: Annotated[bool, Boolean("Allow subdomains of allowed_domains.", prominent=True)] = False
     allow_empty_principals: Annotated[
         bool, Boolean("Allow certificates without principals, which are valid for any user or host.")
     ] = False
@@ -97,8 +97,8 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, tag="ca"):
     algorithm_signer: Annotated[
         str, Text("The signature algorithm, if the CA has an RSA key.", choices=("default", *ALGORITHMS))
     ] = ""
-    ttl: Annotated[int, Duration("The default validity period of certificates.")] = 0
-    max_ttl: Annotated[int, Duration("The maximum validity period that a request may specify.")] = 0
+    ttl: Annotated[int, Duration("The default validity period of certificates.", prominent=True)] = 0
+    max_ttl: Annotated[int, Duration("The maximum validity period that a request may specify.", prominent=True)] = 0
     not_before_duration: Annotated[
         int, Duration("How far to backdate the start of validity, to tolerate clock skew.")
     ] = 30

@@ -27,7 +27,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name, from_url, secret_of
-from holdfast.core.plugin.presentation import CREATES_ONLY, STORES_NOTHING
+from holdfast.core.plugin.presentation import CREATES_ONLY, STORES_NOTHING, EnginePresentation, masked, unmasked
 from holdfast.proto.errors import Corruption, FailedPrecondition, InvalidArgument
 
 QR_PIXELS_MAX = 2000
@@ -84,6 +84,7 @@ class TotpEngine:
 
     type = "totp"
     help = "Time-based one-time passwords (TOTP): generates codes for other services, or validates codes for your own."
+    presentation = EnginePresentation(response_fields=(*masked("code url barcode"), *unmasked("valid")))
     sole_routes = ("code/{name}", "keys", "keys/{name}")
 
     def paths(self) -> Sequence[PathSpec]:

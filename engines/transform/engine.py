@@ -26,7 +26,7 @@ from holdfast.core.plugin.helpers.batches import with_batch
 from holdfast.core.plugin.helpers.due_index import DUE, first_due
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.presentation import Capture, Reference
+from holdfast.core.plugin.presentation import Capture, EnginePresentation, Reference, masked, unmasked
 from holdfast.core.plugin.records import Record, find, save
 from holdfast.engines.transform import encode_decode as coding
 from holdfast.engines.transform import templates, tokens
@@ -145,6 +145,13 @@ class TransformEngine:
 
     type = "transform"
     help = "Format-preserving encryption, masking and tokenization."
+    presentation = EnginePresentation(
+        response_fields=(
+            *masked("encoded_value decoded_value batch_results tokens"),
+            *unmasked("type valid tokenized"),
+        ),
+        main_list="role",
+    )
     sole_routes = (
         "alphabet",
         "alphabet/{name...}",

@@ -15,7 +15,7 @@ from holdfast.core.plugin.helpers.soft_delete import RULES_PATH
 from holdfast.core.plugin.helpers.tool_paths import tool_paths
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.presentation import CREATES_ONLY, Capture, Reference
+from holdfast.core.plugin.presentation import CREATES_ONLY, UNCONFIRMED, Capture, Reference
 from holdfast.engines.transit import (
     certificates,
     effects,
@@ -31,6 +31,7 @@ from holdfast.engines.transit import import_restore as transfer
 from holdfast.engines.transit import key_export as exporting
 from holdfast.engines.transit import soft_delete as recovery
 from holdfast.engines.transit.key_rotation import count_overdue, rotate_due
+from holdfast.engines.transit.presentation import PRESENTATION
 from holdfast.engines.transit.store import KEYS
 
 
@@ -39,6 +40,7 @@ class TransitEngine:
 
     type = "transit"
     help = "Encryption as a service: encryption, signatures and HMACs, compatible with Vault's transit engine."
+    presentation = PRESENTATION
     period_s = 60.0
     work_folders = ("",)
     usage = staticmethod(count_overdue)
@@ -90,7 +92,14 @@ _BYOK = {
     )
 }
 _WRAPPED = {**_NAME, "destination": "The name of an RSA key that holds the destination's wrapping key."}
-_EXPORTED = {**_NAME, "what": f"The kind of key material to export: {', '.join(exporting.EXPORT_TYPES)}."}
+_EXPORTED = {
+    **_NAME,
+    "what": Capture(
+        f"The kind of key material to export: {', '.join(exporting.EXPORT_TYPES)}.",
+        choices=tuple(exporting.EXPORT_TYPES),
+        label="Key material",
+    ),
+}
 _RESTORE = _write_operation(transfer.restore, "Restore a key from a backup.", transfer.RESTORE)
 
 _PATHS: tuple[PathSpec, ...] = (
@@ -155,7 +164,10 @@ _PATHS: tuple[PathSpec, ...] = (
         "wrapping_key",
         {
             Operation.READ: OperationSpec(
-                transfer.wrapping_key, "Read the public RSA key with which imported keys must be wrapped.", writes=True
+                transfer.wrapping_key,
+                "Read the public RSA key with which imported keys must be wrapped.",
+                writes=True,
+                presentation=UNCONFIRMED,
             )
         },
         "The public key with which keys are wrapped for import.",
@@ -383,7 +395,11 @@ def _hsm_capable_paths(hsm: Hsm) -> Sequence[PathSpec]:
             "Generates data keys for envelope encryption.",
             captures={
                 **_NAME,
-                "what": "plaintext returns the data key and its ciphertext; wrapped returns only the ciphertext.",
+                "what": Capture(
+                    "plaintext returns the data key and its ciphertext; wrapped returns only the ciphertext.",
+                    choices=("plaintext", "wrapped"),
+                    label="Output",
+                ),
             },
         ),
     )

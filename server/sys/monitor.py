@@ -11,6 +11,7 @@ from contextlib import suppress
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Integer, Operation, PathSpec, Response, Text
 from holdfast.core.plugin.contract import ActionContext, node_operation
+from holdfast.core.plugin.presentation import NO_FORM
 from holdfast.server.sys import sys_mount
 from holdfast.server.telemetry.log_lines import FORMATS, LineHandler, LineSink
 
@@ -54,7 +55,11 @@ class LogMonitor:
             "after": Integer("The cursor from the previous response. If omitted, only the cursor is returned."),
         }
         read = node_operation(
-            self._read, "Read new log lines. Over HTTP, they are streamed.", parameters, on_leader=False
+            self._read,
+            "Read new log lines. Over HTTP, they are streamed.",
+            parameters,
+            on_leader=False,
+            presentation=NO_FORM,
         )
         return sys_mount("monitor", "This node's log.", PathSpec("", {Operation.READ: read}, "This node's log."))
 

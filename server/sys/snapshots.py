@@ -13,6 +13,7 @@ from holdfast.cluster.snapshot.restore import Restorer
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Boolean, Operation, PathSpec, Response, Text
 from holdfast.core.plugin.contract import ActionContext, node_operation
+from holdfast.core.plugin.presentation import NO_FORM
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import FailedPrecondition, NotFound, Unimplemented
 from holdfast.server.snapshots.schedule import SnapshotSchedule
@@ -57,8 +58,10 @@ class SnapshotPaths:
                 PathSpec(
                     "",
                     {
-                        read: node_operation(self._save, "Download a snapshot as a stream.", on_leader=False),
-                        update: node_operation(self._restore, "Restore a snapshot.", _RESTORE),
+                        read: node_operation(
+                            self._save, "Download a snapshot as a stream.", on_leader=False, presentation=NO_FORM
+                        ),
+                        update: node_operation(self._restore, "Restore a snapshot.", _RESTORE, presentation=NO_FORM),
                     },
                     "Downloads a snapshot of the cluster's state, or restores an uploaded one.",
                     sudo=True,
@@ -69,7 +72,11 @@ class SnapshotPaths:
                 "Restores a snapshot of another cluster, or one with other keys.",
                 PathSpec(
                     "",
-                    {update: node_operation(self._force, "Force the restore of a snapshot.", _RESTORE)},
+                    {
+                        update: node_operation(
+                            self._force, "Force the restore of a snapshot.", _RESTORE, presentation=NO_FORM
+                        )
+                    },
                     "Restores an uploaded snapshot even if it is from another cluster or has other keys.",
                     sudo=True,
                 ),
@@ -79,7 +86,11 @@ class SnapshotPaths:
                 "Uploads a snapshot for sys/kv/restore.",
                 PathSpec(
                     "",
-                    {update: node_operation(self._load, "Upload a snapshot as a stream.", on_leader=False)},
+                    {
+                        update: node_operation(
+                            self._load, "Upload a snapshot as a stream.", on_leader=False, presentation=NO_FORM
+                        )
+                    },
                     "Stores a snapshot for an hour, without restoring it. sys/kv/restore can read secrets from it.",
                     sudo=True,
                 ),

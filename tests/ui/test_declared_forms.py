@@ -1,7 +1,14 @@
 """Forms follow the declared labels, formats, references and capabilities."""
 
+import re
+from contextlib import closing
+from pathlib import Path
+
+import pytest
 from playwright.sync_api import expect
+from support import plugins
 from support.browser import Api, Ui
+from support.running import configured, eventually, running_cluster
 
 
 def test_policy_picker_completes_names_and_warns_about_unknown_ones(ui: Ui, api: Api) -> None:
@@ -60,6 +67,7 @@ def test_pki_forms_follow_list_and_time_formats(ui: Ui, api: Api) -> None:
     page.get_by_label("Kind", exact=True).select_option("internal")
     ui.fill("Common name", "Root")
     ui.click("Send request")
+    ui.click("Send")
     expect(page.get_by_role("region", name="Result").locator("time")).to_be_visible()
 
     ui.open("/engines/formats?view=roles&action=create")
@@ -109,7 +117,89 @@ def test_actions_are_offered_by_capability(ui: Ui, api: Api) -> None:
     expect(page.get_by_role("main").get_by_role("button")).to_have_text(["Read the role ID", "More actions"])
     ui.click("All operations")
     ui.expect_text("Show what your policies do not grant")
-    expect(page.get_by_role("cell", name="POST", exact=True)).to_have_count(0)
+    expect(page.get_by_role("row", name="POST").get_by_role("link")).to_have_text(["login"])
     ui.open("/auth-methods", token=token)
     ui.expect_text("auth/offered/")
     expect(page.get_by_role("link", name="Enable auth method")).to_have_count(0)
+
+
+def send_operation(ui: Ui, screen: str, verb: str, endpoint: str, inputs: dict[str, str]) -> None:
+    ui.open(f"{screen}?view=operations&endpoint={endpoint}&verb={verb}")
+    for label, value in inputs.items():
+        ui.fill(label, value)
+    ui.click("Send request")
+
+
+def test_undeclared_response_fields_are_masked_under_their_api_names(ui: Ui, api: Api) -> None:
+    api.write("sys/mounts/undeclared", {"type": "kv"})
+    data = {"maiden_name": "hidden-1", "signature": "hidden-2", "keys": ["hidden-3"], "card_expiry": 918273}
+    api.write("undeclared/bank", data)
+    send_operation(ui, "/engines/undeclared", "read", "{path}", {"Path": "bank"})
+    ui.expect_text("The request succeeded")
+    assert not re.search(r"hidden-\d|918273", ui.page.content())
+    ui.expect_text("maiden_name")
+    ui.check("operation-result")
+    ui.click("Reveal all fields")
+    ui.expect_text("hidden-3")
+
+
+def test_unmarked_write_needs_confirmation_and_login_has_a_form(ui: Ui, api: Api) -> None:
+    api.write("sys/auth/confirmed", {"type": "userpass"})
+    api.write("auth/confirmed/users/ann", {"password": "first"})
+    for endpoint in ("users/{username}/password", "login/{username}"):
+        send_operation(ui, "/auth-methods/confirmed", "write", endpoint, {"Username": "ann", "Password": "second"})
+        ui.expect_text("Send this request?")
+        ui.click("Send")
+        ui.expect_text("The request succeeded")
+    expect(ui.page.get_by_role("button", name="Reveal Client token")).to_be_visible()
+
+
+def test_name_cannot_be_blank_or_address_another_endpoint(ui: Ui, api: Api) -> None:
+    api.write("sys/mounts/addressed", {"type": "transit"})
+    send_operation(ui, "/engines/addressed", "write", "keys/{name}", {"Name": "one/rotate"})
+    ui.expect_text('A name here cannot contain "/"')
+    ui.open("/engines/addressed?action=create")
+    ui.fill("Name", " ")
+    ui.click("Create")
+    ui.expect_text("A name cannot be blank")
+
+
+def test_response_that_is_not_json_can_be_downloaded(ui: Ui) -> None:
+    page = ui.open("/system?endpoint=metrics&verb=read")
+    page.get_by_label("Format", exact=True).select_option("prometheus")
+    ui.click("Send request")
+    with page.expect_download() as download:
+        ui.click("Download")
+    assert "# TYPE" in Path(download.value.path()).read_text()
+
+
+def test_mount_without_declared_paths_has_a_generic_form(ui: Ui, api: Api) -> None:
+    """A plugin binary need not describe its paths."""
+    api.write("sys/mounts/opaque", {"type": "kv"})
+    ui.page.route("**/openapi?mount=opaque", lambda route: route.fulfill(json={"data": {"paths": {}}}))
+    send_operation(ui, "/engines/opaque", "write", "{path}", {"Path": "a/b", "Other parameters": '{"c": 1}'})
+    ui.click("Send")
+    ui.expect_text("The request succeeded")
+    ui.check("plugin-operation")
+    assert api.read("opaque/a/b") == {"c": 1}
+
+
+@pytest.mark.slow
+@pytest.mark.exhaustive
+def test_plugin_binary_forms_have_its_parameters(ui: Ui, tmp_path: Path) -> None:
+    name = "vault-plugin-secrets-kv"
+    checksum = plugins.install(tmp_path, name, name)
+    settings = configured(plugin_directory=str(tmp_path), plugin_allow_node_user=True)
+    with running_cluster(1, settings) as own, closing(Api(own)) as api:
+        api.write(f"sys/plugins/catalog/secret/{name}", {"command": name, "sha256": checksum})
+        api.write("sys/mounts/binary", {"type": name, "options": {"version": "2"}})
+        eventually(lambda: api.send("GET", "binary/config").status == 200, "the plugin serves")
+        page = ui.open("/engines/binary?view=operations", token=own.token, node=own.cluster.nodes[0])
+        ui.fill("Filter operations", "metadata/")
+        page.get_by_role("row", name="POST").get_by_role("link").click()
+        ui.fill("path", "a/b")
+        ui.fill("max_versions", "3")
+        ui.click("Send request")
+        ui.click("Send")
+        ui.expect_text("The request succeeded")
+        assert api.read("binary/metadata/a/b")["max_versions"] == 3

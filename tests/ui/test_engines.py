@@ -1,5 +1,6 @@
 """Enabling and tuning mounts, and the forms that are generated from the OpenAPI document."""
 
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -7,7 +8,7 @@ from playwright.sync_api import expect
 from support.browser import Api, Ui
 
 
-def test_an_engine_is_enabled_tuned_and_disabled(ui: Ui, api: Api) -> None:
+def test_engine_enable_tune_and_disable(ui: Ui, api: Api) -> None:
     page = ui.open("/engines")
     ui.check("engines")
     ui.click("Enable secrets engine")
@@ -31,7 +32,7 @@ def test_an_engine_is_enabled_tuned_and_disabled(ui: Ui, api: Api) -> None:
     assert "team/codes/" not in api.read("sys/mounts")
 
 
-def test_a_role_is_created_used_and_deleted_and_its_secret_id_is_masked(ui: Ui, api: Api) -> None:
+def test_approle_role_lifecycle_masks_secret_id(ui: Ui, api: Api) -> None:
     api.write("sys/auth/machines", {"type": "approle"})
     page = ui.open("/auth-methods")
     ui.check("auth-methods")
@@ -91,7 +92,7 @@ DATABASE_ROLE = {"db_name": "app", "creation_statements": ["CREATE ROLE a,\n  b"
         ("database", "roles", DATABASE_ROLE, "Max TTL", "max_ttl", {"default_ttl": 62}),
     ],
 )
-def test_editing_one_field_keeps_the_others_even_if_they_changed_meanwhile(
+def test_edit_form_keeps_concurrently_changed_fields(
     ui: Ui, api: Api, kind: str, collection: str, stored: dict[str, Any], label: str, field: str, concurrent: Any
 ) -> None:
     screen, table, prefix = ("auth-methods", "auth", "auth/") if kind == "approle" else ("engines", "mounts", "")
@@ -110,7 +111,7 @@ def test_editing_one_field_keeps_the_others_even_if_they_changed_meanwhile(
     assert api.read(path) == before | {field: 3 * 3600}
 
 
-def test_a_write_only_value_is_masked_and_is_not_cleared_without_consent(ui: Ui, api: Api) -> None:
+def test_write_only_field_is_masked_and_clearing_needs_confirmation(ui: Ui, api: Api) -> None:
     api.write("sys/auth/cloud", {"type": "kubernetes"})
     page = ui.open("/auth-methods/cloud?view=settings&setting=config")
     ui.click("Configure")
@@ -132,7 +133,7 @@ def test_a_write_only_value_is_masked_and_is_not_cleared_without_consent(ui: Ui,
     ui.expect_text("https://127.0.0.1:2")
 
 
-def test_a_form_for_a_new_object_follows_its_declaration(ui: Ui, api: Api) -> None:
+def test_create_form_follows_declared_requirements_and_defaults(ui: Ui, api: Api) -> None:
     api.write("sys/auth/dialup", {"type": "radius"})
     page = ui.open("/auth-methods/dialup?view=settings&setting=config")
     ui.click("Configure")
@@ -142,7 +143,7 @@ def test_a_form_for_a_new_object_follows_its_declaration(ui: Ui, api: Api) -> No
     expect(page.get_by_label("Dial timeout")).to_be_hidden()
 
 
-def test_a_link_to_an_operation_sends_nothing_and_a_destructive_one_asks_first(ui: Ui, api: Api) -> None:
+def test_operation_link_sends_nothing_and_rotation_needs_confirmation(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/linked", {"type": "transit"})
     api.write("linked/keys/one")
     ui.open("/engines/linked?view=operations")
@@ -160,14 +161,14 @@ def test_a_link_to_an_operation_sends_nothing_and_a_destructive_one_asks_first(u
     assert api.read("linked/keys/one")["latest_version"] == 2
 
 
-def test_a_link_to_an_item_cannot_read_another_endpoint(ui: Ui, api: Api) -> None:
+def test_item_link_cannot_read_another_endpoint(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/google", {"type": "gcp"})
     ui.open("/engines/google?view=roleset&item=web/key")  # reading roleset/web/key would create a key
     ui.expect_text('A name here cannot contain "/"')
     assert "GET google/roleset/web/key" not in ui.requests
 
 
-def test_stored_objects_show_no_secret_and_a_missing_ssh_ca_can_be_created(ui: Ui, api: Api) -> None:
+def test_stored_secrets_are_masked_and_missing_ssh_ca_is_configurable(ui: Ui, api: Api) -> None:
     api.write("identity/oidc/client/wiki")
     page = ui.open("/engines/identity?view=oidc/client&item=wiki")
     expect(page.get_by_role("button", name="Reveal Client secret")).to_be_visible()
@@ -195,19 +196,19 @@ def test_commas_separate_policy_names(ui: Ui, api: Api) -> None:
     assert sorted(api.read("auth/token/roles/commas")["disallowed_policies"]) == ["admin", "audit", "ops"]
 
 
-def test_a_sql_statement_may_span_lines(ui: Ui, api: Api) -> None:
+def test_sql_statement_may_span_lines(ui: Ui, api: Api) -> None:
     sql = 'CREATE ROLE "{{name}}"\n  WITH LOGIN PASSWORD \'{{password}}\';\nGRANT a, b TO "{{name}}";'
     api.write("sys/mounts/sql-lines", {"type": "database"})
     ui.open("/engines/sql-lines?view=roles&action=create")
     ui.fill("Name", "reader")
-    ui.fill("DB name", "shop")
+    ui.fill("Connection", "shop")
     ui.fill("Creation statements", sql)
     ui.click("Create")
     ui.expect_text("Saved sql-lines/roles/reader")
     assert api.read("sql-lines/roles/reader")["creation_statements"] == [sql]
 
 
-def test_a_narrow_policy_reaches_one_user_without_listing(ui: Ui, api: Api) -> None:
+def test_user_is_editable_without_list_capability(ui: Ui, api: Api) -> None:
     api.write("sys/auth/staff", {"type": "userpass"})
     api.write("auth/staff/users/ann", {"password": "first", "token_policies": "a"})
     rule = 'capabilities = ["read", "update"] allowed_parameters = { token_policies = [] }'
@@ -224,3 +225,45 @@ def test_a_narrow_policy_reaches_one_user_without_listing(ui: Ui, api: Api) -> N
     expect(page.get_by_role("button", name="Delete")).to_have_count(0)
     login = api.request("POST", "auth/staff/login/ann", {"password": "first"})
     assert login["auth"]["policies"] == ["b", "default"]
+
+
+@pytest.fixture
+def vault_mode(api: Api) -> Iterator[None]:
+    api.write("sys/config/vault-mode", {"enabled": True})
+    yield
+    api.write("sys/config/vault-mode", {"enabled": False})
+
+
+@pytest.mark.usefixtures("vault_mode")
+def test_github_team_mapping_can_be_created_in_vault_mode(ui: Ui, api: Api) -> None:
+    """Reading a missing mapping succeeds there."""
+    api.write("sys/auth/mapped", {"type": "github"})
+    ui.open("/auth-methods/mapped?view=map/teams&action=create")
+    ui.fill("Name", "web")
+    ui.fill("Policies", "default")
+    ui.click("Create")
+    ui.expect_text("Saved auth/mapped/map/teams/web")
+
+
+@pytest.mark.usefixtures("vault_mode")
+def test_issuer_edit_keeps_other_settings_in_vault_mode(ui: Ui, api: Api) -> None:
+    api.write("sys/mounts/retired", {"type": "pki"})
+    api.write("retired/root/generate/internal", {"common_name": "Root", "key_type": "ec"})
+    before = api.write("retired/issuer/default", {"usage": "crl-signing", "ocsp_servers": "http://ocsp.test"})
+    ui.open("/engines/retired?view=issuers&item=default&action=edit")
+    ui.fill("Issuer name", "old")
+    ui.click("Save")
+    ui.expect_text("Saved retired/issuer/default")
+    assert api.read("retired/issuer/default") == before | {"issuer_name": "old"}
+
+
+@pytest.mark.usefixtures("vault_mode")
+def test_quota_configuration_edit_keeps_exempt_paths_in_vault_mode(ui: Ui, api: Api) -> None:
+    api.write("sys/namespaces/exempting")
+    api.write("sys/quotas/config", {"rate_limit_exempt_paths": ["a"]}, namespace="exempting")
+    page = ui.open("/quotas?view=config&namespace=exempting")
+    ui.click("Edit")
+    page.get_by_label("Enable rate limit audit logging").check()
+    ui.click("Save")
+    ui.expect_text("Saved sys/quotas/config")
+    assert api.read("sys/quotas/config", namespace="exempting")["rate_limit_exempt_paths"] == ["a"]

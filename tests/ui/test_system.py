@@ -35,6 +35,14 @@ def test_audit_device_is_enabled_records_requests_and_is_disabled(ui: Ui, api: A
     assert "from-ui/" not in api.read("sys/audit")
 
 
+def test_audit_devices_are_not_offered_in_a_namespace(ui: Ui, api: Api) -> None:
+    api.write("sys/namespaces/unaudited")
+    page = ui.open("/audit-devices?namespace=unaudited")
+    ui.expect_text("Audit devices belong to the root namespace")
+    expect(page.get_by_role("main").get_by_role("button")).to_have_count(0)
+    ui.check("audit-devices-namespace")
+
+
 def test_rate_limit_is_created_enforced_and_edited(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/limited", {"type": "kv"})
     ui.open("/quotas")
@@ -51,7 +59,12 @@ def test_rate_limit_is_created_enforced_and_edited(ui: Ui, api: Api) -> None:
     ui.click("Save")
     ui.expect_text("2.5")
     assert api.read("sys/quotas/rate-limit/slow") == before | {"rate": 2.5}
+    ui.check("quota")
+    ui.click("Configuration")
+    ui.expect_text("Enable rate limit audit logging")
+    ui.check("quota-configuration")
     ui.click("Lease counts")
+    ui.check("quotas")
     ui.click("Create")
     for label, value in {"Name": "few", "Path": "limited/", "Max leases": "7"}.items():
         ui.fill(label, value)
@@ -67,6 +80,8 @@ def test_example_password_policy_generates_a_password(ui: Ui) -> None:
     ui.fill("Policy", page.locator("pre").inner_text())
     ui.check("password-policy-create")
     ui.click("Create")
+    ui.expect_text("Generate a password")
+    ui.check("password-policy")
     ui.click("Generate a password")
     ui.click("Send request")
     assert len(reveal(ui, "Password")) == 24
@@ -74,12 +89,13 @@ def test_example_password_policy_generates_a_password(ui: Ui) -> None:
 
 def test_system_api_asks_before_a_write(ui: Ui) -> None:
     ui.open("/system")
-    ui.fill("Filter operations", "tools/")
+    ui.fill("Filter operations", "leases/")
     ui.check("system-api")
-    ui.click("tools/random")
+    ui.click("leases/tidy")
     ui.click("Send request")
     ui.expect_text("Send this request?")
-    assert "POST sys/tools/random" not in ui.requests
+    ui.check("operation-confirmation")
+    assert "POST sys/leases/tidy" not in ui.requests
     ui.click("Send")
     ui.expect_text("The request succeeded")
 
@@ -128,6 +144,7 @@ def test_rekey_yields_shares_that_unseal_the_node(ui: Ui, rekeyed: Running, vaul
         ui.click("Continue")
         submit_shares(ui, "New key share", rekeyed.shares)
         ui.expect_text("The new key shares are in effect")
+        ui.check("rekey-done")
 
         api.write("sys/seal")
         assert [api.request("POST", "sys/unseal", {"key": key})["sealed"] for key in rekeyed.shares] == [True, False]

@@ -43,8 +43,8 @@ def root_risks(name: str, policies: Sequence[str]) -> list[insecure.Risk]:
 class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
     """The stored `token_*` parameters of an auth method's user or role. Durations are in seconds; 0 means unset."""
 
-    token_ttl: Annotated[int, Duration("Initial TTL of the issued tokens.")] = 0
-    token_max_ttl: Annotated[int, Duration("Maximum TTL of the issued tokens, including renewals.")] = 0
+    token_ttl: Annotated[int, Duration("Initial TTL of the issued tokens.", prominent=True)] = 0
+    token_max_ttl: Annotated[int, Duration("Maximum TTL of the issued tokens, including renewals.", prominent=True)] = 0
     token_explicit_max_ttl: Annotated[
         int, Duration("Hard limit on the lifetime of the issued tokens, including periodic ones.")
     ] = 0
@@ -52,7 +52,7 @@ class TokenParams(msgspec.Struct, frozen=True, kw_only=True):
         int, Duration("Issue periodic tokens: each renewal resets the TTL to this value, with no maximum TTL.")
     ] = 0
     token_policies: Annotated[
-        tuple[str, ...], Policies("Policies to attach to the issued tokens.", as_written=True)
+        tuple[str, ...], Policies("Policies to attach to the issued tokens.", as_written=True, prominent=True)
     ] = ()
     token_no_default_policy: Annotated[
         bool, Boolean("Do not attach the default policy to the issued tokens.", label="Omit the default policy")

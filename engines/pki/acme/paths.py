@@ -24,7 +24,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.forms import Networks
 from holdfast.core.plugin.names import PAGING
-from holdfast.core.plugin.presentation import EDITS_ONLY, Reference
+from holdfast.core.plugin.presentation import EDITS_ONLY, NO_FORM, Reference
 from holdfast.engines.pki import records
 from holdfast.engines.pki.acme import accounts, challenges, directory, management, nonces, orders, store
 from holdfast.engines.pki.acme import revoke_cert as revoking
@@ -160,6 +160,8 @@ def _path(
     null_clears: bool = False,
 ) -> PathSpec:
     captures = {name: text for name, text in _CAPTURES.items() if f"{{{name}}}" in pattern}
+    if public:
+        operations = {operation: replace(spec, presentation=NO_FORM) for operation, spec in operations.items()}
     return PathSpec(pattern, operations, help_, captures=captures, unauthenticated=public, null_clears=null_clears)
 
 

@@ -193,3 +193,48 @@ def test_capabilities_follow_vault_mode(node: Node) -> None:
     in_vault_mode = needed()
     node.write("sys/config/vault-mode", enabled=False)
     assert in_vault_mode == [["create or update"], ["update"], ["update"]]
+
+
+def test_labels_name_the_meaning(parameters: list[Parameter]) -> None:
+    assert {one.schema["title"] for one in parameters if one.name == "db_name"} == {"Connection"}
+    assert not [one for one in parameters if re.search(r"DNs|attr\b|pass\b|^What", one.schema["title"])]
+
+
+def test_destructive_operations_need_confirmation(paths: Json) -> None:
+    unconfirmed = [
+        f"{verb} {path} {item[verb]['summary']}"
+        for path, item in paths.items()
+        for verb in item.keys() & {"get", "post", "patch", "delete"}
+        if item[verb]["x-holdfast-writes"] and "x-holdfast-unconfirmed" in item[verb]
+    ]
+    assert "get /database/creds/{name} Create a dynamic user." in unconfirmed
+    destructive = r"(?i)\b(revoke|destroy|delete|rotate|trim|tidy|purge|reset|restore|replace|update|disable)\b"
+    assert not [one for one in unconfirmed if re.search(destructive, one)]
+
+
+def test_only_protocols_and_streams_lack_a_form(paths: Json) -> None:
+    without = {
+        re.sub(r"^/pki/.*acme/(?!mgmt|new-eab).*", "ACME", path)
+        for path, item in paths.items()
+        if any("x-holdfast-no-form" in item.get(verb, ()) for verb in ("get", "post"))
+    }
+    snapshots = {f"/sys/storage/raft/snapshot{suffix}" for suffix in ("", "-force", "-load")}
+    assert without == {"ACME", "/pki/ocsp", "/sys/monitor", *snapshots}
+
+
+@pytest.mark.parametrize("vault_mode", [False, True])
+def test_missing_objects_read_as_not_found(node: Node, paths: Json, vault_mode: bool) -> None:
+    """A form reads an object before it creates one, and stops at any other error."""
+    collections = [
+        parent
+        for path, item in paths.items()
+        if "x-holdfast-creates" in item.get("post", ()) and path.endswith("}")
+        if lists(paths.get(parent := path.rpartition("/")[0], {})) and "{" not in parent
+        if "/roletag-" not in parent  # its names are signed tags
+    ]
+    assert len(collections) > 40
+    node.write("sys/config/vault-mode", enabled=vault_mode)
+    responses = {path: node.http("GET", f"/v1{path}/missing")[:2] for path in collections}
+    node.write("sys/config/vault-mode", enabled=False)
+    for path, (status, body) in responses.items():
+        assert status == 404 or (status, body.get("data")) == (200, None), path

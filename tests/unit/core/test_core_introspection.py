@@ -32,7 +32,7 @@ async def test_full_openapi_document_is_valid_and_complete() -> None:
     once = {path: one for path, one in found["paths"].items() if not path.startswith("/team/web/")}
     OpenAPIV31SpecValidator(found | {"paths": once}).validate()
     path = found["paths"]["/team/web/data/{path}"]
-    assert set(path) == {"description", "parameters", "get", "post", "patch", "delete"}
+    assert set(path) == {"description", "x-holdfast-mount", "parameters", "get", "post", "patch", "delete"}
     assert path["post"]["x-holdfast-capabilities"] == ["create or update"]
     schema = path["post"]["requestBody"]["content"]["application/json"]["schema"]
     assert schema["properties"]["options"]["properties"]["cas"]["type"] == "integer"

@@ -62,6 +62,12 @@ export interface Options {
   /** A request with a signal loads a screen. Only other requests ask the user for an MFA code or for approval. */
   signal?: AbortSignal;
   timeoutMs?: number;
+  /** Return a response that is not a JSON object as a `FileBody`, instead of throwing. */
+  acceptsFile?: boolean;
+}
+
+export class FileBody {
+  constructor(readonly file: Blob) {}
 }
 
 /** A control group holds the request until it is approved. */
@@ -205,7 +211,9 @@ async function requestOnce<T>(method: string, path: string, options: Options): P
     if (options.token === undefined) lastFailure.set(error);
     throw error;
   }
-  const body = response.status === 204 ? {} : parseBody(await response.text());
+  const bytes = await response.arrayBuffer();
+  const body = response.status === 204 ? {} : parseBody(new TextDecoder().decode(bytes));
+  if (!body && options.acceptsFile) return new FileBody(new Blob([bytes])) as T;
   if (!body) throw new ApiError(502, "The response is not a JSON object. Check the proxy in front of the node.", path);
   return body as T;
 }

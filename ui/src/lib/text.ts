@@ -12,15 +12,6 @@ export function matchesFilter(filter: string, ...texts: string[]): boolean {
   return texts.some((text) => text.toLowerCase().includes(wanted));
 }
 
-const ACRONYMS =
-  /\b(?!cas\b)(acme|api|arn|aws|ca|cidr|cn|crl|csr|dn|dns|eab|gcp|hmac|http|iam|id|ip|jwks|jwt|ldap|ldif|mfa|ocsp|oid|oidc|otp|ou|pem|san|ssh|sts|tls|ttl|uri|url)(s?)\b/g;
-
-/** Return the label of a name that has no declared one, such as a response field: "ca_chain" becomes "CA chain". */
-export function humanize(name: string): string {
-  const words = name.replace(/[_/-]+/g, " ").replace(ACRONYMS, (_, word, plural) => word.toUpperCase() + plural);
-  return words.charAt(0).toUpperCase() + words.slice(1);
-}
-
 export function encodeBase64(text: string): string {
   return btoa(Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join(""));
 }

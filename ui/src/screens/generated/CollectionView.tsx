@@ -2,7 +2,7 @@
 import { ArrowLeft, Folder, Pencil, Plus, Trash2 } from "lucide";
 import { useState } from "preact/hooks";
 import { useAllows } from "../../api/access";
-import { api, hasStatus, isDenied } from "../../api/client";
+import { ApiError, api, hasStatus, isDenied } from "../../api/client";
 import { useCapabilities, useQuery } from "../../api/query";
 import { Link, type Query, setQuery, useLocation } from "../../app/router";
 import {
@@ -25,7 +25,7 @@ import {
 import { matchesFilter } from "../../lib/text";
 import {
   type Collection,
-  checkName,
+  checkNames,
   creationOf,
   type Endpoint,
   fillPath,
@@ -37,7 +37,6 @@ import {
 import { ObjectForm, readStored, requireAbsent, type Saved } from "./ObjectForm";
 import { OperationForm } from "./OperationForm";
 import { Result, StoredValues } from "./Response";
-import { flattenStored } from "./values";
 
 interface ViewProps {
   mount: string;
@@ -75,7 +74,7 @@ export function CollectionView(props: ViewProps) {
       )}
       {created && (
         <Dialog wide title="Created" onClose={() => setCreated(undefined)}>
-          <Result response={created} />
+          <Result response={created} fields={write?.response} />
         </Dialog>
       )}
     </>
@@ -172,7 +171,7 @@ function CreateItem(props: ViewProps & { operation: Operation; onCreated: (name:
         path={path}
         operation={{ ...props.operation, fields }}
         check={async () => {
-          checkName(item, name);
+          checkNames(item, [name]);
           await requireAbsent(path);
         }}
         onSaved={(response) => props.onCreated(name.trim(), response)}
@@ -204,8 +203,10 @@ function Item({
   const path = fillPath(mount, item, [name]);
   const stored = useQuery(
     async (signal) => {
-      checkName(item, name);
-      return flattenStored(await api.read(path, { signal }));
+      checkNames(item, [name]);
+      const data = await readStored(path, signal);
+      if (!data) throw new ApiError(404, `Nothing exists at ${path}.`, path);
+      return data;
     },
     [path, editing],
   );
@@ -256,7 +257,7 @@ function Item({
                 onCancel={() => open(name)}
               />
             ) : (
-              <StoredValues data={data} fields={item.write?.fields} />
+              <StoredValues data={data} fields={item.read?.response} />
             )
           }
         </Async>
@@ -359,7 +360,7 @@ export function Setting({ mount, endpoint }: { mount: string; endpoint: Endpoint
               onCancel={close}
             />
           ) : data ? (
-            <StoredValues data={data} fields={endpoint.write?.fields} />
+            <StoredValues data={data} fields={endpoint.read?.response} />
           ) : (
             <Empty
               title="Not configured"

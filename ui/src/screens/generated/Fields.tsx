@@ -8,9 +8,8 @@ import { ReferencePicker } from "./ReferencePicker";
 import { TextBlocks } from "./TextBlocks";
 import { blocksOf, type Edits, isEmptyValue, type Kind, kindOf, toText } from "./values";
 
-/** How many fields a form shows before "More options", besides common ones and those that are required or set. */
+/** How many fields a form shows before "More options", besides those that are prominent, required or set. */
 const PROMINENT_COUNT = 6;
-const PROMINENT_NAMES = /^(token_)?(policies|(default_|max_)?ttl)$|^allow(ed_domains|_subdomains)$/;
 
 const HINTS: Partial<Record<Kind, string>> = {
   lines: "One per line. A comma is part of the value.",
@@ -104,7 +103,8 @@ export function Fields({ fields, stored = {}, edits, onChange, keepsOmitted }: F
       !isEmptyValue(stored[name]) && stored[name] !== (schema.default ?? 0) && stored[name] !== false;
     const effective = fields.filter(({ schema }) => !schema["x-holdfast-no-effect"]);
     const chosen = effective.filter(
-      (field, index) => index < PROMINENT_COUNT || field.required || PROMINENT_NAMES.test(field.name) || isSet(field),
+      (field, index) =>
+        index < PROMINENT_COUNT || field.required || field.schema["x-holdfast-prominent"] || isSet(field),
     );
     return new Set((effective.length - chosen.length > 2 ? chosen : effective).map(({ name }) => name));
   });

@@ -14,7 +14,8 @@ export type Saved = Envelope<JsonObject | null>;
 /** Read an object. Returns null if it does not exist. */
 export async function readStored(path: string, signal?: AbortSignal): Promise<JsonObject | null> {
   try {
-    return flattenStored((await api.read(path, { signal })) ?? {});
+    const data = await api.read<JsonObject | null>(path, { signal });
+    return data ? flattenStored(data) : null; // like Vault, some paths return no data instead of status 404
   } catch (error) {
     if (isNotFound(error)) return null;
     throw error;
@@ -67,11 +68,14 @@ export function ObjectForm({ path, operation, check, submitLabel, onSaved, onCan
     if (stored && Object.keys(changed).length === 0) throw new Error("There are no changes to save.");
     await check?.();
     let unchanged: JsonObject = {};
-    if (replaces) {
+    const resent = partial
+      ? operation.resets
+      : fields.filter(({ schema }) => !schema.writeOnly).map(({ name }) => name);
+    if (stored && (replaces || resent.length > 0)) {
       // Read the object again, so that this write also keeps what somebody else changed during the edit.
       const current = await readStored(path);
       if (!current) throw new Error(`${path} was deleted while you were editing it.`);
-      unchanged = resentValues(fields, current);
+      unchanged = resentValues(resent, current);
     }
     const response = await save(path, { ...unchanged, ...changed });
     setEdits({});

@@ -1,11 +1,11 @@
 /** The form that sends one request. Nothing is sent before the user submits it. */
 import { useState } from "preact/hooks";
-import { api, errorOf, request, send } from "../../api/client";
+import { api, FileBody, request } from "../../api/client";
 import { Button, CodeBlock, ConfirmDialog, Form } from "../../components";
 import { download } from "../../lib/download";
-import { displayJson, isJsonObject, type JsonObject, parseJson } from "../../lib/json";
+import { displayJson, isJsonObject, type JsonObject } from "../../lib/json";
 import { Control, Fields } from "./Fields";
-import { type Endpoint, type Field, fillPath, isDestructive, type Operation } from "./model";
+import { checkNames, type Endpoint, type Field, fillPath, type Operation } from "./model";
 import type { Saved } from "./ObjectForm";
 import { Result } from "./Response";
 import { changedValues, type Edits } from "./values";
@@ -31,13 +31,11 @@ async function run(path: string, { verb, needsToken }: Operation, values: JsonOb
     Object.entries(values).map(([name, value]) => [name, Array.isArray(value) ? value.join(",") : displayJson(value)]),
   );
   if (verb === "list") return { response: { data: await api.list(path, { query }) } };
-  if (needsToken) return { response: await request(METHODS[verb], path, { query }) };
-  // Public paths also serve files, such as a CA certificate or a CRL.
-  const reply = await send(METHODS[verb], path, { query });
-  if (!reply.ok) throw await errorOf(reply, path);
-  const file = await reply.blob();
+  const response = await request<Saved | FileBody>(METHODS[verb], path, { query, acceptsFile: true });
+  if (!(response instanceof FileBody)) return { response };
+  const { file } = response;
+  if (needsToken) return { file }; // it may be secret
   const text = await file.text();
-  if (file.type.includes("json")) return { response: parseJson(text) as unknown as Saved };
   return { file, text: text.includes("\ufffd") ? undefined : text };
 }
 
@@ -58,7 +56,6 @@ export function OperationForm({ mount, endpoint, operation, fixed = [], submitLa
   const [confirming, setConfirming] = useState(false);
   const path = fillPath(mount, endpoint, captures);
   const fields = operation.freeForm ? [...operation.fields, OTHER_PARAMETERS] : operation.fields;
-  const destructive = isDestructive(mount, endpoint, operation);
 
   const execute = async () => {
     setOutcome(undefined);
@@ -66,14 +63,14 @@ export function OperationForm({ mount, endpoint, operation, fixed = [], submitLa
     setOutcome(await run(path, operation, { ...(isJsonObject(other_parameters) ? other_parameters : {}), ...values }));
     onDone?.();
   };
+  const submit = () => {
+    checkNames(endpoint, captures);
+    return operation.confirm ? setConfirming(true) : execute();
+  };
 
   return (
     <>
-      <Form
-        onSubmit={destructive ? () => setConfirming(true) : execute}
-        submitLabel={submitLabel ?? "Send request"}
-        danger={operation.verb === "delete"}
-      >
+      <Form onSubmit={submit} submitLabel={submitLabel ?? "Send request"} danger={operation.verb === "delete"}>
         <p class="request-line">
           <span class="badge">{METHODS[operation.verb]}</span> <code>{path}</code>
         </p>
@@ -100,13 +97,13 @@ export function OperationForm({ mount, endpoint, operation, fixed = [], submitLa
         >
           <p>{operation.summary}</p>
           <p>
-            The request to <code>{path}</code> changes or removes stored data, and may not be reversible.
+            The request to <code>{path}</code> may change or remove stored data, and may not be reversible.
           </p>
         </ConfirmDialog>
       )}
       {outcome &&
         ("response" in outcome ? (
-          <Result response={withEnvelope(outcome.response)} formats={operation.responseFormats} />
+          <Result response={withEnvelope(outcome.response)} fields={operation.response} />
         ) : (
           <section class="stack" aria-label="Result">
             {outcome.text && <CodeBlock text={outcome.text} label="response" />}

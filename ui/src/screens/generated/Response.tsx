@@ -1,29 +1,50 @@
-/** Shows the data of any API response, with sensitive values masked. */
+/** Shows the data of any API response, and masks every field that is not declared as public. */
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import type { Envelope } from "../../api/client";
 import { Link } from "../../app/router";
 import { Alert, Checkbox, CodeBlock, CopyButton, Details, MaskedValue, PolicyLinks, Time } from "../../components";
 import { formatDuration } from "../../lib/format";
-import { displayJson, isJsonObject, type Json, type JsonObject } from "../../lib/json";
-import { humanize } from "../../lib/text";
-import type { Field, Format } from "./model";
-import { formatExactDuration, isEmptyValue, kindOf } from "./values";
+import { displayJson, type Json, type JsonObject } from "../../lib/json";
+import type { ResponseFields, Schema } from "./model";
+import { formatExactDuration, isEmptyValue } from "./values";
 
-/** The names in the result of an operation that are known to be safe to show. All other text is masked. */
-const PUBLIC_NAMES =
-  /^(username|name|type|certificate|issuing_ca|ca_chain|csr|crl|public_key|signed_key|serial_number|ciphertext|signature|role_id|policies|last_vault_rotation|rotation_period|service_account_(name|namespace|email))$|_(accessor|type|policies|time|ttl|name)$|^accessor$|^(issuer|key|entity)_id$/;
+type Item = [label: string, value: ComponentChildren];
 
-const SENSITIVE_NAMES = /(secret|password|passphrase|token|credentials|(private|secret|api)_key)$/;
+const POLICY = { noun: "policy", path: "/sys/policies/acl" };
 
-function renderValue(name: string, value: Json, field?: Field): ComponentChildren {
+const unmasked = (title: string, schema?: Schema): Schema => ({ title, "x-holdfast-public": true, ...schema });
+
+/** The `auth` part of a response is the same for all engines. */
+const AUTH_FIELDS: ResponseFields = new Map([
+  ["client_token", { title: "Client token" }],
+  ["accessor", unmasked("Accessor")],
+  ["policies", unmasked("Policies", { "x-holdfast-reference": POLICY })],
+  ["token_policies", unmasked("Token policies", { "x-holdfast-reference": POLICY })],
+  ["identity_policies", unmasked("Identity policies", { "x-holdfast-reference": POLICY })],
+  ["lease_duration", unmasked("TTL", { "x-holdfast-format": "duration" })],
+  ["renewable", unmasked("Renewable")],
+  ["num_uses", unmasked("Number of uses")],
+  ["token_type", unmasked("Token type")],
+  ["orphan", unmasked("Orphan")],
+  ["entity_id", unmasked("Entity ID")],
+  ["metadata", unmasked("Metadata")],
+  ["mfa_requirement", { title: "MFA requirement" }],
+]);
+
+/** Only one line of plain text is returned as a string. */
+function renderValue(label: string, value: Json, schema: Schema = {}): ComponentChildren {
+  const { "x-holdfast-format": format, "x-holdfast-reference": reference } = schema;
   if (isEmptyValue(value)) return null;
-  if (typeof value === "boolean") return value ? "Yes" : "No";
-  if (typeof value === "number" && field && kindOf(field) === "duration") return formatExactDuration(value);
-  if (field && ["time", "unix-time"].includes(kindOf(field, value)))
-    return <Time absolute value={value as string | number} />;
+  if (typeof value === "boolean") return <span>{value ? "Yes" : "No"}</span>;
+  // A certificate or CSR in the format pem_bundle includes its key.
+  if (!schema["x-holdfast-public"] || displayJson(value).includes("PRIVATE KEY-----")) {
+    return <MaskedValue value={displayJson(value)} label={label} />;
+  }
+  if (format === "time" || format === "unix-time") return <Time absolute value={value as string | number} />;
+  if (typeof value === "number") return <span>{format === "duration" ? formatExactDuration(value) : value}</span>;
   const strings = Array.isArray(value) && value.every((item) => typeof item === "string") ? value : undefined;
-  if (strings && /^(token_|identity_)?policies$/.test(name)) return <PolicyLinks names={strings} />;
+  if (strings && reference?.path === POLICY.path && !reference.globs) return <PolicyLinks names={strings} />;
   const text = strings ? strings.join("\n") : displayJson(value);
   if (strings?.every((item) => item.length < 60)) {
     return (
@@ -36,30 +57,29 @@ function renderValue(name: string, value: Json, field?: Field): ComponentChildre
       </span>
     );
   }
-  return text.includes("\n") ? <CodeBlock text={text} label={field?.label ?? humanize(name)} /> : text;
+  return text.includes("\n") ? <CodeBlock text={text} label={label} /> : text;
 }
 
-/** Stored configuration. The server omits most sensitive values; others, such as an OIDC client secret, are masked. */
-export function StoredValues({ data, fields = [] }: { data: JsonObject; fields?: Field[] }) {
+/** Undeclared fields come last, under their API names. */
+function itemsOf(data: JsonObject, fields: ResponseFields = new Map()): Item[] {
+  const values = new Map(Object.entries(data));
+  return [...new Set([...fields.keys(), ...values.keys()])]
+    .filter((name) => values.has(name))
+    .map((name) => {
+      const label = fields.get(name)?.title ?? name;
+      return [label, renderValue(label, values.get(name) ?? null, fields.get(name))];
+    });
+}
+
+const hasValue = ([, value]: Item) => value !== null;
+
+export function StoredValues({ data, fields }: { data: JsonObject; fields?: ResponseFields }) {
   const [showEmpty, setShowEmpty] = useState(false);
-  const entries = Object.entries(data);
-  const emptyCount = entries.filter(([, value]) => isEmptyValue(value)).length;
+  const items = itemsOf(data, fields);
+  const emptyCount = items.length - items.filter(hasValue).length;
   return (
     <>
-      <Details
-        items={entries
-          .filter(([, value]) => showEmpty || !isEmptyValue(value))
-          .map(([name, value]) => {
-            const field = fields.find((one) => one.name === name);
-            const sensitive = field?.schema.writeOnly || (typeof value === "string" && SENSITIVE_NAMES.test(name));
-            const masked = sensitive && !isEmptyValue(value);
-            const label = field?.label ?? humanize(name);
-            return [
-              label,
-              masked ? <MaskedValue value={displayJson(value)} label={label} /> : renderValue(name, value, field),
-            ];
-          })}
-      />
+      <Details items={showEmpty ? items : items.filter(hasValue)} />
       {emptyCount > 0 && (
         <Checkbox label={`Show empty values (${emptyCount})`} value={showEmpty} onChange={setShowEmpty} />
       )}
@@ -67,43 +87,28 @@ export function StoredValues({ data, fields = [] }: { data: JsonObject; fields?:
   );
 }
 
-function resultItems(data: JsonObject, formats: Record<string, Format> = {}): [string, ComponentChildren][] {
-  return Object.entries(data)
-    .filter(([, value]) => !isEmptyValue(value))
-    .map(([name, value]) => {
-      const scalar = typeof value === "boolean" || (typeof value === "number" && /version|uses|expir/.test(name));
-      const isListing = name === "keys" && !("keys_base64" in data); // otherwise these are key shares
-      const plain =
-        scalar ||
-        ((PUBLIC_NAMES.test(name) || isListing) && !isJsonObject(value) && !/PRIVATE KEY/.test(String(value)));
-      const label = humanize(name);
-      if (typeof value === "number" && formats[name] === "unix-time")
-        return [label, <Time key={name} absolute value={value} />];
-      if (typeof value === "number" && /ttl|duration/.test(name)) return [label, formatDuration(value)];
-      if (!plain) return [label, <MaskedValue key={name} value={displayJson(value)} label={label} />];
-      if (typeof value !== "string" || value.includes("\n")) return [label, renderValue(name, value)];
-      return [
-        label,
-        <span key={name} class="with-button">
-          <code>{value}</code>
-          <CopyButton value={value} label={label} />
-        </span>,
-      ];
-    });
+function withCopyButton([label, value]: Item): Item {
+  if (typeof value !== "string") return [label, value];
+  return [
+    label,
+    <span key={label} class="with-button">
+      <code>{value}</code>
+      <CopyButton value={value} label={label} />
+    </span>,
+  ];
 }
 
 const scrollIntoView = (element: HTMLElement | null) => element?.scrollIntoView({ block: "nearest" });
 
 /** The result of an operation, which may contain credentials. */
-export function Result({
-  response,
-  formats,
-}: {
-  response: Envelope<JsonObject | null>;
-  formats?: Record<string, Format>;
-}) {
+export function Result({ response, fields }: { response: Envelope<JsonObject | null>; fields?: ResponseFields }) {
   const { data, auth, warnings, lease_id, lease_duration = 0 } = response;
-  const items = [...resultItems(auth ?? {}), ...resultItems(data ?? {}, formats)];
+  const items = [...itemsOf(auth ?? {}, AUTH_FIELDS), ...itemsOf(data ?? {}, fields)]
+    .filter(hasValue)
+    .map(withCopyButton);
+  if (Object.keys(data ?? {}).filter((name) => !fields?.has(name)).length > 1) {
+    items.unshift(["All fields", <MaskedValue key="all" value={displayJson(data)} label="all fields" />]);
+  }
   if (lease_id) {
     items.push(
       [

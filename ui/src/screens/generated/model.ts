@@ -3,7 +3,7 @@ import type { Needs } from "../../api/access";
 import { api } from "../../api/client";
 import { type Capability, type QueryState, useQuery } from "../../api/query";
 import type { Json } from "../../lib/json";
-import { humanize } from "../../lib/text";
+import { ANY_PATH, adaptPluginPath } from "./plugins";
 import type { Reference } from "./references";
 
 export type Format = "names" | "lines" | "multiline" | "sql" | "duration" | "time" | "unix-time";
@@ -27,6 +27,8 @@ export interface Schema {
   "x-holdfast-initial"?: Json;
   "x-holdfast-required-to-create"?: boolean;
   "x-holdfast-no-effect"?: boolean;
+  "x-holdfast-prominent"?: boolean;
+  "x-holdfast-public"?: boolean;
 }
 
 interface Parameter {
@@ -37,7 +39,7 @@ interface Parameter {
   schema: Schema;
 }
 
-interface DocumentedOperation {
+export interface DocumentedOperation {
   summary: string;
   security?: unknown[];
   parameters?: Parameter[];
@@ -48,14 +50,29 @@ interface DocumentedOperation {
   "x-holdfast-edits"?: boolean;
   "x-holdfast-id-field"?: string;
   "x-holdfast-primary"?: boolean;
-  "x-holdfast-response-formats"?: Record<string, Format>;
+  "x-holdfast-unconfirmed"?: boolean;
+  "x-holdfast-no-form"?: boolean;
+  "x-holdfast-resets"?: string[];
   "x-holdfast-writes"?: boolean;
   "x-holdfast-partial-update"?: boolean;
 }
 
-type DocumentedPath = { description: string; "x-holdfast-label"?: string; parameters?: Parameter[] } & Partial<
-  Record<"get" | "post" | "patch" | "delete", DocumentedOperation>
->;
+export interface DocumentedPath extends Partial<Record<"get" | "post" | "patch" | "delete", DocumentedOperation>> {
+  description: string;
+  parameters?: Parameter[];
+  "x-holdfast-label"?: string;
+  "x-holdfast-listing"?: Endpoint["listing"];
+  "x-holdfast-mount"?: string;
+}
+
+interface ApiDocument {
+  paths: Record<string, DocumentedPath>;
+  components?: { schemas?: Record<string, Schema> };
+  "x-holdfast-response-fields"?: Record<string, Record<string, Schema>>;
+}
+
+/** The declared fields of a response, in display order. */
+export type ResponseFields = Map<string, Schema>;
 
 export interface Field {
   name: string;
@@ -76,6 +93,8 @@ export interface Operation {
   freeForm: boolean;
   /** Whether omitted parameters keep their stored values. */
   partial: boolean;
+  /** The exceptions to `partial`. */
+  resets: string[];
   /** Also true for a read that creates something, such as credentials. */
   writes: boolean;
   needsToken: boolean;
@@ -85,7 +104,10 @@ export interface Operation {
   /** For a write that generates the ID of a new item: the response field that has it. */
   idField?: string;
   primary: boolean;
-  responseFormats: Record<string, Format>;
+  /** Whether to ask before sending it. */
+  confirm: boolean;
+  hasForm: boolean;
+  response: ResponseFields;
 }
 
 export type Endpoint = {
@@ -94,6 +116,7 @@ export type Endpoint = {
   label: string;
   description: string;
   captures: Field[];
+  listing?: "main" | "hidden";
 } & Partial<Record<Verb, Operation>>;
 
 /** Named objects that can be listed and read. */
@@ -104,10 +127,7 @@ export interface Collection {
 
 const VERBS: Verb[] = ["read", "list", "write", "patch", "delete"];
 
-/** Paths that only a protocol's own clients can use. */
-const PROTOCOL_PATHS = /(^|\/)(acme|ocsp|oidc|login)(\/|$)/;
-
-const DESTRUCTIVE = /revoke|destroy|delete|rotate|trim|tidy|reset|merge|restore|replace|import|check-in|disable/;
+const LIST_KEYS: Schema = { title: "Keys", "x-holdfast-public": true };
 
 function toField(mount: string, name: string, schema: Schema, required = false): Field {
   const declared = schema["x-holdfast-reference"];
@@ -115,7 +135,7 @@ function toField(mount: string, name: string, schema: Schema, required = false):
     ...declared,
     path: declared.path.startsWith("/") ? declared.path.slice(1) : `${mount}/${declared.path}`,
   };
-  return { name, label: schema.title ?? humanize(name), schema, required, reference };
+  return { name, label: schema.title ?? name, schema, required, reference };
 }
 
 function parameterField(mount: string, { name, required, description, deprecated, schema }: Parameter): Field {
@@ -151,7 +171,20 @@ export function needsTo(capability: "create" | "update", { needs }: Operation): 
   return needs.map((anyOf) => (anyOf.includes(capability) ? [capability] : anyOf));
 }
 
-function toOperation(mount: string, verb: Verb, documented: DocumentedOperation): Operation {
+/** A stored object returns its parameters. If the engine declares the same name, both must agree that it is public. */
+function responseFieldsOf({ post }: DocumentedPath, ofEngine: Record<string, Schema>): ResponseFields {
+  const declared = new Map(Object.entries(ofEngine));
+  if (!post?.["x-holdfast-creates"] && !post?.["x-holdfast-edits"]) return declared;
+  const { properties = {} } = post.requestBody?.content["application/json"].schema ?? {};
+  const parameters = Object.entries(properties).map(([name, schema]): [string, Schema] => {
+    const isPublic = !schema.writeOnly && (!declared.has(name) || declared.get(name)?.["x-holdfast-public"]);
+    return [name, { ...schema, "x-holdfast-public": isPublic }];
+  });
+  return new Map([...parameters, ...[...declared].filter(([name]) => !Object.hasOwn(properties, name))]);
+}
+
+function toOperation(mount: string, verb: Verb, documented: DocumentedOperation, response: ResponseFields): Operation {
+  const writes = documented["x-holdfast-writes"] ?? true;
   const body = documented.requestBody?.content["application/json"].schema;
   const query = (documented.parameters ?? []).filter(({ name }) => name !== "list");
   const fields = [...query.map((parameter) => parameterField(mount, parameter)), ...fieldsOf(mount, body)];
@@ -162,33 +195,42 @@ function toOperation(mount: string, verb: Verb, documented: DocumentedOperation)
     fields: fields.filter(({ schema }) => !schema.deprecated),
     freeForm: body?.additionalProperties === true,
     partial: documented["x-holdfast-partial-update"] ?? false,
-    writes: documented["x-holdfast-writes"] ?? true,
+    resets: documented["x-holdfast-resets"] ?? [],
+    writes,
     needsToken: documented.security?.length !== 0,
     needs: needsOf(verb, documented["x-holdfast-capabilities"] ?? []),
     creates: documented["x-holdfast-creates"] ?? false,
     edits: documented["x-holdfast-edits"] ?? false,
     idField: documented["x-holdfast-id-field"],
     primary: documented["x-holdfast-primary"] ?? false,
-    responseFormats: documented["x-holdfast-response-formats"] ?? {},
+    confirm: writes && !documented["x-holdfast-unconfirmed"],
+    hasForm: !documented["x-holdfast-no-form"],
+    response: verb === "list" ? new Map(response).set("keys", LIST_KEYS) : response,
   };
 }
 
 function toEndpoint(
   mount: string,
   template: string,
-  { description, parameters = [], get, post, ...other }: DocumentedPath,
+  path: DocumentedPath,
+  ofEngine: Record<string, Schema> = {},
 ): Endpoint {
+  const { description, parameters = [], get } = path;
   const list = get?.parameters?.find(({ name }) => name === "list");
+  const response = responseFieldsOf(path, ofEngine);
+  const convert = (verb: Verb, documented?: DocumentedOperation) =>
+    documented && toOperation(mount, verb, documented, response);
   return {
     template,
     description,
-    label: other["x-holdfast-label"] ?? humanize(template),
+    label: path["x-holdfast-label"] ?? template,
+    listing: path["x-holdfast-listing"],
     captures: parameters.map((parameter) => parameterField(mount, parameter)),
-    read: get && !list?.required ? toOperation(mount, "read", get) : undefined,
-    list: get && list ? toOperation(mount, "list", get) : undefined,
-    write: post && toOperation(mount, "write", post),
-    patch: other.patch && toOperation(mount, "patch", other.patch),
-    delete: other.delete && toOperation(mount, "delete", other.delete),
+    read: list?.required ? undefined : convert("read", get),
+    list: list && convert("list", get),
+    write: convert("write", path.post),
+    patch: convert("patch", path.patch),
+    delete: convert("delete", path.delete),
   };
 }
 
@@ -196,20 +238,30 @@ function toEndpoint(
 export function useEndpoints(mount: string): QueryState<Endpoint[]> {
   return useQuery(
     async (signal) => {
-      const { paths } = await api.read<{ paths: Record<string, DocumentedPath> }>("sys/internal/specs/openapi", {
+      const {
+        paths,
+        components,
+        "x-holdfast-response-fields": responses,
+      } = await api.read<ApiDocument>("sys/internal/specs/openapi", {
         query: { mount },
         signal,
       });
-      return Object.entries(paths).map(([path, item]) => toEndpoint(mount, path.slice(mount.length + 2), item));
+      if (Object.keys(paths).length === 0) return [toEndpoint(mount, "{path}", adaptPluginPath(ANY_PATH))];
+      return Object.entries(paths).map(([path, item]) =>
+        toEndpoint(
+          mount,
+          path.slice(mount.length + 2),
+          adaptPluginPath(item, components?.schemas),
+          responses?.[item["x-holdfast-mount"] ?? ""],
+        ),
+      );
     },
     [mount],
   );
 }
 
 export function operationsOf(endpoint: Endpoint): Operation[] {
-  return VERBS.flatMap((verb) => endpoint[verb] ?? []).filter(
-    ({ needsToken }) => needsToken || !PROTOCOL_PATHS.test(endpoint.template),
-  );
+  return VERBS.flatMap((verb) => endpoint[verb] ?? []).filter(({ hasForm }) => hasForm);
 }
 
 /** Return whether an endpoint is stored configuration, which a screen may read without being asked. */
@@ -229,11 +281,11 @@ export function collectionsOf(endpoints: Endpoint[]): Collection[] {
   });
 }
 
-/** Select by name too: `auth/token/lookup` can also be read and written, and returns the token. */
+/** Return the stored objects that a mount has only one of. */
 export function settingsOf(endpoints: Endpoint[]): Endpoint[] {
-  return endpoints.filter(
-    (endpoint) => /^config(\/[^{]+)?$|^oidc\/config$/.test(endpoint.template) && endpoint.write && isStored(endpoint),
-  );
+  return endpoints
+    .filter(isStored)
+    .filter(({ captures, list, write }) => !captures.length && !list && (write?.creates || write?.edits));
 }
 
 /** Return the endpoints that act on one item of a collection. Their first capture is the item's name. */
@@ -257,23 +309,16 @@ export function creationOf({ list, item }: Collection): Operation | undefined {
   return item.write?.creates ? item.write : undefined;
 }
 
-/** Return whether to ask before an operation: it deletes, revokes or may overwrite something, or acts on the cluster. */
-export function isDestructive(
-  mount: string,
-  { template }: Endpoint,
-  { verb, writes, creates, edits }: Operation,
-): boolean {
-  const overwrites = creates || edits || verb === "patch";
-  return verb === "delete" || overwrites || (writes && (mount === "sys" || DESTRUCTIVE.test(template)));
-}
-
 /**
- * Throw if a name would address another endpoint than its collection's item.
+ * Throw if the values of an endpoint's captures would address another endpoint.
  * A link to the item "web/key" must not make the page read `roleset/web/key`, which creates a key.
  */
-export function checkName({ captures }: Endpoint, name: string): void {
-  if (name.includes("/") && !captures[0]?.schema["x-holdfast-allows-slashes"]) {
-    throw new Error('A name here cannot contain "/".');
+export function checkNames({ captures }: Endpoint, names: string[]): void {
+  for (const [index, name] of names.entries()) {
+    if (!name.trim()) throw new Error("A name cannot be blank.");
+    if (name.includes("/") && !captures[index]?.schema["x-holdfast-allows-slashes"]) {
+      throw new Error('A name here cannot contain "/".');
+    }
   }
 }
 

@@ -99,14 +99,9 @@ export function changedValues(fields: Field[], edits: Edits, stored: JsonObject 
   return changed;
 }
 
-/** Return the stored values that a write accepts, so that a write which replaces the object keeps them. */
-export function resentValues(fields: Field[], stored: JsonObject): JsonObject {
-  return Object.fromEntries(
-    fields.flatMap(({ name, schema }) => {
-      const value = stored[name];
-      return value === undefined || value === null || schema.writeOnly ? [] : [[name, value]];
-    }),
-  );
+/** Return the stored values of the parameters that a write would otherwise reset. */
+export function resentValues(names: string[], stored: JsonObject): JsonObject {
+  return Object.fromEntries(Object.entries(stored).filter(([name, value]) => names.includes(name) && value !== null));
 }
 
 /** Flatten `connection_details`: a database connection returns there what a write takes at the top level. */

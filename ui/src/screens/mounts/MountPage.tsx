@@ -31,16 +31,7 @@ import { Operations } from "../generated/Operations";
 import { StoredValues } from "../generated/Response";
 import { isBuiltIn, KINDS, type Mount, type MountKind, useMounts } from "./mounts";
 
-/** The collections that a mount's page lists first, in this order. */
-const MAIN_COLLECTIONS = ["roles", "role", "roleset", "users", "certs", "issuers", "keys"];
-
-function rankOf({ list }: Collection): number {
-  const index = MAIN_COLLECTIONS.indexOf(list.template);
-  return index < 0 ? MAIN_COLLECTIONS.length : index;
-}
-
-/** Vault's older names for other collections, and the collections that the Identity screen shows. */
-const HIDDEN_COLLECTIONS = /whitelist|blacklist|^((entity|group)(-alias)?|alias|persona)\/(id|name)$/;
+const rankOf = ({ list }: Collection) => (list.listing === "main" ? 0 : 1);
 
 export function MountPage({ kind, name }: { kind: MountKind; name: string }) {
   const { title, screen, prefix, noun } = KINDS[kind];
@@ -99,7 +90,7 @@ function MountViews({ kind, mount, onTuned }: { kind: MountKind; mount: Mount; o
       {(endpoints) => {
         const storesSecrets = /^(kv|(ns_)?cubbyhole)$/.test(mount.type); // reading one must be a deliberate act
         const collections = (storesSecrets || path === "sys" ? [] : collectionsOf(endpoints))
-          .filter(({ list }) => !HIDDEN_COLLECTIONS.test(list.template))
+          .filter(({ list }) => list.listing !== "hidden")
           .sort((a, b) => rankOf(a) - rankOf(b));
         const settings = path === "sys" ? [] : settingsOf(endpoints);
         const views = [
@@ -211,7 +202,7 @@ function Tuning({ kind, mount, onTuned }: { kind: MountKind; mount: Mount; onTun
                 onSaved={saved}
               />
             ) : (
-              <StoredValues data={stored} fields={fields} />
+              <StoredValues data={stored} fields={write?.response} />
             )
           }
         </Async>

@@ -2,6 +2,7 @@ import { HardDrive, Plus } from "lucide";
 import { useState } from "preact/hooks";
 import { api, request } from "../../api/client";
 import { useQuery } from "../../api/query";
+import { currentNamespace } from "../../app/router";
 import {
   Allowed,
   AllowedUnder,
@@ -35,6 +36,19 @@ interface Device {
 }
 
 export function AuditDevices() {
+  if (!currentNamespace()) return <DeviceList />;
+  return (
+    <Page title="Audit devices">
+      <Card>
+        <Empty icon={HardDrive} title="Audit devices belong to the root namespace">
+          They also record this namespace's requests. Switch to the root namespace to manage them.
+        </Empty>
+      </Card>
+    </Page>
+  );
+}
+
+function DeviceList() {
   const devices = useQuery(
     async (signal) => Object.values(await api.read<Record<string, Device>>(AUDIT, { signal })),
     [],

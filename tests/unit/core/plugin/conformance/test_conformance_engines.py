@@ -6,6 +6,7 @@ import dataclasses
 from collections.abc import Callable
 from typing import Any
 
+import msgspec
 import pytest
 from support import core_samples, samples
 from support.aws_samples import AWS
@@ -22,7 +23,7 @@ from support.transform_samples import TRANSFORM
 from support.transit_samples import TRANSIT
 
 from holdfast.core.mounts.openapi import Mounted, document
-from holdfast.core.plugin import Operation
+from holdfast.core.plugin import Engine, Operation
 from holdfast.core.plugin.conformance import Conformance, Sample
 from holdfast.core.plugin.conformance.memory import MemoryView
 from holdfast.core.plugin.conformance.trial import LATER, Trial
@@ -90,23 +91,52 @@ _WITHOUT_FORMS = {
 }
 
 
-async def _save_unchanged(trial: Trial, view: MemoryView, path: str) -> list[dict[str, Any]]:
-    """Save an object as the web UI's generated form does, and return it before and after, without its timestamps."""
-    engine = trial.factory()
+def _other_value(schema: dict[str, Any], stored: Any) -> Any:
+    """Return a value of a parameter that differs from the stored one, and is often valid."""
+    if "enum" in schema:
+        return next((choice for choice in schema["enum"] if choice and choice != stored), None)
+    if isinstance(stored, bool):
+        return not stored
+    return 7 if isinstance(stored, int) or "integer" in schema.get("type", ()) else "sample"
+
+
+async def _check_saves(trial: Trial, engine: Engine, view: MemoryView, path: str, *, vault_mode: bool) -> bool:
+    """Save an object unchanged as the web UI's form does, and again after giving each parameter another value.
+
+    Returns whether the first save is accepted.
+    """
     spec, update, _ = trial.match(engine, Sample("update", path))
-    paths = document([Mounted("mount/", engine.type, [spec])], version="")["paths"]
-    is_partial = next(item["post"] for item in paths.values() if "post" in item)["x-holdfast-partial-update"]
-    resent = () if is_partial else [name for name, one in update.fields.items() if not (one.deprecated or one.secret)]
+    paths = document([Mounted("mount/", engine.type, [spec], vault_mode=vault_mode)], version="")["paths"]
+    write = next(item["post"] for item in paths.values() if "post" in item)
+    shown = {name: one for name, one in update.fields.items() if not (one.deprecated or one.secret)}
+    is_partial = write["x-holdfast-partial-update"]
+    resent = write.get("x-holdfast-resets", ()) if is_partial else shown
+    browser = dataclasses.replace(
+        trial, context=lambda ctx: msgspec.structs.replace(trial.context(ctx), vault_mode=vault_mode, vault_api=True)
+    )
 
-    async def send(operation: str, data: dict[str, Any]) -> dict[str, Any]:
-        return (await trial.evaluate(engine, Sample(operation, path, data), view, 0, LATER)).data or {}
+    async def send(storage: MemoryView, operation: str, data: dict[str, Any]) -> dict[str, Any]:
+        result = (await browser.evaluate(engine, Sample(operation, path, data), storage, 0, LATER)).data or {}
+        storage.commit()
+        return {name: one for name, one in result.items() if not name.endswith(("_time", "updated", "modify_index"))}
 
-    before = await send("read", {})
-    await send("update", {name: before[name] for name in resent if before.get(name) is not None})
-    return [
-        {name: value for name, value in stored.items() if not name.endswith(("_time", "updated", "modify_index"))}
-        for stored in (before, await send("read", {}))
-    ]
+    async def save(storage: MemoryView) -> dict[str, Any]:
+        before = await send(storage, "read", {})
+        await send(storage, "update", {name: before[name] for name in resent if before.get(name) is not None})
+        assert await send(storage, "read", {}) == before, (path, vault_mode)
+        return before
+
+    try:
+        stored = await save(view.copy())
+    except HoldfastError:
+        return False
+    for name, one in shown.items():
+        if is_partial and (one.hints is None or one.hints.has_effect):
+            changed = view.copy()
+            with contextlib.suppress(HoldfastError):  # the value is invalid
+                await send(changed, "update", {name: _other_value(one.schema(), stored.get(name))})
+                await save(changed)
+    return True
 
 
 @pytest.mark.parametrize("name", sorted(KITS.keys() - _WITHOUT_FORMS))
@@ -115,14 +145,15 @@ def test_saving_an_unchanged_generated_form_changes_no_value(name: str) -> None:
     trial = KITS[name]._trial
     engine, saved = trial.factory(), 0
     for count, sample in enumerate(trial.samples, 1):
-        if sample.refused or sample.operation not in ("create", "update"):
+        if sample.rejected or sample.operation not in ("create", "update"):
             continue
         read = trial.match(engine, sample)[0].operations.get(Operation.READ)
         if read is None or read.writes:
             continue
         view = dataclasses.replace(trial, samples=trial.samples[:count]).run().view
-        with contextlib.suppress(HoldfastError):  # the user sees a rejection; only a silent change is a fault
-            before, after = asyncio.run(_save_unchanged(trial, view, sample.path))
-            assert after == before, sample.path
-            saved += 1
+        default, in_vault_mode = (
+            asyncio.run(_check_saves(trial, engine, view, sample.path, vault_mode=mode)) for mode in (False, True)
+        )
+        assert in_vault_mode == default, sample.path
+        saved += default
     assert saved
