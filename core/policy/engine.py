@@ -170,7 +170,7 @@ class _Policies:
         if not rules:
             return Response(warnings=("the policy has no rules, so it allows nothing",))
         unused = [f"{word} has no effect in Holdfast" for word in ignored if word != "comment"]
-        if not ctx.like_vault:  # Vault returns 204, and a warning makes it 200
+        if not ctx.vault_api:  # Vault's clients expect 204, and a warning makes it 200
             find = partial(find_kv_path, await mount_table_in(view))
             unused += islice(short_kv_paths(rules, accessors, find), _PROBLEMS_MAX)
         return Response(warnings=(*unmatchable, *islice(weak_restrictions(rules), _PROBLEMS_MAX), *unused))
