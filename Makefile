@@ -71,7 +71,7 @@ test: dev ## run the tests of check and the cluster tests; skips tests that need
 define beside_simulations
 nice -n 19 $(SIMULATE) $(1) > $(VENV)/.simulations 2>&1 & simulations=$$!; \
 $(PYTEST) -n 5 --dist loadfile --no-loadscope-reorder $(2) \
-  tests/installation tests/simulation tests/integration tests/e2e tests/fuzz tests/property tests/unit; status=$$?; \
+  tests/installation tests/ui tests/simulation tests/integration tests/e2e tests/fuzz tests/property tests/unit; status=$$?; \
 wait $$simulations || status=1; grep -v ' left$$' $(VENV)/.simulations; exit $$status
 endef
 

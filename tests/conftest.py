@@ -65,6 +65,7 @@ def pytest_collection() -> Iterator[object]:
         return (yield)
     finally:
         gc.freeze()
+        gc.set_threshold(50_000)  # with the default, collections take a sixth of the unit tests' CPU time
         gc.enable()
 
 

@@ -191,9 +191,10 @@ def with_effects(paths: Iterable[PathSpec], effects: Iterable[Effect]) -> tuple[
         for operation, spec in path.operations.items():
             route = route_name(operation, path.pattern)
             missing.discard(route)
-            copy = dataclasses.replace(spec, effects=(*spec.effects, *by_route.get(route, ())))
-            operations[operation] = copies.setdefault((id(spec), route), copy)
-        declared.append(dataclasses.replace(path, operations=operations))
+            if route in by_route and (id(spec), route) not in copies:
+                copies[id(spec), route] = dataclasses.replace(spec, effects=(*spec.effects, *by_route[route]))
+            operations[operation] = copies.get((id(spec), route), spec)
+        declared.append(dataclasses.replace(path, operations=operations) if copies else path)
     if missing:
         raise ValueError(f"effects name routes that the engine does not have: {', '.join(sorted(missing))}")
     return tuple(declared)

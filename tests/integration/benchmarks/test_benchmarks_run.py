@@ -107,6 +107,7 @@ def test_a_replay_is_measured_and_decides_every_request_as_logged() -> None:
     assert all(result[name] > 0 for name in ("seconds", "command_cpu_s", "command_peak_mib", "node_cpu_s"))
 
 
+@pytest.mark.exhaustive
 def test_reads_are_measured_during_login_storm() -> None:
     few = ["--rounds=1", "--seconds=1", "--warm-up=0.1", "--nodes=1"]
     table = bench("run", "calm", "login-storm", *few)
@@ -127,6 +128,7 @@ def test_vault_baseline_is_started_and_measured(tmp_path: Path) -> None:
         assert int(row["failed"]) == 0
 
 
+@pytest.mark.exhaustive
 def test_every_default_fleet_workload_runs_on_its_servers(tmp_path: Path) -> None:
     page, saved = tmp_path / "RESULTS.md", tmp_path / "fleet.json"
     page.write_text("# Results\n\n## Fleet\n\noutdated\n\n## Targets\n\nunchanged\n")

@@ -178,6 +178,7 @@ def enclosed(script: str, folder: Path) -> None:
     assert done.stdout.strip() == "done", done.stderr[-3000:]
 
 
+@pytest.mark.exhaustive
 def test_dns_fault_makes_node_unreachable(tmp_path: Path) -> None:
     before = Path("/etc/hosts").read_bytes()
     enclosed(LYING_NAMES, tmp_path)

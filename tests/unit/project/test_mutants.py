@@ -2,6 +2,7 @@
 
 import ast
 import re
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -11,12 +12,17 @@ from mutants.mutant import Mutant
 ROOT = Path(__file__).resolve().parents[3]
 
 
+@cache
+def read_without_comments(file: str) -> str:
+    return ast.unparse(ast.parse((ROOT / file).read_text()))
+
+
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
 def test_mutant_matches_source_once_and_compiles(mutant: Mutant) -> None:
-    text = (ROOT / mutant.edit.file).read_text()
+    text = read_without_comments(mutant.edit.file)
     mutated = mutant.edit.applied(text)
     compile(mutated, mutant.edit.file, "exec")
-    assert mutated != ast.unparse(ast.parse(text))
+    assert mutated != text
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
