@@ -13,7 +13,7 @@ import ldap3
 import pytest
 from support.aws_samples import POLICY
 from support.google_cloud import google_cloud
-from support.instance_documents import ACCOUNT, Vouching
+from support.instance_documents import ACCOUNT, DocumentSigner
 from support.moto_server import ENVIRONMENT, REGION, moto_server
 from support.running import running_cluster
 from support.slapd import BASE, MANAGER, PASSWORDS, slapd
@@ -82,7 +82,7 @@ def test_ldap_page_examples_log_in_and_issue_credentials(shell: Shell, tmp_path:
 
 def test_aws_page_examples_log_in_and_create_iam_user(shell: Shell) -> None:
     with moto_server() as aws:
-        iam, ec2, signer = aws.client("iam"), aws.client("ec2"), Vouching()
+        iam, ec2, signer = aws.client("iam"), aws.client("ec2"), DocumentSigner()
         iam.create_user(UserName="engine")
         key = iam.create_access_key(UserName="engine")["AccessKey"]
         iam.create_role(RoleName="web", AssumeRolePolicyDocument="{}")

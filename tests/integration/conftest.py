@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from support.command import Holdfast
 from support.differential import Servers, start_servers
-from support.fork_server import ForkServer, patient
-from support.running import Running, as_new, running_cluster, with_leases
+from support.fork_server import ForkServer, extend_election_timeouts
+from support.running import Running, reset_cluster, running_cluster, with_leases
 
 from holdfast.client.local import LocalCluster
 
@@ -47,7 +47,7 @@ def shared_cluster() -> Iterator[Running]:
 
     def prepare(cluster: LocalCluster) -> None:
         with_leases(cluster)
-        patient(cluster.nodes)
+        extend_election_timeouts(cluster.nodes)
 
     with running_cluster(prepare=prepare) as cluster:
         yield cluster
@@ -61,7 +61,7 @@ def running(shared_cluster: Running) -> Iterator[Running]:
     assert [node.pid for node in shared_cluster.cluster.nodes] == processes, (
         "who kills nodes needs a cluster of its own"
     )
-    as_new(shared_cluster)
+    reset_cluster(shared_cluster)
 
 
 @pytest.fixture

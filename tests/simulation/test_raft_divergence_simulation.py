@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 import pytest
 import structlog
 from support.raft_machine import put
-from support.raft_story import SMALL
+from support.raft_simulation import SMALL
 from support.raft_world import World
 
 from holdfast.cluster.raft.admission import admit

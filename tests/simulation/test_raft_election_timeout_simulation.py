@@ -6,7 +6,7 @@ import pytest
 import structlog
 from support import sim_runs
 from support.raft_machine import put
-from support.raft_story import SMALL
+from support.raft_simulation import SMALL
 from support.raft_world import Process, World
 
 from holdfast.cluster.raft.admission import admit

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 import pytest
 import structlog
 from support import sim_runs
-from support.raft_story import Story
+from support.raft_simulation import SimulationRun
 
 SEEDS = "12"  # `make test-long` runs the first 100
 PARTS = 4
@@ -34,9 +34,9 @@ def test_no_seed_breaks_an_invariant(part: int) -> None:
 
 TRACE = """
 from support import sim_runs
-from support.raft_story import Story
+from support.raft_simulation import SimulationRun
 sim_runs.quiet()
-story = Story(7, hashed=True)
+story = SimulationRun(7, hashed=True)
 story.play()
 print(story.world.trace.digest)
 """
@@ -56,7 +56,7 @@ def test_seed_is_deterministic_across_processes() -> None:
 
 
 def test_invariant_violation_is_reported_with_replay_command() -> None:
-    story = Story(17)
+    story = SimulationRun(17)
     story.play(seconds=2.0)
     told = story.told(AssertionError("something broke"), last=20).splitlines()
     assert told[0] == "seed 17: AssertionError: something broke"

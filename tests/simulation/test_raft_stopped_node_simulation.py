@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 import structlog
 from support import sim_runs
-from support.raft_story import LONG_GRACE_S, Story
-from support.wgl import Kind
+from support.linearizability import Kind
+from support.raft_simulation import LONG_GRACE_S, SimulationRun
 
 SEEDS = range(4)
 
@@ -24,7 +24,7 @@ def test_write_buffered_in_paused_node_is_not_applied_twice(seed: int) -> None:
 
     The node stays unsealed, as it does when sealing on quorum loss is disabled.
     """
-    story = Story(seed * 4, grace_s=LONG_GRACE_S)  # three members, without membership changes
+    story = SimulationRun(seed * 4, grace_s=LONG_GRACE_S)  # three members, without membership changes
     world, clients = story.world, story.clients
     assert world.run(3.0, until=lambda: all(story._serves(node_id) for node_id in "abc") and world.leader() is not None)
     world.run(0.5)

@@ -6,7 +6,7 @@ import pytest
 import structlog
 from support import sim_runs
 from support.memory_home import MemoryCopy, MemoryReception
-from support.raft_story import lived
+from support.raft_simulation import run_seed
 from support.sim_checks import PACE
 from support.sim_front import Front
 from support.sim_machines import ClientMachine
@@ -150,5 +150,5 @@ def test_simulator_detects_injected_bugs(
     broken(monkeypatch)
     with pytest.raises((AssertionError, Fatal)) as seen:  # noqa: PT012 - which seed sees it is open
         for seed in (SEEN_BY.get(broken, 0), *range(SEEDS)):
-            lived(seed)
+            run_seed(seed)
     print(str(seen.value).splitlines()[0])

@@ -20,7 +20,7 @@ from holdfast.engines.pki import x509_builder as certificates
 BASE = "https://ca.example.com/v1/pki"
 
 
-class Refused(Exception):
+class AcmeProblem(Exception):
     """An ACME error. kind: the problem type. headers: the response headers."""
 
     def __init__(self, raw: RawBody) -> None:
@@ -78,7 +78,7 @@ class AcmeClient:
     async def send(self, message: dict[str, str], url: str) -> RawBody:
         answer = await self.raw("update", url, message)
         if answer.status >= 400:
-            raise Refused(answer)
+            raise AcmeProblem(answer)
         return answer
 
     async def ask(self, url: str, payload: Any = None, **header: Any) -> Any:

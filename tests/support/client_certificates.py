@@ -15,7 +15,7 @@ from cryptography.x509.oid import NameOID
 DAY = timedelta(days=1)
 
 
-class Held:
+class CertificateWithKey:
     """A certificate with its key. chain: the certificate and its issuers, up to the root."""
 
     def __init__(self, certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey, above: Sequence[str]) -> None:
@@ -49,12 +49,12 @@ class Authority:
         names: Sequence[x509.GeneralName] = (),
         days: int = 30,
         more: Sequence[x509.ExtensionType] = (),
-    ) -> Held:
+    ) -> CertificateWithKey:
         """Issue a client certificate."""
         said = [x509.SubjectAlternativeName(names)] if names else []
         return self._sign(name(common_name, unit), self, (*said, *more), days)
 
-    def revoke(self, *revoked: Held, days: int = 7) -> str:
+    def revoke(self, *revoked: CertificateWithKey, days: int = 7) -> str:
         """Return a CRL in PEM."""
         found = x509.CertificateRevocationListBuilder().issuer_name(self.held.certificate.subject)
         found = found.last_update(self.now - DAY).next_update(self.now + days * DAY)
@@ -65,7 +65,9 @@ class Authority:
             )
         return found.sign(self.held.key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
 
-    def _sign(self, subject: x509.Name, above: Any, more: Sequence[x509.ExtensionType], days: int = 3650) -> Held:
+    def _sign(
+        self, subject: x509.Name, above: Any, more: Sequence[x509.ExtensionType], days: int = 3650
+    ) -> CertificateWithKey:
         key = ec.generate_private_key(ec.SECP256R1())
         signer = key if above is None else above.held.key
         made = (
@@ -81,7 +83,7 @@ class Authority:
         )
         for extension in more:
             made = made.add_extension(extension, critical=isinstance(extension, x509.BasicConstraints))
-        return Held(made.sign(signer, hashes.SHA256()), key, () if above is None else above.held.chain)
+        return CertificateWithKey(made.sign(signer, hashes.SHA256()), key, () if above is None else above.held.chain)
 
 
 def certificate_of(key: rsa.RSAPrivateKey | dsa.DSAPrivateKey) -> str:

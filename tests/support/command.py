@@ -21,7 +21,7 @@ from holdfast.server import main as daemon
 
 
 @dataclass(frozen=True)
-class Ended:
+class CommandResult:
     """The exit code and output of a command."""
 
     code: int
@@ -33,7 +33,7 @@ class Ended:
         return json.loads(self.out)
 
 
-def _ended(command: Callable[[], int], stdin: str = "") -> Ended:
+def _ended(command: Callable[[], int], stdin: str = "") -> CommandResult:
     given, out, err = (io.TextIOWrapper(io.BytesIO(text.encode()), "utf-8") for text in (stdin, "", ""))
     with mock.patch("sys.stdin", given), contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
         code = command()
@@ -41,10 +41,10 @@ def _ended(command: Callable[[], int], stdin: str = "") -> Ended:
     for stream in (out, err):
         stream.seek(0)
         printed.append(stream.read())
-    return Ended(code, *printed)
+    return CommandResult(code, *printed)
 
 
-def carry_out(environment: Mapping[str, str], home: Path, line: str, *words: str, stdin: str = "") -> Ended:
+def run_cli(environment: Mapping[str, str], home: Path, line: str, *words: str, stdin: str = "") -> CommandResult:
     """Run a command line without a terminal. Further arguments are passed verbatim.
 
     It uses the retry count for programs, because the interactive one runs out before a busy machine elects a leader.
@@ -53,18 +53,18 @@ def carry_out(environment: Mapping[str, str], home: Path, line: str, *words: str
     return _ended(lambda: run([*shlex.split(line), *words], App(patient, home=home)), stdin)
 
 
-def commands(base: Mapping[str, str], home: Path) -> Callable[..., Ended]:
+def commands(base: Mapping[str, str], home: Path) -> Callable[..., CommandResult]:
     """Return a command runner with this environment. It expects exit code 0 unless another is given."""
 
-    def holdfast(line: str, *more: str, code: int = 0, stdin: str = "", **environment: str) -> Ended:
-        ended = carry_out({**base, **environment}, home, line, *more, stdin=stdin)
+    def holdfast(line: str, *more: str, code: int = 0, stdin: str = "", **environment: str) -> CommandResult:
+        ended = run_cli({**base, **environment}, home, line, *more, stdin=stdin)
         assert ended.code == code, (line, ended)
         return ended
 
     return holdfast
 
 
-def holdfastd(*arguments: str) -> Ended:
+def holdfastd(*arguments: str) -> CommandResult:
     """Run a `holdfastd` command that starts no node."""
 
     def command() -> int:
@@ -89,9 +89,9 @@ class Holdfast:
             "HOLDFAST_TOKEN": running.token,
         } | environment
 
-    def run(self, line: str, *words: str, stdin: str = "", **environment: str) -> Ended:
+    def run(self, line: str, *words: str, stdin: str = "", **environment: str) -> CommandResult:
         """Run a command without checking its exit code."""
-        return carry_out(self._environment | environment, self._home, line, *words, stdin=stdin)
+        return run_cli(self._environment | environment, self._home, line, *words, stdin=stdin)
 
     def __call__(self, line: str, *words: str, code: int = 0, stdin: str = "", **environment: str) -> str:
         """Run a command, assert its exit code, and return its output or else its standard error."""
@@ -99,7 +99,7 @@ class Holdfast:
         assert ended.code == code, (line, *words, ended)
         return (ended.out or ended.err).strip()
 
-    def until_known(self, line: str, *words: str, look: Callable[[], bool]) -> Ended:
+    def until_known(self, line: str, *words: str, look: Callable[[], bool]) -> CommandResult:
         """Run a command that the client never retries.
 
         If the leader is lost meanwhile, the outcome is unknown. `look` then reports whether the command took effect,

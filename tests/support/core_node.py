@@ -228,7 +228,7 @@ class CoreNode:
         assert consensus.most_at_once == 2, "the writes did not overlap"
 
 
-async def settled(keeper: Housekeeper) -> None:
+async def run_due_work(keeper: Housekeeper) -> None:
     """Run all background work that is due."""
     for _ in range(200):
         if not await keeper.step():
@@ -236,7 +236,7 @@ async def settled(keeper: Housekeeper) -> None:
     raise AssertionError("the housekeeper never rests")
 
 
-class Recording:
+class RecordingAuditDevice:
     """An audit device that records its entries, and can be set to fail."""
 
     def __init__(self, name: str = "recording") -> None:

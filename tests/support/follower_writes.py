@@ -16,11 +16,11 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+from support.linearizability import Kind, Operation, linearizable
 from support.replication_sim.cluster import Cluster
 from support.replication_sim.database import Database
 from support.replication_sim.environment import Trace
 from support.replication_sim.network import Network
-from support.wgl import Kind, Operation, linearizable
 
 from holdfast.core.request import Response
 from holdfast.proto.errors import HoldfastError, NotFound, OutcomeUnknown, Unauthenticated

@@ -41,7 +41,7 @@ FIRST = 5
 
 _PATIENT = "HOLDFAST_TESTS_PATIENT"
 PATIENT_ENVIRONMENT = {_PATIENT: "1"}
-"""The variables that `patient` sets, for a forked node that is not a LocalNode."""
+"""The variables that `extend_election_timeouts` sets, for a forked node that is not a LocalNode."""
 
 _PATIENCE_S = 8.0
 _SNAPSHOT_HOLD_FILE = "HOLDFAST_TESTS_SNAPSHOT_HOLD_FILE"
@@ -49,7 +49,7 @@ _SNAPSHOT_HOLD_FILE = "HOLDFAST_TESTS_SNAPSHOT_HOLD_FILE"
 _spawn = local_node._spawn
 
 
-def patient(nodes: Iterable[local_node.LocalNode]) -> None:
+def extend_election_timeouts(nodes: Iterable[local_node.LocalNode]) -> None:
     """Extend these nodes' election and peer connection timeouts from their next start.
 
     They then tolerate stalls of several seconds on a busy machine. A killed node is detected as quickly as before.
@@ -59,7 +59,7 @@ def patient(nodes: Iterable[local_node.LocalNode]) -> None:
 
 
 def _extend_timeouts() -> None:
-    """In a node: apply `patient`."""
+    """In a node: apply `extend_election_timeouts`."""
     node: Any = importlib.import_module("holdfast.server.node")
     node.raft_timing = lambda config: raft_timing(config).with_election_timeout(_PATIENCE_S)
     network: Any = importlib.import_module("holdfast.cluster.peer.network")

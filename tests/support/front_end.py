@@ -62,7 +62,7 @@ from holdfast.server.sys.snapshots import SnapshotPaths
 from holdfast.server.telemetry.metrics import Metrics
 
 
-class Refused(Exception):
+class CallFailed(Exception):
     """The decoded error status of a call."""
 
     def __init__(self, status: status_pb2.Status) -> None:
@@ -248,7 +248,7 @@ class FrontEndNode:
         try:
             reply = await self.interceptor.serve(entry_of(method), call_of, scope, method, message)
         except HoldfastError as error:
-            raise Refused(status_of(error)) from None
+            raise CallFailed(status_of(error)) from None
         return kv_pb2.BatchGetResponse.FromString(b"".join(reply.parts)) if isinstance(reply, Encoded) else reply
 
 

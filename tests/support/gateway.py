@@ -79,18 +79,18 @@ def _certificates(folder: Path) -> tuple[IssuedFiles, IssuedFiles]:
     return create_ca(folder, "test"), issue_node(folder, "node-1", ["localhost"], ["127.0.0.1"])
 
 
-async def told(
+async def vault_json_response(
     handle: Callable[[Request], Awaitable[Response]], method: str, path: str, body: bytes = b"", *, token: str = "mine"
 ) -> tuple[int, Any]:
     """Send a request to the Vault gateway, and return the status and parsed JSON. handle: the core's handler."""
-    status, answer = await answered(handle, method, path, body, token=token)
+    status, answer = await vault_raw_response(handle, method, path, body, token=token)
     return status, json.loads(answer or b"null")
 
 
-async def answered(
+async def vault_raw_response(
     handle: Callable[[Request], Awaitable[Response]], method: str, path: str, body: bytes = b"", *, token: str = "mine"
 ) -> tuple[int, bytes]:
-    """Like `told`, but return the raw body."""
+    """Like `vault_json_response`, but return the raw body."""
     sent = list[Event]()
 
     async def receive() -> Event:

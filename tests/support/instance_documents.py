@@ -16,7 +16,7 @@ from support.prerequisites import require
 ACCOUNT = "123456789012"
 
 
-class Vouching:
+class DocumentSigner:
     """A substitute for AWS's signing key. pem: its certificate."""
 
     def __init__(self) -> None:

@@ -49,7 +49,7 @@ class Cut(Deadline):
         return super().remaining_s()
 
 
-async def nothing_is_left(
+async def check_no_orphaned_credentials(
     monkeypatch: pytest.MonkeyPatch,
     engine: Callable[[], Engine],
     written: Mapping[str, Mapping[str, Any]],

@@ -147,7 +147,7 @@ async def cluster(certs: Certs, *node_ids: str, limits: PeerLimits | None = None
 
 
 @dataclass
-class Stranger:
+class RawPeerConnection:
     """A raw connection to a peer port."""
 
     reader: asyncio.StreamReader
@@ -173,14 +173,14 @@ class Stranger:
 @contextlib.asynccontextmanager
 async def stranger(
     address: str, context: ssl.SSLContext | None = None, *, source: str = "127.0.0.1"
-) -> AsyncIterator[Stranger]:
+) -> AsyncIterator[RawPeerConnection]:
     """Connect to a peer port, with TLS when a context is given. source: the address that it comes from."""
     host, _, port = address.rpartition(":")
     reader, writer = await asyncio.open_connection(
         host, int(port), ssl=context, server_hostname="" if context else None, local_addr=(source, 0)
     )
     try:
-        yield Stranger(reader, writer)
+        yield RawPeerConnection(reader, writer)
     finally:
         writer.transport.abort()
         with contextlib.suppress(ConnectionError, ssl.SSLError):
@@ -188,13 +188,15 @@ async def stranger(
 
 
 @contextlib.asynccontextmanager
-async def impostor(context: ssl.SSLContext, serve: Callable[[Stranger], Awaitable[None]]) -> AsyncIterator[str]:
+async def impostor(
+    context: ssl.SSLContext, serve: Callable[[RawPeerConnection], Awaitable[None]]
+) -> AsyncIterator[str]:
     """Run a fake server in place of a peer, and yield its address."""
     tasks: set[asyncio.Task[None]] = set()
 
     async def session(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
-            await serve(Stranger(reader, writer))
+            await serve(RawPeerConnection(reader, writer))
         finally:
             writer.transport.abort()
 

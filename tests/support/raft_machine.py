@@ -95,7 +95,7 @@ class RecordingLinks:
         return True
 
 
-class Alone:
+class SingleMachine:
     """Machine "a" of a cluster whose other members the test simulates.
 
     auto_sync: sync without waiting for `sync()`.
@@ -199,9 +199,9 @@ class Alone:
         assert len(taken) == 1, (kind, peer, taken)
         return taken[0]
 
-    def restarted(self, *, journal_kept: int = 0, state_kept: int = 0, **options: Any) -> Alone:
+    def restarted(self, *, journal_kept: int = 0, state_kept: int = 0, **options: Any) -> SingleMachine:
         """Return the node as it is after a power loss."""
-        return Alone(
+        return SingleMachine(
             journal_store=self.journal_store.crash(unsynced_kept=journal_kept),
             state_store=self.home.store.crash(unsynced_kept=state_kept),
             now_s=self.now_s,

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 import pytest
 from support.clusters import clusters
-from support.clusters.replicating import ReplicatingCluster, follow, in_step, secret_key, until
+from support.clusters.replicating import ReplicatingCluster, follow, secret_key, until, wait_in_sync
 
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.replication import copying, ranges, source, unsent
@@ -182,7 +182,7 @@ class Story:
 
         await until(lambda: sorted(str(role) for role in roles()) == ["Role.PRIMARY", "Role.SECONDARY"], "one primary")
         primary, secondary = (self.a, self.b) if roles()[0] is Role.PRIMARY else (self.b, self.a)
-        await in_step(secondary, primary)
+        await wait_in_sync(secondary, primary)
         for cluster in (self.a, self.b):
             digests = {node.state.last_revision: node.state.content for node in cluster.nodes.values()}
             assert len(digests) <= len(cluster.nodes)

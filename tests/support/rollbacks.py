@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from support.command import Ended, Holdfast
+from support.command import CommandResult, Holdfast
 from support.running import Running
 from support.vault_snapshots import RaftVault
 
@@ -54,7 +54,7 @@ class SavedCluster:
         Holdfast(running)("operator raft snapshot save", str(file))
         return cls(file, tuple(running.shares))
 
-    def command(self, vault: RaftVault, *flags: str, stdin: str | None = None, **variables: str) -> Ended:
+    def command(self, vault: RaftVault, *flags: str, stdin: str | None = None, **variables: str) -> CommandResult:
         """Run `holdfast migrate rollback` in a directory of its own, which must stay empty."""
         home = self.file.parent / "home"
         home.mkdir(exist_ok=True)
@@ -64,7 +64,7 @@ class SavedCluster:
         keys = "\n".join(self.shares) if stdin is None else stdin
         done = subprocess.run(command, input=keys, capture_output=True, text=True, env=environment, cwd=home)
         assert not list(home.iterdir())
-        return Ended(done.returncode, done.stdout, done.stderr)
+        return CommandResult(done.returncode, done.stdout, done.stderr)
 
     def accept_flags(self, vault: RaftVault, *, is_empty: bool = False) -> list[str]:
         """Return the flags that accept every finding of the preview."""

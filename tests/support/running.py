@@ -158,7 +158,7 @@ def own_cluster(count: int = 3, prepare=lambda _cluster: None) -> Any:
     return running
 
 
-def as_new(running: Running) -> None:
+def reset_cluster(running: Running) -> None:
     """Reset the cluster's data and configuration, except for tokens and node settings."""
     with running.client() as client:
 
@@ -246,14 +246,14 @@ def remove_peer(client: Client, node_id: str) -> None:
     eventually(gone, f"{node_id} is removed")
 
 
-def put_kept(running: Running) -> None:
+def write_probe_secret(running: Running) -> None:
     """Write the secret that `await_serving` reads."""
     with running.client() as client:
         client.kv.put("kept", {"value": "kept"})
 
 
 def await_serving(running: Running, nodes: Iterable[LocalNode]) -> None:
-    """Wait until each of these nodes serves the secret that `put_kept` wrote."""
+    """Wait until each of these nodes serves the secret that `write_probe_secret` wrote."""
     for node in nodes:
         with running.client(node.api_address) as client:
             got = eventually(lambda client=client: client.kv.get("kept"), f"{node.node_id} serves")

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
 import structlog
-from support.raft_story import lived
+from support.raft_simulation import run_seed
 
 EXPECTED = (
     "acknowledged write sent again", "answered as a duplicate", "death in an install", "election won",
@@ -50,7 +50,7 @@ def live(seeds: Iterable[int]) -> Counter[str]:
     total: Counter[str] = Counter()
     with _collected_between_lives():
         for number, seed in enumerate(seeds, 1):
-            story = lived(seed)
+            story = run_seed(seed)
             total.update(story.world.trace.counts)
             total["schedules"] += 1
             total["virtual seconds"] += round(story.world.now_s - 100.0)

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 
 
-def typed(
+def run_in_terminal(
     command: Sequence[str], environment: Mapping[str, str], answers: Sequence[tuple[str, str | Callable[[], str]]]
 ) -> tuple[int, str]:
     """Run a command in a terminal, and reply to each prompt when it appears.

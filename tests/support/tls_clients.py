@@ -20,7 +20,7 @@ from unittest import mock
 
 import ldap3
 from cryptography import x509
-from support.client_certificates import Authority, Held
+from support.client_certificates import Authority, CertificateWithKey
 
 from holdfast.audit_devices.common.options import tls_context
 from holdfast.auth.common import http_client, ldap_search
@@ -43,7 +43,7 @@ _START_TLS_SUCCESS = bytes.fromhex("78070a010004000400")
 class Case:
     """A server's certificate and the CA that the client trusts. reason: in the error; "" if it must be accepted."""
 
-    certificate: Held
+    certificate: CertificateWithKey
     trusted: str
     reason: str = ""
 
@@ -145,7 +145,7 @@ _OTHER_REASONS = {
 
 
 @contextlib.contextmanager
-def _server(certificate: Held, folder: Path, *, start_tls: bool) -> Iterator[tuple[int, threading.Event]]:
+def _server(certificate: CertificateWithKey, folder: Path, *, start_tls: bool) -> Iterator[tuple[int, threading.Event]]:
     """Yields its port and an event that is set when a client sends data after the handshake."""
     (folder / "server.pem").write_text("".join(certificate.chain) + certificate.key_pem)
     context, reached = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), threading.Event()

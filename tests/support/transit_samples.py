@@ -8,7 +8,7 @@ import functools
 import json
 from datetime import UTC, datetime
 
-from support.once import asked_by_an_operator
+from support.memoized_compute import asked_by_an_operator
 from support.transit import certified, wrapped, wrapping_key
 from support.vault_transit import CONTEXT, GOLDEN, TEXT
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import BrowserContext, Page, expect, sync_playwright
 from support.browser import CHROMIUM_FLAGS, DESKTOP, KEEP_ANNOUNCEMENTS, Api, Ui
-from support.fork_server import ForkServer, patient
+from support.fork_server import ForkServer, extend_election_timeouts
 from support.prerequisites import require
 from support.running import DEADLINE_S, Running, running_cluster
 from xdist.scheduler import LoadFileScheduling
@@ -56,7 +56,7 @@ def running(browser: BrowserContext) -> Iterator[Running]:
     with ForkServer() as server, pytest.MonkeyPatch.context() as patch:
         patch.setattr("holdfast.client.local_node._spawn", server.spawn)
         patch.setattr("holdfast.client.local._run_daemon", server.run)
-        with running_cluster(prepare=lambda cluster: patient(cluster.nodes)) as cluster:
+        with running_cluster(prepare=lambda cluster: extend_election_timeouts(cluster.nodes)) as cluster:
             yield cluster
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Locator, Page, Route, expect
 from support.browser import Api, Ui
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.running import Running, configured, eventually, running_cluster
 
 
@@ -154,7 +154,7 @@ def test_cluster_page_shows_drill_and_clock_skew(ui: Ui, tmp_path: Path) -> None
 @pytest.mark.exhaustive
 @pytest.mark.usefixtures("running")
 def test_leadership_transfer_and_snapshot_restore_through_follower(ui: Ui, tmp_path: Path) -> None:
-    with running_cluster(3, lambda cluster: patient(cluster.nodes)) as own, own.client() as client:
+    with running_cluster(3, lambda cluster: extend_election_timeouts(cluster.nodes)) as own, own.client() as client:
         leader = own.cluster.wait_serving()
         follower = next(node for node in own.cluster.nodes if node is not leader)
         page = ui.open("/cluster", token=own.token, node=follower)

@@ -18,7 +18,7 @@ from botocore.credentials import Credentials
 from hvac.api.auth_methods import Aws
 from structlog.testing import capture_logs
 from support.core_node import CoreNode
-from support.instance_documents import ACCOUNT, Vouching
+from support.instance_documents import ACCOUNT, DocumentSigner
 from support.moto_server import REGION, MotoServer, moto_server
 
 from holdfast.auth.aws import AwsMethod
@@ -259,7 +259,7 @@ async def test_only_get_caller_identity_for_this_server_is_forwarded(amazon: Ama
 
 @pytest.mark.slow  # moto takes seconds to load EC2
 async def test_ec2_login_with_identity_document_and_nonce(amazon: Amazon, machine: Machine) -> None:
-    node, aws = await node_with(amazon), Vouching()
+    node, aws = await node_with(amazon), DocumentSigner()
     await bind(node, auth_type="ec2", bound_account_id=ACCOUNT, bound_region=REGION, bound_ami_id=machine.image)
     mine = aws.document(machine.id, imageId=machine.image)
     assert "config/certificate" in await refused(node, mine)
@@ -270,7 +270,7 @@ async def test_ec2_login_with_identity_document_and_nonce(amazon: Amazon, machin
     await login(node, {**mine, "nonce": nonce})
     await login(node, {**aws.message(machine.id, imageId=machine.image), "nonce": nonce})
     assert "another nonce" in await refused(node, mine), "whoever has read the document knows no nonce"
-    assert "config/certificate" in await refused(node, Vouching().document(machine.id))
+    assert "config/certificate" in await refused(node, DocumentSigner().document(machine.id))
     older = aws.document(machine.id, imageId=machine.image, pendingTime="2025-01-01T00:00:00Z")
     assert "older" in await refused(node, {**older, "nonce": nonce})
     assert "does not exist in EC2" in await refused(node, aws.document("i-0123456789abcdef0", imageId=machine.image))

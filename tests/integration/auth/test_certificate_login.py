@@ -6,7 +6,7 @@ from pathlib import Path
 
 import hvac
 import yaml
-from support.client_certificates import Authority, Held
+from support.client_certificates import Authority, CertificateWithKey
 from support.command import Holdfast
 from support.running import Running, eventually, running_cluster
 from support.vault_server import vault_command
@@ -15,7 +15,7 @@ from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LOOPBACK, free_ports
 
 
-def kept(held: Held, folder: Path) -> dict[str, str]:
+def kept(held: CertificateWithKey, folder: Path) -> dict[str, str]:
     """The variables that name a certificate's files."""
     (folder / "chain.pem").write_text("".join(held.chain))
     (folder / "key.pem").write_text(held.key_pem)

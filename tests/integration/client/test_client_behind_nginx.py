@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.command import carry_out
-from support.fork_server import patient
+from support.command import run_cli
+from support.fork_server import extend_election_timeouts
 from support.prerequisites import require
 from support.running import Running, configured, eventually, running_cluster
 
@@ -71,7 +71,7 @@ def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 
     def prepare(cluster: LocalCluster) -> None:
         configured(workers=request.param)(cluster)
-        patient(cluster.nodes)
+        extend_election_timeouts(cluster.nodes)
 
     with running_cluster(1, prepare) as running:
         node = running.cluster.nodes[0].api_address
@@ -149,12 +149,12 @@ def test_cli_and_agent_work_behind_proxy(site: Site, tmp_path: Path) -> None:
         f'template {{ contents = "{{{{ (secret `secret/cli`).Data.data.a }}}}" destination = "{tmp_path}/out" }}'
     )
     for line in ("status", "kv put secret/cli a=1", "operator raft list-peers"):
-        assert (ended := carry_out(environment, tmp_path, line)).code == 0, ended
+        assert (ended := run_cli(environment, tmp_path, line)).code == 0, ended
     command = [Path(sys.executable).with_name("holdfast"), "agent", f"-config={tmp_path}/agent.hcl"]
     with subprocess.Popen(command, env={**environment, "HOME": str(tmp_path)}) as agent:
         try:
             eventually((tmp_path / "out").exists, "the agent renders the template")
-            carry_out(environment, tmp_path, "kv put secret/cli a=2")
+            run_cli(environment, tmp_path, "kv put secret/cli a=2")
             eventually(lambda: (tmp_path / "out").read_text() == "2", "the agent's watch reports the change")
         finally:
             agent.terminate()

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from support.command import Holdfast
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.released import install
 from support.running import configured, eventually, running_cluster
 
@@ -24,7 +24,7 @@ SECRET = "secret/data/billing/db"
 def test_audit_search_covers_all_nodes_and_reports_unreachable_ones(tmp_path: Path) -> None:
     def prepare(cluster: LocalCluster) -> None:
         configured(workers=1)(cluster)
-        patient(cluster.nodes)  # a read that is retried after an election would be audited twice
+        extend_election_timeouts(cluster.nodes)  # a read that is retried after an election would be audited twice
 
     with running_cluster(3, prepare) as running:
         holdfast, nodes = Holdfast(running), running.cluster.nodes
@@ -98,7 +98,7 @@ def test_declared_device_reports_a_write_that_a_crash_interrupted(tmp_path: Path
     def prepare(cluster: LocalCluster) -> None:
         device = {"type": "file", "options": {"file_path": f"{tmp_path}/{{node_id}}.log"}}
         configured(workers=1, audit={"devices": [device]})(cluster)
-        patient(cluster.nodes)
+        extend_election_timeouts(cluster.nodes)
 
     with running_cluster(2, prepare) as running:
         holdfast, leader = Holdfast(running), running.cluster.wait_serving()

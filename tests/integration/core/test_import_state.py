@@ -8,7 +8,7 @@ import pytest
 from botocore.exceptions import ClientError
 from support.aws_clients import POLICY, AwsAccount
 from support.command import Holdfast, holdfastd
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.running import Running, configure, eventually, running_cluster
 from support.vault_snapshots import Api
 
@@ -23,7 +23,7 @@ DIGEST = {"digest": "a" * 64}
 
 
 def prepare(cluster: LocalCluster) -> None:
-    patient(cluster.nodes)  # the requests are not retried
+    extend_election_timeouts(cluster.nodes)  # the requests are not retried
     for number, node in enumerate(cluster.nodes):
         configure(node, workers=int(number == 0))
 

@@ -20,7 +20,7 @@ from joserfc import jwt
 from joserfc.jwk import KeySet
 from support.command import Holdfast
 from support.running import Running, eventually
-from support.terminal import typed
+from support.terminal import run_in_terminal
 from support.vault_server import vault_command
 
 from holdfast.core.plugin.helpers.crypto.totp import Key, from_url, secret_of
@@ -78,12 +78,14 @@ def test_both_clis_prompt_for_mfa_code(running: Running, phone: Phone, tmp_path:
     environment = {"HOME": str(tmp_path), "PATH": os.environ["PATH"], "TERM": "dumb", "CHECKPOINT_DISABLE": "1"}
     environment |= {"VAULT_ADDR": f"https://{node}", "VAULT_CACERT": str(running.cluster.ca_file.resolve())}
     answers = [("Password", PASSWORD), ("passphrase", phone.code)]
-    code, shown = typed([vault_command(), "login", "-method=userpass", f"username={phone.owner}"], environment, answers)
+    code, shown = run_in_terminal(
+        [vault_command(), "login", "-method=userpass", f"username={phone.owner}"], environment, answers
+    )
     assert code == 0, shown
     assert "You are now authenticated" in shown
     own = [str(Path(sys.executable).with_name("holdfast"))]
     answers = [("Password", PASSWORD), ("MFA passcode for phone", phone.code)]
-    code, shown = typed([*own, "login", "-method=userpass", f"username={phone.owner}"], environment, answers)
+    code, shown = run_in_terminal([*own, "login", "-method=userpass", f"username={phone.owner}"], environment, answers)
     assert code == 0, shown
     assert (tmp_path / ".holdfast-token").exists()
 

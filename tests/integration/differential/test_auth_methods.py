@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Any
 
 from support import slapd
-from support.answering import Asked, answering
 from support.client_certificates import Authority
 from support.differential import Servers, Session
 from support.issuer import issuer
+from support.stub_http_server import ReceivedRequest, stub_http_server
 
 METHODS = "userpass approle jwt oidc cert ldap kubernetes aws azure gcp github radius kerberos"
 TTL = {"token_ttl": "1h"}
@@ -80,10 +80,10 @@ def compare_jwt(api: Session) -> None:
     browser = {"user_claim": "sub", "bound_audiences": "app", "allowed_redirect_uris": f"{NOWHERE}/callback"}
     api.configure("auth/oidc/role/browser", **browser)
 
-    def discover(request: Asked) -> tuple[int, bytes]:
+    def discover(request: ReceivedRequest) -> tuple[int, bytes]:
         return 200, json.dumps({"issuer": url, "jwks_uri": f"{url}/keys", "keys": []}).encode()
 
-    with answering(discover) as url:
+    with stub_http_server(discover) as url:
         api.post("auth/oidc/config", oidc_discovery_url=url)  # a provider that has no keys yet
 
 
@@ -94,7 +94,7 @@ def compare_kubernetes(api: Session) -> None:
     parts = ({"alg": "RS256"}, {"iss": "kubernetes/serviceaccount", **claims}, "unsigned")
     token = ".".join(base64.urlsafe_b64encode(json.dumps(part).encode()).decode().rstrip("=") for part in parts)
     review = {"status": {"authenticated": True, "audiences": ["api"], "user": {"username": subject, "uid": "uid-1"}}}
-    with answering(lambda _: (201, json.dumps(review).encode())) as url:
+    with stub_http_server(lambda _: (201, json.dumps(review).encode())) as url:
         api.configure(
             "auth/kubernetes/config", kubernetes_host=url, kubernetes_ca_cert=Authority().pem, disable_local_ca_jwt=True
         )

@@ -11,7 +11,7 @@ from support.command import Holdfast
 from support.differential import Servers
 from support.differential.imported_read_back import SampleWriter
 from support.differential.read_back import list_parameters, load_cases, served_everywhere
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.imported_engines import differences
 from support.running import running_cluster
 from support.vault_snapshots import Api, raft_vault
@@ -96,7 +96,9 @@ def test_copy_equals_import(servers: Servers, count: int | None) -> None:
         vault = stack.enter_context(raft_vault())
         paths = {*write_samples(servers, vault, count, stack), *write_special_cases(vault)}
         snapshot = vault.save_snapshot(vault.directory / "vault.snap")
-        clusters = [stack.enter_context(running_cluster(1, lambda new: patient(new.nodes))) for _ in range(2)]
+        clusters = [
+            stack.enter_context(running_cluster(1, lambda new: extend_election_timeouts(new.nodes))) for _ in range(2)
+        ]
         imported, copied = (stack.enter_context(contextlib.closing(Api.of_cluster(one))) for one in clusters)
         importing, copying = (Holdfast(one, VAULT_ADDR=vault.url, VAULT_TOKEN=vault.token) for one in clusters)
 

@@ -11,11 +11,11 @@ from pathlib import Path
 import hvac
 import pytest
 from hvac.api import auth_methods, secrets_engines, system_backend
-from support.answering import answering
 from support.client_certificates import Authority
 from support.differential import Servers, Session
 from support.differential.hvac_calls import HvacCalls, hvac_calls
 from support.issuer import issuer
+from support.stub_http_server import stub_http_server
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 
@@ -241,7 +241,7 @@ def compare_passwords(api: Session) -> None:
         each(call, "read_configuration list_users")
         call("delete_user", "ada")
     with (
-        answering(lambda _: (200, json.dumps({"id": 1}).encode())) as url,
+        stub_http_server(lambda _: (200, json.dumps({"id": 1}).encode())) as url,
         hvac_calls(api, auth_methods.Github) as call,
     ):
         call("login", "token", error="")

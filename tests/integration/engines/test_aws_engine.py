@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from support.aws_samples import POLICY
 from support.core_node import CoreNode
-from support.interrupted import nothing_is_left
+from support.interrupted import check_no_orphaned_credentials
 from support.moto_server import REGION, MotoServer, moto_server
 from support.node.engines import engine_node, mount_engine
 from support.node.leases import count_lease_records
@@ -202,7 +202,9 @@ async def test_interrupted_creation_leaves_no_user(
     aws: MotoServer, root: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     written = {"config/root": root, "roles/web": FULL}
-    steps = await nothing_is_left(monkeypatch, AwsEngine, written, ("read", "creds/web", {}), lambda: users(aws))
+    steps = await check_no_orphaned_credentials(
+        monkeypatch, AwsEngine, written, ("read", "creds/web", {}), lambda: users(aws)
+    )
     assert steps >= 5
 
 
@@ -210,7 +212,7 @@ async def test_interrupted_root_rotation_leaves_no_orphaned_key(
     aws: MotoServer, root: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ask = ("update", "config/rotate-root", {})
-    held = await nothing_is_left(
+    held = await check_no_orphaned_credentials(
         monkeypatch, AwsEngine, {"config/root": root}, ask, lambda: keys(aws, "engine"), leased=False
     )
     assert held >= 2

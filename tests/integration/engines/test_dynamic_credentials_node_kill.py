@@ -11,7 +11,6 @@ import hvac
 import ldap3
 import pytest
 import requests
-from support.answer_relay import AnswerRelay
 from support.aws_samples import POLICY
 from support.google_cloud import google_cloud
 from support.kube_server import ADMIN, kube_server
@@ -20,6 +19,7 @@ from support.ldap_samples import CREATION, DELETION
 from support.moto_server import moto_server
 from support.rabbitmq import ADMIN as RABBIT
 from support.rabbitmq import PASSWORD, rabbitmq
+from support.response_dropping_relay import ResponseDroppingRelay
 from support.running import DEADLINE_S, eventually, running_cluster
 from support.slapd import BASE, MANAGER, PASSWORDS, slapd
 
@@ -45,7 +45,7 @@ class System:
     accounts: lists the existing accounts.
     """
 
-    relay: AnswerRelay
+    relay: ResponseDroppingRelay
     written: Mapping[str, Mapping[str, Any]]
     ask: tuple[str, Mapping[str, Any]]
     accounts: Callable[[], object]
@@ -55,8 +55,8 @@ class System:
 def systems(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, System]]:
     with ExitStack() as stack:
 
-        def behind(port: int) -> AnswerRelay:
-            relay = AnswerRelay(port)
+        def behind(port: int) -> ResponseDroppingRelay:
+            relay = ResponseDroppingRelay(port)
             stack.callback(relay.close)
             return relay
 

@@ -12,7 +12,7 @@ from support.core_node import CoreNode
 from support.feature_levels import set_level
 from support.gcp_samples import BINDINGS, ENGINE
 from support.google_cloud import UNIQUE_ID, GoogleCloud, google_cloud
-from support.interrupted import nothing_is_left
+from support.interrupted import check_no_orphaned_credentials
 from support.node.engines import engine_node, mount_engine, mounted_node
 
 from holdfast.common import insecure
@@ -266,7 +266,7 @@ async def test_interrupted_creation_leaves_no_key(cloud: GoogleCloud, monkeypatc
     there = {"service_account_email": APP, "secret_type": "service_account_key"}
     written = {"config": cloud.config(), "static-account/app": there}
     ask = ("update", "static-account/app/key", {})
-    assert await nothing_is_left(monkeypatch, GcpEngine, written, ask, cloud.everything) >= 2
+    assert await check_no_orphaned_credentials(monkeypatch, GcpEngine, written, ask, cloud.everything) >= 2
 
 
 @pytest.mark.slow
@@ -274,5 +274,5 @@ async def test_interrupted_creation_leaves_no_account(cloud: GoogleCloud, monkey
     cloud.policies["shop"] = {"etag": "0", "bindings": []}
     ask = ("update", "roleset/ci", ROLESET)
     written = {"config": cloud.config()}
-    steps = await nothing_is_left(monkeypatch, GcpEngine, written, ask, cloud.everything, leased=False)
+    steps = await check_no_orphaned_credentials(monkeypatch, GcpEngine, written, ask, cloud.everything, leased=False)
     assert steps >= 6

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import jwt
 import pytest
-from support.interrupted import nothing_is_left
+from support.interrupted import check_no_orphaned_credentials
 from support.kube_server import ADMIN, KubeServer, kube_server
 from support.kubernetes_samples import RULES
 from support.node.engines import mounted_node
@@ -113,7 +113,9 @@ async def test_rejected_request_leaves_no_objects(kubernetes: KubeServer) -> Non
 async def test_interrupted_creation_leaves_no_objects(kubernetes: KubeServer, monkeypatch: pytest.MonkeyPatch) -> None:
     ask = ("update", "creds/web", {"kubernetes_namespace": "shop"})
     made = written(kubernetes, web=MADE)
-    assert await nothing_is_left(monkeypatch, KubernetesEngine, made, ask, lambda: objects(kubernetes)) >= 4
+    assert (
+        await check_no_orphaned_credentials(monkeypatch, KubernetesEngine, made, ask, lambda: objects(kubernetes)) >= 4
+    )
 
 
 async def test_the_pods_token_is_used_only_for_its_own_api_server(

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from support.command import Holdfast
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.running import Running, configured, eventually, running_cluster
 
 from holdfast.client.key_results import NewShares
@@ -32,7 +32,7 @@ def target(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def running(target: Path) -> Iterator[Running]:
     def prepare(cluster: LocalCluster) -> None:
         configured(snapshots={"target": str(target)})(cluster)
-        patient(cluster.nodes)  # only the leader has an uploaded snapshot
+        extend_election_timeouts(cluster.nodes)  # only the leader has an uploaded snapshot
 
     with running_cluster(prepare=prepare) as cluster:
         yield cluster

@@ -7,7 +7,7 @@ from unittest import mock
 import ldap3
 import pytest
 from support.core_node import CoreNode
-from support.interrupted import nothing_is_left
+from support.interrupted import check_no_orphaned_credentials
 from support.ldap_samples import CREATION, DELETION
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
@@ -183,7 +183,7 @@ async def test_invalid_config_is_reported_and_leaves_no_lease(
 async def test_interrupted_creation_leaves_no_account(directory: Slapd, monkeypatch: pytest.MonkeyPatch) -> None:
     written = {"config": config(directory), "role/web": ROLE}
     ask = ("read", "creds/web", {})
-    assert await nothing_is_left(monkeypatch, LdapEngine, written, ask, lambda: people(directory)) >= 3
+    assert await check_no_orphaned_credentials(monkeypatch, LdapEngine, written, ask, lambda: people(directory)) >= 3
 
 
 def add_account(directory: Slapd, name: str, password: str = "earlier") -> str:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from support.interrupted import nothing_is_left
+from support.interrupted import check_no_orphaned_credentials
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
 from support.rabbitmq import ADMIN, PASSWORD, RabbitMq, rabbitmq
@@ -64,4 +64,4 @@ async def test_rejected_request_leaves_no_user_and_echoes_nothing(broker: Rabbit
 
 async def test_interrupted_creation_leaves_no_user(broker: RabbitMq, monkeypatch: pytest.MonkeyPatch) -> None:
     ask = ("read", "creds/web", {})
-    assert await nothing_is_left(monkeypatch, RabbitmqEngine, written(broker), ask, broker.users) >= 4
+    assert await check_no_orphaned_credentials(monkeypatch, RabbitmqEngine, written(broker), ask, broker.users) >= 4

@@ -14,7 +14,7 @@ import grpc
 import pytest
 import yaml
 from support.client_certificates import Authority
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.prerequisites import require
 from support.running import Running, eventually, running_cluster
 
@@ -138,7 +138,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     folder = tmp_path_factory.mktemp("lb")
 
     def trust_balancer(cluster: LocalCluster) -> None:
-        patient(cluster.nodes)
+        extend_election_timeouts(cluster.nodes)
         for node in cluster.nodes:
             config = yaml.safe_load(node.config_file.read_text())
             config["api"] |= {

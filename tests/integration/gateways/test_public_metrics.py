@@ -3,7 +3,7 @@
 import pytest
 import requests
 import yaml
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.running import running_cluster
 
 from holdfast.client.local import LocalCluster, free_ports
@@ -14,7 +14,7 @@ def test_unauthenticated_metrics_access_is_per_listener(workers: int) -> None:
     (port,) = free_ports(1)
 
     def add_listener(cluster: LocalCluster) -> None:
-        patient(cluster.nodes)
+        extend_election_timeouts(cluster.nodes)
         config = yaml.safe_load(cluster.nodes[0].config_file.read_text())
         listener = {"bind": f"127.0.0.1:{port}", "tls_disable": True, "unauthenticated_metrics_access": True}
         config["api"]["listeners"], config["workers"] = [listener], workers

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from support import api_surface, released_level_2, released_state
-from support.command import carry_out
+from support.command import run_cli
 from support.http_node import Node
 from support.released import RELEASED, RELEASES, extract, source_path
 from support.running import Running, eventually
@@ -52,7 +52,7 @@ class Command:
 
     def run(self, *arguments: str, **environment: str) -> subprocess.CompletedProcess[str]:
         if "PYTHONPATH" not in self._environment:
-            ended = carry_out(self._environment | environment, Path(self._environment["HOME"]), "", *arguments)
+            ended = run_cli(self._environment | environment, Path(self._environment["HOME"]), "", *arguments)
             return subprocess.CompletedProcess(arguments, ended.code, ended.out, ended.err)
         command = [sys.executable, "-P", "-m", "holdfast.client.cli.main", *arguments]
         return subprocess.run(command, capture_output=True, text=True, env=self._environment | environment, timeout=60)

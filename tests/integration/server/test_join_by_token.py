@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from support.command import Ended, Holdfast, holdfastd
-from support.fork_server import patient
+from support.command import CommandResult, Holdfast, holdfastd
+from support.fork_server import extend_election_timeouts
 from support.running import Running, configure, eventually, own_cluster, remove_peer, running_cluster
 
 from holdfast.client import errors
@@ -18,10 +18,12 @@ from holdfast.server import pki
 from holdfast.server.join import join_token
 from holdfast.server.join.join_token import JoinToken
 
-served = own_cluster(3, lambda cluster: patient(cluster.nodes))  # a lost response consumes the join token
+served = own_cluster(
+    3, lambda cluster: extend_election_timeouts(cluster.nodes)
+)  # a lost response consumes the join token
 
 
-def holdfast(served: Running, *arguments: str) -> Ended:
+def holdfast(served: Running, *arguments: str) -> CommandResult:
     return Holdfast(served, HOLDFAST_ADDR=",".join(served.cluster.addresses[:3])).run(*arguments)
 
 
@@ -52,7 +54,7 @@ class Machine:
         self.api, self.peer, self.metrics = free_ports(3)
         self.node = LocalNode(node_id, folder / node_id, self.api, self.peer, self.metrics)
 
-    def join(self, token: str, *options: str) -> Ended:
+    def join(self, token: str, *options: str) -> CommandResult:
         """Run the final step of `join_by_command`."""
         return holdfastd(
             "join",

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
-from support.wgl import Kind, Operation, linearizable
+from support.linearizability import Kind, Operation, linearizable
 
 from holdfast.chaos.checkers.versioned_register import OperationKind, OperationOutcome, Step, refute
 
@@ -52,7 +52,7 @@ def searched(steps: Sequence[Step]) -> bool:
 
 
 def _searched(writes: Sequence[Step], operations: list[Operation]) -> bool:
-    """`wgl` knows no write whose result depends on the state, so writes become updates from a state that is guessed."""
+    """The search has no write whose result depends on the state, so writes become updates from a guessed state."""
     if not writes:
         return linearizable(operations, initial=(0, None))
     step, *others = writes

@@ -10,7 +10,7 @@ from typing import Any
 import hypothesis.strategies as st
 from hypothesis import settings
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
-from support.core_node import CoreNode, settled
+from support.core_node import CoreNode, run_due_work
 from support.examples import examples
 
 from holdfast.core.namespaces.table import stored_namespaces
@@ -237,7 +237,7 @@ class Namespaces(RuleBasedStateMachine):
 
     @rule()
     def sweep_up(self) -> None:
-        self.run(settled(self.node.housekeeper()))
+        self.run(run_due_work(self.node.housekeeper()))
         table = self.run(stored_namespaces(Transaction(self.node.consensus, self.node.barrier)))
         assert not table.dropping
 

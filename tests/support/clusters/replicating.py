@@ -180,7 +180,7 @@ async def follow(secondary: ReplicatingCluster, primary: ReplicatingCluster, mod
     await taking.transitions.follow(site, standing.epochs, admitted.id, keys, mode, upstream, timeline)
 
 
-async def in_step(secondary: ReplicatingCluster, primary: ReplicatingCluster) -> None:
+async def wait_in_sync(secondary: ReplicatingCluster, primary: ReplicatingCluster) -> None:
     """Wait until the secondary has caught up and its digests are verified against the primary's."""
     loop = asyncio.get_running_loop()
     end = loop.time() + DEADLINE_S
@@ -200,7 +200,7 @@ async def in_step(secondary: ReplicatingCluster, primary: ReplicatingCluster) ->
 async def copy(secondary: ReplicatingCluster, primary: ReplicatingCluster, mode: Mode = Mode.DR) -> None:
     """Make one cluster a secondary of the other, and wait until it is in sync."""
     await follow(secondary, primary, mode)
-    await in_step(secondary, primary)
+    await wait_in_sync(secondary, primary)
 
 
 def role_of(part: Replication) -> Role | None:

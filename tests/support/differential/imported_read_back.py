@@ -21,7 +21,7 @@ from support.differential.read_back import (
     served_everywhere,
 )
 from support.differential.servers import Servers
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.imported_engines import differences
 from support.openapi import Json
 from support.rollbacks import SavedCluster
@@ -61,7 +61,7 @@ def compare_imported(
             for path, own, name, schema in (*chosen, *credentials):
                 subjects.update(writer.write(cases, path, own, name, schema))
         snapshot = vault.save_snapshot(vault.directory / "vault.snap")
-        running = stack.enter_context(running_cluster(1, lambda cluster: patient(cluster.nodes)))
+        running = stack.enter_context(running_cluster(1, lambda cluster: extend_election_timeouts(cluster.nodes)))
         ended = Holdfast(running).run("migrate vault-snapshot", str(snapshot), stdin="\n".join(vault.keys[1:]))
         cluster = stack.enter_context(contextlib.closing(Api.of_cluster(running)))
         assert subjects

@@ -17,13 +17,13 @@ from typing import Any
 
 import msgspec
 import yaml
-from support.answering import Asked, answering
 from support.checkout import ROOT
 from support.client_certificates import Authority
 from support.differential.comparison import Difference
 from support.differential.session import Session
 from support.issuer import issuer
 from support.openapi import CAPTURE, NOT_IN_VAULT, Json, Operation, operations
+from support.stub_http_server import ReceivedRequest, stub_http_server
 
 FOLDER = ROOT / "tests/integration/differential/read_back"
 NAME = "sample"
@@ -120,10 +120,10 @@ def parse_cases(name: str) -> MountCases:
 def load_cases(name: str) -> Iterator[MountCases]:
     """Load a file of FOLDER, and serve its $URL."""
 
-    def discover(request: Asked) -> tuple[int, bytes]:
+    def discover(request: ReceivedRequest) -> tuple[int, bytes]:
         return 200, json.dumps({"issuer": url, "jwks_uri": f"{url}/keys", "keys": []}).encode()
 
-    with answering(discover) as url, issuer() as provider:
+    with stub_http_server(discover) as url, issuer() as provider:
         variables = {"$URL": url, "$CERTIFICATE": Authority().pem.strip(), "$PUBLIC_KEY": provider.pem().strip()}
         text = msgspec.json.encode([parse_cases(name), _SAMPLES]).decode()
         for variable, value in variables.items():

@@ -11,7 +11,7 @@ import requests
 from support.differential.audit_logs import AuditLogs
 from support.differential.known import GENERAL, find_problems, load_known
 from support.differential.session import Server, Session
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.running import configure, running_cluster
 from support.vault_server import TOKEN, vault_server
 
@@ -78,7 +78,7 @@ def _with_new_root_token(server: Server) -> Server:
 
 def prepare_cluster(cluster: LocalCluster) -> None:
     """Configure a cluster for the comparison."""
-    patient(cluster.nodes)
+    extend_election_timeouts(cluster.nodes)
     configure(cluster.nodes[0], vault_mode=True)
 
 

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Self
 
-from support.core_node import CoreNode, Recording
+from support.core_node import CoreNode, RecordingAuditDevice
 from support.snapshot_files import file_of, metadata_of
 
 from holdfast.cluster.snapshot.restore import Head
@@ -79,7 +79,7 @@ class KvNode(CoreNode):
 
     def __init__(self, check_replication: CheckReplication = lambda *_: None, **options: Any) -> None:
         self.snapshots = SavedSnapshots()
-        self.audit = Recording()
+        self.audit = RecordingAuditDevice()
         super().__init__(
             engines=[TransitEngine()],
             audit=AuditBroker([self.audit]),

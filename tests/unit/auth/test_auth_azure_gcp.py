@@ -11,8 +11,8 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from structlog.testing import capture_logs
-from support.answering import Asked, answering
 from support.core_node import CoreNode
+from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.azure import AzureMethod
 from holdfast.auth.gcp.engine import GcpMethod
@@ -34,7 +34,7 @@ class Cloud:
         self.asked: list[str] = []
         self.machines: dict[str, Any] = {}
 
-    def answer(self, asked: Asked) -> tuple[int, bytes]:
+    def answer(self, asked: ReceivedRequest) -> tuple[int, bytes]:
         self.asked.append(asked.path)
         if asked.path == "/token":
             return 200, json.dumps({"access_token": f"for {asked.body.decode()[:10]}"}).encode()
@@ -50,7 +50,7 @@ class Cloud:
 @pytest.fixture
 def cloud() -> Iterator[Cloud]:
     found = Cloud()
-    with answering(found.answer) as found.url:
+    with stub_http_server(found.answer) as found.url:
         yield found
 
 

@@ -13,10 +13,10 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from structlog.testing import capture_logs
-from support.answering import Asked, answering
-from support.client_certificates import Authority, Held
+from support.client_certificates import Authority, CertificateWithKey
 from support.core_node import CoreNode
 from support.feature_levels import set_level
+from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.cert import CertMethod, crls
 from holdfast.auth.cert.revocation import check_ocsp
@@ -40,12 +40,12 @@ async def node_with(authority: Authority, **role: Any) -> CoreNode:
     return node
 
 
-async def login(node: CoreNode, held: Held | None, name: str = "") -> dict[str, Any]:
+async def login(node: CoreNode, held: CertificateWithKey | None, name: str = "") -> dict[str, Any]:
     chain = () if held is None else held.chain
     return await node.auth("auth/cert/login", {"name": name}, token="", certificates=chain)
 
 
-async def refused(node: CoreNode, held: Held | None, name: str = "web") -> str:
+async def refused(node: CoreNode, held: CertificateWithKey | None, name: str = "web") -> str:
     """Return the logged rejection reason. The caller always gets the same error."""
     with pytest.raises(Unauthenticated, match="missing, or no role accepts it"), capture_logs() as logs:
         await login(node, held, name)
@@ -141,7 +141,7 @@ async def test_renewal_rechecks_certificate_and_role(authority: Authority) -> No
     held = authority.issue()
     token = (await login(node, held))["client_token"]
 
-    async def renew(shown: Held | None) -> None:
+    async def renew(shown: CertificateWithKey | None) -> None:
         chain = () if shown is None else shown.chain
         await node.core.handle(node.request("update", "auth/token/renew-self", token=token, certificates=chain))
 
@@ -223,7 +223,7 @@ async def test_expired_crl_rejects_logins_when_configured(authority: Authority) 
 async def test_crl_is_fetched_from_url_and_refreshed(authority: Authority) -> None:
     held = authority.issue()
     said = [authority.revoke()]
-    with answering(lambda _: (200, said[0].encode())) as url:
+    with stub_http_server(lambda _: (200, said[0].encode())) as url:
         node = await node_with(authority)
         await node.ask("update", "auth/cert/crls/main", {"url": url})
         assert (await node.ask("read", "auth/cert/crls/main"))["cdp"]["url"] == url
@@ -244,7 +244,7 @@ async def test_crl_is_fetched_from_url_and_refreshed(authority: Authority) -> No
 async def test_hanging_crl_fetch_does_not_block_others(authority: Authority) -> None:
     held = authority.issue()
     said = {"/a": authority.revoke(), "/b": authority.revoke()}
-    with answering(lambda asked: (200, said[asked.path].encode())) as url:
+    with stub_http_server(lambda asked: (200, said[asked.path].encode())) as url:
         node = await node_with(authority)
         for name in ("a", "b"):
             await node.ask("update", f"auth/cert/crls/{name}", {"url": f"{url}/{name}"})
@@ -268,7 +268,7 @@ async def test_older_crl_does_not_replace_newer() -> None:
     said = [older]
     authority.now += timedelta(days=1)
     newer = authority.revoke(held)
-    with answering(lambda _: (200, said[0].encode())) as url:
+    with stub_http_server(lambda _: (200, said[0].encode())) as url:
         node = await node_with(authority)
         await node.ask("update", "auth/cert/crls/main", {"url": url})
         work = node.periodic_work(CertMethod())
@@ -297,7 +297,7 @@ async def test_a_fetched_crl_of_another_ca_replaces_nothing(
     issuer = Authority("Office CA", NOW, authority) if intermediate else authority
     held = issuer.issue()
     served = [issuer.revoke(held)]
-    with answering(lambda _: (200, served[0].encode())) as url:
+    with stub_http_server(lambda _: (200, served[0].encode())) as url:
         node = await node_with(authority)
         await node.ask("update", "auth/cert/crls/main", {"url": url})
         work = node.periodic_work(CertMethod())
@@ -318,12 +318,14 @@ def test_ocsp_response_for_another_ca_is_ignored() -> None:
         made = made.responder_id(ocsp.OCSPResponderEncoding.HASH, responder.held.certificate)
         answer = made.sign(responder.held.key, hashes.SHA256()).public_bytes(Encoding.DER)
         chain, trusted = (held.certificate, authority.held.certificate), (responder.held.certificate,)
-        with answering(lambda _, answer=answer: (200, answer)) as url:
+        with stub_http_server(lambda _, answer=answer: (200, answer)) as url:
             found.append(check_ocsp(chain, (url,), trusted, False, False, now))
     assert found == ["", "the response of the OCSP server does not cover the certificate"]
 
 
-def ocsp_answers(authority: Authority, folder: Path, *, good: Sequence[Held], revoked: Sequence[Held]) -> Any:
+def ocsp_answers(
+    authority: Authority, folder: Path, *, good: Sequence[CertificateWithKey], revoked: Sequence[CertificateWithKey]
+) -> Any:
     """Run OpenSSL's OCSP responder for these certificates."""
     (folder / "ca.pem").write_text(authority.pem)
     (folder / "ca.key").write_text(authority.held.key_pem)
@@ -335,7 +337,7 @@ def ocsp_answers(authority: Authority, folder: Path, *, good: Sequence[Held], re
     )
     command = "openssl ocsp -index index.txt -CA ca.pem -rsigner ca.pem -rkey ca.key -reqin asked -respout said"
 
-    def answer(asked: Asked) -> tuple[int, bytes]:
+    def answer(asked: ReceivedRequest) -> tuple[int, bytes]:
         (folder / "asked").write_bytes(asked.body)
         subprocess.run(command.split(), cwd=folder, check=True, capture_output=True, timeout=30)
         return 200, (folder / "said").read_bytes()
@@ -347,7 +349,7 @@ def ocsp_answers(authority: Authority, folder: Path, *, good: Sequence[Held], re
 async def test_ocsp_is_queried_and_fails_closed_when_configured(tmp_path: Path) -> None:
     authority = Authority()
     held, lost, unknown = (authority.issue() for _ in range(3))
-    with answering(ocsp_answers(authority, tmp_path, good=[held], revoked=[lost])) as url:
+    with stub_http_server(ocsp_answers(authority, tmp_path, good=[held], revoked=[lost])) as url:
         role = {"certificate": authority.pem, "ocsp_enabled": True, "ocsp_servers_override": url}
         node = await node_with(authority, **role)
         node.time = datetime.now(UTC).timestamp()

@@ -10,9 +10,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID
-from support.answering import answering
-from support.client_certificates import DAY, Authority, Held
+from support.client_certificates import DAY, Authority, CertificateWithKey
 from support.core_node import CoreNode
+from support.stub_http_server import stub_http_server
 
 from holdfast.auth.cert import CertMethod
 from holdfast.proto.errors import FailedPrecondition, Unauthenticated
@@ -25,10 +25,10 @@ SIGNS_OCSP = [x509.ExtendedKeyUsage([ExtendedKeyUsageOID.OCSP_SIGNING])]
 
 
 def response(
-    subject: Held = CLIENT,
+    subject: CertificateWithKey = CLIENT,
     issuer: Authority = CA,
     *,
-    signer: Held | None = None,
+    signer: CertificateWithKey | None = None,
     revoked: x509.ReasonFlags | None = None,
     age: timedelta = timedelta(0),
 ) -> bytes:
@@ -55,14 +55,14 @@ class Responder:
         error = ocsp.OCSPResponseBuilder.build_unsuccessful(ocsp.OCSPResponseStatus.UNAUTHORIZED)
         return (200, body) if body else (401, error.public_bytes(Encoding.DER))
 
-    def set(self, body: bytes, subject: Held = CLIENT) -> None:
+    def set(self, body: bytes, subject: CertificateWithKey = CLIENT) -> None:
         self.responses[subject.certificate.serial_number] = body
 
 
 @pytest.fixture(scope="module")
 def server() -> Iterator[Responder]:
     responder = Responder()
-    with answering(responder.serve) as responder.url:
+    with stub_http_server(responder.serve) as responder.url:
         yield responder
 
 
@@ -142,7 +142,7 @@ async def test_responses_are_not_cached_so_a_revocation_ends_logins_and_renewals
 
 async def test_query_all_servers_needs_every_server(responder: Responder) -> None:
     responder.set(response())
-    with answering(lambda _: (500, b"")) as broken:
+    with stub_http_server(lambda _: (500, b"")) as broken:
         role = {"ocsp_servers_override": [broken, responder.url]}
         assert await logs_in(await node_with(responder, **role))
         assert not await logs_in(await node_with(responder, **role, ocsp_query_all_servers=True))

@@ -9,7 +9,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
-from support.client_certificates import Authority, Held, name
+from support.client_certificates import Authority, CertificateWithKey, name
 
 from holdfast.auth.cert.bindings import ClientCertificate, chain_to
 from holdfast.auth.common.rejections import LoginRejected
@@ -17,7 +17,7 @@ from holdfast.auth.common.rejections import LoginRejected
 CA = x509.BasicConstraints(ca=True, path_length=None)
 
 
-def issue_version_1(authority: Held) -> ClientCertificate:
+def issue_version_1(authority: CertificateWithKey) -> ClientCertificate:
     certificate = asn1.Certificate.load(ssl.PEM_cert_to_DER_cert(Authority().issue().pem))
     fields = certificate["tbs_certificate"]
     kept = ("serial_number", "signature", "issuer", "validity", "subject", "subject_public_key_info")
@@ -27,7 +27,7 @@ def issue_version_1(authority: Held) -> ClientCertificate:
     return ClientCertificate([ssl.DER_cert_to_PEM_cert(certificate.dump())])
 
 
-def create_ca(*extensions: x509.ExtensionType, days: int = 3650) -> Held:
+def create_ca(*extensions: x509.ExtensionType, days: int = 3650) -> CertificateWithKey:
     return Authority()._sign(name("Example CA"), None, (CA, *extensions), days)
 
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 from structlog.testing import capture_logs
-from support.answering import Asked, answering
 from support.core_node import CoreNode
+from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.github import GithubMethod, member
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated, Unavailable
@@ -28,7 +28,7 @@ class GitHub:
             "ghp_eve": ("eve", [OTHER], [{**ops, "organization": OTHER}]),
         }
 
-    def answer(self, asked: Asked) -> tuple[int, bytes]:
+    def answer(self, asked: ReceivedRequest) -> tuple[int, bytes]:
         path, _, query = asked.path.partition("?")
         if path.startswith("/orgs/"):
             found = [one for one in (ACME, OTHER) if one["login"] == path.removeprefix("/orgs/")]
@@ -51,7 +51,7 @@ class GitHub:
 @pytest.fixture
 def github() -> Iterator[GitHub]:
     found = GitHub()
-    with answering(found.answer) as found.url:
+    with stub_http_server(found.answer) as found.url:
         yield found
 
 
@@ -117,16 +117,16 @@ async def test_no_team_is_ignored(github: GitHub, monkeypatch: pytest.MonkeyPatc
 
 
 def test_a_token_that_cannot_list_its_teams_is_rejected() -> None:
-    def answer(asked: Asked) -> tuple[int, bytes]:
+    def answer(asked: ReceivedRequest) -> tuple[int, bytes]:
         return (403, b"{}") if asked.path.startswith("/user/teams") else GitHub().answer(asked)
 
-    with answering(answer) as url:
+    with stub_http_server(answer) as url:
         assert member(url, 7, "ghp_ada") is None
 
 
 @pytest.mark.parametrize("body", [b'{"login": "ada"}', b'"ada"', b"7"])
 def test_non_github_server_rejects_logins(body: bytes) -> None:
-    with answering(lambda _: (200, body)) as url, pytest.raises(Unavailable, match="check base_url"):
+    with stub_http_server(lambda _: (200, body)) as url, pytest.raises(Unavailable, match="check base_url"):
         member(url, 1, "x")
 
 

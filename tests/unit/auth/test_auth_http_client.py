@@ -7,9 +7,9 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from support.answering import answering
 from support.core_node import CoreNode
 from support.issuer import issuer
+from support.stub_http_server import stub_http_server
 
 from holdfast.auth import kubernetes, radius
 from holdfast.auth.aws import api
@@ -59,7 +59,10 @@ async def test_failed_self_review_means_invalid_token() -> None:
 
 def test_aws_error_omits_server_text() -> None:
     body = b"<Response><Errors><Error><Code>key AKIA1 of ada</Code><Message>x</Message></Error></Errors></Response>"
-    with answering(lambda _: (403, body)) as url, pytest.raises(Unavailable, match="check the credentials") as raised:
+    with (
+        stub_http_server(lambda _: (403, body)) as url,
+        pytest.raises(Unavailable, match="check the credentials") as raised,
+    ):
         api.instance(api.Access("ec2", url, "x", "x", "eu-west-1"), "i-1")
     assert "ada" not in raised.value.message
 

@@ -7,11 +7,11 @@ from typing import Any
 
 import bcrypt
 import pytest
-from support.answering import answering
 from support.client_certificates import Authority
 from support.core_node import CoreNode
 from support.node.engines import engine_node
 from support.node.leases import issue_lease, live_credentials
+from support.stub_http_server import stub_http_server
 
 from holdfast.auth.cert import CertMethod
 from holdfast.auth.common import passwords
@@ -232,7 +232,7 @@ async def test_an_imported_crl_applies_until_its_url_replaces_it() -> None:
         return results
 
     await node.ask("update", "auth/cert/certs/web", {"certificate": ca.pem})
-    with answering(lambda _: (200, ca.revoke(*clients).encode())) as url:
+    with stub_http_server(lambda _: (200, ca.revoke(*clients).encode())) as url:
         serials = f"{clients[1].certificate.serial_number}0 {clients[0].certificate.serial_number}"
         await node.ask("update", "auth/cert/import/crls/ca", {"serials": serials, "url": url})
         assert await accepted() == [False, True]

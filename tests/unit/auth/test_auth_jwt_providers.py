@@ -9,10 +9,10 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-from support.answering import Asked, answering
 from support.core_node import CoreNode
 from support.feature_levels import set_level
 from support.issuer import Issuer, issuer
+from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.common import jwt_keys
 from holdfast.auth.jwt import JwtMethod, providers
@@ -120,7 +120,7 @@ async def test_google_groups_and_custom_schemas(provider: Issuer, monkeypatch: p
     key = rsa.generate_private_key(65537, 2048)
     pages = {("ada", ""): ["a"], ("ada", "next"): ["b"], ("a", ""): ["parent", "b"], ("parent", ""): ["too-deep"]}
 
-    def google(request: Asked) -> tuple[int, bytes]:
+    def google(request: ReceivedRequest) -> tuple[int, bytes]:
         if request.path == "/token":
             (assertion,) = parse_qs(request.body.decode())["assertion"]
             grant = jwt.decode(
@@ -137,7 +137,7 @@ async def test_google_groups_and_custom_schemas(provider: Issuer, monkeypatch: p
         body |= {"nextPageToken": "next"} if page == ("ada", "") else {}
         return 200 if request.headers["Authorization"] == "Bearer admin" else 401, json.dumps(body).encode()
 
-    with answering(google) as url:
+    with stub_http_server(google) as url:
         monkeypatch.setattr(providers, "DIRECTORY_URL", url)
         pem = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
         account = json.dumps({"client_email": "robot", "private_key": pem, "token_uri": f"{url}/token"})
@@ -157,7 +157,7 @@ async def test_google_groups_and_custom_schemas(provider: Issuer, monkeypatch: p
 async def test_only_vault_mode_asks_google_with_the_nodes_identity(
     provider: Issuer, monkeypatch: pytest.MonkeyPatch, principal: str, group: str
 ) -> None:
-    def google(request: Asked) -> tuple[int, bytes]:
+    def google(request: ReceivedRequest) -> tuple[int, bytes]:
         body: dict[str, Any] = {"groups": [{"email": request.headers.get("Authorization")}]}
         if request.path.startswith("/metadata"):
             body = {"access_token": "node"}
@@ -167,7 +167,7 @@ async def test_only_vault_mode_asks_google_with_the_nodes_identity(
             body = {"access_token": parse_qs(request.body.decode())["assertion"][0]}
         return 200, json.dumps(body).encode()
 
-    with answering(google) as url:
+    with stub_http_server(google) as url:
         monkeypatch.setattr(node_identity, "GOOGLE_URL", f"{url}/metadata")
         for name, path in (("DIRECTORY_URL", ""), ("SIGNING_URL", ""), ("TOKEN_URL", "/token")):
             monkeypatch.setattr(providers, name, url + path)

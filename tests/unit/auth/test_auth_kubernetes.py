@@ -7,11 +7,11 @@ from typing import Any
 
 import jwt
 import pytest
-from support.answering import Asked, answering
 from support.core_node import CoreNode
 from support.feature_levels import set_level
 from support.issuer import Issuer
 from support.stored_state import findings
+from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.kubernetes import KubernetesMethod
 from holdfast.core.plugin.helpers import kubernetes_pod
@@ -24,7 +24,7 @@ LABELS = {"shop": {"tier": "web"}, "team-a": {"tier": "db"}, "bare": None}
 SIGNER = Issuer()
 
 
-def api_server(request: Asked) -> tuple[int, bytes]:
+def api_server(request: ReceivedRequest) -> tuple[int, bytes]:
     """Authenticate every token as the service account in its sub claim."""
     if request.path == "/api/v1/namespaces/shop/serviceaccounts/web":
         keys = [f"vault.hashicorp.com/alias-metadata-{key}" for key in ("cost-center", "role", ":imported")]
@@ -39,7 +39,7 @@ def api_server(request: Asked) -> tuple[int, bytes]:
 
 @pytest.fixture(scope="module")
 def host() -> Iterator[str]:
-    with answering(api_server) as url:
+    with stub_http_server(api_server) as url:
         yield url
 
 
@@ -186,13 +186,13 @@ async def test_a_token_reviews_itself_if_the_pod_may_not_review_tokens(monkeypat
     monkeypatch.setattr("holdfast.auth.kubernetes.read_pod_credentials", lambda _url, ca_pem: (ca_pem, "pod-token"))
     rejected = []
 
-    def rejecting_the_pod(request: Asked) -> tuple[int, bytes]:
+    def rejecting_the_pod(request: ReceivedRequest) -> tuple[int, bytes]:
         if "pod-token" in str(request.headers):
             rejected.append(request.path)
             return 403, b"{}"
         return api_server(request)
 
-    with answering(rejecting_the_pod) as url:
+    with stub_http_server(rejecting_the_pod) as url:
         node = await node_with(url)
         await write_role(node, {NAMES: "web", NAMESPACES: "shop"})
         await log_in(node, "shop:web")

@@ -10,13 +10,13 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
-from support.answering import answering
 from support.client_certificates import Authority
 from support.core_node import CoreNode
 from support.feature_levels import set_level
 from support.issuer import issuer
 from support.samples import KEYTAB
 from support.stored_state import findings
+from support.stub_http_server import stub_http_server
 
 from holdfast.auth import github, kerberos
 from holdfast.auth.approle import ApproleMethod
@@ -97,7 +97,7 @@ async def test_an_ocsp_response_older_than_the_maximum_age_is_rejected() -> None
     )
     response = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, ca.certificate).sign(ca.key, hashes.SHA256())
     node = await node_with(CertMethod())
-    with answering(lambda _: (200, response.public_bytes(Encoding.DER))) as url:
+    with stub_http_server(lambda _: (200, response.public_bytes(Encoding.DER))) as url:
         role = {"certificate": AUTHORITY.pem, "ocsp_enabled": True, "ocsp_servers_override": url}
         await node.ask("update", "auth/m/certs/web", {**role, "ocsp_this_update_max_age": "2h"})
         node.time += 7200

@@ -10,8 +10,8 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-from support.answering import Asked, answering
 from support.core_node import CoreNode
+from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.aws import AwsMethod
 from holdfast.auth.azure import AzureMethod
@@ -31,7 +31,7 @@ class Provider:
     def __init__(self) -> None:
         self.keys, self.unpropagated, self.is_read_only = {"old"}, set[str](), False
 
-    def answer(self, asked: Asked) -> tuple[int, bytes]:
+    def answer(self, asked: ReceivedRequest) -> tuple[int, bytes]:
         form = {name: values[0] for name, values in parse_qs(asked.body.decode()).items()}
         if "assertion" in form:
             caller = jwt.get_unverified_header(form["assertion"])["kid"]
@@ -44,7 +44,7 @@ class Provider:
         result = self._serve(asked, form, caller)
         return 200, (result if isinstance(result, str) else json.dumps(result)).encode()
 
-    def _serve(self, asked: Asked, form: dict[str, str], caller: str) -> Any:
+    def _serve(self, asked: ReceivedRequest, form: dict[str, str], caller: str) -> Any:
         last = asked.path.rpartition("/")[2]
         if last == "token":
             return {"access_token": caller}
@@ -78,7 +78,7 @@ class Provider:
 @pytest.fixture
 def provider() -> Iterator[Provider]:
     served = Provider()
-    with answering(served.answer) as served.url:
+    with stub_http_server(served.answer) as served.url:
         yield served
 
 

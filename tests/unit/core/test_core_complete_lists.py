@@ -8,7 +8,7 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
-from support.core_node import CoreNode, Recording
+from support.core_node import CoreNode, RecordingAuditDevice
 from support.declared import mounted
 
 from holdfast.core.audit import AuditBroker
@@ -191,7 +191,7 @@ async def test_paging_continues_after_an_accessor_that_was_revoked() -> None:
 
 @pytest.mark.usefixtures("small_batches")
 async def test_a_long_wrapped_list_is_one_request() -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     node = await CoreNode(audit=AuditBroker([device])).bootstrap()
     for number in range(COUNT):
         await node.ask("update", f"identity/entity/name/n{number}")

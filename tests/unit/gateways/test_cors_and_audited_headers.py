@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, Recording
+from support.core_node import CoreNode, RecordingAuditDevice
 from support.feature_levels import set_level
 from support.gateway import Meter
 from support.http_wire import connect, echo
@@ -35,7 +35,7 @@ async def send(node: CoreNode, *headers: str, method: str = "GET") -> str:
         return wire.take().decode().lower()
 
 
-async def start_node(*devices: Recording) -> CoreNode:
+async def start_node(*devices: RecordingAuditDevice) -> CoreNode:
     node = await CoreNode(audit=AuditBroker(devices)).bootstrap()
     await node.ask("update", "secret/data/a", {"data": {"a": 1}})
     return node
@@ -68,7 +68,7 @@ async def test_invalid_cors_settings_are_rejected(data: dict[str, Any]) -> None:
 
 
 async def test_each_request_is_audited_with_its_own_headers_and_credentials_are_always_hashed() -> None:
-    node = await start_node(device := Recording())
+    node = await start_node(device := RecordingAuditDevice())
     for name, hmac in (("X-Trace", False), ("X-User", True), ("X-Vault-Token", False)):
         await node.ask("update", f"{HEADERS}/{name}", {"hmac": hmac})
     assert await node.ask("read", f"{HEADERS}/X-Vault-Token") == {"X-Vault-Token": {"hmac": True}}

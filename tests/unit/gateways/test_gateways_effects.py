@@ -12,7 +12,7 @@ import pytest
 from botocore.exceptions import ClientError
 from support.boto3_in_process import boto3_client
 from support.core_node import CoreNode
-from support.gateway import Meter, answered
+from support.gateway import Meter, vault_raw_response
 
 from holdfast.engines.transit import TransitEngine
 from holdfast.gateways.asgi import Event
@@ -46,7 +46,7 @@ class Client:
 
     async def vault(self, method: str, path: str, data: Any = None) -> bool:
         body = b"" if data is None else json.dumps(data).encode()
-        return _succeeded(*await answered(self.node.core.handle, method, path, body, token=self.token))
+        return _succeeded(*await vault_raw_response(self.node.core.handle, method, path, body, token=self.token))
 
     async def grpc(self, method: str, message: Any) -> bool:
         core = self.node.core

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 from support.boto3_in_process import boto3_client
-from support.core_node import CoreNode, Recording
-from support.gateway import Meter, answered
+from support.core_node import CoreNode, RecordingAuditDevice
+from support.gateway import Meter, vault_raw_response
 from support.local_consensus import Fault, LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
@@ -33,7 +33,9 @@ PUT = b'{"data": {"a": 1}}'
 
 
 async def vault(node: CoreNode, method: str, path: str, body: bytes = b"", token: str | None = None) -> tuple[int, Any]:
-    status, text = await answered(node.core.handle, method, path, body, token=node.token if token is None else token)
+    status, text = await vault_raw_response(
+        node.core.handle, method, path, body, token=node.token if token is None else token
+    )
     return status, json.loads(text or b"null")
 
 
@@ -124,7 +126,7 @@ async def test_a_follower_stops_waiting_for_a_frozen_leader_once_another_node_le
 
 @pytest.mark.parametrize(("method", "body"), [("POST", PUT), ("GET", b"")])
 async def test_the_last_use_of_a_token_gets_its_response_and_is_audited(method: str, body: bytes) -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     node = await CoreNode(audit=AuditBroker((device,))).bootstrap()
     await vault(node, "POST", "secret/data/x", PUT)
     token = await node.token_by("auth/token/create", {"policies": ["root"], "num_uses": 1})

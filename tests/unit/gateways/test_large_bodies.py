@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 from support.core_node import CoreNode, request_id
-from support.gateway import Meter, answered, aws_headers, told
+from support.gateway import Meter, aws_headers, vault_json_response, vault_raw_response
 from support.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
@@ -113,7 +113,7 @@ async def test_every_gateway_checks_the_token_before_it_parses(body: bytes, toke
     async def statuses(token: str) -> list[object]:
         headers = {"host": "vault.example.com", "authorization": f"Bearer {token}"}
         return [
-            (await told(node.core.handle, "POST", "secret/data/a", malformed, token=token))[0],
+            (await vault_json_response(node.core.handle, "POST", "secret/data/a", malformed, token=token))[0],
             await _grpc_status(node, "KvService/Put", put, token),
             await _grpc_status(node, "LogicalService/Execute", execute.SerializeToString(), token),
             (await _respond(azure, "/secrets/a", malformed, headers, "PUT"))[0]["status"],
@@ -126,8 +126,8 @@ async def test_every_gateway_checks_the_token_before_it_parses(body: bytes, toke
 @large_bodies
 async def test_a_large_secret_is_stored_and_read_with_its_exact_spelling(body: bytes) -> None:
     node = await CoreNode(audit=AuditBroker([Lines()])).bootstrap()
-    assert (await told(node.core.handle, "POST", "secret/data/a", body, token=node.token))[0] == 200
-    assert body[1:-1] in (await answered(node.core.handle, "GET", "secret/data/a", token=node.token))[1]
+    assert (await vault_json_response(node.core.handle, "POST", "secret/data/a", body, token=node.token))[0] == 200
+    assert body[1:-1] in (await vault_raw_response(node.core.handle, "GET", "secret/data/a", token=node.token))[1]
 
 
 @pytest.mark.parametrize(
@@ -138,7 +138,7 @@ async def test_a_large_secret_is_stored_and_read_with_its_exact_spelling(body: b
 async def test_login_rejects_large_body(body: bytes) -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
-    status, response = await told(node.core.handle, "POST", "auth/userpass/login/a", body, token="")
+    status, response = await vault_json_response(node.core.handle, "POST", "auth/userpass/login/a", body, token="")
     assert status == 400
     assert "without a valid token" in response["errors"][0]
 
@@ -199,7 +199,7 @@ async def test_a_follower_rejects_and_audits_without_forwarding(body: bytes, tok
     device, consensus = Lines(), LocalConsensus()
     node = await CoreNode(consensus, audit=AuditBroker([device])).bootstrap()
     consensus.set_role(Role.FOLLOWER, leader_id="node-2")
-    assert (await told(node.core.handle, "POST", "secret/data/a", body, token=token))[0] == 403
+    assert (await vault_json_response(node.core.handle, "POST", "secret/data/a", body, token=token))[0] == 403
     assert node.forwarder.forwarded == []
     entries = [json.loads(line) for line in device.lines]
     assert [(entry["type"], entry["request"]["path"], entry["error"]) for entry in entries] == [
@@ -211,7 +211,10 @@ async def test_a_large_request_counts_once_against_a_rate_limit_whether_accepted
     node = await CoreNode(rate_limiter=RateLimiter(runtime=Runtime(monotonic=lambda: 0.0))).bootstrap()
     await node.ask("update", "sys/quotas/rate-limit/three", {"path": "secret/", "rate": 3})
     tokens = (node.token, "", node.token, "")
-    statuses = [(await told(node.core.handle, "POST", "secret/data/a", MANY_VALUES, token=one))[0] for one in tokens]
+    statuses = [
+        (await vault_json_response(node.core.handle, "POST", "secret/data/a", MANY_VALUES, token=one))[0]
+        for one in tokens
+    ]
     assert statuses == [200, 403, 200, 429]
 
 
@@ -226,7 +229,7 @@ async def test_the_audit_entries_of_an_unauthenticated_request_are_small(path: s
     await node.ask("update", "sys/auth/userpass", {"type": "userpass", "config": config})
     await node.ask("update", "sys/auth/userpass/tune", config)
     device.lines.clear()
-    status, _ = await told(node.core.handle, "POST", path, json.dumps(data).encode(), token="")
+    status, _ = await vault_json_response(node.core.handle, "POST", path, json.dumps(data).encode(), token="")
     assert status in (400, 403)
     assert [len(line) < 2000 for line in device.lines] == [True, True]
 

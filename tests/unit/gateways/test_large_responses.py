@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from support.core_node import CoreNode, request_id
 from support.declared import Recorder
-from support.gateway import answered, told
+from support.gateway import vault_json_response, vault_raw_response
 
 from holdfast.common import json_codec
 from holdfast.core.audit import AuditBroker
@@ -71,9 +71,9 @@ async def test_large_secret_round_trips_over_http_and_grpc(path: str, secret: by
     body = b'{"data":%b}' % secret if "data" in path else secret
     read = logical_pb2.ExecuteRequest(operation=logical_pb2.OPERATION_READ, path=path)
     with no_large_json_on_the_loop():
-        await answered(node.core.handle, "POST", path, body, token=token)
+        await vault_raw_response(node.core.handle, "POST", path, body, token=token)
         for _ in range(2):  # the second read uses the cached decision
-            status, response = await answered(node.core.handle, "GET", path, token=token)
+            status, response = await vault_raw_response(node.core.handle, "GET", path, token=token)
             assert (status, b'"data":' + secret in response) == (200, True)
         assert (
             secret
@@ -97,8 +97,10 @@ async def test_large_read_is_parsed_off_event_loop(secret: bytes) -> None:
 async def test_a_large_unversioned_secret_keeps_its_ttl_and_is_audited_as_one_hash() -> None:
     device = Recorder()
     node = await _node(device)
-    await answered(node.core.handle, "POST", "plain/x", ARRAYS, token=node.token)
-    assert (await told(node.core.handle, "GET", "plain/x", token=node.token))[1]["lease_duration"] == 3600
+    await vault_raw_response(node.core.handle, "POST", "plain/x", ARRAYS, token=node.token)
+    assert (await vault_json_response(node.core.handle, "GET", "plain/x", token=node.token))[1][
+        "lease_duration"
+    ] == 3600
     hasher = await Transaction(node.consensus, node.barrier).parsed(KEY_PATH, Hasher.load)
     assert json.loads(device.lines[-1])["response"]["data"] == hasher.hash(ARRAYS.decode())
 
@@ -157,6 +159,7 @@ async def test_a_list_accepts_any_limit(path: str, limit: int) -> None:
         for folder in ("plain", "secret/data", "cubbyhole"):
             await node.ask("update", f"{folder}/{name}", {"data": {"a": 1}})
     complete, limited = [
-        await told(node.core.handle, "LIST", path + query, token=node.token) for query in ("", f"?limit={limit}")
+        await vault_json_response(node.core.handle, "LIST", path + query, token=node.token)
+        for query in ("", f"?limit={limit}")
     ]
     assert (limited[0], limited[1]["data"]) == (200, complete[1]["data"])

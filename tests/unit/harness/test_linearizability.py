@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
-from support.wgl import Kind, Operation, linearizable
+from support.linearizability import Kind, Operation, linearizable
 
 
 def write(called_s: float, returned_s: float, stored: object) -> Operation:

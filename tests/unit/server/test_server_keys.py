@@ -2,7 +2,7 @@
 
 import pytest
 from support.audit_lines import entry_of
-from support.front_end import FrontEndNode, Refused, serving_node, two_nodes
+from support.front_end import CallFailed, FrontEndNode, serving_node, two_nodes
 
 from holdfast.cluster.raft.consensus import Member, Role
 from holdfast.cluster.seal import key_sender
@@ -35,7 +35,7 @@ async def test_a_rekey_through_any_node_ends_with_new_shares_that_unseal_every_n
     assert [name for name, _ in leader.events] == ["rekey_shares_made", "rekey_complete"]
     for node in (leader, follower):
         await node.call(node.sys.Seal, sys_pb2.SealRequest())
-        with pytest.raises(Refused) as refused:
+        with pytest.raises(CallFailed) as refused:
             await node.call(node.sys.Unseal, sys_pb2.UnsealRequest(share=leader.shares[0]))
         assert refused.value.details["kind"] == "other_set"
         for share in shares[1:]:
@@ -54,7 +54,7 @@ async def test_operations_without_shares_require_token(method: str) -> None:
         if method == "RekeyRecover":
             message.nonce = "00"
         token, node.token = node.token, ""
-        with pytest.raises(Refused) as refused:
+        with pytest.raises(CallFailed) as refused:
             await node.call(getattr(node.keys, method), message)
         assert refused.value.reason == "UNAUTHENTICATED"
         node.token = token
@@ -75,7 +75,7 @@ async def test_generate_root_needs_no_token_and_grants_root() -> None:
 
         node.token = decode_token(done.encoded_token, otp)
         await node.call(node.kv.Put, kv_pb2.PutRequest(mount="secret", path="a", data=b"{}"))
-        with pytest.raises(Refused, match="no root token generation"):
+        with pytest.raises(CallFailed, match="no root token generation"):
             await node.call(node.keys.GenerateRootUpdate, request)
 
 
@@ -83,7 +83,7 @@ async def test_generate_root_can_be_cancelled_and_restarted() -> None:
     async with serving_node() as node:
         began = await node.call(node.keys.GenerateRootInit, pb.GenerateRootInitRequest())
         assert len(began.otp) == TOKEN_CHARS
-        with pytest.raises(Refused) as refused:
+        with pytest.raises(CallFailed) as refused:
             await node.call(node.keys.GenerateRootInit, pb.GenerateRootInitRequest())
         assert refused.value.details["nonce"] == began.state.nonce
         assert not (await node.call(node.keys.GenerateRootCancel, pb.GenerateRootCancelRequest())).state.nonce
@@ -103,7 +103,7 @@ async def test_a_rotation_and_its_policy_show_in_the_status() -> None:
         await node.call(node.keys.ConfigureRotation, change)
         policy = (await node.call(node.keys.KeyStatus, pb.KeyStatusRequest())).state.policy
         assert (policy.interval_seconds, policy.reencrypt, policy.keep_terms, policy.rate) == (7200, False, 3, 500)
-        with pytest.raises(Refused) as refused:
+        with pytest.raises(CallFailed) as refused:
             await node.call(node.keys.ConfigureRotation, pb.ConfigureRotationRequest(interval_seconds=1))
         assert refused.value.field == "interval"
 
@@ -126,7 +126,7 @@ async def test_submitted_shares_do_not_survive_leader_change() -> None:
 )
 async def test_malformed_share_or_nonce_is_rejected(nonce: str, share: str, field: str) -> None:
     async with serving_node() as node:
-        with pytest.raises(Refused) as refused:
+        with pytest.raises(CallFailed) as refused:
             await node.call(node.keys.RekeyUpdate, pb.RekeyUpdateRequest(nonce=nonce, share=share))
         assert refused.value.field == field
 
@@ -136,7 +136,7 @@ async def test_only_unauthenticated_clients_are_rate_limited(monkeypatch: pytest
     async with serving_node() as node:
         for _ in range(3):
             await node.call(node.keys.RekeyStatus, pb.RekeyStatusRequest())
-        with pytest.raises(Refused) as refused:
+        with pytest.raises(CallFailed) as refused:
             await node.call(node.keys.GenerateRootCancel, pb.GenerateRootCancelRequest())
         assert refused.value.reason == "RESOURCE_EXHAUSTED"
         assert refused.value.retry_ms > 0
@@ -162,7 +162,7 @@ async def test_active_new_shares_are_returned_despite_audit_failure(verify: bool
         node.core._intake.audit = AuditBroker([Full()])
         last = pb.RekeyUpdateRequest(nonce=nonce, share=shares[1])
         if verify:
-            with pytest.raises(Refused) as refused:
+            with pytest.raises(CallFailed) as refused:
                 await node.call(node.keys.RekeyUpdate, last)
             assert refused.value.reason == "OUTCOME_UNKNOWN"
         else:
@@ -172,7 +172,7 @@ async def test_active_new_shares_are_returned_despite_audit_failure(verify: bool
 async def test_missing_provider_cannot_recover_keys() -> None:
     async with serving_node() as node:
         began = await node.call(node.keys.RekeyInit, pb.RekeyInitRequest(secret_shares=1))
-        with pytest.raises(Refused) as refused:
+        with pytest.raises(CallFailed) as refused:
             await node.call(node.keys.RekeyRecover, pb.RekeyRecoverRequest(nonce=began.state.nonce, provider="nowhere"))
         assert refused.value.reason == "NOT_FOUND"
 

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 from prometheus_client import CollectorRegistry, generate_latest
-from support.front_end import FrontEndNode, Refused, serving_nodes
+from support.front_end import CallFailed, FrontEndNode, serving_nodes
 from support.providers import Vaults, entries
 
 from holdfast.cluster.raft.consensus import Member
@@ -36,7 +36,7 @@ async def two_with_vaults() -> AsyncIterator[tuple[FrontEndNode, FrontEndNode, V
 
 
 async def refused(call: Awaitable[object]) -> str:
-    with pytest.raises(Refused) as caught:
+    with pytest.raises(CallFailed) as caught:
         await call
     return str(caught.value.reason)
 

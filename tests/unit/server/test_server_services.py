@@ -7,7 +7,7 @@ from typing import Any
 import grpc
 import pytest
 from google.protobuf.duration_pb2 import Duration
-from support.front_end import FrontEndNode, Refused, serving_node, serving_nodes
+from support.front_end import CallFailed, FrontEndNode, serving_node, serving_nodes
 
 from holdfast.core.request import Request, Response
 from holdfast.proto.errors import Corruption, Diverged
@@ -48,11 +48,11 @@ async def test_kv_secret_lifecycle() -> None:
         assert read.delete_version_after.seconds == 3661
         assert dict(read.custom_metadata) == {"owner": "me"}
         assert [(v.version, v.destroyed) for v in read.versions] == [(1, True), (2, False)]
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(CallFailed) as caught:
             await call(kv.Put, kv_pb2.PutRequest(path="myapp/db", data=b"{}"))
         assert (caught.value.reason, caught.value.field) == ("INVALID_ARGUMENT", "cas")
         await call(kv.DeleteMetadata, kv_pb2.DeleteMetadataRequest(path="myapp/db"))
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(CallFailed) as caught:
             await call(kv.Get, kv_pb2.GetRequest(path="myapp/db"))
         assert caught.value.code is grpc.StatusCode.NOT_FOUND
 
@@ -88,7 +88,7 @@ async def test_kv_secret_lifecycle() -> None:
 )
 async def test_kv_error_names_invalid_field(method: str, message: Any, field: str) -> None:
     async with serving_node() as node:
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(CallFailed) as caught:
             await node.call(getattr(node.kv, method), message)
         assert caught.value.code is grpc.StatusCode.INVALID_ARGUMENT
         assert caught.value.field == field
@@ -166,7 +166,7 @@ async def test_the_generic_service_reaches_any_path() -> None:
             (logical_pb2.OPERATION_WRITE, "secret/data/a", b"{", "data"),
         ]
         for operation, path, data, field in wrong:
-            with pytest.raises(Refused) as caught:
+            with pytest.raises(CallFailed) as caught:
                 await execute(operation, path, data)
             assert caught.value.field == field
 
@@ -198,7 +198,7 @@ async def test_kv_v1_mount_rejects_versioned_calls_and_stores_nothing() -> None:
         await execute(logical_pb2.OPERATION_WRITE, "plain/a", b'{"n":1}')
         for node in (leader, follower):
             for method, message in calls:
-                with pytest.raises(Refused) as caught:
+                with pytest.raises(CallFailed) as caught:
                     await node.call(getattr(node.kv, method), message)
                 assert caught.value.reason == "FAILED_PRECONDITION", method
                 assert "generic API" in str(caught.value), method
@@ -208,7 +208,7 @@ async def test_kv_v1_mount_rejects_versioned_calls_and_stores_nothing() -> None:
         assert json.loads((await execute(logical_pb2.OPERATION_LIST, "plain/")).data) == {"keys": ["a"]}
         assert json.loads((await execute(logical_pb2.OPERATION_READ, "plain/a")).data) == {"n": 1}
         node.token = "hvs.unknown"
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(CallFailed) as caught:
             await node.call(node.kv.Put, calls[0][1])
         assert caught.value.reason == "UNAUTHENTICATED", "a stranger learns nothing of the mount"
         await execute(logical_pb2.OPERATION_WRITE, "sys/mounts/plain/tune", b'{"options":{"version":"2"}}')
@@ -220,7 +220,7 @@ async def test_missing_or_unknown_token_is_rejected() -> None:
         get = kv_pb2.GetRequest(path="a")
         for token in ("", "hvs.unknown"):
             node.token = token
-            with pytest.raises(Refused) as caught:
+            with pytest.raises(CallFailed) as caught:
                 await node.call(node.kv.Get, get)
             assert caught.value.code is grpc.StatusCode.UNAUTHENTICATED
 
@@ -232,10 +232,10 @@ async def test_init_validates_share_count_and_threshold() -> None:
             (3, 4, "secret_threshold"),
             (3, 1, "secret_threshold"),
         ]:
-            with pytest.raises(Refused) as caught:
+            with pytest.raises(CallFailed) as caught:
                 await node.call(node.sys.Init, sys_pb2.InitRequest(secret_shares=shares, secret_threshold=threshold))
             assert caught.value.field == field
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(CallFailed) as caught:
             await node.call(node.sys.Init, sys_pb2.InitRequest())
         assert caught.value.reason == "ALREADY_INITIALIZED"
 
@@ -243,7 +243,7 @@ async def test_init_validates_share_count_and_threshold() -> None:
 async def test_seal_requires_token_and_blocks_requests() -> None:
     async with serving_node() as node:
         token, node.token = node.token, ""
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(CallFailed) as caught:
             await node.call(node.sys.Seal, sys_pb2.SealRequest())
         assert caught.value.code is grpc.StatusCode.UNAUTHENTICATED
         node.token = token
@@ -252,15 +252,15 @@ async def test_seal_requires_token_and_blocks_requests() -> None:
         assert health.state == sys_pb2.HealthResponse.STATE_SEALED
         status = await node.call(node.sys.SealStatus, sys_pb2.SealStatusRequest())
         assert (status.sealed, status.last_seal_reason) == (True, "an operator sealed it")
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(CallFailed) as caught:
             await node.call(node.kv.Get, kv_pb2.GetRequest(path="a"))
         assert (caught.value.reason, caught.value.code) == ("SEALED", grpc.StatusCode.UNAVAILABLE)
         assert caught.value.retry_ms > 0
         for share in ("", "x" * 2000, "schlüssel"):
-            with pytest.raises(Refused) as caught:
+            with pytest.raises(CallFailed) as caught:
                 await node.call(node.sys.Unseal, sys_pb2.UnsealRequest(share=share))
             assert caught.value.field == "share"
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(CallFailed) as caught:
             await node.call(node.sys.Unseal, sys_pb2.UnsealRequest(share="not-a-share"))
         assert caught.value.reason == "SHARE_REJECTED"
 
@@ -272,7 +272,7 @@ async def test_cluster_unseal_through_unsealed_node_requires_valid_shares() -> N
         share = leader.shares[0]
         follower.seal.seal("test")
         for guess in ("not-a-share", "x" * 2000, ""):
-            with pytest.raises(Refused):
+            with pytest.raises(CallFailed):
                 await leader.call(leader.sys.Unseal, sys_pb2.UnsealRequest(share=guess, cluster=True))
         plain = await leader.call(leader.sys.Unseal, sys_pb2.UnsealRequest(share=share))
         assert (plain.cluster_done, follower.seal.sealed) == (False, True)
@@ -296,7 +296,7 @@ async def test_follower_forwards_writes_and_commands_and_reads_locally() -> None
         listed = await follower.call(follower.raft.ListPeers, raft_pb2.ListPeersRequest())
         assert [p.node_id for p in listed.peers] == ["node-1"]
         peer = raft_pb2.Peer(node_id="node-3", cluster_address="127.0.0.1:1", api_address="127.0.0.1:2")
-        with pytest.raises(Refused, match=r"cannot connect to 127\.0\.0\.1:1") as caught:
+        with pytest.raises(CallFailed, match=r"cannot connect to 127\.0\.0\.1:1") as caught:
             await follower.call(follower.raft.Join, raft_pb2.JoinRequest(peer=peer))
         assert caught.value.reason == "FAILED_PRECONDITION"
         assert "node-3" not in leader.consensus.members, "nothing was added"
@@ -304,16 +304,16 @@ async def test_follower_forwards_writes_and_commands_and_reads_locally() -> None
         assert leader.consensus.members["node-3"].voter, "it is to vote once it has caught up"
         await follower.call(follower.raft.Join, raft_pb2.JoinRequest(peer=peer))
         elsewhere = raft_pb2.Peer(node_id="node-3", cluster_address="127.0.0.1:3", api_address="127.0.0.1:2")
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(CallFailed) as caught:
             await follower.call(follower.raft.Join, raft_pb2.JoinRequest(peer=elsewhere))
         assert caught.value.reason == "ALREADY_EXISTS", "only the very same join may be repeated"
         await follower.call(follower.raft.RemovePeer, raft_pb2.RemovePeerRequest(node_id="node-3"))
         assert "node-3" not in leader.consensus.members
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(CallFailed) as caught:
             await follower.call(follower.sys.Init, sys_pb2.InitRequest())
         assert caught.value.reason == "ALREADY_INITIALIZED"
         follower.token = "hvs.unknown"
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(CallFailed) as caught:
             await follower.call(follower.sys.StepDown, sys_pb2.StepDownRequest())
         assert caught.value.code is grpc.StatusCode.UNAUTHENTICATED
 
@@ -333,7 +333,7 @@ async def test_init_on_unjoined_node_suggests_raft_join() -> None:
         del leader
         follower.consensus.members.clear()
         follower.consensus._leader_id = ""
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(CallFailed) as caught:
             await follower.call(follower.sys.Init, sys_pb2.InitRequest())
         assert caught.value.reason == "UNINITIALIZED"
         assert "holdfast operator raft join" in str(caught.value)
@@ -357,7 +357,7 @@ async def test_leader_is_reported_with_address() -> None:
 )
 async def test_invalid_member_is_rejected_by_field(peer: raft_pb2.Peer, field: str) -> None:
     async with serving_node() as node:
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(CallFailed) as caught:
             await node.call(node.raft.Join, raft_pb2.JoinRequest(peer=peer))
         assert caught.value.field == field
 
@@ -372,12 +372,12 @@ def failing(node: FrontEndNode, error: Exception) -> None:
 async def test_fatal_error_is_returned_and_then_stops_node() -> None:
     async with serving_node() as node:
         failing(node, Corruption("a record does not decrypt"))
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(CallFailed) as caught:
             await node.call(node.kv.Get, kv_pb2.GetRequest(path="a"))
         assert (caught.value.code, caught.value.reason) == (grpc.StatusCode.INTERNAL, "CORRUPTION")
         assert [type(e) for e in node.fatal] == [Corruption]
         node.fatal.clear()
-        with pytest.raises(Refused):
+        with pytest.raises(CallFailed):
             await node.call(node.kv.BatchGet, kv_pb2.BatchGetRequest(requests=[kv_pb2.GetRequest(path="a")]))
         assert [type(e) for e in node.fatal] == [Corruption]
 
@@ -389,7 +389,7 @@ async def test_the_leaders_fatal_error_stops_the_leader_only() -> None:
             raise Diverged("digests differ")
 
         leader.port._board.handlers["node-1", "core.request"] = handle
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(CallFailed) as caught:
             await follower.call(follower.kv.Put, kv_pb2.PutRequest(path="a", data=b"{}"))
         assert caught.value.reason == "OUTCOME_UNKNOWN"
         assert follower.fatal == []
@@ -398,7 +398,7 @@ async def test_the_leaders_fatal_error_stops_the_leader_only() -> None:
 async def test_unexpected_exception_returns_only_request_id() -> None:
     async with serving_node() as node:
         failing(node, RuntimeError("secret-marker"))
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(CallFailed) as caught:
             await node.call(node.kv.Get, kv_pb2.GetRequest(path="a"))
         assert caught.value.code is grpc.StatusCode.INTERNAL
         assert "secret-marker" not in str(caught.value)
@@ -417,7 +417,7 @@ async def test_overloaded_node_gives_retry_hint_and_serves_probes() -> None:
         node.kv._handle = handle
         waiting = [asyncio.create_task(node.call(node.kv.List, kv_pb2.ListRequest())) for _ in range(2)]
         await asyncio.sleep(0)
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(CallFailed) as caught:
             await node.call(node.kv.List, kv_pb2.ListRequest())
         assert caught.value.code is grpc.StatusCode.RESOURCE_EXHAUSTED
         assert caught.value.retry_ms > 0
@@ -430,7 +430,7 @@ async def test_overloaded_node_gives_retry_hint_and_serves_probes() -> None:
 async def test_calls_are_counted_by_method_and_outcome() -> None:
     async with serving_node() as node:
         await node.call(node.kv.Put, kv_pb2.PutRequest(path="a", data=b"{}"))
-        with pytest.raises(Refused):
+        with pytest.raises(CallFailed):
             await node.call(node.kv.Get, kv_pb2.GetRequest(path="missing"))
         text = node.metrics.exposition().decode()
         assert 'holdfast_requests_total{method="KvService/Put",outcome="OK"} 1.0' in text

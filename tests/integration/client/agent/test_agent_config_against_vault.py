@@ -16,11 +16,11 @@ from typing import Any
 
 import pytest
 import requests
-from support.answering import answering
 from support.command import Holdfast
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.prerequisites import require
 from support.running import Running, configured, eventually, running_cluster, with_leases
+from support.stub_http_server import stub_http_server
 from support.vault_server import vault_command
 
 from holdfast.client.local import LocalCluster, free_ports
@@ -80,7 +80,7 @@ def cluster() -> Iterator[Running]:
     def prepare(cluster: LocalCluster) -> None:
         configured(vault_mode=True)(cluster)
         with_leases(cluster)
-        patient(cluster.nodes)
+        extend_election_timeouts(cluster.nodes)
 
     with running_cluster(1, prepare) as running:
         holdfast = Holdfast(running)
@@ -133,7 +133,7 @@ def wait(agent: Agent) -> Any:
 
 def variable_overrides_address(agent: Agent) -> Any:
     asked: list[Any] = []
-    with answering(lambda request: (asked.append(request), (503, b""))[1]) as old:
+    with stub_http_server(lambda request: (asked.append(request), (503, b""))[1]) as old:
         code = agent.once(template(), address=old, VAULT_ADDR=agent.address)
     return code, agent.read(), [one for one in asked if "/sys/health" not in one.path or "X-Vault-Token" in one.headers]
 
@@ -251,7 +251,7 @@ def test_without_vault_mode_the_file_wins_and_wait_and_a_failed_command_have_no_
     config = template(SECRET.replace("/app", "/off"), 'wait = "1h"\ncommand = "exit 3"') + EXITS
     agent.holdfast("write sys/config/vault-mode enabled=false")
     try:
-        with answering(lambda _: (200, b"{}")) as other, agent.start(config, VAULT_ADDR=other):
+        with stub_http_server(lambda _: (200, b"{}")) as other, agent.start(config, VAULT_ADDR=other):
             eventually(lambda: agent.read() == "old", "the first rendering")
             agent.holdfast("kv put secret/off a=new")
             eventually(lambda: agent.read() == "new", "the change is written at once")
@@ -264,7 +264,7 @@ def test_an_agent_does_not_leave_a_cluster_without_vault_mode_for_one_with_it(cl
     agent = Agent(HOLDFAST, cluster, tmp_path)
     health = json.dumps({"version": "1.16.0+holdfast.0.3.0"}).encode()
     with (
-        answering(lambda _: (200, health)) as own,
+        stub_http_server(lambda _: (200, health)) as own,
         agent.start(template(), address=own, VAULT_ADDR=agent.address) as process,
     ):
         eventually(lambda: "Vault mode" in agent.read("stderr"), "the agent selects a cluster")

@@ -8,10 +8,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from support.command import Ended, carry_out
+from support.command import CommandResult, run_cli
 from support.running import Running, eventually
 
-Typed = Callable[..., Ended]
+Typed = Callable[..., CommandResult]
 
 POLICY = 'path "secret/data/myapp/*" { capabilities = ["read"] }\n'
 
@@ -21,13 +21,13 @@ def typed(running: Running, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
     """Run a command with the current folder as its home directory. It expects exit code 0 unless another is given."""
     monkeypatch.chdir(tmp_path)
 
-    def run(line: str, *, code: int = 0, stdin: str = "", node: int = 0, token: str | None = None) -> Ended:
+    def run(line: str, *, code: int = 0, stdin: str = "", node: int = 0, token: str | None = None) -> CommandResult:
         environment = {
             "HOLDFAST_ADDR": running.cluster.nodes[node].api_address,
             "HOLDFAST_CACERT": str(running.cluster.ca_file.resolve()),
             "HOLDFAST_TOKEN": running.token if token is None else token,
         }
-        ended = carry_out(environment, tmp_path, line.removeprefix("holdfast "), stdin=stdin)
+        ended = run_cli(environment, tmp_path, line.removeprefix("holdfast "), stdin=stdin)
         assert ended.code == code, (line, ended)
         return ended
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from support.running import Running, eventually
-from support.terminal import typed
+from support.terminal import run_in_terminal
 
 SHOW = "import json, os; print(json.dumps(dict(os.environ)), flush=True)"
 WAIT = f"{SHOW}; import sys; sys.stdin.read()"
@@ -191,5 +191,5 @@ def test_terminal_signal_reaches_program_once(running: Running, tmp_path: Path) 
         "TERM": "dumb",
     }
     command = ["setsid", "-cw", sys.executable, "-m", "holdfast.client.cli.main", *words]
-    code, shown = typed(command, environment, [*[("press a key", "\x03")] * 5, ("done", "")])
+    code, shown = run_in_terminal(command, environment, [*[("press a key", "\x03")] * 5, ("done", "")])
     assert (code, "5 signals" in shown) == (0, True), shown

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 from support.running import Running, eventually
-from support.terminal import typed
+from support.terminal import run_in_terminal
 
 KINDS = pytest.mark.parametrize("kind", [[], ["-on-change=restart"]], ids=["in its place", "below it"])
 
@@ -143,7 +143,7 @@ def at_a_shell(
     environment = {**environment_of(running, home), "PS1": "next: ", "LC_ALL": "C", "TERM": "dumb"}
     words = ["-m", "holdfast.client.cli.main", "run", "-secret=secret/run/like", *kind, "--", *program]
     shell = ["setsid", "-cw", "bash", "--norc", "--noprofile", "-i"]
-    return typed(
+    return run_in_terminal(
         shell, environment, [("next: ", shlex.join([sys.executable, *words])), *answers, ("went 2 on", "exit")]
     )
 

@@ -16,8 +16,8 @@ from unittest import mock
 import pytest
 import requests
 from support import faulty_server
-from support.command import Ended, Holdfast, carry_out
-from support.fork_server import patient
+from support.command import CommandResult, Holdfast, run_cli
+from support.fork_server import extend_election_timeouts
 from support.generated_snapshots import open_generated
 from support.rehearsal_estate import MARKUP, Estate, count_connections, estate, rule, token_with
 from support.running import configured, eventually, running_cluster
@@ -54,7 +54,7 @@ REPORTED = {
 class Rehearsal:
     """A finished rehearsal. written: the names and contents of its temporary files after the last check."""
 
-    ended: Ended
+    ended: CommandResult
     folder: Path
     written: bytes
     left_behind: list[Path]
@@ -87,7 +87,7 @@ def rehearse(folder: Path, keys: str, *words: object, faults: str = "") -> Rehea
             program.write_text(f'#!/bin/sh\nexec {sys.executable} -P {faulty_server.__file__} {faults} "$@"\n')
             program.chmod(0o700)
             stack.enter_context(mock.patch.object(command, "find_holdfastd", return_value=str(program)))
-        ended = carry_out({}, folder, "migrate rehearse", f"-report={folder / 'report'}", *map(str, words), stdin=keys)
+        ended = run_cli({}, folder, "migrate rehearse", f"-report={folder / 'report'}", *map(str, words), stdin=keys)
     print(ended.out, ended.err)
     return Rehearsal(ended, folder / "report", bytes(written), list(temporary.iterdir()))
 
@@ -168,7 +168,7 @@ def test_findings_equal_those_of_the_import_which_accepts_them(
     vault: Estate, awkward: Rehearsal, tmp_path: Path
 ) -> None:
     accepted = awkward.folder / "differences.txt"
-    with running_cluster(1, lambda cluster: patient(cluster.nodes)) as running:
+    with running_cluster(1, lambda cluster: extend_election_timeouts(cluster.nodes)) as running:
         line = f"-format=json migrate vault-snapshot -accepted={accepted} {vault.awkward}"
         ended = Holdfast(running).run(line, stdin=vault.keys)
     vault.log.with_name("audit.log").unlink()  # unlike a rehearsal, it has opened both audit devices
@@ -215,7 +215,7 @@ def test_cutover_through_follower_accepts_rehearsal_findings(tmp_path: Path) -> 
 @pytest.mark.exhaustive
 def test_unfinished_verification_does_not_end_as_accepted(tmp_path: Path) -> None:
     (tmp_path / "accepted.txt").touch()
-    with raft_vault() as source, running_cluster(1, lambda cluster: patient(cluster.nodes)) as running:
+    with raft_vault() as source, running_cluster(1, lambda cluster: extend_election_timeouts(cluster.nodes)) as running:
         line = (
             f"migrate vault-snapshot -verify -accepted={tmp_path}/accepted.txt {source.save_snapshot(tmp_path / 's')}"
         )

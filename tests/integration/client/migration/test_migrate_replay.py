@@ -17,7 +17,7 @@ from typing import Any
 
 import pytest
 from support.command import Holdfast
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.issuer import Issuer
 from support.running import eventually, running_cluster
 from support.vault_snapshots import Api, RaftVault, raft_vault
@@ -186,7 +186,7 @@ def estate(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Estate]:
         snapshot, keys = vault.save_snapshot(folder / "vault.snap"), "\n".join(vault.keys[1:])
     for name, log in zip("12", logs, strict=True):
         (folder / name).rename(log)
-    with running_cluster(1, lambda cluster: patient(cluster.nodes)) as running:
+    with running_cluster(1, lambda cluster: extend_election_timeouts(cluster.nodes)) as running:
         holdfast = Holdfast(running)
         assert "has not imported" in holdfast("migrate replay", str(logs[0]), code=2)
         holdfast("migrate vault-snapshot", str(snapshot), stdin=keys)

@@ -15,7 +15,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.command import Holdfast
-from support.running import Running, as_new, eventually
+from support.running import Running, eventually, reset_cluster
 from support.vault_server import VaultServer, vault_server
 
 from holdfast.client.migration.json_api import JsonApi
@@ -55,7 +55,7 @@ def reset_target(running: Running) -> Iterator[None]:
                 for name in client.logical.list(path).data["keys"]:
                     client.logical.delete(f"{path}/{name}")
         client.logical.delete("identity/oidc/key/signing")
-    as_new(running)
+    reset_cluster(running)
 
 
 @pytest.fixture

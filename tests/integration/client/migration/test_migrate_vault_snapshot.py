@@ -19,7 +19,7 @@ from unittest import mock
 
 import pytest
 from support.command import Holdfast
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.running import Running, running_cluster
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
@@ -92,7 +92,7 @@ def imported(request: pytest.FixtureRequest, vault: RaftVault) -> Iterator[Impor
             vault.stop()
             vault.start(_UPGRADE)
         snapshot = vault.save_snapshot(vault.directory / "vault.snap")
-        running = stack.enter_context(running_cluster(1, lambda cluster: patient(cluster.nodes)))
+        running = stack.enter_context(running_cluster(1, lambda cluster: extend_election_timeouts(cluster.nodes)))
         holdfast = Holdfast(running)
         command, keys = ("-format=json migrate vault-snapshot", str(snapshot)), "\n".join(vault.keys[1:])
         with mock.patch.object(importer, "finish_import", side_effect=KeyboardInterrupt) as finish:

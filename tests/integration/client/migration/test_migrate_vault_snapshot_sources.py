@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.command import Holdfast, carry_out
+from support.command import Holdfast, run_cli
 from support.moto_server import ENVIRONMENT, REGION, moto_server
 from support.prerequisites import require
 from support.running import Running, eventually, running_cluster
@@ -77,9 +77,7 @@ def test_an_aws_kms_seal_decrypts_the_snapshot(tmp_path: Path, monkeypatch: pyte
         }}"""
         with raft_vault(seal=seal) as vault:
             snapshot = save_with_a_secret(vault, tmp_path)
-            ended = carry_out(
-                {}, tmp_path, f"-format=json {IMPORT} -dry-run -seal-config={vault.config_file}", snapshot
-            )
+            ended = run_cli({}, tmp_path, f"-format=json {IMPORT} -dry-run -seal-config={vault.config_file}", snapshot)
     assert ended.code == 0, ended
     assert ended.json["imported"]["kv secret"] == 1
 

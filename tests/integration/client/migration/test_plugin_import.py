@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 from support import plugins
-from support.command import Holdfast, carry_out
+from support.command import Holdfast, run_cli
 from support.plugins import AUTH, DATABASE, SECRETS, FileDatabase
 from support.rollbacks import SavedCluster
 from support.running import configured, eventually, running_cluster
@@ -161,7 +161,7 @@ def test_types_built_into_vault_need_a_registered_plugin(source):
 
 @pytest.mark.exhaustive
 def test_rehearsal_reports_plugins_as_unverified(source, tmp_path):
-    ended = carry_out({}, tmp_path, "-format=json migrate rehearse", source.save(), stdin=source.keys)
+    ended = run_cli({}, tmp_path, "-format=json migrate rehearse", source.save(), stdin=source.keys)
     findings = json.loads(ended.out)["findings"]
     assert {item["level"] for item in findings} <= {"unverified", "note"}, findings
     assert {item["subject"] for item in findings} >= {"s/", "auth/a/", "db/config/c", "tokens of auth/a/"}

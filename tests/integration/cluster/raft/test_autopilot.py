@@ -6,7 +6,7 @@ from datetime import timedelta
 from functools import partial
 
 import pytest
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.running import Running, eventually, own_cluster, running_cluster
 
 from holdfast.client import Client, errors
@@ -54,7 +54,7 @@ def test_autopilot_config_is_validated_and_survives_leader_change(running: Runni
 @pytest.fixture
 def steady() -> Iterator[Running]:
     """Keep the leader stable on a busy machine, because a new leader restarts the dead server timer."""
-    with running_cluster(4, lambda cluster: patient(cluster.nodes)) as cluster:
+    with running_cluster(4, lambda cluster: extend_election_timeouts(cluster.nodes)) as cluster:
         yield cluster
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.running import Running, configure, eventually, running_cluster
 
 from holdfast.client import errors
@@ -105,7 +105,7 @@ def follow(secondary: Running, primary: Running) -> None:
 
 
 def with_a_worker(cluster: LocalCluster) -> None:
-    patient(cluster.nodes)
+    extend_election_timeouts(cluster.nodes)
     for node in cluster.nodes:
         configure(node, workers=1)
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pyrage
 import pytest
 from support.command import Holdfast, commands
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.running import Running, configured, eventually, running_cluster
 
 from holdfast.client import errors
@@ -55,7 +55,9 @@ def rotate_root_key(running: Running) -> None:
 
 def test_a_revoked_secondary_has_no_authority_and_the_others_survive_a_root_key_rotation(tmp_path: Path) -> None:
     with (
-        running_cluster(3, lambda cluster: patient(cluster.nodes)) as london,  # an election interrupts the handover
+        running_cluster(
+            3, lambda cluster: extend_election_timeouts(cluster.nodes)
+        ) as london,  # an election interrupts the handover
         running_cluster(1) as rome,
         running_cluster(1) as oslo,
     ):

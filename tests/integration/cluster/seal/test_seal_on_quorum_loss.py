@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from signal import SIGCONT, SIGSTOP
 
 import pytest
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.partition import partitionable_cluster
 from support.running import (
     Running,
@@ -20,8 +20,8 @@ from support.running import (
     await_serving,
     configured,
     eventually,
-    put_kept,
     running_cluster,
+    write_probe_secret,
 )
 
 from holdfast.client import errors
@@ -79,7 +79,7 @@ def await_contact(running: Running, nodes: Sequence[LocalNode]) -> None:
 def test_partitioned_minority_seals_and_majority_keeps_serving() -> None:
     seal = {"quorum_loss_grace": f"{GRACE_S}s", "on_quorum_return": "manual"}
     with partitionable_cluster(5, seal) as (running, partition):
-        put_kept(running)
+        write_probe_secret(running)
         minority = followers(running)[:2]
         majority = [node for node in running.cluster.nodes if node not in minority]
         [writer] = running.writers("split", nodes=majority, timeout_s=30)
@@ -102,7 +102,7 @@ def test_partitioned_minority_seals_and_majority_keeps_serving() -> None:
 
 def test_isolated_leader_seals_and_full_partition_seals_every_node() -> None:
     with partitionable_cluster(3, {"quorum_loss_grace": GRACE_S}) as (running, partition):
-        put_kept(running)
+        write_probe_secret(running)
         leader = running.cluster.wait_serving()
         partition.isolate([leader])
         await_sealed(running, [leader])
@@ -145,7 +145,7 @@ class Reader(threading.Thread):
 @pytest.mark.slow
 def test_node_paused_beyond_grace_period_serves_no_stale_read() -> None:
     with running_cluster(3, prepare=configured(seal={"quorum_loss_grace": GRACE_S})) as running:
-        put_kept(running)
+        write_probe_secret(running)
         await_serving(running, running.cluster.nodes)  # a stale read finds it, too
         for sleeper in [followers(running)[0], running.cluster.wait_serving()]:
             reader = Reader(running, sleeper, 20)
@@ -166,7 +166,7 @@ def test_node_paused_beyond_grace_period_serves_no_stale_read() -> None:
 def test_node_keeps_keys_when_seal_on_quorum_loss_is_disabled() -> None:
     seal = {"quorum_loss_grace": 1, "seal_on_quorum_loss": False}
     with running_cluster(3, prepare=configured(seal=seal)) as running:
-        put_kept(running)
+        write_probe_secret(running)
         await_serving(running, running.cluster.nodes)  # a stale read finds it, too
         survivor, *victims = running.cluster.nodes
         for node in victims:
@@ -181,7 +181,7 @@ def test_node_keeps_keys_when_seal_on_quorum_loss_is_disabled() -> None:
 def test_peer_unseal_recovers_minority_and_restarted_node() -> None:
     seal = {"quorum_loss_grace": GRACE_S, "on_quorum_return": "peers"}
     with partitionable_cluster(5, seal) as (running, partition):
-        put_kept(running)
+        write_probe_secret(running)
         minority = followers(running)[:2]
         partition.isolate(minority)
         await_sealed(running, minority)
@@ -204,8 +204,11 @@ def test_peer_unseal_recovers_minority_and_restarted_node() -> None:
 @pytest.mark.slow
 def test_manual_unseal_reaches_every_connected_node() -> None:
     seal = {"quorum_loss_grace": GRACE_S, "on_quorum_return": "manual"}
-    with partitionable_cluster(5, seal, lambda cluster: patient(cluster.nodes)) as (running, partition):
-        put_kept(running)
+    with partitionable_cluster(5, seal, lambda cluster: extend_election_timeouts(cluster.nodes)) as (
+        running,
+        partition,
+    ):
+        write_probe_secret(running)
         first, second = followers(running)[:2]
         partition.isolate([first, second])
         await_sealed(running, [first, second])
@@ -235,8 +238,10 @@ def test_manual_unseal_reaches_every_connected_node() -> None:
 
 
 def test_single_unseal_ceremony_unseals_cluster_after_full_restart() -> None:
-    with running_cluster(3, lambda cluster: patient(cluster.nodes)) as running:  # a ceremony skips unreachable nodes
-        put_kept(running)
+    with running_cluster(
+        3, lambda cluster: extend_election_timeouts(cluster.nodes)
+    ) as running:  # a ceremony skips unreachable nodes
+        write_probe_secret(running)
         running.kill_and_start()
         await_contact(running, running.cluster.nodes)
         with running.client(running.cluster.nodes[0].api_address) as client:
@@ -248,7 +253,7 @@ def test_single_unseal_ceremony_unseals_cluster_after_full_restart() -> None:
 
 def test_single_node_never_seals_on_quorum_loss() -> None:
     with running_cluster(1, prepare=configured(seal={"quorum_loss_grace": 1})) as running:
-        put_kept(running)
+        write_probe_secret(running)
         time.sleep(3)
         await_serving(running, running.cluster.nodes)
         assert not running.seal_status(running.cluster.nodes[0]).last_seal_reason

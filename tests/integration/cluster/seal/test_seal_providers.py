@@ -12,7 +12,15 @@ from support.command import Holdfast
 from support.moto_kms import MotoKms, moto_kms
 from support.moto_server import ENVIRONMENT, REGION
 from support.partition import partitionable_cluster
-from support.running import Running, await_serving, configured, eventually, eventually_passes, put_kept, running_cluster
+from support.running import (
+    Running,
+    await_serving,
+    configured,
+    eventually,
+    eventually_passes,
+    running_cluster,
+    write_probe_secret,
+)
 from support.softhsm import PIN, SoftHsm, make_softhsm
 from support.transit_server import TransitServer, transit_server
 
@@ -84,7 +92,7 @@ def test_restart_unseals_with_any_live_provider_or_shares(kms: MotoKms, tmp_path
     seal = section({"kms": {"type": "awskms"}, "dev": {"type": "age", "identity_file": str(key_file)}})
     with running_cluster(3, prepare=configured(seal=seal)) as running:
         holdfast, nodes = Holdfast(running), running.cluster.nodes
-        put_kept(running)
+        write_probe_secret(running)
         place = (f"key_id={kms.make_key()}", f"region={REGION}", f"endpoint={kms.endpoint}")
         for flags in (("-type=awskms", "-name=kms", "-priority=1", *place), ("-type=age", "-name=dev", "-priority=2")):
             holdfast("operator seal-provider add", *flags)
@@ -154,7 +162,7 @@ def test_restart_unseals_with_any_live_provider_or_shares(kms: MotoKms, tmp_path
 def test_healed_minority_auto_unseals_unless_sealed_manually(tmp_path: Path) -> None:
     seal = section({"dev": {"type": "age", "identity_file": identity(tmp_path)}}, quorum_loss_grace="5s")
     with partitionable_cluster(5, seal) as (running, partition):
-        put_kept(running)
+        write_probe_secret(running)
         add_dev(running)
         await_health(running, {"dev": "healthy"})
         leader = running.cluster.wait_serving()
@@ -183,7 +191,7 @@ def test_pkcs11_and_transit_providers_unseal_nodes(
     token = private(tmp_path / "token", "s.token\n")
     entries = {"hsm": {"type": "pkcs11", "module": hsm.module, "pin_env": "HSM_PIN"}}
     with running_cluster(3, prepare=configured(seal=section(entries))) as running:
-        put_kept(running)
+        write_probe_secret(running)
         # Add credentials for another provider while the nodes run.
         entries["vault"] = {"type": "transit", "token_file": token, "ca_file": str(vault.ca_file)}
         configured(seal=section(entries))(running.cluster)
@@ -226,7 +234,7 @@ def test_peer_unseal_is_fallback_when_providers_fail(tmp_path: Path) -> None:
     key_file = Path(identity(tmp_path))
     seal = section({"dev": {"type": "age", "identity_file": str(key_file)}}, share_with_peers=True)
     with running_cluster(3, prepare=configured(seal=seal)) as running:
-        put_kept(running)
+        write_probe_secret(running)
         add_dev(running)
         key_file.unlink()
         victim = running.cluster.nodes[0]
@@ -283,7 +291,7 @@ def test_auto_unseal_with_transit_engine_of_another_cluster(tmp_path: Path) -> N
         token = private(tmp_path / "token", f"{(made.auth or {})['client_token']}\n")
         entry = {"type": "transit", "token_file": token, "ca_file": str(keeper.cluster.ca_file)}
         with running_cluster(1, prepare=configured(seal=section({"other": entry}))) as running:
-            put_kept(running)
+            write_probe_secret(running)
             follower = next(node for node in keeper.cluster.nodes if node is not keeper.cluster.wait_serving())
             where = {"address": f"https://{follower.api_address}", "key": "unseal"}
             with running.client() as client:

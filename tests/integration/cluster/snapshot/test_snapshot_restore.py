@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 import pytest
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.running import Running, eventually, own_cluster, running_cluster
 
 from holdfast.client import Client, LocalError, errors
@@ -14,7 +14,9 @@ from holdfast.client.local_node import LocalNode
 from holdfast.client.snapshots import RestoredState
 from holdfast.proto.v1.snapshot_pb2 import RestoreOptions
 
-running = own_cluster(prepare=lambda cluster: patient(cluster.nodes))  # a restore skips an unreachable member
+running = own_cluster(
+    prepare=lambda cluster: extend_election_timeouts(cluster.nodes)
+)  # a restore skips an unreachable member
 
 
 def fill(running: Running, value: int, *, count: int = 10, size: int = 10) -> None:

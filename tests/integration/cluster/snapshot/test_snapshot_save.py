@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
-from support.command import Ended, Holdfast
+from support.command import CommandResult, Holdfast
 from support.running import Running, eventually
 
 from holdfast.client import LocalError
@@ -12,7 +12,7 @@ from holdfast.client.local_node import LocalNode
 from holdfast.client.snapshot_files import inspect
 
 
-def command(running: Running, *arguments: str, node: LocalNode | None = None) -> Ended:
+def command(running: Running, *arguments: str, node: LocalNode | None = None) -> CommandResult:
     return Holdfast(running, **({"HOLDFAST_ADDR": node.api_address} if node else {})).run(*arguments)
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import requests
 from support import plugins
-from support.command import carry_out
+from support.command import run_cli
 from support.differential.session import Server
 from support.running import configure, eventually, own_cluster
 from support.terraform.workspace import Workspace
@@ -124,7 +124,7 @@ def test_plugin_cli_commands(running, entry, tmp_path):
     def run(*arguments):
         environment = {"HOLDFAST_ADDR": running.cluster.addresses[0], "HOLDFAST_TOKEN": running.token}
         environment["HOLDFAST_CACERT"] = str(running.cluster.ca_file)
-        ended = carry_out(environment, tmp_path, "", "plugin", *arguments)
+        ended = run_cli(environment, tmp_path, "", "plugin", *arguments)
         assert ended.code == 0, ended.err
         return ended.out + ended.err
 

@@ -8,7 +8,7 @@ import signal
 import msgspec
 import pytest
 from support import plugins
-from support.core_node import CoreNode, Recording, request_id
+from support.core_node import CoreNode, RecordingAuditDevice, request_id
 from support.feature_levels import set_level
 from support.local_consensus import Fault, LocalConsensus
 from support.node.jobs import Counts
@@ -45,7 +45,12 @@ class Rig:
     """A core with both test plugins in its catalog, and the secrets engine at `s/`."""
 
     def __init__(self, directory, entries):
-        self.entries, self.is_secondary, self.audit, consensus = entries, False, Recording(), LocalConsensus()
+        self.entries, self.is_secondary, self.audit, consensus = (
+            entries,
+            False,
+            RecordingAuditDevice(),
+            LocalConsensus(),
+        )
         self.records = {catalog.record_path(entry.kind, entry.name): catalog.encode(entry) for entry in entries}
         # This host never notices a leader change, so only the storage can stop an old process.
         self.host = PluginHost(Settings(directory=directory, user=None), read=self.records.get, check=lambda: 1)

@@ -7,7 +7,7 @@ from signal import SIGCONT, SIGSTOP
 
 import psycopg
 import pytest
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.postgres import ADMIN, CREATION, PASSWORD, Postgres, postgres
 from support.running import Running, eventually, running_cluster
 
@@ -35,7 +35,7 @@ def server() -> Iterator[Postgres]:
 
 @pytest.fixture(scope="module")
 def running(server: Postgres) -> Iterator[Running]:
-    with running_cluster(prepare=lambda cluster: patient(cluster.nodes)) as running:
+    with running_cluster(prepare=lambda cluster: extend_election_timeouts(cluster.nodes)) as running:
         with running.client() as client:
             client.logical.write("sys/mounts/database", {"type": "database"})
             client.logical.write("database/config/postgresql", server.config)

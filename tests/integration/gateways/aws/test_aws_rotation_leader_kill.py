@@ -14,10 +14,10 @@ from typing import Any
 
 import psycopg
 import pytest
-from support.answer_relay import AnswerRelay
 from support.aws_clients import AwsAccount, RotationFunction
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.postgres import ADMIN, PASSWORD, Postgres, postgres
+from support.response_dropping_relay import ResponseDroppingRelay
 from support.running import DEADLINE_S, Running, eventually, running_cluster
 
 from holdfast.client.local_node import LocalNode
@@ -34,7 +34,7 @@ class Stage:
 
     running: Running
     database: Postgres
-    relay: AnswerRelay
+    relay: ResponseDroppingRelay
     account: AwsAccount
     leader: LocalNode = field(init=False)
 
@@ -61,8 +61,11 @@ class Stage:
 
 @pytest.fixture(scope="module")
 def stage() -> Iterator[Stage]:
-    with postgres() as database, running_cluster(prepare=lambda cluster: patient(cluster.nodes)) as running:
-        relay = AnswerRelay(database.port)
+    with (
+        postgres() as database,
+        running_cluster(prepare=lambda cluster: extend_election_timeouts(cluster.nodes)) as running,
+    ):
+        relay = ResponseDroppingRelay(database.port)
         url = f"postgresql://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{relay.port}/postgres?sslmode=disable"
         with running.client() as client:
             client.kv.put("admin", {"username": ADMIN, "password": PASSWORD})

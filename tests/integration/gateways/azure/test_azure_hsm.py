@@ -12,7 +12,7 @@ from azure.keyvault.keys.crypto import CryptographyClient, EncryptionAlgorithm, 
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from support.azure_clients import AzureClients
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.running import Running, running_cluster
 from support.softhsm import PIN, SoftHsm, make_softhsm
 
@@ -37,7 +37,7 @@ def softhsm(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SoftHsm]:
 @pytest.fixture(scope="module")
 def running(softhsm: SoftHsm) -> Iterator[Running]:
     def prepare(cluster: LocalCluster) -> None:
-        patient(cluster.nodes)
+        extend_election_timeouts(cluster.nodes)
         for node in cluster.nodes:
             config = yaml.safe_load(node.config_file.read_text())
             config["hsm"] = {"module": softhsm.module, "token": softhsm.token, "pin_env": "HSM_PIN"}

@@ -11,7 +11,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.prerequisites import require
 from support.running import started_cluster, with_leases
 
@@ -33,7 +33,7 @@ def test_third_party_client_works_unchanged(client: str) -> None:
 
     def prepare(cluster: LocalCluster) -> None:
         with_leases(cluster)
-        patient(cluster.nodes)  # these clients may repeat a write after an election, or give up
+        extend_election_timeouts(cluster.nodes)  # these clients may repeat a write after an election, or give up
 
     with started_cluster(prepare=prepare) as cluster:
         addresses = " ".join(f"https://{node.api_address}" for node in cluster.nodes)

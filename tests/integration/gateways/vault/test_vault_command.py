@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import IO, Any
 
 import pytest
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.running import eventually, started_cluster, with_leases
 from support.vault_server import vault_command
 
@@ -74,7 +74,7 @@ class Vault:
 def vault(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Vault]:
     def prepare(cluster: LocalCluster) -> None:
         with_leases(cluster)
-        patient(cluster.nodes)  # these clients may repeat a write after an election, or give up
+        extend_election_timeouts(cluster.nodes)  # these clients may repeat a write after an election, or give up
 
     with started_cluster(prepare=prepare) as cluster:
         vault = Vault(cluster, tmp_path_factory.mktemp("home"))

@@ -7,7 +7,7 @@ import hvac
 import pytest
 import requests
 from hvac import exceptions
-from support.fork_server import patient
+from support.fork_server import extend_election_timeouts
 from support.hvac_clients import Once
 from support.running import eventually, eventually_passes, started_cluster
 
@@ -19,7 +19,7 @@ POLICY = 'path "secret/data/app/*" { capabilities = ["read"] }'
 @pytest.fixture(scope="module")
 def clients() -> Iterator[list[hvac.Client]]:
     """One client for each node, with the root token from initializing the first."""
-    with started_cluster(prepare=lambda cluster: patient(cluster.nodes)) as cluster:
+    with started_cluster(prepare=lambda cluster: extend_election_timeouts(cluster.nodes)) as cluster:
         session = requests.Session()
         session.auth, session.verify = Once(), str(cluster.ca_file.resolve())
         clients = [hvac.Client(url=f"https://{node.api_address}", session=session) for node in cluster.nodes]

@@ -10,7 +10,7 @@ from unittest import mock
 
 import pytest
 from support import plugins
-from support.command import Ended, Holdfast
+from support.command import CommandResult, Holdfast
 from support.postgres import CREATION, postgres
 from support.rollbacks import SavedCluster, cut_over
 from support.running import configured, running_cluster
@@ -82,7 +82,7 @@ class Returned:
     """The original Vault after a rollback, and the attempts before it."""
 
     vault: RaftVault
-    stopped: Ended
+    stopped: CommandResult
     was_changed: bool
     unaccepted: Report
     was_spared: bool

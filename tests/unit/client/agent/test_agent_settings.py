@@ -6,7 +6,7 @@ import stat
 from pathlib import Path
 
 import pytest
-from support.command import carry_out
+from support.command import run_cli
 
 from holdfast.client.agent import files
 from holdfast.client.agent.agent import Agent
@@ -308,7 +308,7 @@ def test_check_reports_the_problems_of_all_files_and_templates_together(tmp_path
         'template { contents = "{{ key 1 }}" destination = "one" }'
     )
     (tmp_path / "b.json").write_text('{"template": [{"contents": "{{ if 1 }}", "destination": "two", "perm": "0600"}]}')
-    ended = carry_out({}, tmp_path, f"agent -config={tmp_path} -check -log-level=debug")
+    ended = run_cli({}, tmp_path, f"agent -config={tmp_path} -check -log-level=debug")
     assert ended.code == 1
     for words in (
         "Warning: TLS certificate verification is disabled",

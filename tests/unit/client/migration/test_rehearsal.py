@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
-from support.command import carry_out
+from support.command import run_cli
 
 from holdfast import installation
 from holdfast.client.cli.migrate import rehearsal_output
@@ -73,11 +73,11 @@ def test_template_is_rendered_to_a_path_that_vault_can_serve(value: str, path: s
 
 def test_missing_server_is_reported_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(installation, "has_node", lambda: False)
-    ended = carry_out({}, tmp_path, "migrate rehearse missing.snap")
+    ended = run_cli({}, tmp_path, "migrate rehearse missing.snap")
     assert (ended.code, "only the client is installed" in ended.err) == (1, True)
 
 
 def test_report_does_not_replace_the_accepted_file(tmp_path: Path) -> None:
     (tmp_path / "differences.txt").write_text("0123456789ab\n")
-    ended = carry_out({}, tmp_path, f"migrate rehearse -report={tmp_path} -accepted={tmp_path}/differences.txt a.snap")
+    ended = run_cli({}, tmp_path, f"migrate rehearse -report={tmp_path} -accepted={tmp_path}/differences.txt a.snap")
     assert (ended.code, "would replace" in ended.err) == (1, True)

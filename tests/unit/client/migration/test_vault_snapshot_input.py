@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from support.command import Ended, carry_out
+from support.command import CommandResult, run_cli
 from support.generated_snapshots import open_generated
 
 from holdfast.benchmarks.vault_snapshot.generated_vault import GeneratedVault
@@ -32,9 +32,9 @@ def vault() -> GeneratedVault:
     return generated
 
 
-def dry_run(folder: Path, content: bytes, keys: str, *flags: str) -> Ended:
+def dry_run(folder: Path, content: bytes, keys: str, *flags: str) -> CommandResult:
     (folder / "vault.snap").write_bytes(content)
-    return carry_out({}, folder, "migrate vault-snapshot -dry-run", *flags, str(folder / "vault.snap"), stdin=keys)
+    return run_cli({}, folder, "migrate vault-snapshot -dry-run", *flags, str(folder / "vault.snap"), stdin=keys)
 
 
 def with_record(change: Callable[[bytes], bytes]) -> Callable[[GeneratedVault], bytes]:

@@ -7,7 +7,7 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
-from support.command import Ended, carry_out
+from support.command import CommandResult, run_cli
 
 from holdfast.client.scanning import files
 
@@ -23,11 +23,11 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return folder
 
 
-def scan(line: str) -> Ended:
-    return carry_out({}, Path("/nowhere"), f"scan {line}")
+def scan(line: str) -> CommandResult:
+    return run_cli({}, Path("/nowhere"), f"scan {line}")
 
 
-def places(ended: Ended) -> list[str]:
+def places(ended: CommandResult) -> list[str]:
     return [f"{one['file']}:{one['line']}" for one in ended.json["findings"]]
 
 
@@ -108,8 +108,8 @@ def test_documented_commands_work(folder: Path) -> None:
     first, second = "".join(
         re.findall(r"<!-- try: scan -->\n```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)
     ).splitlines()
-    assert second in carry_out({}, folder, first.removeprefix("holdfast ")).out
-    assert carry_out({}, folder, second.partition(" | ")[0].removeprefix("holdfast ")).json == {"DB_PASSWORD": VALUE}
+    assert second in run_cli({}, folder, first.removeprefix("holdfast ")).out
+    assert run_cli({}, folder, second.partition(" | ")[0].removeprefix("holdfast ")).json == {"DB_PASSWORD": VALUE}
 
 
 def test_proposed_lines_are_quoted_for_the_shell(folder: Path) -> None:

@@ -9,7 +9,7 @@ from structlog.testing import capture_logs
 from support.peers import (
     Certs,
     Node,
-    Stranger,
+    RawPeerConnection,
     closed_port,
     cluster,
     eventually,
@@ -155,7 +155,7 @@ async def test_an_unreachable_or_unknown_node_is_unavailable(certs: Certs, loop:
 
 
 async def test_deadline_before_dial_raises_unavailable(certs: Certs) -> None:
-    async def silent(peer: Stranger) -> None:
+    async def silent(peer: RawPeerConnection) -> None:
         await peer.ended()
 
     async with (
@@ -217,7 +217,7 @@ async def test_unsent_call_on_broken_session_raises_unavailable(certs: Certs, lo
     # On a busy machine, the dial must not fail and the kernel must not drop the unresponsive peer early.
     limits = patient(connect_timeout_s=LONG_S, user_timeout_ms=int(LONG_S * 1000))
 
-    async def deaf(peer: Stranger) -> None:
+    async def deaf(peer: RawPeerConnection) -> None:
         peer.writer.transport.pause_reading()  # type: ignore[attr-defined]
         peer.send(WELCOME)
         await go.wait()
@@ -348,7 +348,7 @@ async def test_server_enforces_its_own_call_limit(certs: Certs) -> None:
 
 
 async def test_unsolicited_response_closes_session(certs: Certs) -> None:
-    async def liar(peer: Stranger) -> None:
+    async def liar(peer: RawPeerConnection) -> None:
         peer.send(WELCOME)
         request = decode_request(await peer.frame())
         peer.send(encode_message(Reply(request.id + 1, b"forged")))

@@ -10,7 +10,18 @@ from pathlib import Path
 
 import pytest
 from structlog.testing import capture_logs
-from support.peers import Certs, Stranger, closed_port, cluster, eventually, impostor, node, patient, run, stranger
+from support.peers import (
+    Certs,
+    RawPeerConnection,
+    closed_port,
+    cluster,
+    eventually,
+    impostor,
+    node,
+    patient,
+    run,
+    stranger,
+)
 
 from holdfast.cluster.peer.frames import RAFT_FRAME_BYTES_MAX
 from holdfast.cluster.peer.network import PeerNetwork
@@ -220,7 +231,7 @@ async def test_malformed_raft_message_closes_both_sessions(certs: Certs) -> None
 
 
 async def test_a_peer_that_stops_reading_is_dropped_at_the_buffer_limit(certs: Certs, loop: str) -> None:
-    async def deaf(peer: Stranger) -> None:
+    async def deaf(peer: RawPeerConnection) -> None:
         peer.writer.transport.pause_reading()  # type: ignore[attr-defined]
         peer.send(WELCOME)
         await asyncio.Event().wait()

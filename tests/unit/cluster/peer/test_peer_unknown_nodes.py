@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from structlog.testing import capture_logs
-from support.peers import Certs, Node, Stranger, cluster, eventually, impostor, node, patient, run, stranger
+from support.peers import Certs, Node, RawPeerConnection, cluster, eventually, impostor, node, patient, run, stranger
 
 from holdfast.cluster.peer.frames import CALL_FRAME_BYTES_MAX, RAFT_FRAME_BYTES_MAX
 from holdfast.cluster.peer.session import Opening
@@ -104,7 +104,7 @@ async def test_lineage_is_sent_to_accepted_and_rejected_peers(certs: Certs) -> N
 
 @pytest.mark.parametrize("opening", [Opening.WELCOME, Opening.NOT_A_MEMBER])
 async def test_dialed_peer_lineage_is_checked_before_sending(certs: Certs, opening: Opening) -> None:
-    async def other(peer: Stranger) -> None:
+    async def other(peer: RawPeerConnection) -> None:
         peer.send(opening.value + b"l2")
         await peer.ended()
 
@@ -237,7 +237,7 @@ async def test_dialed_peer_identity_is_verified(certs: Certs, loop: str) -> None
 async def test_dialed_peer_must_have_a_valid_certificate_of_the_ca(certs: Certs, which: str) -> None:
     seen: list[bytes] = []
 
-    async def collect(peer: Stranger) -> None:
+    async def collect(peer: RawPeerConnection) -> None:
         seen.append(await peer.reader.read())
 
     context = certs.context("node-2", Kind.RAFT, getattr(certs, which), server=True)
@@ -250,7 +250,7 @@ async def test_dialed_peer_must_have_a_valid_certificate_of_the_ca(certs: Certs,
 
 @pytest.mark.parametrize("opening", [b"", b"\x07", b"welcome", Opening.WELCOME.value + bytes(4096)])
 async def test_dialed_peer_with_malformed_handshake_is_disconnected(certs: Certs, opening: bytes) -> None:
-    async def odd(peer: Stranger) -> None:
+    async def odd(peer: RawPeerConnection) -> None:
         peer.send(opening)
         await peer.ended()
 
@@ -262,7 +262,7 @@ async def test_dialed_peer_with_malformed_handshake_is_disconnected(certs: Certs
 
 
 async def test_raft_session_is_unidirectional(certs: Certs) -> None:
-    async def chatty(peer: Stranger) -> None:
+    async def chatty(peer: RawPeerConnection) -> None:
         peer.send(WELCOME)
         peer.send(b"an unasked word")
         await peer.ended()
@@ -275,7 +275,7 @@ async def test_raft_session_is_unidirectional(certs: Certs) -> None:
 
 
 async def test_unresponsive_dial_times_out(certs: Certs) -> None:
-    async def silent(peer: Stranger) -> None:
+    async def silent(peer: RawPeerConnection) -> None:
         await peer.ended()
 
     context = certs.context("node-2", Kind.RAFT, server=True)

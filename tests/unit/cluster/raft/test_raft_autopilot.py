@@ -4,7 +4,7 @@ import dataclasses
 
 import msgspec
 import pytest
-from support.raft_machine import Alone, member, raises
+from support.raft_machine import SingleMachine, member, raises
 
 from holdfast.cluster.raft.autopilot import Autopilot, AutopilotConfig, ServerView, validate_config
 from holdfast.cluster.raft.messages import Append, AppendReply, PreVote, PreVoteReply, Vote, VoteReply
@@ -123,7 +123,7 @@ def test_invalid_configuration_is_rejected(change: dict[str, object], field: str
 # In a leader
 
 
-def elect(node: Alone) -> None:
+def elect(node: SingleMachine) -> None:
     """Win an election unanimously."""
     peers = sorted(node.links.up)
     node.advance(2.0)
@@ -137,7 +137,7 @@ def elect(node: Alone) -> None:
     assert node.machine.ready
 
 
-def live(node: Alone, seconds: float) -> None:
+def live(node: SingleMachine, seconds: float) -> None:
     """Advance time while connected members acknowledge their messages."""
     for _ in range(round(seconds / 0.1)):
         node.advance(0.1)
@@ -147,14 +147,14 @@ def live(node: Alone, seconds: float) -> None:
             node.hear(peer, AppendReply(node.machine.term, True, node.machine.log.last_index, 0, append.round, True))
 
 
-def configure(node: Alone, config: AutopilotConfig) -> None:
+def configure(node: SingleMachine, config: AutopilotConfig) -> None:
     """Set the configuration, as a change of the membership."""
     node.machine.change_members(lambda current: msgspec.structs.replace(current, autopilot=config), lambda _: None)
     live(node, 0.3)
 
 
 def test_a_leader_removes_one_dead_member_at_a_time_and_keeps_its_configuration() -> None:
-    node = Alone("abcde")
+    node = SingleMachine("abcde")
     elect(node)
     configure(node, CLEANUP)
     node.links.up -= {"d", "e"}
@@ -171,7 +171,7 @@ def test_a_leader_removes_one_dead_member_at_a_time_and_keeps_its_configuration(
 
 
 def test_a_learner_is_promoted_after_the_stabilization_time() -> None:
-    node = Alone("abc")
+    node = SingleMachine("abc")
     elect(node)
     configure(node, AutopilotConfig(server_stabilization_time_s=5.0))
     node.links.up.add("d")

@@ -5,7 +5,7 @@ import threading
 
 import pysyncobj.syncobj
 import pytest
-from support.raft_machine import Alone
+from support.raft_machine import SingleMachine
 
 from holdfast.cluster.raft import chassis
 from holdfast.cluster.raft.chassis import ChassisMismatch
@@ -17,13 +17,13 @@ def test_unsupported_pysyncobj_version_is_rejected_with_hint(monkeypatch: pytest
     chassis.check_source()
     monkeypatch.setattr(chassis, "SOURCE_SHA256", "0" * 64)
     with pytest.raises(ChassisMismatch, match="require-hashes") as refused:
-        Alone()
+        SingleMachine()
     assert isinstance(refused.value, Fatal)
 
 
 def test_raft_core_opens_no_thread_or_file_descriptor() -> None:
     threads, descriptors = set(threading.enumerate()), set(os.listdir("/proc/self/fd"))
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     assert set(threading.enumerate()) <= threads
     assert set(os.listdir("/proc/self/fd")) <= descriptors
@@ -39,7 +39,7 @@ def test_raft_core_opens_no_thread_or_file_descriptor() -> None:
 def test_unsafe_parts_are_overridden_by_their_exact_names_and_reject(name: str) -> None:
     assert hasattr(pysyncobj.syncobj.SyncObj, name), "the name exists in the base, so the override takes effect"
     with pytest.raises(AssertionError):
-        getattr(Alone().machine, name)()
+        getattr(SingleMachine().machine, name)()
 
 
 @pytest.mark.parametrize(
@@ -54,12 +54,12 @@ def test_unsafe_parts_are_overridden_by_their_exact_names_and_reject(name: str) 
     ],
 )
 def test_override_names_match_pysyncobj_base_class(name: str) -> None:
-    base, ours = getattr(pysyncobj.syncobj.SyncObj, name), getattr(type(Alone().machine), name)
+    base, ours = getattr(pysyncobj.syncobj.SyncObj, name), getattr(type(SingleMachine().machine), name)
     assert base is not ours
 
 
 def test_pysyncobj_state_matches_raft_state() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     status = node.machine.getStatus()
     assert status["raft_term"] == node.machine.term

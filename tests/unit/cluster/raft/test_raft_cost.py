@@ -1,7 +1,7 @@
 """Raft avoids unnecessary messages and ticks without delaying commits or reads."""
 
 import pytest
-from support.raft_machine import Alone, put
+from support.raft_machine import SingleMachine, put
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Applied
@@ -10,7 +10,7 @@ from holdfast.cluster.raft.timing import Timing
 
 
 def test_commit_index_is_piggybacked_or_sent_shortly_after() -> None:
-    node = Alone(timing=Timing(commit_lag_s=0.005))
+    node = SingleMachine(timing=Timing(commit_lag_s=0.005))
     node.lead()
     node.acknowledge("c")
     results = node.propose(put(b"k", b"v"))
@@ -30,7 +30,7 @@ def test_commit_index_is_piggybacked_or_sent_shortly_after() -> None:
 
 
 def test_commit_index_precedes_read_index_response() -> None:
-    node = Alone(timing=Timing(commit_lag_s=0.005))
+    node = SingleMachine(timing=Timing(commit_lag_s=0.005))
     node.lead()
     node.acknowledge("c")
     node.propose(put(b"k", b"v"))
@@ -44,7 +44,7 @@ def test_commit_index_precedes_read_index_response() -> None:
 
 def test_idle_heartbeats_need_no_tick() -> None:
     woken: list[None] = []
-    node = Alone()
+    node = SingleMachine()
     node.append([], previous=node.machine.log.last, term=1)
     node.prove_contact()
     node.machine._wake = lambda: woken.append(None)
@@ -57,7 +57,7 @@ def test_idle_heartbeats_need_no_tick() -> None:
 
 
 def test_idle_leader_sends_fewer_heartbeats() -> None:
-    node = Alone(timing=Timing(heartbeat_s=0.06, idle_heartbeat_s=0.1))
+    node = SingleMachine(timing=Timing(heartbeat_s=0.06, idle_heartbeat_s=0.1))
     node.lead()
     leadership = node.machine.leadership
     assert leadership is not None
@@ -77,7 +77,7 @@ def test_idle_leader_sends_fewer_heartbeats() -> None:
 
 
 def test_idle_leader_runs_housekeeping_every_second_heartbeat(monkeypatch: pytest.MonkeyPatch) -> None:
-    node = Alone(timing=Timing(idle_heartbeat_s=0.12, rest_s=0.25, tick_s=0.01))
+    node = SingleMachine(timing=Timing(idle_heartbeat_s=0.12, rest_s=0.25, tick_s=0.01))
     node.lead()
     leadership = node.machine.leadership
     assert leadership is not None

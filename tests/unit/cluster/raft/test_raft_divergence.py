@@ -2,7 +2,7 @@
 
 import pytest
 from support.memory_store import MemoryStore
-from support.raft_machine import Alone, entries_of, put, raises
+from support.raft_machine import SingleMachine, entries_of, put, raises
 
 from holdfast.cluster.raft.divergence import SAMPLES_KEPT, Comparison, FollowerComparison, StateMark
 from holdfast.cluster.raft.messages import Append, AppendReply
@@ -90,7 +90,7 @@ def test_member_with_divergent_digest_stops() -> None:
 
 
 def test_follower_reports_digest_and_stops_only_if_majority_differs() -> None:
-    node = Alone()
+    node = SingleMachine()
     first = node.machine.log.entry(1)
     entries = entries_of(first, put(b"k", b"v"), term=1)
 
@@ -129,25 +129,25 @@ def test_follower_reports_digest_and_stops_only_if_majority_differs() -> None:
 
 
 def test_diverged_node_does_not_restart_with_same_data() -> None:
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     node.machine.machine._store.write([(DATA + b"added", bytes(8) + b"never written")])
     assert isinstance(raises(lambda: node.advance(0.1)), Corruption)
     disk = node.journal_store.crash(unsynced_kept=0)
-    refused = raises(lambda: Alone(journal_store=disk))
+    refused = raises(lambda: SingleMachine(journal_store=disk))
     assert isinstance(refused, Diverged)
     assert "remove-peer" in refused.message
 
 
 def test_node_restarts_after_stop_without_divergence() -> None:
-    node = Alone()
+    node = SingleMachine()
     first = node.machine.log.entry(1)
     node.append(entries_of(first, put(b"k", b"v"), term=1), previous=first, term=1, commit=2)
     other = entries_of(first, put(b"k", b"w"), term=2)
     assert isinstance(raises(lambda: node.append(other, previous=first, term=2)), Diverged)
-    Alone(journal_store=node.journal_store.crash(unsynced_kept=0), state_store=node.state_store)
+    SingleMachine(journal_store=node.journal_store.crash(unsynced_kept=0), state_store=node.state_store)
 
 
-def go_on(node: Alone, seconds: float = 1.1) -> Append:
+def go_on(node: SingleMachine, seconds: float = 1.1) -> Append:
     """Advance the leader with b, and return its latest message to b."""
     for _ in range(int(seconds / 0.1)):
         node.advance(0.1)
@@ -157,7 +157,7 @@ def go_on(node: Alone, seconds: float = 1.1) -> Append:
 
 
 def test_leader_samples_and_publishes_agreed_digest() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     node.propose(put(b"k", b"v"))
     node.acknowledge("b")
@@ -175,7 +175,7 @@ def test_leader_samples_and_publishes_agreed_digest() -> None:
 
 
 def test_leader_stops_when_both_followers_have_different_digest() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     latest = go_on(node)
     last = node.machine.log.last_index

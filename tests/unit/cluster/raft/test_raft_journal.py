@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 from support.memory_store import MemoryStore
-from support.raft_machine import Alone, entries_of, members, noop, put
+from support.raft_machine import SingleMachine, entries_of, members, noop, put
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.entries import Entry, Position, encode_entry
@@ -172,7 +172,7 @@ def test_entry_reads_are_limited_by_count_and_bytes() -> None:
 
 
 def test_old_payloads_are_evicted_and_read_from_disk() -> None:
-    node = Alone("a", limits=Limits(log_memory_bytes=1000))
+    node = SingleMachine("a", limits=Limits(log_memory_bytes=1000))
     node.tick()
     for number in range(40):
         node.propose(put(b"k", bytes(180), request=b"%d" % number))

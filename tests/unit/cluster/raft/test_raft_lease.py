@@ -1,7 +1,7 @@
 """The leader lease: vote holds, and reads without a quorum round."""
 
 import msgspec
-from support.raft_machine import Alone, put
+from support.raft_machine import SingleMachine, put
 
 from holdfast.cluster.raft.divergence import StateMark
 from holdfast.cluster.raft.lease import CLOCK_ERROR, lease_s
@@ -25,9 +25,9 @@ HELD_MS = 300
 HELD_S = Timing().election_min_s
 
 
-def leader() -> Alone:
+def leader() -> SingleMachine:
     """Return a leader that is in contact with b."""
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     node.advance(0.04)
     node.acknowledge("b", votes_held_ms=HELD_MS)
@@ -35,7 +35,7 @@ def leader() -> Alone:
     return node
 
 
-def votes(node: Alone) -> list[bool]:
+def votes(node: SingleMachine) -> list[bool]:
     """Return the pre-vote and vote results for a candidate with a much later term."""
     node.hear("c", PreVote(99, 99, 98))
     node.hear("c", Vote(99, 99, 98, transfer=False))
@@ -46,7 +46,7 @@ def votes(node: Alone) -> list[bool]:
 
 
 def test_voter_withholds_votes_during_leader_lease() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.append([], previous=node.machine.log.last, term=1)
     node.hear("c", PreVoteReply(5, 5, granted=False))  # a later term, in which no leader is known
     assert (node.machine.term, node.machine.leader_id) == (5, "")
@@ -57,7 +57,7 @@ def test_voter_withholds_votes_during_leader_lease() -> None:
 
 
 def test_voter_withholds_votes_after_restart() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.append([], previous=node.machine.log.last, term=1)
     node = node.restarted(just_started=True)
     node.now_s += HELD_S - 0.001
@@ -67,13 +67,13 @@ def test_voter_withholds_votes_after_restart() -> None:
 
 
 def test_sole_voter_does_not_wait_after_restart() -> None:
-    node = Alone("a", just_started=True)
+    node = SingleMachine("a", just_started=True)
     node.tick()
     assert node.machine.leadership is not None
 
 
 def test_voter_reports_vote_hold_duration() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.append([], previous=node.machine.log.last, term=1)
     assert node.only(AppendReply, "b").votes_held_ms == HELD_MS
 
@@ -93,7 +93,7 @@ def test_lease_expires_before_any_vote_within_clock_drift_bound() -> None:
 
 
 def test_older_voter_without_vote_hold_grants_no_lease() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     node.advance(0.04)
     node.acknowledge("b")
@@ -167,7 +167,7 @@ def test_lease_serves_follower_reads_but_not_contact_probes() -> None:
 
 
 def test_reads_without_leader_lease_need_quorum_round() -> None:
-    node = Alone(timing=Timing(leader_lease=False))
+    node = SingleMachine(timing=Timing(leader_lease=False))
     node.lead()
     node.advance(0.04)
     node.acknowledge("b", votes_held_ms=HELD_MS)

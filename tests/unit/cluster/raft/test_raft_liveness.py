@@ -8,7 +8,7 @@ import pytest
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
 from support.raft_cluster import LoopCluster, LoopLinks, LoopNetwork, until
-from support.raft_machine import Alone, entries_of, member, members, noop, put
+from support.raft_machine import SingleMachine, entries_of, member, members, noop, put
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import ConsensusStatus, Outcome, Role
@@ -45,23 +45,23 @@ from holdfast.proto.errors import (
 WAIT_S = 20.0
 
 
-def follower() -> Alone:
+def follower() -> SingleMachine:
     """Return a follower of b that is up to date and in contact."""
-    node = Alone()
+    node = SingleMachine()
     heartbeat(node)
     node.prove_contact()
     heartbeat(node)
     return node
 
 
-def heartbeat(node: Alone) -> None:
+def heartbeat(node: SingleMachine) -> None:
     """A heartbeat from b in term 1."""
     node.append([], previous=node.machine.log.last, term=1, commit=1)
 
 
-def candidate() -> Alone:
+def candidate() -> SingleMachine:
     """Return a candidate whose vote requests are pending."""
-    node = Alone()
+    node = SingleMachine()
     node.advance(2.0)
     asked = node.take(PreVote, "b")[-1]
     node.hear("b", PreVoteReply(0, asked.term, granted=True))
@@ -87,7 +87,7 @@ def test_read_index_response_after_retry_interval_is_accepted() -> None:
 
 
 def test_repeated_read_index_request_gets_one_response() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     for _ in range(20):
         node.hear("c", ReadIndex(node.machine.term, 77))
@@ -99,7 +99,7 @@ def test_repeated_read_index_request_gets_one_response() -> None:
 
 
 def test_read_index_requests_do_not_accumulate_before_no_op_commits() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.become_leader()
     assert node.machine.leadership is not None
     node.read()
@@ -118,7 +118,7 @@ def test_read_index_requests_do_not_accumulate_before_no_op_commits() -> None:
 
 
 def test_abandoned_reads_are_released_while_leaderless() -> None:
-    node = Alone()
+    node = SingleMachine()
     for _ in range(100):
         node.machine.read(lambda _: None).resolve(Unavailable("late"))
     assert node.machine.barriers.held == 0
@@ -206,7 +206,7 @@ def test_paused_node_ignores_stale_leadership_transfer() -> None:
 
 
 def test_node_with_hung_disk_ignores_leadership_transfer() -> None:
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     node.sync()
     first = node.machine.log.last
     node.append([noop(first, term=1)], previous=first, term=1)
@@ -218,7 +218,7 @@ def test_node_with_hung_disk_ignores_leadership_transfer() -> None:
 
 
 def test_hung_disk_does_not_accumulate_responses() -> None:
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     node.sync()
     first = node.machine.log.last
     node.append([noop(first, term=1)], previous=first, term=1)
@@ -234,7 +234,7 @@ def test_hung_disk_does_not_accumulate_responses() -> None:
 
 
 def test_a_candidacy_outlives_the_sync_of_its_own_vote() -> None:
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     node.sync()
     node.advance(2.0)
     node.hear("b", PreVoteReply(0, node.take(PreVote, "b")[-1].term, granted=True))
@@ -251,7 +251,7 @@ def test_a_candidacy_outlives_the_sync_of_its_own_vote() -> None:
 
 
 def test_voter_does_not_campaign_while_syncing_vote() -> None:
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     node.sync()
     node.hear("b", Vote(4, 9, 0, transfer=False))
     for _ in range(15):
@@ -270,7 +270,7 @@ def test_voter_does_not_campaign_while_syncing_vote() -> None:
 
 
 def test_appends_per_tick_are_bounded() -> None:
-    node = Alone(limits=Limits(group_count=1, tick_bytes=100))
+    node = SingleMachine(limits=Limits(group_count=1, tick_bytes=100))
     node.lead()
     before = node.machine.log.last_index
     results: list[Outcome | HoldfastError] = []
@@ -284,7 +284,7 @@ def test_appends_per_tick_are_bounded() -> None:
 
 
 def test_learner_with_small_constant_lag_is_promoted() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     node.machine.change_members(lambda c: c.with_learner(member("d")), lambda _: None)
     node.tick()
@@ -315,7 +315,7 @@ def test_learner_is_promoted_only_after_fast_catch_up_round() -> None:
 
 
 def test_leader_self_removal_is_reported_despite_slow_local_disk() -> None:
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     node.sync()
     node.become_leader()
     node.acknowledge("b")
@@ -351,7 +351,7 @@ def test_unaccepted_proposal_reports_no_change() -> None:
 
 
 def test_ineligible_leader_accepts_proposals_between_transfer_attempts() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     node.machine.set_eligible(eligible=False)
     node.tick()
@@ -368,7 +368,7 @@ def test_ineligible_leader_accepts_proposals_between_transfer_attempts() -> None
 
 
 def test_retained_log_tail_is_bounded_in_bytes() -> None:
-    node = Alone("a", limits=Limits(log_tail_bytes=1000, trim_step_bytes=1000))
+    node = SingleMachine("a", limits=Limits(log_tail_bytes=1000, trim_step_bytes=1000))
     node.tick()
     assert node.machine.ready
     for n in range(40):
@@ -404,7 +404,7 @@ def test_log_tail_is_measured_in_entries_and_bytes() -> None:
 
 
 def test_member_added_during_compaction_gets_whole_log() -> None:
-    node = Alone("a", auto_sync=False, limits=Limits(log_tail=2, trim_step=5))
+    node = SingleMachine("a", auto_sync=False, limits=Limits(log_tail=2, trim_step=5))
     for _ in range(4):
         node.tick()
         node.sync()
@@ -525,7 +525,7 @@ def test_stop_does_not_wait_for_a_hung_disk_forever() -> None:
 
 def test_cpu_starved_leader_keeps_leadership() -> None:
     timing = Timing()
-    node = Alone(timing=timing)
+    node = SingleMachine(timing=timing)
     node.lead()
     node.advance(timing.election_max_s)
     assert node.machine.role is Role.LEADER

@@ -2,7 +2,7 @@
 
 from msgspec import structs
 from structlog.testing import capture_logs
-from support.raft_machine import Alone, entries_of, member, members, noop, put
+from support.raft_machine import SingleMachine, entries_of, member, members, noop, put
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.consensus import Role
@@ -11,9 +11,9 @@ from holdfast.cluster.raft.messages import Append, AppendReply, PreVote, PreVote
 from holdfast.cluster.raft.vote_rules import may_campaign, may_vote
 
 
-def fresh(cluster: str = "abc") -> Alone:
+def fresh(cluster: str = "abc") -> SingleMachine:
     """Return a node with a new log whose election timeout has passed. Its sent messages are discarded."""
-    node = Alone(cluster, fresh=True)
+    node = SingleMachine(cluster, fresh=True)
     node.advance(2.0)
     node.advance(0.1)  # past the period in which it appears to have been paused
     node.links.sent.clear()
@@ -53,7 +53,7 @@ def test_bootstrapping_nodes_vote_for_each_other_durably() -> None:
 
 
 def test_bootstrap_is_abandoned_when_voter_knows_of_commit() -> None:
-    node = Alone(fresh=True)
+    node = SingleMachine(fresh=True)
     node.advance(2.0)
     asked = node.take(PreVote, "b")[-1]
     assert asked.founding
@@ -122,7 +122,7 @@ def test_a_new_disk_votes_once_it_holds_an_entry_of_its_leaders_own_term() -> No
 
 
 def test_rolled_back_disk_does_not_vote_until_it_has_acknowledged_entries() -> None:
-    node = Alone()
+    node = SingleMachine()
     first = node.machine.log.last
     own = noop(first, term=3)
     lost = entries_of(own, put(b"k", b"1"), put(b"k", b"2"), term=3)
@@ -135,7 +135,7 @@ def test_rolled_back_disk_does_not_vote_until_it_has_acknowledged_entries() -> N
     reply = node.only(AppendReply, "b")
     assert (reply.accepted, reply.owes) == (False, last.index)
 
-    def restarted() -> tuple[Alone, bool]:
+    def restarted() -> tuple[SingleMachine, bool]:
         """The node after a loss of power, and whether it would vote."""
         again = node.restarted(fresh=True)
         again.advance(2.0)
@@ -154,7 +154,7 @@ def test_rolled_back_disk_does_not_vote_until_it_has_acknowledged_entries() -> N
 
 def test_rolled_back_disk_votes_after_entry_from_later_leader() -> None:
     """A later leader has all committed entries. Others that the disk acknowledged may be permanently lost."""
-    node = Alone()
+    node = SingleMachine()
     first = node.machine.log.last
     node.hear("b", Append(3, 9, 3, first.digest, 1, 2, 0, 0, acknowledged_before_loss=9))
     assert not node.machine.log.log_complete
@@ -172,7 +172,7 @@ def test_a_new_disk_that_is_behind_does_not_campaign() -> None:
 
 
 def test_node_with_empty_log_does_not_vote() -> None:
-    node = Alone("bc", node_id="a", fresh=True)
+    node = SingleMachine("bc", node_id="a", fresh=True)
     for founding in (False, True):
         node.hear("b", PreVote(8, 1, 0, "b.test:8201", founding))
         assert not node.only(PreVoteReply, "b").granted
@@ -182,7 +182,7 @@ def test_node_with_empty_log_does_not_vote() -> None:
 
 def test_learner_log_is_complete_before_promotion() -> None:
     """Promotion requires all committed entries, which include at least the leader's no-op."""
-    node = Alone("bc", node_id="a", fresh=True)
+    node = SingleMachine("bc", node_id="a", fresh=True)
     payload = membership.encode(membership.initial([*members("bc"), member("a", voter=False)]))
     first = follow(Position(), term=0, cluster_time_ms=0, kind=Kind.MEMBERSHIP, payload=payload)
     own = noop(first, term=1)
@@ -191,7 +191,7 @@ def test_learner_log_is_complete_before_promotion() -> None:
 
 
 def test_a_leader_knows_of_its_first_commit() -> None:
-    node = Alone(fresh=True)
+    node = SingleMachine(fresh=True)
     node.become_leader()
     assert not node.machine.log.founded
     node.acknowledge("b")

@@ -12,7 +12,7 @@ import uvloop
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
 from support.raft_cluster import LoopCluster, LoopLinks, LoopNetwork, running, until
-from support.raft_machine import Alone, member, members, put
+from support.raft_machine import SingleMachine, member, members, put
 
 from holdfast.cluster.raft.consensus import LARGE_RECORD_BYTES, Applied, Conflicted, Duplicate, Role
 from holdfast.cluster.raft.messages import TimeoutNow
@@ -420,7 +420,7 @@ async def test_node_excluded_by_recovery_stops_permanently() -> None:
 
 
 def test_a_transfer_that_may_still_happen_has_an_unknown_outcome() -> None:
-    leadership = Alone("abc")
+    leadership = SingleMachine("abc")
     leadership.lead()
     machine = leadership.machine
     assert machine.leadership is not None

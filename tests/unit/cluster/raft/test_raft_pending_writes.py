@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from support.raft_machine import Alone, put
+from support.raft_machine import SingleMachine, put
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Applied
@@ -55,7 +55,7 @@ def test_abandoned_queued_batch_is_not_pending() -> None:
 
 
 def test_all_keys_are_pending_until_leader_applies_no_op() -> None:
-    node = Alone()
+    node = SingleMachine()
     assert node.machine.stable_position([OTHER]) is None
     node.become_leader()
     assert node.machine.stable_position([OTHER]) is None  # another leader's entry may be pending
@@ -64,7 +64,7 @@ def test_all_keys_are_pending_until_leader_applies_no_op() -> None:
 
 
 def test_entries_of_earlier_leadership_are_pending_after_reelection() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     node.machine.propose(admit(put(KEY, b"v")), lambda _: None, [KEY])
     node.tick()

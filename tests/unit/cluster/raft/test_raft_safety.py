@@ -1,7 +1,7 @@
 """Raft safety: a directed test for each step of pysyncobj that is overridden."""
 
 import pytest
-from support.raft_machine import Alone, entries_of, member, members, noop, put, raises
+from support.raft_machine import SingleMachine, entries_of, member, members, noop, put, raises
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.admission import admit
@@ -27,9 +27,9 @@ from holdfast.proto.errors import Conflict, Corruption, Diverged, FailedPrecondi
 BATCHES = [put(b"k%d" % n, b"v%d" % n) for n in range(6)]
 
 
-def follower_with(count: int, *, term: int = 1, commit: int = 0, **options: bool) -> Alone:
+def follower_with(count: int, *, term: int = 1, commit: int = 0, **options: bool) -> SingleMachine:
     """A follower of b whose log holds entry 1 and `count` more."""
-    node = Alone(**options)
+    node = SingleMachine(**options)
     first = node.machine.log.last
     node.append(entries_of(first, *BATCHES[:count], term=term), previous=first, term=term, commit=commit)
     node.prove_contact()
@@ -84,8 +84,8 @@ def test_a_different_digest_at_the_same_index_and_term_is_divergence() -> None:
 
 
 def test_initial_member_mismatch_is_detected_on_first_append() -> None:
-    node = Alone("abc")
-    foreign = Alone("abd", node_id="d").machine.log
+    node = SingleMachine("abc")
+    foreign = SingleMachine("abd", node_id="d").machine.log
     error = raises(lambda: node.append([foreign.entry(1)], previous=Position(), term=1, sender="d"))
     assert isinstance(error, Diverged)
     assert "initial_members" in error.message
@@ -143,7 +143,7 @@ def test_append_is_checked_against_log_base() -> None:
 
 
 def test_acknowledgement_is_sent_only_after_sync() -> None:
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     node.sync()
     first = node.machine.log.last
     node.append(entries_of(first, BATCHES[0], term=0), previous=first, term=0)
@@ -153,7 +153,7 @@ def test_acknowledgement_is_sent_only_after_sync() -> None:
 
 
 def test_term_is_durable_before_any_response() -> None:
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     node.sync()
     node.append([], previous=node.machine.log.last, term=7)
     assert node.take(AppendReply) == []
@@ -163,7 +163,7 @@ def test_term_is_durable_before_any_response() -> None:
 
 
 def test_pending_acknowledgement_is_dropped_after_term_change() -> None:
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     node.sync()
     first = node.machine.log.last
     node.append(entries_of(first, BATCHES[0], term=1), previous=first, term=1)
@@ -176,7 +176,7 @@ def test_pending_acknowledgement_is_dropped_after_term_change() -> None:
 
 
 def test_only_locally_durable_entries_are_applied() -> None:
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     node.sync()
     first = node.machine.log.last
     node.append(entries_of(first, BATCHES[0], term=1), previous=first, term=1, commit=2)
@@ -222,7 +222,7 @@ def test_a_leader_commits_by_counting_only_entries_of_its_own_term() -> None:
 
 
 def test_leader_counts_only_its_synced_entries_toward_commit() -> None:
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     node.sync()
     node.become_leader()
     node.sync()
@@ -250,7 +250,7 @@ def test_stale_term_acknowledgement_is_ignored() -> None:
 
 
 def test_acknowledgement_of_unsent_entry_is_malformed() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.become_leader()
     with pytest.raises(MalformedMessage):
         node.hear("b", AppendReply(node.machine.term, True, 99, 0, 0, True))
@@ -342,7 +342,7 @@ def test_reordered_heartbeat_is_not_treated_as_disk_loss() -> None:
 
 
 def test_any_reply_with_a_higher_term_ends_leadership() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     results = node.propose(BATCHES[0])
     node.hear("c", AppendReply(node.machine.term + 5, False, 0, 0, 0, True))
@@ -365,7 +365,7 @@ def test_no_vote_for_less_up_to_date_log() -> None:
 
 
 def test_one_vote_per_term_across_restart() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.hear("b", Vote(4, 9, 0, transfer=False))
     assert node.only(VoteReply, "b").granted
     node.hear("c", Vote(4, 9, 0, transfer=False))
@@ -378,12 +378,12 @@ def test_one_vote_per_term_across_restart() -> None:
 
 
 def test_a_vote_is_durable_before_it_is_sent() -> None:
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     node.sync()
     node.hear("b", Vote(4, 9, 0, transfer=False))
     assert node.take(VoteReply) == []
     assert node.restarted().machine.term == 0
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     node.sync()
     node.hear("b", Vote(4, 9, 0, transfer=False))
     node.sync()
@@ -392,7 +392,7 @@ def test_a_vote_is_durable_before_it_is_sent() -> None:
 
 
 def test_a_candidates_own_vote_counts_only_when_it_is_durable() -> None:
-    node = Alone("a", auto_sync=False)
+    node = SingleMachine("a", auto_sync=False)
     node.tick()
     assert node.machine.role is Role.CANDIDATE
     node.tick()
@@ -417,7 +417,7 @@ def test_a_pre_vote_changes_nothing_and_a_rejection_carries_the_term() -> None:
 
 def test_pre_vote_rejection_reveals_unknown_members() -> None:
     """The leader may have joined while this node was offline. The node rejects its sessions until it learns of it."""
-    node = Alone()
+    node = SingleMachine()
     node.advance(2.0)
     asked = node.take(PreVote, "b")[-1].term
     contacts = tuple((name, f"{name}.test:8201") for name in "abde")
@@ -427,7 +427,7 @@ def test_pre_vote_rejection_reveals_unknown_members() -> None:
 
 
 def test_learner_requests_membership_but_never_campaigns() -> None:
-    node = Alone("abc", node_id="a")
+    node = SingleMachine("abc", node_id="a")
     first = node.machine.log.last
     payload = membership.encode(membership.initial([*members("bc"), member("a", voter=False)]))
     node.append(
@@ -442,7 +442,7 @@ def test_learner_requests_membership_but_never_campaigns() -> None:
 
 def test_leaderless_node_follows_leader_missing_from_its_log() -> None:
     """All members that it knew may have been replaced while it was offline."""
-    node = Alone()
+    node = SingleMachine()
     node.advance(2.0)
     contacts = tuple((name, f"{name}.test:8201") for name in "ade")
     first = node.machine.log.last
@@ -453,7 +453,7 @@ def test_leaderless_node_follows_leader_missing_from_its_log() -> None:
 
 
 def test_unknown_candidate_gets_response_at_its_address() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.advance(2.0)
     node.links.up.add("d")
     node.hear("d", PreVote(7, 99, 6, "d.test:1"))
@@ -468,7 +468,7 @@ def test_unknown_candidate_gets_response_at_its_address() -> None:
 def test_non_members_are_ignored_while_leader_is_in_contact() -> None:
     follower = follower_with(2, term=3)
     assert not follower.machine.has_no_leader
-    leader = Alone()
+    leader = SingleMachine()
     leader.lead()
     for node in (follower, leader):
         before = (node.machine.term, node.machine.role, node.machine.leader_id)
@@ -492,7 +492,7 @@ def test_non_members_are_ignored_while_leader_is_in_contact() -> None:
 
 
 def test_leaderless_node_ignores_replies_from_unknown_nodes() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.advance(2.0)
     term = node.machine.term
     for message in (PreVoteReply(9, 9, False), VoteReply(9, granted=False), AppendReply(9, False, 0, 0, 0, False)):
@@ -501,7 +501,7 @@ def test_leaderless_node_ignores_replies_from_unknown_nodes() -> None:
 
 
 def test_leader_addresses_override_stale_log_until_caught_up() -> None:
-    node = Alone()
+    node = SingleMachine()
     first = node.machine.log.last
     moved = (("a", "a.test:8201"), ("b", "b.moved:1"), ("c", "c.test:8201"))
     new = noop(first, term=3)
@@ -514,7 +514,7 @@ def test_leader_addresses_override_stale_log_until_caught_up() -> None:
 
 
 def test_learner_clears_leader_after_losing_contact() -> None:
-    node = Alone("abc", node_id="a")
+    node = SingleMachine("abc", node_id="a")
     first = node.machine.log.last
     payload = membership.encode(membership.initial([*members("bc"), member("a", voter=False)]))
     node.append(
@@ -526,7 +526,7 @@ def test_learner_clears_leader_after_losing_contact() -> None:
 
 
 def test_node_with_hung_disk_clears_leader_after_losing_contact() -> None:
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     first = node.machine.log.last
     node.append([noop(first, term=3)], previous=first, term=3)
     node.advance(5.0)
@@ -553,7 +553,7 @@ def test_only_current_leader_can_trigger_immediate_election() -> None:
 
 
 def test_learner_ignores_leadership_transfer() -> None:
-    node = Alone()
+    node = SingleMachine()
     first = node.machine.log.last
     payload = membership.encode(membership.initial([*members("bc"), member("a", voter=False)]))
     learner = follow(first, term=1, cluster_time_ms=0, kind=Kind.MEMBERSHIP, payload=payload)
@@ -572,7 +572,7 @@ def test_late_pre_vote_does_not_depose_leader() -> None:
 
 
 def test_late_foreign_and_repeated_votes_do_not_count() -> None:
-    node = Alone("abcde")
+    node = SingleMachine("abcde")
     node.advance(2.0)
     term = node.take(PreVote, "b")[-1].term
     for peer in "bc":
@@ -589,7 +589,7 @@ def test_late_foreign_and_repeated_votes_do_not_count() -> None:
 
 def test_votes_are_ignored_after_candidate_steps_down() -> None:
     for gives_way_to in (VoteReply(3, granted=False), None):
-        node = Alone()
+        node = SingleMachine()
         node.advance(2.0)
         node.hear("b", PreVoteReply(0, 1, granted=True))
         assert node.machine.role is Role.CANDIDATE
@@ -604,7 +604,7 @@ def test_votes_are_ignored_after_candidate_steps_down() -> None:
 
 def test_second_leader_in_same_term_is_fatal() -> None:
     """This happens only if data directories were copied or restored, so neither history can be trusted."""
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     entry = node.machine.log.last
     error = raises(lambda: node.append([], previous=entry, term=node.machine.term))
@@ -613,7 +613,7 @@ def test_second_leader_in_same_term_is_fatal() -> None:
 
 
 def test_leader_without_quorum_steps_down_and_fails_pending_writes() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     appended = node.propose(BATCHES[0])
     node.machine.leadership.begin_transfer("b", node.now_s)  # type: ignore[union-attr]
@@ -625,7 +625,7 @@ def test_leader_without_quorum_steps_down_and_fails_pending_writes() -> None:
 
 
 def test_resumed_leader_checks_quorum_before_serving() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     results = node.read()
     stamp = node.take(Append, "b")[-1].round
@@ -634,14 +634,14 @@ def test_resumed_leader_checks_quorum_before_serving() -> None:
     node.hear("b", AppendReply(node.machine.term, True, node.machine.log.last_index, 0, stamp, True))
     assert node.machine.role is Role.FOLLOWER
     assert results == []
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     node.now_s += 30.0
     assert isinstance(raises(lambda: node.machine.propose(b"", lambda _: None)), NotLeader)
 
 
 def test_an_ineligible_node_lets_eligible_ones_campaign_first() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.machine.set_eligible(eligible=False)
     node.append([], previous=node.machine.log.last, term=1)
     node.advance(0.61)
@@ -651,7 +651,7 @@ def test_an_ineligible_node_lets_eligible_ones_campaign_first() -> None:
 
 
 def test_a_leader_whose_disk_hangs_steps_down_and_does_not_campaign() -> None:
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     node.sync()
     node.lead()
     results = node.propose(BATCHES[0])
@@ -671,7 +671,7 @@ def test_a_leader_whose_disk_hangs_steps_down_and_does_not_campaign() -> None:
 
 
 def test_deposed_leader_retains_last_contact_time() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     for _ in range(100):
         node.now_s += 0.1
@@ -697,7 +697,7 @@ def test_no_read_before_the_terms_no_op_is_committed() -> None:
 
 
 def test_read_requires_later_heartbeat_round() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     node.advance(0.05)
     before = node.take(Append, "b")[-1]
@@ -711,7 +711,7 @@ def test_read_requires_later_heartbeat_round() -> None:
 
 
 def test_many_reads_share_one_round() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     node.links.sent.clear()
     results: list[object] = []
@@ -774,7 +774,7 @@ def test_read_index_request_to_non_leader_does_not_loop() -> None:
 
 
 def test_preconditions_see_earlier_batches_of_same_entry_and_chunk() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     first, second, third = [], [], []  # type: ignore[var-annotated]
     for results, batch in (
@@ -806,7 +806,7 @@ def test_cluster_time_is_time_spent_leading_and_continues_from_the_log() -> None
 
 
 def test_duplicate_request_is_applied_once() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     results = [node.propose(put(b"k", b"%d" % n, request=b"r" * 16)) for n in range(3)]
     node.acknowledge("b")
@@ -819,7 +819,7 @@ def test_duplicate_request_is_applied_once() -> None:
 
 
 def test_no_membership_change_before_the_terms_no_op_and_only_one_at_a_time() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.become_leader()
     results: list[object] = []
     change = node.machine.change_members
@@ -843,7 +843,7 @@ def test_the_terms_no_op_guards_membership_even_when_the_change_before_is_commit
 
 
 def test_voter_removal_is_rejected_if_quorum_needs_unreached_voter() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.become_leader()
     node.acknowledge("b")  # not c, whose disk may be new: it reports an empty log
     node.advance(0.05)
@@ -860,7 +860,7 @@ def test_voter_removal_is_rejected_if_quorum_needs_unreached_voter() -> None:
 
 @pytest.mark.parametrize("silent", [False, True], ids=["its session ended", "it is not heard"])
 def test_healthy_voter_removal_is_rejected_if_quorum_needs_down_voter(silent: bool) -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     node.acknowledge("c")
     if not silent:
@@ -876,7 +876,7 @@ def test_healthy_voter_removal_is_rejected_if_quorum_needs_down_voter(silent: bo
 
 
 def test_voter_removal_needs_force_if_quorum_needs_lagging_voter() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     node.acknowledge("c")
     for number in range(AutopilotConfig().max_trailing_logs + 1):
@@ -892,7 +892,7 @@ def test_voter_removal_needs_force_if_quorum_needs_lagging_voter() -> None:
 
 
 def test_no_learner_is_promoted_while_another_change_is_not_committed() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     node.machine.change_members(lambda c: c.with_learner(member("d")), lambda _: None)
     node.tick()
@@ -911,7 +911,7 @@ def test_no_learner_is_promoted_while_another_change_is_not_committed() -> None:
 
 
 def test_transfer_targets_are_connected_voters_with_complete_logs() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     node.acknowledge("c")
     leadership = node.machine.leadership
@@ -931,7 +931,7 @@ def test_transfer_targets_are_connected_voters_with_complete_logs() -> None:
 
 
 def test_truncated_membership_change_is_reverted() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     node.machine.change_members(lambda c: c.without("c"), lambda _: None)
     node.tick()
@@ -960,17 +960,17 @@ def test_state_that_mismatches_log_raises_corruption() -> None:
     node.state_store.sync()
     other = follower_with(2)
     with pytest.raises(Corruption):
-        Alone(journal_store=other.journal_store.crash(), state_store=node.state_store.crash())
-    same_place = Alone()
+        SingleMachine(journal_store=other.journal_store.crash(), state_store=node.state_store.crash())
+    same_place = SingleMachine()
     first = same_place.machine.log.entry(1)
     same_place.append(entries_of(first, *[put(b"other", b"v")] * 4, term=1), previous=first, term=1)
     assert same_place.machine.log.entry(5).term == node.machine.log.entry(5).term
     with pytest.raises(Corruption):
-        Alone(journal_store=same_place.journal_store.crash(), state_store=node.state_store.crash())
+        SingleMachine(journal_store=same_place.journal_store.crash(), state_store=node.state_store.crash())
 
 
 def test_log_membership_overrides_config_after_restart() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.lead()
     node.machine.change_members(lambda c: c.without("c"), lambda _: None)
     node.tick()

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from support.memory_home import MemoryHome, MemoryReception
 from support.memory_store import MemoryStore
-from support.raft_machine import Alone, entries_of, member, noop, put, raises
+from support.raft_machine import SingleMachine, entries_of, member, noop, put, raises
 
 from holdfast.cluster.raft import snapshot_receiver
 from holdfast.cluster.raft.entries import Position, position
@@ -31,7 +31,7 @@ ID = b"i" * 16
 class Leader:
     """The state and log of a leader "b" that is far ahead of the node under test, and its snapshot."""
 
-    def __init__(self, node: Alone, *, entries: int = 10, term: int = 3) -> None:
+    def __init__(self, node: SingleMachine, *, entries: int = 10, term: int = 3) -> None:
         self.node = node
         self.term = term
         self.home = MemoryHome()
@@ -68,7 +68,7 @@ class Leader:
 
 
 def test_snapshot_replaces_state_and_log() -> None:
-    node = Alone()
+    node = SingleMachine()
     leader = Leader(node)
     leader.offer()
     assert node.only(SnapshotProgress, "b").have == 0
@@ -91,10 +91,10 @@ def test_snapshot_replaces_state_and_log() -> None:
     assert again.machine.log.last_index == leader.at.index + 1
 
 
-def verifying(monkeypatch: pytest.MonkeyPatch) -> tuple[Alone, Leader]:
+def verifying(monkeypatch: pytest.MonkeyPatch) -> tuple[SingleMachine, Leader]:
     """A node that has received a snapshot and has read the first of its records."""
     monkeypatch.setattr(snapshot_receiver, "SLICE_BYTES", 1)
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     leader = Leader(node)
     leader.offer()
     for at in range(0, leader.size, 100):
@@ -134,7 +134,7 @@ def test_a_snapshot_that_is_dropped_while_it_is_verified_is_closed_first(monkeyp
 
 
 def test_snapshot_of_an_earlier_term_is_rejected_with_the_term() -> None:
-    node = Alone()
+    node = SingleMachine()
     node.hear(
         "c", SnapshotOffer(9, ID, 1, Position(5, 4, 0, bytes(16)), node.machine.log.configurations.at(1), (), bytes(16))
     )
@@ -147,7 +147,7 @@ def test_snapshot_of_an_earlier_term_is_rejected_with_the_term() -> None:
 
 
 def test_older_snapshot_is_not_installed() -> None:
-    node = Alone()
+    node = SingleMachine()
     leader = Leader(node)
     node.append(leader.log[1:], previous=leader.log[0], term=3, commit=leader.at.index)
     assert node.machine.applied == leader.at.index
@@ -165,7 +165,7 @@ def test_older_snapshot_is_not_installed() -> None:
 
 
 def test_snapshot_covered_by_log_only_advances_commit_index() -> None:
-    node = Alone()
+    node = SingleMachine()
     leader = Leader(node)
     node.append(leader.log[1:], previous=leader.log[0], term=3, commit=0)
     leader.offer()
@@ -175,7 +175,7 @@ def test_snapshot_covered_by_log_only_advances_commit_index() -> None:
 
 def test_snapshot_does_not_commit_unmatched_log_tail() -> None:
     """The log is as long as the snapshot, but comes from another leader."""
-    node = Alone()
+    node = SingleMachine()
     leader = Leader(node)
     other = [leader.log[0], noop(leader.log[0], term=2)]
     for n in range(20):
@@ -192,7 +192,7 @@ def test_snapshot_does_not_commit_unmatched_log_tail() -> None:
 
 
 def test_same_position_with_another_digest_is_divergence() -> None:
-    node = Alone()
+    node = SingleMachine()
     leader = Leader(node)
     node.append(leader.log[1:], previous=leader.log[0], term=3, commit=0)
     wrong = Position(leader.at.index, leader.at.term, leader.at.cluster_time_ms, bytes(16))
@@ -201,7 +201,7 @@ def test_same_position_with_another_digest_is_divergence() -> None:
 
 def test_node_with_failed_disk_stops_acknowledging_chunks() -> None:
     """The worker reports both together when a hung disk recovers."""
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     leader = Leader(node)
     leader.offer()
     node.hear("b", leader.chunk(0, 100))
@@ -217,7 +217,7 @@ def test_node_with_failed_disk_stops_acknowledging_chunks() -> None:
 
 
 def test_corrupt_chunk_only_closes_session() -> None:
-    node = Alone()
+    node = SingleMachine()
     leader = Leader(node)
     leader.offer()
     good = leader.chunk(0, 100)
@@ -234,7 +234,7 @@ def test_corrupt_chunk_only_closes_session() -> None:
 
 
 def test_digest_mismatch_aborts_install_and_next_offer_restarts() -> None:
-    node = Alone()
+    node = SingleMachine()
     leader = Leader(node)
     leader.offer()
     leader.send(digest=hashlib.sha256(b"another").digest())
@@ -254,7 +254,7 @@ def test_snapshot_write_failure_is_not_fatal_and_is_retried(
     def refuse(*_: object) -> None:
         raise kind("no room for the snapshot")
 
-    node = Alone()
+    node = SingleMachine()
     leader = Leader(node)
     with monkeypatch.context() as full:
         full.setattr(MemoryReception, step, refuse)
@@ -268,7 +268,7 @@ def test_snapshot_write_failure_is_not_fatal_and_is_retried(
 
 
 def test_snapshot_with_wrong_position_is_not_installed() -> None:
-    node = Alone()
+    node = SingleMachine()
     leader = Leader(node)
     leader.offer(at=position(leader.log[-2]))
     leader.send()
@@ -277,7 +277,7 @@ def test_snapshot_with_wrong_position_is_not_installed() -> None:
 
 
 def test_reordered_and_duplicate_chunks_are_ignored() -> None:
-    node = Alone()
+    node = SingleMachine()
     leader = Leader(node)
     leader.offer()
     node.hear("b", leader.chunk(100, 100))
@@ -288,7 +288,7 @@ def test_reordered_and_duplicate_chunks_are_ignored() -> None:
 
 
 def test_repeated_offer_returns_received_offset() -> None:
-    node = Alone()
+    node = SingleMachine()
     leader = Leader(node)
     leader.offer()
     leader.send(until=200)
@@ -302,7 +302,7 @@ def test_repeated_offer_returns_received_offset() -> None:
 
 
 def test_log_ahead_of_snapshot_is_retained() -> None:
-    node = Alone()
+    node = SingleMachine()
     leader = Leader(node)
     leader.offer()
     leader.send(until=100)
@@ -314,7 +314,7 @@ def test_log_ahead_of_snapshot_is_retained() -> None:
 
 
 def test_stores_are_swapped_only_when_idle() -> None:
-    node = Alone(auto_sync=False)
+    node = SingleMachine(auto_sync=False)
     leader = Leader(node)
     leader.offer()
     leader.send()
@@ -339,7 +339,7 @@ def test_stores_are_swapped_only_when_idle() -> None:
 
 @pytest.mark.parametrize("exchanged", [False, True])
 def test_restart_during_install_finds_old_or_new_state(*, exchanged: bool) -> None:
-    node = Alone()
+    node = SingleMachine()
     leader = Leader(node)
     step = "after" if exchanged else "before"
 
@@ -365,16 +365,16 @@ def test_restart_during_install_finds_old_or_new_state(*, exchanged: bool) -> No
 
 
 def test_unannounced_snapshot_state_raises_corruption() -> None:
-    node = Alone()
+    node = SingleMachine()
     leader = Leader(node)
     assert isinstance(
-        raises(lambda: Alone(journal_store=node.journal_store, state_store=leader.home.store)), Corruption
+        raises(lambda: SingleMachine(journal_store=node.journal_store, state_store=leader.home.store)), Corruption
     )
 
 
 def test_journal_reset_after_snapshot_preserves_term_and_vote() -> None:
     store = MemoryStore()
-    node = Alone(journal_store=store)
+    node = SingleMachine(journal_store=store)
     journal = Journal(store, initial=None)
     journal.setCurrentTerm(7, "c")
     at = Position(50, 6, 9, b"d" * 16)
@@ -397,9 +397,9 @@ def test_journal_reset_after_snapshot_preserves_term_and_vote() -> None:
 SENDING = Limits(log_tail=2, trim_step=2, log_lag=4, snapshot_chunk_bytes=200, snapshot_window_bytes=400)
 
 
-def sending() -> Alone:
+def sending() -> SingleMachine:
     """Return a leader, "a", that has compacted the entries that c needs."""
-    node = Alone(limits=SENDING)
+    node = SingleMachine(limits=SENDING)
     node.lead()
     for _ in range(30):
         keep_contact(node, 0.2)
@@ -411,7 +411,7 @@ def sending() -> Alone:
     return node
 
 
-def need(node: Alone) -> None:
+def need(node: SingleMachine) -> None:
     """Have c report that its log has only the first entry."""
     leadership = node.machine.leadership
     assert leadership is not None
@@ -419,7 +419,7 @@ def need(node: Alone) -> None:
     node.tick()
 
 
-def keep_contact(node: Alone, seconds: float) -> None:
+def keep_contact(node: SingleMachine, seconds: float) -> None:
     """Advance time while b acknowledges."""
     node.now_s += seconds
     node.acknowledge("b")
@@ -542,7 +542,7 @@ def test_log_is_retained_for_receiver_until_it_leaves() -> None:
 class FakeReceiver:
     """A member of `sending()` that receives snapshots, or only responds to offers."""
 
-    def __init__(self, node: Alone, name: str = "c", *, stuck: bool = False) -> None:
+    def __init__(self, node: SingleMachine, name: str = "c", *, stuck: bool = False) -> None:
         self.node = node
         self.name = name
         self.stuck = stuck

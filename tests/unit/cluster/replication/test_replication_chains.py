@@ -7,7 +7,7 @@ from unittest import mock
 
 import pytest
 from support.clusters import clusters
-from support.clusters.replicating import ReplicatingCluster, follow, in_step, secret_key, until
+from support.clusters.replicating import ReplicatingCluster, follow, secret_key, until, wait_in_sync
 from support.virtual_time import virtual
 from unit.cluster.replication.test_replication_performance import local_key, write_there
 
@@ -42,7 +42,7 @@ async def chain() -> AsyncIterator[list[ReplicatingCluster]]:
 @virtual
 async def test_dr_secondary_replaces_performance_secondary_and_old_one_follows() -> None:
     async with chain() as (london, rome, milan):
-        await in_step(milan, rome)
+        await wait_in_sync(milan, rome)
         assert has(milan, local_key("token"), b"1"), "its own tokens, too"
         with pytest.raises(Unavailable, match="serves nothing"):
             (await milan.leading()).check(Batch(puts=(Put(secret_key("x"), b"2"),)))
@@ -58,7 +58,7 @@ async def test_dr_secondary_replaces_performance_secondary_and_old_one_follows()
         assert await london.value("x") == b"3"
         assert has(milan, local_key("token"), b"1")
         rome.world.cut = set()
-        await in_step(rome, milan)
+        await wait_in_sync(rome, milan)
         assert has(rome, local_key("late token"), None)
         retained = {
             key: stored[8:] for part in unsent.kept((await rome.leader()).state) for key, stored in part.records
@@ -81,7 +81,7 @@ async def test_primary_retains_successor_of_replaced_performance_secondary() -> 
         await (await london.leading()).transitions.promote(Mode.PERFORMANCE, force=False)
         await london.write("y", b"1")
         await until(lambda: has(milan, secret_key("y"), b"1"), "Milan receives London's data through Rome")
-        await in_step(milan, rome)
+        await wait_in_sync(milan, rome)
         primary = (await london.leading()).state_tracker
         await until(lambda: primary.current.secondaries[0].downstream, "London knows Milan")
         london.world.cut = {frozenset(("London", "Milan"))}
@@ -104,16 +104,16 @@ async def test_primary_retains_successor_of_replaced_performance_secondary() -> 
 @virtual
 async def test_a_promoted_performance_secondary_keeps_its_own_secondary_and_so_does_the_old_primary() -> None:
     async with chain() as (london, rome, milan):
-        await in_step(milan, rome)
+        await wait_in_sync(milan, rome)
         london.world.cut = {frozenset(("London", "Rome")), frozenset(("London", "Milan"))}
         await (await rome.leading()).transitions.promote(Mode.PERFORMANCE, force=False)
         await rome.write("x", b"2")
-        await in_step(milan, rome)
+        await wait_in_sync(milan, rome)
         assert await milan.value("x") == b"2"
         london.world.cut = set()
         await until(lambda: has(london, secret_key("x"), b"2"), "London follows Rome")
         assert isinstance(await write_there(london, Batch(puts=(Put(secret_key("x"), b"3"),))), Applied)
-        await in_step(milan, rome)
+        await wait_in_sync(milan, rome)
         assert await milan.value("x") == b"3"
 
 
@@ -124,7 +124,7 @@ async def test_an_old_primary_that_becomes_a_performance_secondary_keeps_its_sec
         await follow(rome, london, mode=Mode.PERFORMANCE)
         await follow(leeds, london)
         await until(lambda: has(rome, secret_key("x"), b"1"), "a copy")
-        await in_step(leeds, london)
+        await wait_in_sync(leeds, london)
         await (await rome.leading()).transitions.promote(Mode.PERFORMANCE, force=False)
         await until(lambda: (next(iter(london.parts.values()))).state_tracker.secondary, "London follows")
         await rome.write("x", b"2")
@@ -155,7 +155,7 @@ async def test_copy_reaches_downstream_secondary_only_when_complete() -> None:
             assert not (mixed and bookmark.whole), "half of a copy counts as a state"
             await asyncio.sleep(0.01)
         assert torn
-        await in_step(milan, rome)
+        await wait_in_sync(milan, rome)
 
 
 @virtual
@@ -180,8 +180,8 @@ async def test_all_secondaries_of_a_lost_primary_follow_the_one_that_is_promoted
         await until(lambda: has(c, secret_key("x"), b"1"), "a copy")
         await follow(e, c)
         for one in (b, d):
-            await in_step(one, a)
-        await in_step(e, c)
+            await wait_in_sync(one, a)
+        await wait_in_sync(e, c)
         await asyncio.sleep(5)  # reports are sent every second
         a.world.cut = {frozenset(("A", other)) for other in "BCDE"}
         await (await b.leading()).transitions.promote(force=False)
@@ -192,7 +192,7 @@ async def test_all_secondaries_of_a_lost_primary_follow_the_one_that_is_promoted
         assert await b.value("x") == b"3"
         assert (await c.leading()).state_tracker.role(Mode.DR) == "primary", "E is still its own"
         a.world.cut = set()
-        await in_step(a, b)
+        await wait_in_sync(a, b)
         await until(lambda: not next(iter(b.parts.values())).state_tracker.current.announce_to, "all know")  # type: ignore[union-attr]
 
 
@@ -202,7 +202,7 @@ async def test_promoted_primary_discovers_secondaries_without_old_primary() -> N
         await follow(b, a)
         await follow(c, a, mode=Mode.PERFORMANCE)
         await until(lambda: c.parts["a"].state_tracker.whole and c.parts["a"].receiver.bookmark, "a copy")
-        await in_step(b, a)
+        await wait_in_sync(b, a)
         await asyncio.sleep(3)
         await a.kill("a")
         await (await b.leading()).transitions.promote(force=False)
@@ -224,14 +224,14 @@ async def test_secondary_retains_writes_that_promoted_sibling_lacks() -> None:
         await follow(c, a)
         await a.write("x", b"1")
         for one in (b, c):
-            await in_step(one, a)
+            await wait_in_sync(one, a)
         await asyncio.sleep(3)
         a.world.cut = {frozenset("AB")}
         await a.write("x", b"only C has it")
-        await in_step(c, a)
+        await wait_in_sync(c, a)
         a.world.cut = {frozenset("AB"), frozenset("AC")}
         await (await b.leading()).transitions.promote(force=False)
-        await in_step(c, b)
+        await wait_in_sync(c, b)
         assert await c.value("x") == b"1"
         [part] = unsent.kept((await c.leader()).state)
         assert [stored[8:] for key, stored in part.records if key == secret_key("x")] == [b"only C has it"]
@@ -242,7 +242,7 @@ async def test_reapply_at_end_of_chain_waits_for_replication() -> None:
     async with chain() as (_, rome, milan):
         for number in range(20):  # rome's revisions run ahead of london's
             await write_there(rome, Batch(puts=(Put(local_key("token"), bytes([number])),)))
-        await in_step(milan, rome)
+        await wait_in_sync(milan, rome)
         for value in (b"1", b"2", b"3", b"4", b"5"):
             assert await (await milan.leading()).reapplier.commit(Batch(puts=(Put(secret_key("y"), value),)))
             assert has(milan, secret_key("y"), value)

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from support.clusters import clusters
-from support.clusters.replicating import copy, follow, in_step, role_of, secret_key, until
+from support.clusters.replicating import copy, follow, role_of, secret_key, until, wait_in_sync
 from support.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Conflicted, Duplicate
@@ -23,7 +23,7 @@ async def test_secondary_gets_existing_and_new_data_and_is_promotable_alone() ->
         await copy(b, a)
         for number in range(30):
             await a.write(f"new {number}", b"2")
-        await in_step(b, a)
+        await wait_in_sync(b, a)
         assert (await b.value("old 3"), await b.value("new 29")) == (b"1", b"2")
         with pytest.raises(Unavailable, match="serves nothing"):
             await b.write("x", b"refused")
@@ -45,7 +45,7 @@ async def test_replication_survives_node_failures_on_both_sides() -> None:
             for one in range(20):
                 await a.write(f"{number} {one}", b"%d" % one)
             await cluster.start(node)
-        await in_step(b, a)
+        await wait_in_sync(b, a)
         assert await b.value("5 19") == b"19"
 
 
@@ -54,7 +54,7 @@ async def test_returning_primary_retains_unsent_writes_and_follows() -> None:
     async with clusters("A", "B") as (a, b):
         await follow(b, a)
         await a.write("both", b"1")
-        await in_step(b, a)
+        await wait_in_sync(b, a)
         a.world.cut = {frozenset("AB")}
         await a.write("both", b"only there")
         await a.write("lost", b"only there")
@@ -66,7 +66,7 @@ async def test_returning_primary_retains_unsent_writes_and_follows() -> None:
         await until(lambda: all(role_of(part) is Role.SECONDARY for part in a.parts.values()), "the old one is demoted")
         with pytest.raises(Unavailable, match="serves nothing"):
             await a.write("x", b"refused")
-        await in_step(a, b)
+        await wait_in_sync(a, b)
         assert (await a.value("both"), await a.value("lost")) == (b"2", None)
         state = (await a.leader()).state
         kept = {key: stored[8:] for part in unsent.kept(state) for key, stored in part.records}
@@ -96,20 +96,20 @@ async def test_split_brain_is_reported_until_one_primary_is_demoted() -> None:
         await follow(b, a)
         await follow(c, a)
         await a.write("x", b"1")
-        await in_step(b, a)
-        await in_step(c, a)
+        await wait_in_sync(b, a)
+        await wait_in_sync(c, a)
         a.world.cut = {frozenset("AB"), frozenset("AC"), frozenset("BC")}
         await (await b.leading()).transitions.promote(force=False)
         await (await c.leading()).transitions.promote(force=False)
         await b.write("x", b"b")
         await c.write("x", b"c")
         a.world.cut = {frozenset("AC"), frozenset("BC")}
-        await in_step(a, b)
+        await wait_in_sync(a, b)
         a.world.cut = set()
         await asyncio.sleep(30)
         assert await c.value("x") == b"c"
         assert await b.value("x") == b"b"
-        await in_step(a, b)
+        await wait_in_sync(a, b)
 
 
 @virtual
@@ -119,11 +119,11 @@ async def test_five_failovers_and_failbacks() -> None:
         here, there = a, b
         for number in range(10):
             await here.write(f"{number}", b"%d" % number)
-            await in_step(there, here)
+            await wait_in_sync(there, here)
             await (await there.leading()).transitions.promote(force=False)
             here, there = there, here
             await until(lambda: all(role_of(part) is Role.SECONDARY for part in there.parts.values()), "demoted")  # noqa: B023
-        await in_step(b, a)
+        await wait_in_sync(b, a)
         assert [await b.value(f"{number}") for number in range(10)] == [b"%d" % number for number in range(10)]
         standing = (await a.leading()).state_tracker.current
         assert standing is not None
@@ -135,7 +135,7 @@ async def test_write_retried_after_failover_applies_once() -> None:
     async with clusters("A", "B") as (a, b):
         await copy(b, a)
         await a.write("x", b"1", request=b"r")
-        await in_step(b, a)
+        await wait_in_sync(b, a)
         await (await b.leading()).transitions.promote(force=False)
         again = Batch(puts=(Put(secret_key("x"), b"2"),), request=RequestRecord(b"r", b"2"))
         assert await (await b.leader()).propose(again, timeout_s=10) == Duplicate(b"1")
@@ -148,7 +148,7 @@ async def test_primary_is_fenced_before_promotion_completes() -> None:
         await (await a.leading()).transitions.stop_writes_after(10)
         await until(lambda: all(p.state_tracker.current.stop_writes_after_s == 10 for p in b.parts.values()), "B knows")
         await a.write("x", b"1")
-        await in_step(b, a)
+        await wait_in_sync(b, a)
         a.world.cut = {frozenset("AB")}
         loop = asyncio.get_running_loop()
         last, stopped = 0.0, False
@@ -171,7 +171,7 @@ async def test_primary_is_fenced_before_promotion_completes() -> None:
         assert last < promoted_at
         assert 17 < promoted_at - cut_at < 22
         a.world.cut = set()
-        await in_step(a, b)
+        await wait_in_sync(a, b)
 
 
 @virtual
@@ -267,7 +267,7 @@ async def test_demoted_primary_flushes_remaining_writes() -> None:
         )  # type: ignore[union-attr]
         await (await b.leading()).transitions.promote(force=False)
         assert await b.value("19") == b"1"
-        await in_step(a, b)
+        await wait_in_sync(a, b)
         assert not [record for part in unsent.kept((await a.leader()).state) for record in part.records]
 
 
@@ -337,7 +337,7 @@ async def test_retained_write_is_not_treated_as_applied_after_failback() -> None
         sent_s = asyncio.get_running_loop().time()
         await (await b.leading()).transitions.promote(force=False)
         a.world.cut = set()
-        await in_step(a, b)
+        await wait_in_sync(a, b)
         await until(lambda: role_of(next(iter(a.parts.values()))) is Role.SECONDARY, "A follows")
         again = await a.leading()
         await again.transitions.promote(force=False)
@@ -351,7 +351,7 @@ async def test_secondary_detached_from_primary_waits_and_is_promotable() -> None
     async with clusters("A", "B") as (a, b):
         await follow(b, a)
         await a.write("x", b"1")
-        await in_step(b, a)
+        await wait_in_sync(b, a)
         await (await b.leading()).transitions.detach_from_primary(Mode.DR)
         await a.write("x", b"2")
         await asyncio.sleep(20)

@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 import pytest
 from support.clusters import clusters
-from support.clusters.replicating import copy, follow, in_step, secret_key, until
+from support.clusters.replicating import copy, follow, secret_key, until, wait_in_sync
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication import receiver as receiving
@@ -28,7 +28,7 @@ async def test_secondary_beyond_backlog_receives_only_differences() -> None:
         for part in a.parts.values():
             part.source.begin()  # as after a restart
         a.world.cut = set()
-        await in_step(b, a)
+        await wait_in_sync(b, a)
         progress = (await b.leading()).receiver.progress
         assert progress.compared >= 3
         assert 5 <= progress.received - before < 200
@@ -48,7 +48,7 @@ async def test_copy_includes_concurrent_writes() -> None:
             await a.write(f"{written % 1500}", b"meanwhile")
             written += 1
         assert written > 20
-        await in_step(b, a)
+        await wait_in_sync(b, a)
 
 
 @virtual
@@ -101,7 +101,7 @@ async def test_copy_is_rolled_back_when_primary_is_lost() -> None:
         assert await b.value("7") == bytes(100)
         assert not list(undo.names((await b.leader()).state))
         a.world.cut = set()
-        await in_step(a, b)
+        await wait_in_sync(a, b)
         state = (await a.leader()).state
         assert sum(len(part.records) for part in unsent.kept(state)) == 1500, "all that was not sent is kept"
         assert made.epoch.after < state.last_revision
@@ -177,14 +177,14 @@ async def test_secondary_restored_from_old_snapshot_detects_it_is_stale() -> Non
         old = await b.snapshot()
         await a.write("x", b"new")
         await a.write("y", b"new")
-        await in_step(b, a)
+        await wait_in_sync(b, a)
         a.world.cut = {frozenset("AB")}
         await b.restore(old)
         assert await b.value("x") == b"old"
         with pytest.raises(FailedPrecondition, match="from an earlier primary"):
             await (await b.leading()).transitions.promote(force=False)
         a.world.cut = set()
-        await in_step(b, a)
+        await wait_in_sync(b, a)
         assert (await b.value("x"), await b.value("y")) == (b"new", b"new")
 
 
@@ -196,13 +196,13 @@ async def test_a_secondary_follows_when_its_primary_is_restored_from_a_snapshot(
         old = await a.snapshot()
         await a.write("x", b"new")
         await a.write("y", b"new")
-        await in_step(b, a)
+        await wait_in_sync(b, a)
         await a.restore(old)
-        await in_step(b, a)
+        await wait_in_sync(b, a)
         assert (await b.value("x"), await b.value("y")) == (b"old", None)
         restored = (await a.leader()).state.restored_at
         await a.write("z", b"1")
-        await in_step(b, a)
+        await wait_in_sync(b, a)
         await (await b.leading()).transitions.promote(force=False)
         assert (await b.leader()).state.revision(secret_key("x")) == restored
         await b.write("x", b"2")

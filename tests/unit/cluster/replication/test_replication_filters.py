@@ -12,7 +12,7 @@ from support.clusters import clusters
 from support.clusters.keyed import KeyedCluster
 from support.clusters.replicating import until
 from support.clusters.served import ServedCluster
-from support.core_node import settled
+from support.core_node import run_due_work
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Filter, Mode
@@ -132,7 +132,7 @@ async def test_a_denied_mount_is_restored_only_into_a_mount_that_is_withheld() -
         at = london.snapshot()
         for mount in ("moved-kv", "late-kv"):
             await london.ask("delete", f"sys/mounts/{mount}")
-        await settled(london.housekeeper())
+        await run_due_work(london.housekeeper())
         await both.set_filter("kv", "late-kv", "c")
         for path, time in (("moved-kv/", at), ("x-kv/", before_the_moves)):
             with pytest.raises(FailedPrecondition, match="withheld the disabled mount"):
@@ -247,7 +247,7 @@ async def test_creating_and_removing_mounts_and_namespaces_starts_no_copy() -> N
             rome.cluster.disconnect(london.cluster)
             for path in ("sys/namespaces/d", "sys/mounts/own-kv", "a/sys/namespaces/new"):
                 await london.ask("delete", path)
-            await settled(london.housekeeper())
+            await run_due_work(london.housekeeper())
             await london.filters.step()
             rome.cluster.reconnect(london.cluster)
             await both.received()

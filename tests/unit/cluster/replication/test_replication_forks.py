@@ -8,7 +8,7 @@ from unittest import mock
 import pytest
 from support.clusters import clusters
 from support.clusters.keyed import KeyedCluster
-from support.clusters.replicating import copy, in_step, until
+from support.clusters.replicating import copy, until, wait_in_sync
 from support.keyed_restores import force_restore, restore, save
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
@@ -244,4 +244,4 @@ async def test_elections_and_lost_backlogs_are_not_forks(seed: int) -> None:
                 await a.kill(node)
                 await a.start(node)
             a.world.cut = set()
-        await in_step(b, a)
+        await wait_in_sync(b, a)

@@ -5,7 +5,7 @@ from itertools import product
 
 import pytest
 from support.clusters import clusters
-from support.clusters.replicating import copy, in_step, until
+from support.clusters.replicating import copy, until, wait_in_sync
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
 from support.virtual_time import virtual
@@ -28,7 +28,7 @@ async def test_promotion_is_announced_after_other_commands(detaches: bool, demot
             await secondary.transitions.promote(mode, force=False)
         assert secondary.state_tracker.current.announce_to == ("A-id of A",)
         a.world.cut = set()
-        await in_step(a, b)
+        await wait_in_sync(a, b)
         await until(lambda: not secondary.state_tracker.current.announce_to, "the announcement ends")
 
 
@@ -39,10 +39,10 @@ async def test_former_primary_that_returns_from_older_disks_is_superseded_again(
         journal, home = a.stores["a"]
         image = MemoryStore.of(dict(journal.scan(b""))), MemoryHome(MemoryStore.of(dict(home.store.scan(b""))))
         await (await b.leading()).transitions.promote(force=False)
-        await in_step(a, b)
+        await wait_in_sync(a, b)
         await asyncio.sleep(5)
         await a.kill("a")
         a.stores["a"] = image
         await a.start("a")
         await b.write("x", b"1")
-        await in_step(a, b)
+        await wait_in_sync(a, b)

@@ -5,7 +5,7 @@ import asyncio
 import msgspec
 import pytest
 from support.clusters import clusters
-from support.clusters.replicating import ReplicatingCluster, copy, follow, in_step, secret_key, until
+from support.clusters.replicating import ReplicatingCluster, copy, follow, secret_key, until, wait_in_sync
 from support.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Duplicate, Outcome
@@ -122,7 +122,7 @@ async def test_performance_primary_that_is_demoted_continues_serving_and_its_oth
         await follow(b, a, mode=Mode.PERFORMANCE)
         await follow(c, a)
         await a.write("x", b"1")
-        await in_step(c, a)
+        await wait_in_sync(c, a)
         await (await a.leading()).transitions.demote(Mode.PERFORMANCE)
         part = await a.leading()
         assert not part.state_tracker.closed
@@ -130,7 +130,7 @@ async def test_performance_primary_that_is_demoted_continues_serving_and_its_oth
         with pytest.raises(Unavailable, match="not connected to one"):
             await write_there(a, Batch(puts=(Put(secret_key("x"), b"2"),)))
         await write_there(a, Batch(puts=(Put(local_key("token"), b"1"),)))
-        await in_step(c, a)
+        await wait_in_sync(c, a)
         await until(lambda: next(iter(b.parts.values())).receiver.state.get(secret_key("x")), "the last of its writes")
         await (await b.leading()).transitions.promote(Mode.PERFORMANCE, force=False)
         await b.write("x", b"2")
@@ -147,7 +147,7 @@ async def test_disabling_one_replication_mode_keeps_the_other() -> None:
         transitions = (await a.leading()).transitions
         await transitions.disable(Mode.PERFORMANCE)
         await a.write("x", b"1")
-        await in_step(c, a)
+        await wait_in_sync(c, a)
         assert await b.value("x") is None
         await transitions.disable(Mode.DR)
         assert a.parts["a"].state_tracker.current is None
@@ -163,7 +163,7 @@ async def test_disabling_one_mode_does_not_stop_announcing_a_promotion_to_the_ot
         await transitions.invite("Rome", ttl_s=60, mode=Mode.PERFORMANCE)
         await transitions.disable(Mode.PERFORMANCE)
         a.world.cut = set()
-        await in_step(a, b)
+        await wait_in_sync(a, b)
 
 
 @virtual

@@ -7,7 +7,7 @@ from functools import partial
 import msgspec
 import pytest
 from support.clusters import clusters
-from support.clusters.replicating import ReplicatingCluster, copy, follow, in_step, role_of, secret_key, until
+from support.clusters.replicating import ReplicatingCluster, copy, follow, role_of, secret_key, until, wait_in_sync
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication import deletions, epochs, undo, unsent
@@ -164,7 +164,7 @@ async def test_a_revoked_secondary_with_a_trusted_ca_supersedes_neither_the_prim
         await asyncio.sleep(20)
         assert role_of(a.parts["a"]) is Role.PRIMARY
         await a.write("later", b"1")
-        await in_step(c, a)
+        await wait_in_sync(c, a)
 
 
 @virtual
@@ -233,7 +233,7 @@ async def test_unsent_deletions_are_retained_by_the_old_primary_after_a_restart_
         await copy(b, a)
         await copy(c, a)
         await delete(a, "sent")
-        await in_step(b, a)
+        await wait_in_sync(b, a)
         await asyncio.sleep(3)  # reports name the siblings
         a.world.cut = {frozenset("AB")}
         await asyncio.sleep(2)
@@ -242,17 +242,17 @@ async def test_unsent_deletions_are_retained_by_the_old_primary_after_a_restart_
         await a.write("written again", b"2")
         large = Put(secret_key("large"), bytes(MAX_BATCH_BYTES - 100))
         await delete(a, "in a full batch", large)
-        await in_step(c, a)
+        await wait_in_sync(c, a)
         await asyncio.sleep(3 * deletions.PRUNE_EVERY_S)
         await delete(a, "large")
-        await in_step(c, a)
+        await wait_in_sync(c, a)
         await a.kill("a")
         await (await b.leading()).transitions.promote(force=False)
         await a.start("a")
         a.world.cut = set()
         expected = {secret_key(name): None for name in ("unsent", "in a full batch", "large")}
         for cluster in (a, c):
-            await in_step(cluster, b)
+            await wait_in_sync(cluster, b)
             assert retained(cluster) == {**expected, secret_key("written again"): b"2"}, cluster.name
 
 

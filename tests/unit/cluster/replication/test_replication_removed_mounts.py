@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from support.clusters import primary_and_secondary
 from support.clusters.served import ServedCluster
-from support.core_node import settled
+from support.core_node import run_due_work
 from support.node.jobs import Counts
 from support.virtual_time import virtual
 
@@ -86,7 +86,7 @@ async def test_a_removed_mount_stays_until_the_secondary_has_revoked_its_credent
         async def collect_garbage() -> None:
             for _ in range(3):
                 for keeper in keepers:
-                    await settled(keeper)
+                    await run_due_work(keeper)
                     await asyncio.sleep(2)
 
         await collect_garbage()

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from support.clusters import clusters, primary_and_secondary
 from support.clusters.keyed import KeyedCluster
-from support.clusters.replicating import copy, in_step, until
+from support.clusters.replicating import copy, until, wait_in_sync
 from support.keyed_restores import force_restore, restore, save
 from support.virtual_time import virtual
 
@@ -127,12 +127,12 @@ async def test_restored_primary_with_multiple_batches_of_local_records_can_be_de
         await copy(b, a)
         own = [(b"c" + frame(f"{number:017}".encode()), bytes(MAX_BATCH_BYTES // 3)) for number in range(4)]
         await a.restore(sorted([*await a.snapshot(), *own]))
-        await in_step(b, a)
+        await wait_in_sync(b, a)
         await (await a.leading()).transitions.demote()
         await (await b.leading()).transitions.promote(force=False)
         await b.restore(await b.snapshot())
         await b.write("x", b"1")
-        await in_step(a, b)
+        await wait_in_sync(a, b)
         state = (await a.leader()).state
         assert all(any((state.stored(key) or b"")[:8]) for key, _ in own), "no revision depends on the primary"
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from support.core_node import CoreNode, settled
+from support.core_node import CoreNode, run_due_work
 
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.replication.deletions import Deletion
@@ -235,7 +235,7 @@ async def test_the_token_salt_of_a_deleted_namespace_is_not_a_change_of_its_own(
     await london.ask("update", "sys/namespaces/team")
     await sites.promote()
     await london.ask("delete", "sys/namespaces/team")
-    await settled(london.housekeeper())
+    await run_due_work(london.housekeeper())
 
     listed = await sites.listed()
     assert listed["sys/namespaces/team"] == "delete conflict"
@@ -276,7 +276,7 @@ async def test_a_filtered_mount_that_was_disabled_at_the_new_primary_can_be_rest
     await put(london, "secret/card", "1")
     await sites.promote(without=(london.barrier.physical("shared/mount"),))
     await paris.ask("delete", "sys/mounts/secret")
-    await settled(paris.housekeeper())
+    await run_due_work(paris.housekeeper())
     assert await sites.listed() == {"sys/mounts/secret": "write conflict", "secret/card": "write blocked"}
     await sites.unsent.apply("sys/mounts/secret", force=True)
     await sites.unsent.apply()

@@ -8,7 +8,7 @@ from typing import Any, NoReturn
 import pytest
 from support.audit_lines import entry_of
 from support.client_certificates import Authority
-from support.core_node import CoreNode, Recording, request_id
+from support.core_node import CoreNode, RecordingAuditDevice, request_id
 from support.other_engines import NotesEngine
 from support.virtual_time import virtual
 
@@ -55,7 +55,7 @@ def test_values_beyond_limit_are_hashed_together() -> None:
 
 
 async def test_request_and_outcome_are_recorded_without_a_sensitive_value() -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     node, _ = await audited(device)
     await node.ask("update", "secret/data/x", {"data": {"password": "hunter2", "pin": 1234567}}, id="r1")
     await node.ask("read", "secret/data/x", id="r2", remote_address="10.0.0.1:99")
@@ -81,7 +81,7 @@ async def test_request_and_outcome_are_recorded_without_a_sensitive_value() -> N
 
 
 async def test_client_certificate_is_audited_as_in_vault() -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     node, _ = await audited(device)
     held = Authority().issue()
     await node.ask("read", "auth/token/lookup-self", certificates=held.chain)
@@ -91,7 +91,7 @@ async def test_client_certificate_is_audited_as_in_vault() -> None:
 
 
 async def test_rejections_and_failures_are_recorded_with_their_reason() -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     node, _ = await audited(device)
     for operation in ("read", "update"):
         with pytest.raises(Unauthenticated):
@@ -113,7 +113,7 @@ async def test_rejections_and_failures_are_recorded_with_their_reason() -> None:
 
 
 async def test_request_audit_failure_prevents_request() -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     device.failing_from = 0
     node, failures = await audited(device)
     for operation in ("update", "read"):
@@ -133,7 +133,7 @@ async def test_write_waits_for_audit_device_enabled_during_request(
         async def current(self, txn: Transaction) -> AuditBroker:
             return self.broker
 
-    source, device = Source(), Recording()
+    source, device = Source(), RecordingAuditDevice()
     device.failing_from = 0
     node = await CoreNode(audit=source).bootstrap()
     propose = node.consensus.propose
@@ -154,7 +154,7 @@ async def test_write_waits_for_audit_device_enabled_during_request(
 async def test_no_proposal_or_rejection_precedes_request_audit() -> None:
     taken, began = asyncio.Event(), []
 
-    class Slow(Recording):
+    class Slow(RecordingAuditDevice):
         async def record(self, entry: bytes) -> None:
             began.append(entry_of(entry).type)
             await taken.wait()
@@ -175,7 +175,7 @@ async def test_no_proposal_or_rejection_precedes_request_audit() -> None:
 
 
 async def test_replayed_response_requires_request_audit() -> None:
-    class FailsOnce(Recording):
+    class FailsOnce(RecordingAuditDevice):
         fails = False
 
         async def record(self, entry: bytes) -> None:
@@ -194,7 +194,7 @@ async def test_replayed_response_requires_request_audit() -> None:
 
 
 async def test_response_audit_failure_withholds_response() -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     node, _ = await audited(device)
     await node.ask("update", "secret/data/x", {"data": {"a": "b"}})
     device.failing_from = 3
@@ -204,7 +204,7 @@ async def test_response_audit_failure_withholds_response() -> None:
 
 
 async def test_write_with_failed_response_audit_applies_once_with_unknown_outcome() -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     device.failing_from = 1
     node, _ = await audited(device)
     with pytest.raises(OutcomeUnknown):
@@ -216,7 +216,7 @@ async def test_write_with_failed_response_audit_applies_once_with_unknown_outcom
 
 @pytest.mark.parametrize("error", [OutcomeUnknown("x"), Corruption("x")])
 async def test_an_audit_that_fails_hides_neither_an_unknown_outcome_nor_a_fatal_error(error: HoldfastError) -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     device.failing_from = 1
     node, _ = await audited(device)
 
@@ -230,7 +230,7 @@ async def test_an_audit_that_fails_hides_neither_an_unknown_outcome_nor_a_fatal_
 
 def test_unaudited_server_operation_has_unknown_outcome() -> None:
     async def main(error: HoldfastError | None, expected: type[HoldfastError]) -> None:
-        device = Recording()
+        device = RecordingAuditDevice()
         device.failing_from = 1
         node, _ = await audited(device)
 
@@ -253,7 +253,7 @@ def test_unaudited_server_operation_has_unknown_outcome() -> None:
 
 async def test_blocked_device_does_not_delay_requests_while_another_works() -> None:
     async def main() -> None:
-        good, bad = Recording("good"), Recording("bad")
+        good, bad = RecordingAuditDevice("good"), RecordingAuditDevice("bad")
         bad.failing_from = 0
         node, failures = await audited(Blocked(), bad, good, deadline_s=3600.0)
         await node.ask("update", "secret/data/x", {"data": {}})
@@ -274,7 +274,7 @@ async def test_sole_blocked_device_fails_request_at_deadline() -> None:
 
 async def test_overloaded_device_fails_immediately(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("holdfast.core.audit.broker.PENDING_PER_DEVICE_MAX", 0)
-    node, failures = await audited(Recording(), deadline_s=3600.0)
+    node, failures = await audited(RecordingAuditDevice(), deadline_s=3600.0)
     with pytest.raises(AuditFailed):
         await node.ask("read", "sys/mounts")
     assert failures[0] == ("recording", "Overloaded")
@@ -282,7 +282,7 @@ async def test_overloaded_device_fails_immediately(monkeypatch: pytest.MonkeyPat
 
 @virtual
 async def test_timed_out_request_is_audited() -> None:
-    class Slow(Recording):
+    class Slow(RecordingAuditDevice):
         async def record(self, entry: bytes) -> None:
             self.entries.append(entry_of(entry))
             if len(self.entries) == 1:
@@ -300,7 +300,7 @@ async def test_timed_out_request_is_audited() -> None:
         task.cancel()
 
 
-class BatchingDevice(Recording):
+class BatchingDevice(RecordingAuditDevice):
     """Records the entries of one event loop iteration as a batch."""
 
     def __init__(self) -> None:
@@ -374,7 +374,7 @@ async def test_cancelled_read_is_audited(together: bool) -> None:
 
 
 async def test_gateway_operation_is_audited_with_outcome() -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     node, _ = await audited(device)
 
     async def fail() -> None:
@@ -392,12 +392,12 @@ async def test_gateway_operation_is_audited_with_outcome() -> None:
 
 def test_duplicate_device_name_is_rejected() -> None:
     with pytest.raises(ValueError, match="the same name"):
-        AuditBroker([Recording(), Recording()])
+        AuditBroker([RecordingAuditDevice(), RecordingAuditDevice()])
 
 
 async def test_close_waits_for_pending_entries() -> None:
-    slow = Recording("slow")
-    node, _ = await audited(Recording("quick"), slow)
+    slow = RecordingAuditDevice("slow")
+    node, _ = await audited(RecordingAuditDevice("quick"), slow)
     await node.ask("read", "sys/mounts")
     await node.core._intake.audit.close()
     assert len(slow.entries) == 2

@@ -12,7 +12,7 @@ from unittest import mock
 
 import msgspec
 import pytest
-from support.core_node import CoreNode, Recording
+from support.core_node import CoreNode, RecordingAuditDevice
 from support.local_consensus import Fault
 from support.node.audit_search import audited_node, rule
 from support.node.workers import node_with_workers
@@ -53,7 +53,7 @@ async def cancel_at_every_step(send: Callable[[int], Awaitable[object]]) -> int:
 
 @pytest.mark.parametrize("process", ["main", "worker", "handed over"])
 async def test_write_that_is_cancelled_at_any_step_has_its_true_outcome(process: str) -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     broker = AuditBroker([device])
     with mock.patch("holdfast.core.audit.devices.AuditDevices.current", lambda _, txn: broker.current(txn)):
         async with node_with_workers() as rig:
@@ -77,7 +77,7 @@ async def test_write_that_is_cancelled_at_any_step_has_its_true_outcome(process:
 
 
 async def test_node_operation_that_is_cancelled_at_any_step_has_its_true_outcome() -> None:
-    device, started = Recording(), []
+    device, started = RecordingAuditDevice(), []
 
     async def run(context: ActionContext) -> Response:
         started.append(context.request.path)

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from support import declared
-from support.core_node import CoreNode, Recording
+from support.core_node import CoreNode, RecordingAuditDevice
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.dry_run.messages import UNKNOWN
@@ -112,7 +112,7 @@ async def test_decisions_equal_those_of_real_requests() -> None:
 
 
 async def test_a_dry_run_writes_nothing_and_audits_only_itself() -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     node = await imported(audit=AuditBroker((device,)))
     auth = await node.auth("auth/token/create", {"policies": ["default"], "num_uses": 1, "ttl": "1h"})
     writes = []

@@ -4,7 +4,7 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from support.core_node import CoreNode, request_id, settled
+from support.core_node import CoreNode, request_id, run_due_work
 from support.feature_levels import set_level
 
 from holdfast.core.identity.mfa.factors import WAIT_S
@@ -325,7 +325,7 @@ async def test_pending_login_expires_and_is_removed_with_auth_method() -> None:
     person.node.time += KEPT_S
     with pytest.raises(InvalidArgument, match="no pending login"):
         await person.validate(late, person.code())
-    await settled(person.node.housekeeper())
+    await run_due_work(person.node.housekeeper())
     view = person.node.core._committer.transaction().view("local/mfa")
     assert not await view.list("")
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import jwt
 import pytest
-from support.core_node import CoreNode, settled
+from support.core_node import CoreNode, run_due_work
 
 from holdfast.core.identity.oidc import claims
 from holdfast.core.identity.oidc.provider import CODE_S
@@ -212,7 +212,7 @@ async def test_expired_authorization_codes_are_swept() -> None:
     assert (await shop.redeem(code, 400))["error"] == "invalid_grant"
     before = {key.key_id for key in (await shop.keys()).keys}
     shop.node.time += 24 * 3600
-    await settled(shop.node.housekeeper())
+    await run_due_work(shop.node.housekeeper())
     assert not await shop.node.core._committer.transaction().view("local/oidc-code").list("")
     after = {key.key_id for key in (await shop.keys()).keys}
     assert before < after  # the previously published next key signs, and a new next key exists

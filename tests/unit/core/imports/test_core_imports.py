@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, Recording, settled
+from support.core_node import CoreNode, RecordingAuditDevice, run_due_work
 from support.node.engines import engine_node, restart_node
 from support.node.leases import issue_lease, live_credentials
 from support.stored_state import findings
@@ -178,7 +178,7 @@ async def test_import_paths_need_a_root_token_and_close_at_activation() -> None:
 
 
 async def test_import_paths_are_audited_but_not_documented() -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     node = await importing(Probe(), audit=AuditBroker((device,)))
     await node.ask("update", "probe/import/hash", {"hash": "sensitive-hash"})
     assert [entry.path for entry in device.entries[-2:]] == ["probe/import/hash"] * 2
@@ -206,10 +206,10 @@ async def test_expired_tokens_are_not_swept_during_an_import() -> None:
     await node.token_by("auth/token/create", {"policies": ["all"], "ttl": "1m"})
     node.time += 120
     housekeeper = node.housekeeper()
-    await settled(housekeeper)
+    await run_due_work(housekeeper)
     assert len((await node.ask("list", "auth/token/accessors"))["keys"]) == 2
     await node.ask("update", "sys/import/finish", DIGEST)
-    await settled(housekeeper)
+    await run_due_work(housekeeper)
     assert len((await node.ask("list", "auth/token/accessors"))["keys"]) == 1
 
 

@@ -6,7 +6,7 @@ import threading
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, request_id, settled
+from support.core_node import CoreNode, request_id, run_due_work
 
 from holdfast.auth.common import passwords
 from holdfast.core.background.worker_pool import WorkerPool
@@ -292,7 +292,7 @@ async def test_expired_lockouts_are_swept() -> None:
             await login(node, password="wrong")
     keeper = node.housekeeper()
     node.time += 2 * 3600
-    await settled(keeper)
+    await run_due_work(keeper)
     view = Transaction(node.consensus, node.barrier).view(lockout.lockout_prefix(ROOT))
     assert await view.list("locks") == []
 

@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, settled
+from support.core_node import CoreNode, run_due_work
 
 from holdfast.core.background import garbage_collection, housekeeping
 from holdfast.core.mounts.scope import LOCAL_NAMESPACES, ROOT
@@ -106,7 +106,7 @@ async def test_disabled_mount_stops_immediately_and_is_deleted_in_batches(
     with pytest.raises(NotFound):
         await node.ask("read", lost[0])
 
-    await settled(node.housekeeper())
+    await run_due_work(node.housekeeper())
     assert (await table(node)).dropping == ()
     assert len(node.consensus.records) == records - 2 * len(lost) + 2
     for path in kept:
@@ -127,18 +127,18 @@ async def test_leader_sweeps_expired_tokens_at_election_and_hourly() -> None:
     node = await CoreNode().bootstrap()
     await node.auth("auth/token/create", {"ttl": "60s", "policies": "default"})
     keeper = node.housekeeper()
-    await settled(keeper)
+    await run_due_work(keeper)
     records = len(node.consensus.records)
     node.time += 60
     assert not await keeper.step()
     assert len(node.consensus.records) == records
     node.consensus.term += 1
-    await settled(keeper)
+    await run_due_work(keeper)
     # Its three records are deleted, and a cleanup marker is added.
     assert len(node.consensus.records) == records - 3 + 1
     await node.ask("update", "auth/token/create", {"ttl": "60s", "policies": "default"})
     node.time += housekeeping.SWEEP_S
-    await settled(keeper)
+    await run_due_work(keeper)
     assert len(node.consensus.records) == records - 3 + 2
 
 
@@ -146,14 +146,14 @@ async def test_busy_token_does_not_block_sweep_of_neighbors() -> None:
     node = await CoreNode().bootstrap()
     busy = await node.token_by("auth/token/create", {"num_uses": 100})
     keeper = node.housekeeper()
-    await settled(keeper)
+    await run_due_work(keeper)
     for _ in range(3):
         await node.ask("update", "auth/token/create", {"ttl": "60s", "policies": "default"})
     records = len(node.consensus.records)
     node.time += housekeeping.SWEEP_S
 
     node.before_write(lambda: node.ask("read", "auth/token/lookup-self", token=busy), each=True)
-    await settled(keeper)
+    await run_due_work(keeper)
     assert len(node.consensus.records) == records - 3 * 3 + 3
 
 
@@ -161,7 +161,7 @@ async def test_failed_sweep_page_is_retried() -> None:
     node = await CoreNode().bootstrap()
     made = await node.auth("auth/token/create", {"ttl": "60s"})
     keeper = node.housekeeper()
-    await settled(keeper)
+    await run_due_work(keeper)
     records = len(node.consensus.records)
 
     async def renew() -> None:
@@ -171,7 +171,7 @@ async def test_failed_sweep_page_is_retried() -> None:
 
     node.before_write(renew)
     node.time += housekeeping.SWEEP_S
-    await settled(keeper)
+    await run_due_work(keeper)
     assert len(node.consensus.records) == records - 3 + 1
 
 
@@ -187,7 +187,7 @@ async def test_local_mount_writes_no_replicated_data() -> None:
     with pytest.raises(InvalidArgument, match="local cannot be changed"):
         await node.ask("update", "sys/mounts/home/tune", {"local": False})
     await node.ask("delete", "sys/mounts/home")
-    await settled(node.housekeeper())
+    await run_due_work(node.housekeeper())
     assert not await Transaction(node.consensus, node.barrier).list(ROOT.local("mount"))
 
 
@@ -205,7 +205,7 @@ async def test_secondary_deletes_only_local_data_of_disabled_mount() -> None:
     left = {path: mount for path, mount in known.mounts.items() if path != "gone/"}
     txn.put(ROOT.shared("mounts"), MountTable(left, known.dropping).encode())
     await node.consensus.propose(txn.batch(), timeout_s=1)
-    await settled(node.housekeeper(secondary=lambda: True))
+    await run_due_work(node.housekeeper(secondary=lambda: True))
     assert await Transaction(node.consensus, node.barrier).list(ROOT.local("mount")) == [left["stays/"].uuid + "/"]
     assert (await node.ask("read", "stays/data/x"))["data"] == {"a": "1"}
     assert not await Transaction(node.consensus, node.barrier).list(LOCAL_NAMESPACES)

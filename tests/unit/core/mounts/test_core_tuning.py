@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from support.core_node import CoreNode, Recording
+from support.core_node import CoreNode, RecordingAuditDevice
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
@@ -32,7 +32,7 @@ async def test_tuning_shows_configured_and_effective_values() -> None:
 
 
 async def test_audit_non_hmac_keys_are_logged_in_plaintext() -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     node = await CoreNode(audit=AuditBroker([device])).bootstrap()
     keys = {"audit_non_hmac_request_keys": ["options"], "audit_non_hmac_response_keys": ["version"]}
     await node.ask("update", "sys/mounts/secret/tune", keys)

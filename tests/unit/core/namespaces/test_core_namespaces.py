@@ -7,7 +7,7 @@ import secrets
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, Recording, request_id, settled
+from support.core_node import CoreNode, RecordingAuditDevice, request_id, run_due_work
 from support.node.leases import count_lease_records, lease_node
 
 from holdfast.core.audit import AuditBroker
@@ -301,7 +301,7 @@ async def test_namespace_deletion_removes_all_its_data(
     with pytest.raises(NotFound):
         await node.ask("read", "kv/data/1", namespace="a")
     await node.ask("delete", "sys/namespaces/a")
-    await settled(node.housekeeper())
+    await run_due_work(node.housekeeper())
     assert not (await table_of(node)).dropping
     assert set(node.consensus.records) == before
     assert (await node.ask("read", "kv/data/x", namespace="keep"))["data"] == {"a": 1}
@@ -345,7 +345,7 @@ async def test_namespace_mount_data_and_expired_tokens_are_cleaned_up() -> None:
     await node.ask("delete", "sys/mounts/kv", namespace="a")
     keeper = node.housekeeper()
     node.time += SWEEP_S * 2
-    await settled(keeper)
+    await run_due_work(keeper)
     assert len(node.consensus.records) == before + 1  # the token's cleanup marker
 
 
@@ -419,7 +419,7 @@ async def test_token_uses_are_counted_in_token_namespace() -> None:
 
 
 async def test_an_audit_entry_names_the_namespace_and_the_path_in_it() -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     node = await CoreNode(audit=AuditBroker([device])).bootstrap()
     id_ = (await node.ask("update", "sys/namespaces/a"))["id"]
     await node.ask("update", "sys/mounts/kv", KV2, namespace="a")

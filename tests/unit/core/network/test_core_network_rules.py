@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, Recording
+from support.core_node import CoreNode, RecordingAuditDevice
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker
@@ -27,7 +27,7 @@ class NetworkRuleNode(CoreNode):
         self.time = 0.0
         self.refused: list[tuple[str, str, str]] = []
         self.events: list[str] = []
-        self.device = Recording()
+        self.device = RecordingAuditDevice()
         self.guard = NetworkGuard(
             runtime=Runtime(wall_clock=lambda: self.time),
             on_rejected=lambda *what: self.refused.append(what),

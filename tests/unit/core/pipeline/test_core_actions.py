@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, Recording, request_id
+from support.core_node import CoreNode, RecordingAuditDevice, request_id
 from support.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
@@ -102,13 +102,13 @@ class ToLeader:
         return await self.target.core.handle(request)
 
 
-async def node_with(levers: ActionEngine, device: Recording | None = None, **more: Any) -> CoreNode:
+async def node_with(levers: ActionEngine, device: RecordingAuditDevice | None = None, **more: Any) -> CoreNode:
     audit = AuditBroker(()) if device is None else AuditBroker([device])
     return CoreNode(system=[SystemMount("sys/levers/", levers, "")], audit=audit, **more)
 
 
-async def with_levers() -> tuple[CoreNode, ActionEngine, Recording]:
-    levers, device = ActionEngine(), Recording()
+async def with_levers() -> tuple[CoreNode, ActionEngine, RecordingAuditDevice]:
+    levers, device = ActionEngine(), RecordingAuditDevice()
     return await (await node_with(levers, device)).bootstrap(), levers, device
 
 

@@ -8,12 +8,12 @@ from typing import Any, NamedTuple
 
 import pytest
 from structlog.testing import capture_logs
-from support.answering import Asked, answering
 from support.client_certificates import Authority
 from support.core_node import CoreNode
 from support.issuer import Issuer
 from support.leader_and_follower import Pair
 from support.node.workers import node_with_workers
+from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.cert import CertMethod
 from holdfast.auth.jwt import JwtMethod
@@ -56,12 +56,12 @@ async def site_at(process: str) -> AsyncIterator[Site]:
 
 @pytest.fixture(scope="module")
 def api_server() -> Iterator[str]:
-    def review(request: Asked) -> tuple[int, bytes]:
+    def review(request: ReceivedRequest) -> tuple[int, bytes]:
         user = {"username": "system:serviceaccount:shop:web", "uid": "1"}
         is_valid = json.loads(request.body)["spec"]["token"] == POD
         return 201, json.dumps({"status": {"authenticated": is_valid, "user": user}}).encode()
 
-    with answering(review) as url:
+    with stub_http_server(review) as url:
         yield url
 
 

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 from structlog.testing import capture_logs
-from support.core_node import CoreNode, Recording, request_id
+from support.core_node import CoreNode, RecordingAuditDevice, request_id
 from support.leader_and_follower import Pair
 from support.local_consensus import Fault
 from support.virtual_time import virtual
@@ -316,7 +316,7 @@ async def test_a_follower_stores_nothing_when_the_disk_is_full() -> None:
 
 
 async def test_a_follower_audits_its_writes_and_forwards_those_that_it_cannot_audit() -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     pair = await Pair(follower_audit=AuditBroker([device])).start()
     await pair.follower.ask("update", SECRET, PUT)
     pair.in_transit = lambda: pair.leader.ask("update", SECRET, PUT)
@@ -330,7 +330,7 @@ async def test_a_follower_audits_its_writes_and_forwards_those_that_it_cannot_au
 
 
 async def test_a_conflict_after_the_client_has_gone_is_not_logged_as_a_bug() -> None:
-    pair = await Pair(follower_audit=AuditBroker([Recording()])).start()
+    pair = await Pair(follower_audit=AuditBroker([RecordingAuditDevice()])).start()
 
     async def disconnect_and_conflict() -> None:
         writing.cancel()

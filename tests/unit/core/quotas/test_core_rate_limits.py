@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 from support.client_certificates import Authority
-from support.core_node import CoreNode, Recording
+from support.core_node import CoreNode, RecordingAuditDevice
 from support.local_consensus import LocalConsensus
 
 from holdfast.auth.cert import CertMethod
@@ -178,7 +178,7 @@ async def test_forwarded_request_counts_only_on_receiving_node() -> None:
 
 
 async def test_rate_limit_rejections_are_audited_when_enabled() -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     node = await RateLimitedNode(audit=AuditBroker([device])).bootstrap()
     await node.limit("all", rate=1)
     await node.let_in("secret/data/a", 2)

@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import pytest
 from support.audit_lines import entry_of
-from support.core_node import CoreNode, Recording
+from support.core_node import CoreNode, RecordingAuditDevice
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.request import Response, StoredJson
@@ -99,7 +99,7 @@ async def test_uncached_reads_and_reads_with_parameters_share_a_transaction() ->
 
 
 async def test_coalesced_reads_are_audited_with_their_own_parameters() -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     node = await CoreNode(audit=AuditBroker([device])).bootstrap()
     for number in range(2):
         await node.ask("update", "secret/data/a", {"data": {"is": number}})

@@ -4,7 +4,7 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
-from support.core_node import CoreNode, Recording
+from support.core_node import CoreNode, RecordingAuditDevice
 from support.other_engines import DoorMethod
 
 from holdfast.auth.jwt.engine import JwtMethod
@@ -148,7 +148,7 @@ async def test_the_load_shedder_and_the_request_share_one_token_lookup() -> None
 
 
 async def test_a_repeated_read_with_details_reads_only_the_data_and_is_audited_as_without_a_cache() -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     node, (token,) = await create_fleet("secret/*", ["a"], audit=AuditBroker([device]))
 
     async def read(**more: Any) -> tuple[Any, Any]:

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, Recording
+from support.core_node import CoreNode, RecordingAuditDevice
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime
@@ -363,7 +363,7 @@ async def test_watch_resumed_within_batch_gets_both_changes(
 
 
 async def test_watch_is_audited_as_a_read_when_it_begins_and_when_it_is_rejected() -> None:
-    device = Recording()
+    device = RecordingAuditDevice()
     async with running(audit=AuditBroker([device])) as rig:
         token = await rig.token('path "secret/data/db" { capabilities = ["read"] }')
         device.entries.clear()

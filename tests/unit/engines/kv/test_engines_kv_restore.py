@@ -8,7 +8,7 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from support.core_node import settled
+from support.core_node import run_due_work
 from support.node.kv import KvNode, rule
 
 from holdfast.engines.kv.restore import erasures
@@ -224,7 +224,7 @@ async def test_a_disabled_mount_is_restored_with_its_restrictions_but_no_token(c
     await rig.ask("delete", "secret/metadata/purged")
     await rig.ask("delete", "sys/mounts/secret")
     if collected:
-        await settled(rig.housekeeper())
+        await run_due_work(rig.housekeeper())
     with pytest.raises(NotFound, match="needs sudo"):
         await restore(rig, "secret/", at, revoked)
     await rig.write("auth/token/revoke", {"token": revoked})
@@ -279,7 +279,7 @@ async def test_a_value_that_was_restored_and_then_destroyed_stays_destroyed() ->
     await restore(rig, "secret/", later, snapshot=second)
     await rig.write("secret/destroy/leaked", {"versions": [1]})
     await rig.ask("delete", "sys/mounts/secret")
-    await settled(rig.housekeeper())
+    await run_due_work(rig.housekeeper())
     assert await outcomes(rig, "secret/", at, snapshot=first) == {"leaked": "DESTROYED", "other": "write"}
 
 

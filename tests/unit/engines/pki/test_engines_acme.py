@@ -10,7 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, load_der_private_key
-from support.acme_client import BASE, AcmeClient, Refused, b64, der
+from support.acme_client import BASE, AcmeClient, AcmeProblem, b64, der
 from support.client_count import CountingNode
 from support.core_node import CoreNode
 from support.node.pki import pki, work
@@ -64,7 +64,7 @@ async def test_valid_challenge_issues_certificate_within_role(hosts: Hosts) -> N
     assert list(usage) == [x509.oid.ExtendedKeyUsageOID.SERVER_AUTH]
     [one, _] = hosts.asked
     assert one.answer == f"{one.token}.{client.thumbprint}"
-    with pytest.raises(Refused, match="rejectedIdentifier"):
+    with pytest.raises(AcmeProblem, match="rejectedIdentifier"):
         await client.order("www.example.org")
     assert len(hosts.asked) == 2, "nobody else was asked"
     assert len((await client.ask(f"{client.directory}/orders"))["orders"]) == 1
@@ -91,7 +91,7 @@ async def test_wrong_challenge_response_issues_no_certificate(hosts: Hosts) -> N
     made = await node()
     client = await AcmeClient(made, "roles/r/acme").register()
     order = await client.order("www.example.com")
-    with pytest.raises(Refused, match="orderNotReady"):
+    with pytest.raises(AcmeProblem, match="orderNotReady"):
         await client.finalize(order, "www.example.com")
     hosts.failing = {"www.example.com"}
     assert await client.respond(order) == ["invalid"]
@@ -102,7 +102,7 @@ async def test_wrong_challenge_response_issues_no_certificate(hosts: Hosts) -> N
     [authorization] = order["authorizations"]
     [challenge] = [one for one in (await client.ask(authorization))["challenges"] if one["type"] == "http-01"]
     assert (await client.ask(challenge["url"], {}))["status"] == "invalid", "it is not tried again"
-    with pytest.raises(Refused, match="orderNotReady"):
+    with pytest.raises(AcmeProblem, match="orderNotReady"):
         await client.finalize(order, "www.example.com")
 
 
@@ -117,9 +117,9 @@ async def test_request_for_other_names_than_the_order_is_rejected() -> None:
         (("www.example.com",), "api.example.com"),
         (("www.example.com",), "Somebody"),
     ):
-        with pytest.raises(Refused, match="badCSR"):
+        with pytest.raises(AcmeProblem, match="badCSR"):
             await client.finalize(order, *names, common_name=common_name)
-    with pytest.raises(Refused, match="badCSR"):
+    with pytest.raises(AcmeProblem, match="badCSR"):
         await client.ask(order["finalize"], {"csr": b64(b"nonsense")})
     assert (await client.finalize(order, common_name="www.example.com"))["status"] == "valid"
 
@@ -140,10 +140,10 @@ async def test_invalid_hostname_is_rejected_before_validation(hosts: Hosts) -> N
     client = await AcmeClient(await node({"allow_any_name": True}), "roles/r/acme").register()
     long = ".".join(["a" * 60] * 5)
     for name in ("w*.example.com", "*.*.example.com", "*.10.0.0.1", "10.0.0.1", "a..example.com", "a" * 64, long):
-        with pytest.raises(Refused, match="rejectedIdentifier"):
+        with pytest.raises(AcmeProblem, match="rejectedIdentifier"):
             await client.order(name)
     for address in ("2001:db8::1%eth0", "10.0.0.0/8", "www.example.com"):
-        with pytest.raises(Refused, match="malformed"):
+        with pytest.raises(AcmeProblem, match="malformed"):
             await client.ask(f"{client.directory}/new-order", {"identifiers": [{"type": "ip", "value": address}]})
     assert not hosts.asked
 
@@ -151,13 +151,13 @@ async def test_invalid_hostname_is_rejected_before_validation(hosts: Hosts) -> N
 async def test_fields_of_wrong_type_are_rejected_and_not_stored() -> None:
     client = await AcmeClient(await node()).register()
     for end in (20301231, ["2030-12-31T00:00:00Z"], "2020-12-31T00:00:00Z"):
-        with pytest.raises(Refused, match="malformed"):
+        with pytest.raises(AcmeProblem, match="malformed"):
             await client.order("www.example.com", notAfter=end)
     certificate = b64(der(await client.certificate("www.example.com")))
-    with pytest.raises(Refused, match="badRevocationReason"):
+    with pytest.raises(AcmeProblem, match="badRevocationReason"):
         await client.ask(f"{client.directory}/revoke-cert", {"certificate": certificate, "reason": []})
     client.account = ""
-    with pytest.raises(Refused, match="badPublicKey"):
+    with pytest.raises(AcmeProblem, match="badPublicKey"):
         await client.ask(f"{client.directory}/new-account", {}, jwk={"kty": []})
 
 
@@ -167,7 +167,7 @@ async def test_unusable_issuer_is_not_a_client_error() -> None:
     order = await client.order("www.example.com")
     await client.respond(order)
     await made.ask("update", "pki/issuer/default", {"usage": "read-only"})
-    with pytest.raises(Refused, match="serverInternal"):
+    with pytest.raises(AcmeProblem, match="serverInternal"):
         await client.finalize(order, "www.example.com")
     await made.ask("update", "pki/issuer/default", {"usage": "read-only,issuing-certificates"})
     assert (await client.finalize(order, "www.example.com"))["status"] == "valid", "the order stands"
@@ -191,12 +191,12 @@ async def test_nonce_is_single_use_and_expires() -> None:
     url = f"{client.directory}/orders"
     await client.ask(url)
     for stale in (nonce, "", "AAAA", b64(b"x" * 37)):
-        with pytest.raises(Refused, match="badNonce"):
+        with pytest.raises(AcmeProblem, match="badNonce"):
             await client.ask(url, nonce=stale)
         await client.ask(url)  # with the nonce from the error response
     old = await client.new_nonce()
     made.time += 1801
-    with pytest.raises(Refused, match="badNonce"):
+    with pytest.raises(AcmeProblem, match="badNonce"):
         await client.ask(url, nonce=old)
     await client.ask(url)
 
@@ -208,7 +208,7 @@ async def test_invalid_jws_is_rejected() -> None:
     wanted = {"identifiers": [{"type": "dns", "value": "a.example.com"}]}
 
     async def refused(kind: str, message: dict[str, str], at: str = url) -> None:
-        with pytest.raises(Refused, match=kind):
+        with pytest.raises(AcmeProblem, match=kind):
             await client.send(message, at)
 
     await client.new_nonce()
@@ -225,23 +225,23 @@ async def test_invalid_jws_is_rejected() -> None:
     await refused("accountDoesNotExist", client.message(url, wanted, kid=f"{client.directory}/account/abc"))
     await refused("malformed", client.message(url, wanted, kid=other.account))
     order = await other.order("a.example.com")
-    with pytest.raises(Refused, match="unauthorized"):
+    with pytest.raises(AcmeProblem, match="unauthorized"):
         await client.ask(order["location"])
-    with pytest.raises(Refused, match="unauthorized"):
+    with pytest.raises(AcmeProblem, match="unauthorized"):
         await client.ask(order["authorizations"][0])
-    with pytest.raises(Refused, match="malformed"):
+    with pytest.raises(AcmeProblem, match="malformed"):
         await client.ask(f"{client.directory}/order/secret")
 
 
 async def test_acme_account_lookup_update_and_deactivation() -> None:
     made = await node()
     client = AcmeClient(made)
-    with pytest.raises(Refused, match="accountDoesNotExist"):
+    with pytest.raises(AcmeProblem, match="accountDoesNotExist"):
         await client.register(onlyReturnExisting=True)
     await client.register(contact=["mailto:ada@example.com"])
     account, client.account = client.account, ""
     assert (await client.register(onlyReturnExisting=True)).account == account
-    with pytest.raises(Refused, match="unsupportedContact"):
+    with pytest.raises(AcmeProblem, match="unsupportedContact"):
         await client.ask(account, {"contact": ["tel:+1"]})
     assert (await client.ask(account, {"contact": []}))["contact"] == []
     inner, url = AcmeClient(made), f"{client.directory}/key-change"
@@ -249,15 +249,15 @@ async def test_acme_account_lookup_update_and_deactivation() -> None:
     other = await AcmeClient(made).register()
     taken = AcmeClient(made)
     taken.key = other.key
-    with pytest.raises(Refused, match="another account") as refused:
+    with pytest.raises(AcmeProblem, match="another account") as refused:
         await client.ask(url, taken.message(url, said))
     assert (refused.value.problem["status"], refused.value.headers["Location"]) == (409, other.account)
     assert (await client.ask(url, inner.message(url, said)))["status"] == "valid"
-    with pytest.raises(Refused, match="malformed"):
+    with pytest.raises(AcmeProblem, match="malformed"):
         await client.ask(account)
     client.key = inner.key
     assert (await client.ask(account, {"status": "deactivated"}))["status"] == "deactivated"
-    with pytest.raises(Refused, match="unauthorized"):
+    with pytest.raises(AcmeProblem, match="unauthorized"):
         await client.ask(account)
 
 
@@ -272,7 +272,7 @@ async def test_account_is_tidied_long_after_last_certificate() -> None:
         await busy.order("www.example.com")
         await work(made)
     await idle.new_nonce()
-    with pytest.raises(Refused, match="accountDoesNotExist"):
+    with pytest.raises(AcmeProblem, match="accountDoesNotExist"):
         await idle.ask(idle.account)
     assert (await made.ask("read", "pki/tidy-status"))["acme_account_deleted_count"] <= 1
     await busy.new_nonce()
@@ -284,7 +284,7 @@ async def test_account_is_tidied_long_after_last_certificate() -> None:
 async def test_external_account_binding_is_single_use() -> None:
     made = await node(eab_policy="always-required")
     client = AcmeClient(made, "roles/r/acme")
-    with pytest.raises(Refused, match="externalAccountRequired"):
+    with pytest.raises(AcmeProblem, match="externalAccountRequired"):
         await client.register()
     with pytest.raises((PermissionDenied, Unauthenticated)):
         await made.ask("update", "pki/roles/r/acme/new-eab", token="")
@@ -300,12 +300,12 @@ async def test_external_account_binding_is_single_use() -> None:
         return {"protected": parts[0], "payload": parts[1], "signature": b64(mac)}
 
     for wrong in (bound(b64(b"another")), bound(given["key"], "none")):
-        with pytest.raises(Refused, match="unauthorized"):
+        with pytest.raises(AcmeProblem, match="unauthorized"):
             await client.register(externalAccountBinding=wrong)
     await client.register(externalAccountBinding=bound(given["key"]))
     assert await client.certificate("www.example.com")
     client.key, client.account = ec.generate_private_key(ec.SECP256R1()), ""
-    with pytest.raises(Refused, match="unauthorized"):
+    with pytest.raises(AcmeProblem, match="unauthorized"):
         await client.register(externalAccountBinding=bound(given["key"]))
     with pytest.raises(NotFound):
         await made.ask("list", "pki/eab")
@@ -316,12 +316,12 @@ async def test_a_certificate_is_revoked_for_its_account_or_its_key() -> None:
     client, other = await AcmeClient(made).register(), await AcmeClient(made).register()
     url = f"{client.directory}/revoke-cert"
     first = der(await client.certificate("a.example.com"))
-    with pytest.raises(Refused, match="unauthorized"):
+    with pytest.raises(AcmeProblem, match="unauthorized"):
         await other.ask(url, {"certificate": b64(first)})
-    with pytest.raises(Refused, match="badRevocationReason"):
+    with pytest.raises(AcmeProblem, match="badRevocationReason"):
         await client.ask(url, {"certificate": b64(first), "reason": 7})
     await client.ask(url, {"certificate": b64(first), "reason": 1})
-    with pytest.raises(Refused, match="alreadyRevoked"):
+    with pytest.raises(AcmeProblem, match="alreadyRevoked"):
         await client.ask(url, {"certificate": b64(first)})
     second = der(await client.certificate("b.example.com"))
     key = load_der_private_key(client.certificate_key, None)
@@ -346,7 +346,7 @@ async def test_forged_certificate_with_same_serial_cannot_revoke() -> None:
         .sign(client.key, hashes.SHA256())
     )
     client.account = ""
-    with pytest.raises(Refused, match="malformed"):
+    with pytest.raises(AcmeProblem, match="malformed"):
         await client.ask(f"{client.directory}/revoke-cert", {"certificate": b64(forged.public_bytes(Encoding.DER))})
 
 
@@ -356,11 +356,11 @@ async def test_acme_directory_access_follows_configuration() -> None:
         await made.ask("read", "pki/acme/directory", token="")
     client = await AcmeClient(made, "roles/r/acme").register()
     assert await client.certificate("www.example.com")
-    with pytest.raises(Refused, match="accountDoesNotExist"):
+    with pytest.raises(AcmeProblem, match="accountDoesNotExist"):
         await client.ask(f"{BASE}/issuer/default/roles/r/acme/orders")
     await made.ask("update", "pki/config/acme", {"default_directory_policy": "role:r", "allowed_roles": "r"})
     by_role = await AcmeClient(made).register()
-    with pytest.raises(Refused, match="rejectedIdentifier"):
+    with pytest.raises(AcmeProblem, match="rejectedIdentifier"):
         await by_role.order("www.example.org")
     await made.ask("update", "pki/config/acme", {"enabled": False})
     with pytest.raises(NotFound, match="ACME is disabled"):
@@ -411,7 +411,7 @@ async def test_abandoned_validation_resumes_on_another_node_and_expired_data_is_
     made.time += 5 * 86_400
     await work(made)
     await client.new_nonce()
-    with pytest.raises(Refused, match="malformed"):
+    with pytest.raises(AcmeProblem, match="malformed"):
         await client.ask(order["location"])
     assert (await client.ask(f"{client.directory}/orders"))["orders"] == []
 
@@ -430,7 +430,7 @@ async def test_an_operator_can_inspect_revoke_and_reinstate_an_account() -> None
     assert await made.ask("read", f"pki/cert/{order['cert_serial_number']}")
 
     assert (await made.ask("update", path, {"status": "revoked"}))["revoked_time"]
-    with pytest.raises(Refused, match="unauthorized"):
+    with pytest.raises(AcmeProblem, match="unauthorized"):
         await client.order("www.example.com")
     assert not (await made.ask("update", path, {"status": "valid"}))["revoked_time"]
     await client.order("www.example.com")

@@ -8,7 +8,7 @@ import json
 from typing import Any
 
 from support.core_node import CoreNode
-from support.gateway import told
+from support.gateway import vault_json_response
 from support.vault_transit import GOLDEN, answers
 
 from holdfast.engines.transit import TransitEngine
@@ -21,7 +21,7 @@ DIFFERENT = {
 
 async def ask(node: CoreNode, method: str, path: str, data: dict[str, Any] | None) -> tuple[int, Any]:
     body = b"" if data is None else json.dumps(data).encode()
-    return await told(node.core.handle, method, f"transit/{path}", body, token=node.token)
+    return await vault_json_response(node.core.handle, method, f"transit/{path}", body, token=node.token)
 
 
 def test_responses_match_vault() -> None:

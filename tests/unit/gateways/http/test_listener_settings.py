@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.client_certificates import Authority, Held
+from support.client_certificates import Authority, CertificateWithKey
 from support.gateway import Meter
 from support.http_wire import connect, echo
 
@@ -32,7 +32,7 @@ V2 = b"\r\n\r\n\0\r\nQUIT\n"
 PROXY_V2 = V2 + b"\x21\x21\0\x28" + socket.inet_pton(socket.AF_INET6, "2001:db8::7") * 2 + bytes(4) + b"\4\0\1x"
 
 
-def write_files(held: Held, path: Path) -> Path:
+def write_files(held: CertificateWithKey, path: Path) -> Path:
     path.write_text("".join(held.chain) + held.key_pem)
     return path
 

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-from support.client_certificates import Authority, Held, certificate_of
+from support.client_certificates import Authority, CertificateWithKey, certificate_of
 
 from holdfast.gateways.http import handshakes, tls
 from holdfast.gateways.http.settings import ListenerSettings
@@ -33,7 +33,9 @@ def server_context(folder: Path, pem: str = "", **settings: Any) -> tls.Context:
     return tls.create_context(ListenerSettings(bind="", **settings), file, file)
 
 
-def client_context(folder: Path, version: ssl.TLSVersion = VERSIONS[1], held: Held | None = None) -> ssl.SSLContext:
+def client_context(
+    folder: Path, version: ssl.TLSVersion = VERSIONS[1], held: CertificateWithKey | None = None
+) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode, context.maximum_version = False, ssl.CERT_NONE, version
     if held is not None:

@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 import pytest
 from support.core_node import CoreNode
-from support.gateway import Meter, answered, told
+from support.gateway import Meter, vault_json_response, vault_raw_response
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.json_codec import loads, parse_object
@@ -72,9 +72,9 @@ async def test_repeated_share_returns_unseal_progress() -> None:
         assert request.path == "sys/seal-status"
         return Response(data={"progress": 1})
 
-    status, body = await told(handle, "PUT", "sys/unseal", b'{"key": "repeated"}')
+    status, body = await vault_json_response(handle, "PUT", "sys/unseal", b'{"key": "repeated"}')
     assert (status, body["progress"]) == (200, 1)
-    assert (await told(handle, "PUT", "sys/unseal", b'{"key": "other_set"}'))[0] == 400
+    assert (await vault_json_response(handle, "PUT", "sys/unseal", b'{"key": "other_set"}'))[0] == 400
 
 
 async def test_kv_v1_path_on_v2_mount_is_explained() -> None:
@@ -84,16 +84,16 @@ async def test_kv_v1_path_on_v2_mount_is_explained() -> None:
             return Response(data={"options": {"version": version}})
         raise NotFound(NOT_IN_MOUNT, details=NO_ROUTE)
 
-    status, body = await told(handle, "PUT", "secret/foo", b'{"a": 1}')
+    status, body = await vault_json_response(handle, "PUT", "secret/foo", b'{"a": 1}')
     assert (status, "vault kv put" in body["warnings"][0]) == (404, True)
-    assert "errors" in (await told(handle, "GET", "other/foo"))[1]
+    assert "errors" in (await vault_json_response(handle, "GET", "other/foo"))[1]
 
 
 async def test_unsupported_vault_feature_is_rejected_not_empty() -> None:
     async def handle(request: Request) -> Response:
         raise NotFound("nothing", details=NO_ROUTE)
 
-    status, body = await told(handle, "GET", "sys/internal/counters/requests")
+    status, body = await vault_json_response(handle, "GET", "sys/internal/counters/requests")
     assert (status, "see sys/metrics" in body["errors"][0]) == (405, True)
 
 
@@ -102,8 +102,10 @@ async def test_renewal_returns_token_and_lists_are_sorted() -> None:
         return Response(auth={"client_token": ""}) if "renew" in request.path else Response(data={"keys": ["b", "a"]})
 
     for path, body, token in (("renew-self", b"{}", "mine"), ("renew", b'{"token": "other"}', "other")):
-        assert (await told(handle, "PUT", f"auth/token/{path}", body))[1]["auth"]["client_token"] == token
-    assert (await told(handle, "LIST", "secret/metadata"))[1]["data"]["keys"] == ["a", "b"]
+        assert (await vault_json_response(handle, "PUT", f"auth/token/{path}", body))[1]["auth"][
+            "client_token"
+        ] == token
+    assert (await vault_json_response(handle, "LIST", "secret/metadata"))[1]["data"]["keys"] == ["a", "b"]
 
 
 async def test_cached_read_returns_identical_bytes() -> None:
@@ -118,7 +120,7 @@ async def test_cached_read_returns_identical_bytes() -> None:
         return await node.core.handle(msgspec.structs.replace(request, as_stored=False))
 
     for handle in (parsed, *[node.core.handle] * 4):
-        status, body = await answered(handle, "GET", "secret/data/a", token=node.token)
+        status, body = await vault_raw_response(handle, "GET", "secret/data/a", token=node.token)
         assert status == 200
         bodies.add(re.sub(rb'"request_id":"[0-9a-f]+"', b'"request_id":""', body))
     assert len(bodies) == 1

@@ -5,7 +5,7 @@ import json
 from pathlib import Path
 
 import pytest
-from support.command import Ended, holdfastd
+from support.command import CommandResult, holdfastd
 from support.raft_machine import entries_of, put
 from support.snapshot_files import file_of
 
@@ -46,7 +46,7 @@ def stopped(folder: Path, node_id: str, count: int) -> Path:
     return folder
 
 
-def recover(*arguments: str) -> Ended:
+def recover(*arguments: str) -> CommandResult:
     return holdfastd("recover", *arguments)
 
 

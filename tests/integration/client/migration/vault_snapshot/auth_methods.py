@@ -14,12 +14,12 @@ import pytest
 import requests
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-from support.answering import Asked, answering
-from support.client_certificates import Authority, Held
-from support.instance_documents import ACCOUNT, Vouching
+from support.client_certificates import Authority, CertificateWithKey
+from support.instance_documents import ACCOUNT, DocumentSigner
 from support.issuer import issuer
 from support.samples import KEYTAB
 from support.slapd import BASE, PASSWORDS, SEARCHER, slapd
+from support.stub_http_server import ReceivedRequest, stub_http_server
 from support.vault_snapshots import Api, RaftVault
 
 UNREACHABLE = "http://127.0.0.1:1"
@@ -76,7 +76,7 @@ class Providers:
     def __init__(self) -> None:
         self.url = self.aws_url = self.tag = ""
 
-    def respond(self, request: Asked) -> tuple[int, bytes]:
+    def respond(self, request: ReceivedRequest) -> tuple[int, bytes]:
         if "tokenreviews" in request.path and request.headers["Authorization"] != "Bearer reviewer":
             return 403, b"{}"
         user = {"username": "system:serviceaccount:shop:web", "uid": "uid-1"}
@@ -92,7 +92,7 @@ class Providers:
         }
         return 200, json.dumps(documents[request.path.partition("?")[0]]).encode()
 
-    def respond_as_aws(self, request: Asked) -> tuple[int, bytes]:
+    def respond_as_aws(self, request: ReceivedRequest) -> tuple[int, bytes]:
         return 200, self._aws(parse_qs(request.body.decode())["Action"][0]).encode()
 
     def _aws(self, action: str) -> str:
@@ -112,8 +112,8 @@ class Providers:
 
 def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
     providers = Providers()
-    providers.url = stack.enter_context(answering(providers.respond))
-    providers.aws_url = stack.enter_context(answering(providers.respond_as_aws, "text/xml"))
+    providers.url = stack.enter_context(stub_http_server(providers.respond))
+    providers.aws_url = stack.enter_context(stub_http_server(providers.respond_as_aws, "text/xml"))
     for method in {path.partition("/")[0] for path in COMPARED}:
         vault.write(f"sys/auth/old-{method}", type="ldap" if method == "nested" else method)
     held: dict[str, Any] = {"logins": {}, "providers": providers}
@@ -222,7 +222,7 @@ def _fill_cert(vault: RaftVault, stack: ExitStack, held: dict[str, Any]) -> None
 
 
 def _fill_aws(vault: RaftVault, stack: ExitStack, held: dict[str, Any]) -> None:
-    providers, signer = held["providers"], Vouching()
+    providers, signer = held["providers"], DocumentSigner()
     endpoints = dict.fromkeys(("endpoint", "iam_endpoint", "sts_endpoint"), providers.aws_url)
     _write(vault, "aws/config/client", **endpoints, access_key="fake", secret_key="fake", sts_region="us-east-1")
     unused = {"max_retries": 0, "identity_token_ttl": 60, "disable_automated_rotation": True}
@@ -282,7 +282,7 @@ def _base64(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
-def _log_in_with_certificate(imported: Any, cluster: Api, client: Held, directory: Path) -> int:
+def _log_in_with_certificate(imported: Any, cluster: Api, client: CertificateWithKey, directory: Path) -> int:
     file = directory / "client.pem"
     file.write_text(client.pem + client.key_pem)
     with requests.Session() as session:

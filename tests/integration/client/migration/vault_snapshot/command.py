@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from support.running import read_files
-from support.terminal import typed
+from support.terminal import run_in_terminal
 from support.vault_snapshots import Api, RaftVault
 
 NAME, VALUE = "name-that-must-stay-hidden", "value-that-must-stay-hidden"
@@ -50,7 +50,7 @@ class TestCommand:
         first, second = vault.keys[:2]
         answers = [("key 1 of 2", first), ("key 2 of 2", first), ("key 2 of 2", "typo"), ("key 2 of 2", second)]
         environment = {"HOME": str(tmp_path), "TMPDIR": str(tmp_path), "PATH": os.environ["PATH"]}
-        _, shown = typed(
+        _, shown = run_in_terminal(
             [holdfast, "migrate", "vault-snapshot", "-dry-run", str(imported.snapshot)], environment, answers
         )
         assert "already entered" in shown

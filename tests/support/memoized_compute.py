@@ -18,7 +18,7 @@ async def _once(function: Callable[..., Any], /, *args: Any) -> Any:
     return _result(function, *args)
 
 
-def worked_out_once(ctx: HandlerContext) -> HandlerContext:
+def with_memoized_compute(ctx: HandlerContext) -> HandlerContext:
     """Memoize computations across all requests, as a node does within one request."""
     return msgspec.structs.replace(ctx, compute=_once)
 
@@ -28,5 +28,5 @@ async def _everything(operation: Operation, path: str) -> bool:
 
 
 def asked_by_an_operator(ctx: HandlerContext) -> HandlerContext:
-    """Like `worked_out_once`, for a caller whose policies allow everything."""
+    """Like `with_memoized_compute`, for a caller whose policies allow everything."""
     return msgspec.structs.replace(ctx, compute=_once, allows=_everything)

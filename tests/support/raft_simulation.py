@@ -13,7 +13,7 @@ from support.sim_history import Model, check_clients
 
 from holdfast.cluster.raft.timing import Limits, Timing
 
-__all__ = ["SECONDS", "Story", "Violation"]
+__all__ = ["SECONDS", "SimulationRun", "Violation"]
 
 SECONDS = 6.0
 """The duration of the fault phase in `make check` and `make simulate`."""
@@ -62,7 +62,7 @@ TIMES = Timing(
 )
 
 
-class Story:
+class SimulationRun:
     """One seeded simulation run."""
 
     def __init__(self, seed: int, *, hashed: bool = False, grace_s: float | None = None) -> None:
@@ -231,9 +231,9 @@ class Story:
         )
 
 
-def lived(seed: int, **options: Any) -> Story:
+def run_seed(seed: int, **options: Any) -> SimulationRun:
     """Run one seed. Raises AssertionError with the trace if an invariant is violated."""
-    story = Story(seed, **options)
+    story = SimulationRun(seed, **options)
     try:
         story.play()
     except Exception as error:

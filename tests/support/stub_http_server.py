@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 
 @dataclass(frozen=True)
-class Asked:
+class ReceivedRequest:
     """A received request."""
 
     method: str
@@ -18,13 +18,13 @@ class Asked:
 
 
 @contextmanager
-def answering(answer: Callable[[Asked], tuple[int, bytes]], content_type: str = "") -> Iterator[str]:
+def stub_http_server(answer: Callable[[ReceivedRequest], tuple[int, bytes]], content_type: str = "") -> Iterator[str]:
     """Run a stub server and yield its URL. answer: supplies the HTTP status and body."""
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-            status, said = answer(Asked(self.command, self.path, self.headers, body))
+            status, said = answer(ReceivedRequest(self.command, self.path, self.headers, body))
             self.send_response(status)
             self.send_header("Content-Length", str(len(said)))
             if content_type:

@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable
 
 
-class AnswerRelay:
+class ResponseDroppingRelay:
     """Listens on a free loopback port and forwards connections to `target_port`.
 
     silent: whether responses are withheld. The first response that arrives while `silenced()` is true sets it.
