@@ -208,7 +208,7 @@ _ROLE: Mapping[str, Field] = {
         "The name of the connection under config/.",
         default=None,
         refers_to=Reference("connection", "config"),
-        label="Connection",
+        label="DB name",
     ),
     "creation_statements": Statements(
         "The SQL statements that create a user from {{name}}, {{password}} and {{expiration}}."
@@ -231,7 +231,7 @@ _IMPORTED_CONFIG: Mapping[str, Field] = {
 _IMPORTED_LEASE: Mapping[str, Field] = {
     "username": Text("The name of the dynamic user.", required=True),
     "role": Text("The name of the role.", required=True),
-    "db_name": Text("The name of the connection under config/.", required=True, label="Connection"),
+    "db_name": Text("The name of the connection under config/.", required=True, label="DB name"),
     "revocation_statements": Statements("The statements that drop the user once the role is deleted.", default=()),
 }
 

@@ -61,7 +61,7 @@ _PARAMETERS: Mapping[str, Field] = {
         "The name of the connection under config/.",
         default=None,
         refers_to=Reference("connection", "config"),
-        label="Connection",
+        label="DB name",
     ),
     "username": Text("The name of an existing database user. Cannot be changed later.", default=None),
     "rotation_period": Duration("The interval between password rotations: at least 5 seconds."),

@@ -201,7 +201,7 @@ def test_sql_statement_may_span_lines(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/sql-lines", {"type": "database"})
     ui.open("/engines/sql-lines?view=roles&action=create")
     ui.fill("Name", "reader")
-    ui.fill("Connection", "shop")
+    ui.fill("DB name", "shop")
     ui.fill("Creation statements", sql)
     ui.click("Create")
     ui.expect_text("Saved sql-lines/roles/reader")

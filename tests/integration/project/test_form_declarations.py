@@ -195,8 +195,8 @@ def test_capabilities_follow_vault_mode(node: Node) -> None:
     assert in_vault_mode == [["create or update"], ["update"], ["update"]]
 
 
-def test_labels_name_the_meaning(parameters: list[Parameter]) -> None:
-    assert {one.schema["title"] for one in parameters if one.name == "db_name"} == {"Connection"}
+def test_labels_spell_abbreviations_correctly(parameters: list[Parameter]) -> None:
+    assert {one.schema["title"] for one in parameters if one.name == "db_name"} == {"DB name"}
     assert not [one for one in parameters if re.search(r"DNs|attr\b|pass\b|^What", one.schema["title"])]
 
 
