@@ -167,7 +167,12 @@ class PasswordPolicies:
         fields = {"policy": text, "entropy_source": source}
         name = {"name": "Name of the password policy."}
         return (
-            PathSpec("", {Operation.READ: listing, Operation.LIST: listing}, "The names of the password policies."),
+            PathSpec(
+                "",
+                {Operation.READ: listing, Operation.LIST: listing},
+                "The names of the password policies.",
+                label="Password policies",
+            ),
             PathSpec(
                 "{name}",
                 {

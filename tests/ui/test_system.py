@@ -81,6 +81,7 @@ def test_example_password_policy_generates_a_password(ui: Ui) -> None:
     ui.check("password-policy-create")
     ui.click("Create")
     ui.expect_text("Generate a password")
+    expect(page.get_by_role("main").get_by_text("Password policies", exact=True)).to_have_count(2)  # title, back link
     ui.check("password-policy")
     ui.click("Generate a password")
     ui.click("Send request")

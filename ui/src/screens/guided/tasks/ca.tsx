@@ -183,7 +183,7 @@ export const ca: Task<Name> = {
       name: "name",
       label: "CA name",
       format: [/^.{1,53}$/, "Use up to 53 characters."],
-      hint: "Acme gives “Acme Root CA” and “Acme Issuing CA”.",
+      hint: "For example, “Acme” creates “Acme Root CA” and “Acme Issuing CA”.",
     },
     { name: "domain", label: "Domain", format: DNS_NAME, hint: "Certificates are limited to it and its subdomains." },
     {
