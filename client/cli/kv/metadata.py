@@ -228,7 +228,7 @@ def _author(author: KvAuthor | None) -> dict[str, str] | None:
 
 
 def _actor(author: dict[str, str] | None) -> str | None:
-    """Name an author. Whoever imported a version did not write it."""
+    """Name an author. The importer of a version did not write it."""
     if author is None:
         return None
     name = author.get("actor") or author.get("entity_id")
