@@ -146,7 +146,7 @@ bench-results: bench-fleet ## the same as bench-fleet
 # Outside the checkout, because a node writes no audit log into its program's directory.
 CHAOS_REPORTS ?= $(HOME)/.cache/holdfast/chaos-reports
 
-chaos: dev ## run every chaos scenario and self-check (SEED=1; FROM=an older installation, for upgrades): 15 minutes
+chaos: dev ## run every chaos scenario and self-check (SEED=1; FROM=an older installation, for upgrades): up to 30 minutes
 	@$(BIN)/holdfast-chaos run --all --jobs 3 --seed $(SEED) $(if $(FROM),--from $(FROM)) --out $(CHAOS_REPORTS)/all-$(SEED)
 
 chaos-results: ## write chaos/RESULTS.md from the last `make chaos` with this SEED
