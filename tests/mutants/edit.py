@@ -48,8 +48,17 @@ class Edit:
         unbound = variables(replacement) - identifiers(pattern) - vars(builtins).keys()
         if unbound and (undefined := unbound - identifiers(module)):
             raise self._error(f"the replacement uses {sorted(undefined)}, which the file no longer has")
-        rename(replacement, matches[0].names)
+        rename(replacement, self._new_name(module, matches[0].parent) | matches[0].names)
         matches[0].replace(new)
+
+    def _new_name(self, module: ast.Module, matched: ast.AST) -> dict[str, str]:
+        """Map the function to its new name if it was renamed, because the replacement may call it through `super()`."""
+        name = self.function.rpartition(".")[2]
+        if name not in self.replacement or name in identifiers(module):
+            return {}
+        definitions = (node for node in ast.walk(module) if isinstance(node, DEFINITIONS))
+        enclosing = [node.name for node in definitions if matched in ast.walk(node)]
+        return {name: enclosing[-1]} if enclosing else {}
 
     def _scopes(self, module: ast.Module) -> list[ast.AST]:
         """Return the definitions that fit the qualified name, ignoring any part of it that was renamed."""
