@@ -78,7 +78,7 @@ async def test_policy_with_short_path_causes_a_warning(tmp_path: Path) -> None:
             assert f'"secret/data/{name}"' in problem["message"]
             assert warning == f"line {problem['line']}: {problem['message']}"
         from_vault_client = node.request("update", "sys/policies/acl/a", {"policy": text}, lenient=True)
-        assert (await node.core.handle(from_vault_client)).warnings == written.warnings
+        assert not (await node.core.handle(from_vault_client)).warnings
 
 
 async def test_policy_that_lists_the_bare_mount_causes_a_warning() -> None:
