@@ -97,8 +97,17 @@ def own_paths(config: NodeConfig, config_file: Path | None) -> tuple[str, ...]:
     if config.snapshots is not None and config.snapshots.bucket is None:
         paths.append(config.snapshots.target)
     paths += [sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib", "scripts")]
-    paths.append(str(Path(__file__).parents[1]))
+    paths += map(str, program_paths(config_file))
     return tuple(dict.fromkeys(os.path.abspath(path) for path in paths))
+
+
+def program_paths(config_file: Path | None) -> list[Path]:
+    """Return the paths of Holdfast's code. A node of `make run` is inside the checkout, with its audit log."""
+    package = Path(__file__).parents[1]
+    demo = package / ".demo"
+    if config_file is None or not Path(os.path.realpath(config_file)).is_relative_to(demo):
+        return [package]
+    return [entry for entry in package.iterdir() if entry != demo]
 
 
 def check(config: NodeConfig, config_file: Path) -> None:
