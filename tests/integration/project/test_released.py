@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support import api_surface, released_level_2, released_state
+from support import api_surface, released_level_2, released_level_3, released_state
 from support.command import run_cli
 from support.http_node import Node
-from support.released import RELEASED, RELEASES, extract, source_path
+from support.released import RELEASED, RELEASES, SUPPORTED_LEVELS, extract, source_path
 from support.running import Running, eventually
 from support.surface import surface
 
@@ -129,47 +129,56 @@ def test_data_from_0_2_0_works_from_directory_and_snapshot(tmp_path: Path) -> No
         assert node.write("sys/feature-level")["level"] == NEWEST_LEVEL
         released_state.check_transit_decrypts(node, facts)
     with Node(tmp_path / "restored") as node:
-        node.run("operator", "raft", "snapshot", "restore", "-yes", "-force", str(folder / "state.hfsnap"))
-        eventually(lambda: node.read("sys/seal-status")["sealed"], "the restore seals the node")
-        node.unseal(folder / "keys.json")
+        node.restore(folder / "state.hfsnap", folder / "keys.json")
         released_state.check(node, facts)
 
 
+CHECKS = {"0.3.0": released_level_2, "0.4.0": released_level_3}
+
+
 @pytest.fixture
-def level_2(tmp_path: Path) -> tuple[Path, dict[str, Any]]:
-    """The extracted archive of 0.3.0, and what the release returned when it wrote the archive."""
-    folder = extract("data-f4381824.tar.gz", tmp_path / "released")
+def archive(release: str, tmp_path: Path) -> tuple[Path, dict[str, Any]]:
+    """A release's extracted archive, and what the release returned when it wrote the archive."""
+    folder = extract(f"data-{RELEASES[release]}.tar.gz", tmp_path / "released")
     return folder, json.loads((folder / "facts.json").read_text())
 
 
 @pytest.mark.slow
-def test_primary_data_of_0_3_0_works(level_2, tmp_path: Path) -> None:
-    folder, facts = level_2
+@pytest.mark.parametrize("release", CHECKS)
+def test_released_primary_data_works(release: str, archive, tmp_path: Path) -> None:
+    folder, facts = archive
     with Node(tmp_path / "upgraded", folder / "data") as node:
-        assert node.read("sys/feature-level")["level"] == 2
-        released_level_2.check(node, facts)
-        released_level_2.check_primary(node)
+        assert node.read("sys/feature-level")["level"] == SUPPORTED_LEVELS[release]
+        CHECKS[release].check(node, facts)
+        CHECKS[release].check_primary(node)
         released_level_2.check_erasure_log(node, facts, folder / "earlier.hfsnap")
 
 
 @pytest.mark.slow
-def test_dr_secondary_of_0_3_0_works_after_promotion_at_the_newest_level(level_2, tmp_path: Path) -> None:
-    folder, facts = level_2
+@pytest.mark.parametrize("release", CHECKS)
+def test_released_dr_secondary_works_after_promotion_at_the_newest_level(release: str, archive, tmp_path: Path) -> None:
+    folder, facts = archive
     with Node(tmp_path / "promoted", folder / "secondary/data") as node:
         released_level_2.promote(node, folder / "secondary/keys.json")
         node.token = json.loads((folder / "keys.json").read_text())["root_token"]
         assert node.write("sys/feature-level")["level"] == NEWEST_LEVEL
-        released_level_2.check(node, facts)
+        CHECKS[release].check(node, facts)
 
 
 @pytest.mark.slow
-def test_snapshot_of_0_3_0_works_in_a_new_cluster(level_2, tmp_path: Path) -> None:
-    folder, facts = level_2
+@pytest.mark.parametrize("release", CHECKS)
+def test_released_snapshot_works_in_a_new_cluster(release: str, archive, tmp_path: Path) -> None:
+    folder, facts = archive
     with Node(tmp_path / "restored") as node:
-        node.run("operator", "raft", "snapshot", "restore", "-yes", "-force", str(folder / "state.hfsnap"))
-        eventually(lambda: node.read("sys/seal-status")["sealed"], "the restore seals the node")
-        node.unseal(folder / "keys.json")
-        released_level_2.check(node, facts)
+        node.restore(folder / "state.hfsnap", folder / "keys.json")
+        CHECKS[release].check(node, facts)
+
+
+@pytest.mark.slow
+def test_drill_of_0_4_0_returns_to_its_safety_copy(tmp_path: Path) -> None:
+    folder = extract("data-63e784e5.tar.gz", tmp_path / "released") / "drill"
+    with Node(tmp_path / "upgraded", folder / "data") as node:
+        released_level_3.check_drill(node, folder / "former-keys.json")
 
 
 @pytest.mark.slow

@@ -39,7 +39,7 @@ def released_cluster(release: str, count: int = 1):
     return running_cluster(count, prepare=prepare)
 
 
-@pytest.fixture(params=RELEASES)
+@pytest.fixture(params=[release for release in RELEASES if SUPPORTED_LEVELS[release] < NEWEST_LEVEL])
 def release(request: pytest.FixtureRequest) -> str:
     return request.param
 
