@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Container
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
+from weakref import WeakValueDictionary
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.background.worker_pool import (
@@ -39,7 +40,8 @@ class Contexts:
     api_url: str = ""
     authenticated: WorkerPool = field(default_factory=lambda: WorkerPool(waiting_max=AUTHENTICATED_WAITING_MAX))
     public: WorkerPool = field(default_factory=lambda: WorkerPool(name="unauthenticated", nice=UNAUTHENTICATED_NICE))
-    external: WorkerPool = field(default_factory=lambda: WorkerPool(running_max=EXTERNAL_CALLS_MAX, name="outside"))
+    external: WeakValueDictionary[str, WorkerPool] = field(default_factory=WeakValueDictionary)
+    """The pool of each mount that is calling another server."""
 
     def build(
         self, routed: RoutedRequest, auth_mounts: Container[str], now: datetime, subrequest: Subrequest
@@ -84,8 +86,14 @@ class Contexts:
         call = routed.target.call
         if call.memo is None:
             pool = self.public if routed.token is NOBODY else self.authenticated
-            call.memo = Memo(self.external if routed.route.spec.calls_external else pool)
+            call.memo = Memo(self._external_pool(routed) if routed.route.spec.calls_external else pool)
         return call.memo
+
+    def _external_pool(self, routed: RoutedRequest) -> WorkerPool:
+        """Return the pool of the route's mount or, for a renewal, of the mount that issued the token."""
+        mount = routed.route.mount
+        uuid = routed.token.entry.mount if mount is None else mount.uuid
+        return self.external.setdefault(uuid, WorkerPool(running_max=EXTERNAL_CALLS_MAX, name="outside"))
 
 
 def view_of(txn: Transaction, route: Route) -> StorageView:
