@@ -45,7 +45,12 @@ class RemoteCommitter(Committer):
         """Evaluate once: the leader confirms a rejection."""
         if begun is None or not await begun.unchanged():
             begun = self.transaction()
-        return begun, await evaluate(call, begun)
+        try:
+            return begun, await evaluate(call, begun)
+        except Fatal:
+            if await begun.unchanged():
+                raise
+        raise HandOver  # a torn read can look like corruption
 
     def _stable_at(self, relied_on: Collection[bytes]) -> int | None:  # noqa: ARG002
         return None  # only the leader sees pending proposals, so cached records are preconditions too

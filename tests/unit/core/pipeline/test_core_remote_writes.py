@@ -386,3 +386,19 @@ async def test_remote_logins_do_not_use_the_write_slots_of_the_leader() -> None:
     await pair.follower.auth(LOGIN, login, token="")
     assert not pair.forwarded
     assert (await pair.leader.ask("read", SECRET))["metadata"]["version"] == 1
+
+
+async def test_a_follower_forwards_a_write_whose_reads_were_torn() -> None:
+    pair = await Pair().start()
+    await pair.leader.ask("update", "secret/config", {"max_versions": 1})
+    await pair.leader.ask("update", SECRET, PUT)
+    read = pair.follower.consensus.get
+
+    async def write_then_read(key: bytes):
+        await pair.leader.ask("update", SECRET, PUT)  # prunes the version that the follower is about to read
+        return await read(key)
+
+    pair.follower.consensus.get = write_then_read
+    await pair.follower.ask("patch", SECRET, {"data": {"b": 2}})
+    assert pair.forwarded == [SECRET]
+    assert (await pair.leader.ask("read", SECRET))["data"] == {"a": 1, "b": 2}
