@@ -48,6 +48,7 @@ from holdfast.core.pipeline.submission import BatchReceiver
 from holdfast.core.pipeline.unique_names import UniqueNames
 from holdfast.core.pipeline.write_path import WritePath, WriteStages
 from holdfast.core.plugin import HandlerContext, StorageView
+from holdfast.core.plugin.hooks import hooks_by_type
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.reads.decision_cache import DecisionCache, OnAuthorized
@@ -128,7 +129,7 @@ class Core:
             audit=audit,
             runtime=self._runtime,
             rate_limiter=guards.rate_limiter,
-            methods=self._plugins.methods,
+            methods=hooks_by_type(self._plugins.methods),
             gate=self._gate,
             role=guards.role,
             waited_s=guards.waited_s,

@@ -16,6 +16,7 @@ import msgspec
 from holdfast.auth.cert import bindings
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.plugin import HandlerContext, PathSpec, StorageView
+from holdfast.core.plugin.hooks import resolve_hooks
 
 
 class VerifyingMethod:
@@ -23,7 +24,8 @@ class VerifyingMethod:
 
     def __init__(self, method: Any) -> None:
         self._method = method
-        if hasattr(method, "login_of_holder"):
+        self._hooks = resolve_hooks(method)
+        if self._hooks.login_of_holder is not None:
             self.login_of_holder = self._renew
 
     def __getattr__(self, name: str) -> Any:
@@ -51,7 +53,7 @@ class VerifyingMethod:
     async def _drop_unverified(self, ctx: HandlerContext, view: StorageView) -> HandlerContext:
         if not ctx.certificates:
             return ctx
-        for pem in await self._method.authorities(view) if hasattr(self._method, "authorities") else ():
+        for pem in await self._hooks.authorities(view) if self._hooks.authorities else ():
             for authority in bindings.read(pem, "authorities"):
                 with contextlib.suppress(LoginRejected):
                     bindings.chain_to([authority], bindings.ClientCertificate(ctx.certificates), ctx.now)

@@ -27,7 +27,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Caller, HandlerContext, Operation
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.names import scan
-from holdfast.core.plugin.restrictions import Restriction, RestrictsCallers
+from holdfast.core.plugin.restrictions import Restriction
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Acl, Filled, Reason
@@ -112,7 +112,7 @@ async def _find_restriction(
     if found is None or (spec := operation_spec(found, access.operation)) is None:
         return None
     for mount in services.mounted(routes.table, routes.scope):
-        if mount.path == found.mount_path and isinstance(mount.engine, RestrictsCallers):
+        if mount.path == found.mount_path and mount.hooks.restriction is not None:
             context = HandlerContext(
                 operation=access.operation,
                 path="/".join(found.path),
@@ -124,7 +124,7 @@ async def _find_restriction(
                 scope=routes.scope,
                 effects=spec.effects,
             )
-            return await mount.engine.restriction(context, txn.view(found.view_prefix))
+            return await mount.hooks.restriction(context, txn.view(found.view_prefix))
     return None
 
 

@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import structlog
 
@@ -28,6 +28,7 @@ from holdfast.core.imports.state import is_activated
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable
 from holdfast.core.plugin import Engine
+from holdfast.core.plugin.hooks import PeriodicStep, hooks_by_type
 from holdfast.core.plugin.names import BATCH
 from holdfast.core.plugin.periodic import PERIOD_S_MIN, PERIODIC_CALL_S, PeriodicContext
 from holdfast.core.policy.passwords import generate_password
@@ -89,11 +90,11 @@ class PeriodicWork:
         self._event = event
         self._consensus = consensus
         known = ((Kind.SECRET, engines), (Kind.AUTH, methods))
-        self._working: dict[tuple[Kind, str], Any] = {
-            (kind, name): engine
+        self._working = {
+            (kind, name): hooks.periodic
             for kind, listed in known
-            for name, engine in listed.items()
-            if _has_periodic_task(engine)
+            for name, hooks in hooks_by_type(listed).items()
+            if hooks.periodic is not None
         }
         self._barrier = barrier
         self._secondary = secondary
@@ -127,14 +128,16 @@ class PeriodicWork:
         if due is None:
             return False
         self._check_side_effects()
-        if self._step_function(due.mount):  # it may have been queued while this cluster was the primary
-            await self._run_with_backoff(due)
+        if step := self._step_function(due.mount):  # it may have been queued while this cluster was the primary
+            await self._run_with_backoff(due, step)
         return True
 
-    def _step_function(self, mount: Mount) -> Any:
+    def _step_function(self, mount: Mount) -> PeriodicStep | None:
         """Return the engine's method that this cluster calls for a mount, or None."""
-        name = "periodic" if mount.local or not self._secondary() else "periodic_local"
-        return getattr(self._working.get((mount.kind, mount.type)), name, None)
+        periodic = self._working.get((mount.kind, mount.type))
+        if periodic is None:
+            return None
+        return periodic.step if mount.local or not self._secondary() else periodic.local_step
 
     def _clear(self) -> None:
         self._tasks, self._tasks_of, self._schedules = {}, None, {}
@@ -175,20 +178,20 @@ class PeriodicWork:
         self._work.replace(self._tasks)
 
     async def _is_idle(self, task: _Task) -> bool:
-        folders = getattr(self._working[task.mount.kind, task.mount.type], "work_folders", None)
+        folders = self._working[task.mount.kind, task.mount.type].work_folders
         if folders is None:
             return False
         prefix = task.mount.records(task.scope)
         paths = [f"{prefix}/{folder}".removesuffix("/") for folder in folders]
         return await self._work.is_idle(Transaction(self._consensus, self._barrier()), task.mount.uuid, paths)
 
-    async def _run_with_backoff(self, task: _Task) -> None:
+    async def _run_with_backoff(self, task: _Task, step: PeriodicStep) -> None:
         mount = task.mount
-        engine, schedule = self._working[mount.kind, mount.type], self._schedules.setdefault(mount.uuid, _Schedule(0))
+        schedule = self._schedules.setdefault(mount.uuid, _Schedule(0))
         period_s = PERIOD_S_MIN
         try:
-            period_s = max(PERIOD_S_MIN, float(engine.period_s))
-            more = await self._run_step(self._step_function(mount), *task)
+            period_s = max(PERIOD_S_MIN, float(self._working[mount.kind, mount.type].period_s()))
+            more = await self._run_step(step, *task)
         except (Fatal, asyncio.CancelledError):
             raise
         except Exception as error:  # noqa: BLE001  (a plug-in may raise anything)
@@ -201,7 +204,7 @@ class PeriodicWork:
         schedule.failures = 0
         schedule.due_s = self._runtime.monotonic() + (0 if more else period_s)
 
-    async def _run_step(self, step: Any, scope: Scope, mount_path: str, mount: Mount) -> bool:
+    async def _run_step(self, step: PeriodicStep, scope: Scope, mount_path: str, mount: Mount) -> bool:
         """Run and commit one step of a task. Return whether it has more work."""
         txn = Transaction(self._consensus, self._barrier())
         effects: list[tuple[str, str]] = []
@@ -225,10 +228,6 @@ class PeriodicWork:
             for name, path in effects:
                 self._event("periodic_effect", effect=name, namespace=scope.path, path=path)
         return more or not isinstance(outcome, Applied)
-
-
-def _has_periodic_task(engine: Engine) -> bool:
-    return callable(getattr(engine, "periodic", None))
 
 
 async def _table(txn: Transaction, scope: Scope) -> MountTable:

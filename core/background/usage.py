@@ -11,7 +11,6 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
 import structlog
 
@@ -23,6 +22,7 @@ from holdfast.core.identity import identity_prefix
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.table import Kind
 from holdfast.core.plugin import Engine
+from holdfast.core.plugin.hooks import hooks_by_type
 from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.core.tokens import tokens_prefix
 from holdfast.proto.errors import Unavailable
@@ -82,7 +82,7 @@ class UsageSurvey:
         interval_s: float,
     ) -> None:
         self._consensus = consensus
-        self._engines: dict[str, Any] = {name: engine for name, engine in engines.items() if hasattr(engine, "usage")}
+        self._reports = {name: hooks.usage for name, hooks in hooks_by_type(engines).items() if hooks.usage}
         self._barrier = barrier
         self._index = index
         self._runtime = runtime
@@ -118,7 +118,7 @@ class UsageSurvey:
             usage.entities += await self._count(reader, f"{identity_prefix(scope)}/entity")
             for mount in table.mounts.values():
                 usage.mounts[mount.kind] += 1
-                if mount.kind is Kind.SECRET and mount.type in self._engines:
+                if mount.kind is Kind.SECRET and mount.type in self._reports:
                     await self._survey_mount(reader, mount.type, mount.records(scope), usage)
         return usage
 
@@ -126,7 +126,7 @@ class UsageSurvey:
         context = UsageContext(self._runtime.now(), lambda folder: self._count(reader, f"{prefix}/{folder}"))
         view = Transaction(reader, self._barrier()).view(prefix)
         try:
-            async for measure, amount in self._engines[engine_type].usage(context, view):
+            async for measure, amount in self._reports[engine_type](context, view):
                 usage.reported[Measure(measure), engine_type] += int(amount)
         except Unavailable:
             raise

@@ -19,6 +19,7 @@ from holdfast.core.pipeline.contexts import run_handler
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.plugin import Operation
 from holdfast.core.plugin.contract import Guard
+from holdfast.core.plugin.hooks import NO_HOOKS
 from holdfast.core.policy.acl import AccessRequest, Decision, Source
 from holdfast.core.policy.guard import NeedsAuthorization
 from holdfast.core.policy.store import StoredPolicies
@@ -149,7 +150,7 @@ class Decider:
             response = await run_handler(admitted)
         except (FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated) as error:
             result.outcome, result.cause, result.detail = Outcome.DENIED, "renewal", error.message
-            if token.entry.renewable and mount and hasattr(self._intake.methods.get(mount.type), "authorities"):
+            if token.entry.renewable and mount and self._intake.methods.get(mount.type, NO_HOOKS).authorities:
                 result.outcome, result.cause = Outcome.UNKNOWN, "certificate"
                 result.detail = "the renewal checks the client's TLS certificate, which a dry run does not have"
         else:

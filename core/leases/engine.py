@@ -40,6 +40,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.effects import with_effects
+from holdfast.core.plugin.hooks import hooks_by_type
 from holdfast.core.plugin.names import PAGING, Limit, paced, select_names
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -114,7 +115,7 @@ class LeasesEngine:
 
     def __init__(self, engines: Mapping[str, Engine], check_side_effects: Callable[[], None]) -> None:
         self._check_side_effects = check_side_effects
-        self._engines = engines
+        self._engines = hooks_by_type(engines)
         terms: dict[str, Field] = {**_ID, "increment": Duration(help="Requested TTL, counted from now.")}
         self.renewing = OperationSpec(self._renew, "Renew a lease.", terms, serialize=False)
         self.revoking = OperationSpec(self._revoke, "Revoke a lease and its secret.", {**_ID, **_SYNC}, serialize=False)

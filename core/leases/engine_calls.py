@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Any
+from typing import TypeVar
 
 from holdfast.common import json_codec
 from holdfast.core.background import deferred_writes
@@ -14,8 +14,9 @@ from holdfast.core.imports.state import check_activated
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.mounts.table import BINARY_TYPE
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin import Engine, NewLease
+from holdfast.core.plugin import NewLease, StorageView
 from holdfast.core.plugin.context import Compute, inline
+from holdfast.core.plugin.hooks import NO_HOOKS, Hooks
 from holdfast.core.plugin.leasing import (
     BINARY_PRIVATE_BYTES_MAX,
     LEASE_CALL_S,
@@ -28,6 +29,9 @@ from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import Fatal, HoldfastError, Sealed
 from holdfast.storage.transaction import Transaction
 
+C = TypeVar("C")
+R = TypeVar("R")
+
 
 class EngineFailed(Exception):
     """An engine's lease hook failed. The message is only the error's class or reason code."""
@@ -36,7 +40,7 @@ class EngineFailed(Exception):
 class LeaseHooks:
     """Calls the lease hooks of the mounted secrets engines.
 
-    engines: keyed by type.
+    engines: their hooks, by type.
     random_bytes: a cryptographically secure source.
     check_side_effects: raises Unavailable while this cluster must not change external systems. That error is passed on,
         and does not count as a failure of the engine.
@@ -44,7 +48,7 @@ class LeaseHooks:
 
     def __init__(
         self,
-        engines: Mapping[str, Engine],
+        engines: Mapping[str, Hooks],
         random_bytes: Callable[[int], bytes],
         check_side_effects: Callable[[], None],
     ) -> None:
@@ -57,11 +61,11 @@ class LeaseHooks:
         engine = self._engines.get(entry.mount_type)
         if engine is None:
             return False
-        return not hasattr(engine, "revoke") or getattr(engine, "revokes_in_view", False) is True
+        return engine.revoke is None or engine.revokes_in_view
 
     def many(self, entry: LeaseEntry) -> bool:
         """Return whether the engine supports batch revocation (see RevokesManyLeases)."""
-        return hasattr(self._engines.get(entry.mount_type), "revoke_many")
+        return self._engines.get(entry.mount_type, NO_HOOKS).revoke_many is not None
 
     async def revoke_many(
         self, txn: Transaction, entries: Sequence[LeaseEntry], now: datetime
@@ -70,15 +74,16 @@ class LeaseHooks:
 
         Raises the same errors as `revoke`.
         """
-        engine: Any = self._engine(entries[0])
+        revoke_many = self._engine(entries[0]).revoke_many
+        assert revoke_many is not None, "the caller checks `many`"
         contexts = [self._context(txn, entry, now, 0) for entry in entries]
-        outcomes = await self._call(engine.revoke_many, contexts, txn, entries[0])
+        outcomes = await self._call(revoke_many, contexts, txn, entries[0])
         return {lease_id: None if error is None else _to_failure(error) for lease_id, error in dict(outcomes).items()}
 
     async def revoke(self, txn: Transaction, entry: LeaseEntry, now: datetime) -> None:
         """Revoke a lease's secret. Raises EngineFailed; Sealed and Fatal propagate unchanged."""
-        revoke = getattr(self._engine(entry), "revoke", None)
-        if hasattr(self._engine(entry), "deferrable_folder"):  # the engine must see what the request stored
+        revoke = self._engine(entry).revoke
+        if self._engine(entry).deferrable_folder:  # the engine must see what the request stored
             await deferred_writes.apply(txn, entry.mount, entry.ref)
         if revoke is not None:
             context = replace(self._context(txn, entry, now, 0), vault_mode=await is_vault_mode(txn))
@@ -88,7 +93,7 @@ class LeaseHooks:
         self, txn: Transaction, entry: LeaseEntry, now: datetime, increment_s: int, compute: Compute = inline
     ) -> NewLease | None:
         """Renew a lease's secret and return the new terms, if any. Raises RenewalRejected, and as `revoke` does."""
-        renew = getattr(self._engine(entry), "renew", None)
+        renew = self._engine(entry).renew
         if renew is None:
             return None
         context = replace(
@@ -99,7 +104,7 @@ class LeaseHooks:
             raise EngineFailed("TypeError")
         return terms
 
-    def _engine(self, entry: LeaseEntry) -> Engine:
+    def _engine(self, entry: LeaseEntry) -> Hooks:
         engine = self._engines.get(entry.mount_type)
         if engine is None:
             raise EngineFailed("NoEngine")
@@ -129,12 +134,12 @@ class LeaseHooks:
 
     async def _call(
         self,
-        function: Any,
-        context: Any,
+        function: Callable[[C, StorageView], Awaitable[R]],
+        context: C,
         txn: Transaction,
         entry: LeaseEntry,
         passed_on: tuple[type[Exception], ...] = (),
-    ) -> Any:
+    ) -> R:
         self._check_side_effects()
         if not self.in_view(entry):
             await check_activated(txn)

@@ -20,7 +20,6 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import (
     Boolean,
     Duration,
-    Engine,
     Field,
     HandlerContext,
     NewLease,
@@ -32,6 +31,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.fields import parse
 from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.helpers.import_paths import Timestamp
+from holdfast.core.plugin.hooks import NO_HOOKS, Hooks
 from holdfast.core.plugin.leasing import ImportedLease
 from holdfast.core.tokens import store as tokens
 from holdfast.core.tokens.store import AuthenticatedToken, tokens_prefix
@@ -52,8 +52,8 @@ _LEASE: Mapping[str, Field] = {
 LEASES: Mapping[str, Field] = {"leases": Objects("The leases to import.", members=_LEASE, secret=True)}
 
 
-async def import_leases(engines: Mapping[str, Engine], ctx: HandlerContext, tree: StorageView) -> Response:
-    """Store leases, replacing any with the same IDs. engines: the secrets engines, by type."""
+async def import_leases(engines: Mapping[str, Hooks], ctx: HandlerContext, tree: StorageView) -> Response:
+    """Store leases, replacing any with the same IDs. engines: the secrets engines' hooks, by type."""
     assert isinstance(tree, Transaction)
     view, ownerless = tree.view(LEASES_PREFIX), 0
     for position, lease in enumerate(ctx.data["leases"], 1):
@@ -68,12 +68,12 @@ async def import_leases(engines: Mapping[str, Engine], ctx: HandlerContext, tree
 
 
 async def _build_entry(
-    engines: Mapping[str, Engine], ctx: HandlerContext, txn: Transaction, lease: Mapping[str, Any]
+    engines: Mapping[str, Hooks], ctx: HandlerContext, txn: Transaction, lease: Mapping[str, Any]
 ) -> LeaseEntry:
     """Build the entry of an imported lease, and let its engine store the secret's records. Raises InvalidArgument."""
     mount_path, mount, below = (await mount_table(txn, ctx.scope)).lookup(lease["lease_id"].split("/"))
-    engine: Any = engines.get(mount.type) if mount.kind is Kind.SECRET else None
-    if len(below) < 2 or not hasattr(engine, "import_lease"):
+    engine = engines.get(mount.type, NO_HOOKS) if mount.kind is Kind.SECRET else NO_HOOKS
+    if len(below) < 2 or engine.import_lease is None:
         raise InvalidArgument("lease_id does not belong to a secrets engine that imports leases", field="lease_id")
     owner = await _find_owner(txn, lease["token"], ctx.now) if lease["token"] else None
     imported = ImportedLease(

@@ -23,6 +23,7 @@ from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import TRIES_MAX, overdue, retry_at
 from holdfast.core.plugin import Engine, StorageView
+from holdfast.core.plugin.hooks import hooks_by_type
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, Sealed
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import MAX_BATCH_BYTES
@@ -75,7 +76,7 @@ class Revoker:
     ) -> None:
         self._consensus = consensus
         self._barrier = barrier
-        self._hooks = LeaseHooks(engines, runtime.random_bytes, check_side_effects)
+        self._hooks = LeaseHooks(hooks_by_type(engines), runtime.random_bytes, check_side_effects)
         self._runtime = runtime
         self._outcomes = outcomes
 

@@ -81,7 +81,7 @@ class Diagnostics:
         seen: set[tuple[str, str]] = set()  # a system mount may have two paths
         for mount in self._mounted(table, scope):
             identity = mount.engine.type, mount.view_prefix
-            if not hasattr(mount.engine, "diagnose") or identity in seen or not _selected(ctx, scope, mount.path):
+            if mount.hooks.diagnose is None or identity in seen or not _selected(ctx, scope, mount.path):
                 continue
             seen.add(identity)
             base = _relative(ctx, scope, mount.path)
@@ -114,9 +114,9 @@ async def _check_mount(
         mount_ttl_s=config.default_lease_ttl_s,
         mount_max_ttl_s=config.max_lease_ttl_s,
     )
-    engine: Any = mount.engine
+    assert mount.hooks.diagnose is not None
     try:
-        async for finding in engine.diagnose(context, txn.view(mount.view_prefix)):
+        async for finding in mount.hooks.diagnose(context, txn.view(mount.view_prefix)):
             yield finding
     except HoldfastError:
         raise

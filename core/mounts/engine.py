@@ -52,6 +52,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.effects import Effect, Via, with_effects
 from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Options
+from holdfast.core.plugin.hooks import NO_HOOKS, hooks_by_type
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import (
@@ -159,6 +160,7 @@ class MountsEngine:
 
     def __init__(self, engines: Mapping[str, Engine], methods: Mapping[str, Engine] | None = None) -> None:
         self._plugins: Mapping[Kind, Mapping[str, Engine]] = {Kind.SECRET: engines, Kind.AUTH: methods or {}}
+        self._hooks = {kind: hooks_by_type(plugins) for kind, plugins in self._plugins.items()}
 
     def paths(self) -> Sequence[PathSpec]:
         moving = {
@@ -414,14 +416,14 @@ class MountsEngine:
             changes["implied_version"] = mount.implied_version and "version" not in ctx.data["options"]
             if ctx.vault_api:  # an empty value removes an option
                 changes["options"] = {name: value for name, value in changes["options"].items() if value}
-            check_change = getattr(self._plugins[mount.kind].get(mount.type), "check_change", None)
+            check_change = self._hooks[mount.kind].get(mount.type, NO_HOOKS).check_change
             if check_change is not None:
                 check_change(mount.options, changes["options"])
         return msgspec.structs.replace(mount, **changes, unused=False)
 
     def _options(self, ctx: HandlerContext, kind: Kind, type_: str, options: dict[str, str]) -> dict[str, str]:
         """Validate options. Vault stores any option, and of its built-in plug-ins only `kv` reads one: `version`."""
-        check = getattr(self._plugins[kind].get(type_), "check_options", None)
+        check = self._hooks[kind].get(type_, NO_HOOKS).check_options
         effective = options
         if _is_from_vault(ctx) and (check is None or type_ == "kv"):
             effective = {name: value for name, value in options.items() if name == "version"}

@@ -21,6 +21,7 @@ from holdfast.core.plugin import Engine, Operation, OperationSpec, PathSpec
 from holdfast.core.plugin.contract import Action
 from holdfast.core.plugin.fields import Field, nulls_as_empty, parse
 from holdfast.core.plugin.helpers.pagination import with_paging
+from holdfast.core.plugin.hooks import Hooks, resolve_hooks
 from holdfast.core.request import Request
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unimplemented
 
@@ -71,6 +72,7 @@ class MountedEngine:
 
     path: str = field(repr=False)
     engine: Engine
+    hooks: Hooks = field(repr=False)
     kind: str
     specs: Sequence[PathSpec] = field(repr=False)
     description: str = field(default="", repr=False)
@@ -166,6 +168,8 @@ class Router:
             tuple(m.path.removesuffix("/").split("/")): (m, _compile(m.engine, system=True))
             for m in (system(self) if callable(system) else system)
         }
+        registered = (*self._engines.values(), *(mount.engine for mount, _ in self._system.values()))
+        self._hooks = {id(engine): resolve_hooks(engine) for engine in registered}
         self._system_depths = sorted({len(segments) for segments in self._system}, reverse=True)
         self._read_only_segments = frozenset(
             segment or spec.pattern.split("/")[0]
@@ -254,7 +258,7 @@ class Router:
         return _as_in_vault(found, patterns) if vault_mode else found
 
     def _patterns(self, engine: Engine, options: Mapping[str, str]) -> _Patterns:
-        variant = getattr(engine, "variant", None)
+        variant = self._hooks[id(engine)].variant
         chosen: Engine = engine if variant is None else variant(options)
         if id(chosen) not in self._compiled:
             if len(self._variants) >= VARIANTS_MAX:
@@ -286,7 +290,14 @@ class Router:
     def mounted(self, table: MountTable, scope: Scope) -> Sequence[MountedEngine]:
         """Return the mounts of a namespace whose engines this node has, with their public paths."""
         found = [
-            MountedEngine(mount.path, mount.engine, "system", _public(patterns), view_prefix=_prefix(mount, scope))
+            MountedEngine(
+                mount.path,
+                mount.engine,
+                self._hooks[id(mount.engine)],
+                "system",
+                _public(patterns),
+                view_prefix=_prefix(mount, scope),
+            )
             for mount, patterns in self._system.values()
             if (callable(mount.view_prefix) or scope.is_root) and _public(patterns)
         ]
@@ -294,7 +305,10 @@ class Router:
             if (engine := self._engines.get((stored.kind, stored.type))) is not None:
                 specs = _public(self._patterns(engine, stored.options))
                 details = stored.description, stored.options, stored.config.listing_visibility == "unauth"
-                found.append(MountedEngine(path, engine, stored.kind.value, specs, *details, stored.records(scope)))
+                hooks = self._hooks[id(engine)]
+                found.append(
+                    MountedEngine(path, engine, hooks, stored.kind.value, specs, *details, stored.records(scope))
+                )
         return found
 
 

@@ -18,6 +18,7 @@ from holdfast.core.mounts.table import Kind, MountTable, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Engine, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Texts
+from holdfast.core.plugin.hooks import hooks_by_type
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.spellings import find_spellings
 from holdfast.core.policy.acl import AccessRequest, Acl
@@ -87,7 +88,7 @@ class StoredNames:
     def __init__(
         self, engines: Mapping[str, Engine], find: Callable[[MountTable, str, Operation, Scope], MatchedPath]
     ) -> None:
-        self._engines = engines
+        self._hooks = hooks_by_type(engines)
         self._find = find
         self._policies = StoredPolicies()
 
@@ -160,9 +161,9 @@ class StoredNames:
         capture = "path" if "path" in route.fields else "name"
         if route.mount is None or route.mount.kind is not Kind.SECRET or not route.fields.get(capture):
             return None
-        name_folders = getattr(self._engines[route.mount.type], "name_folders", lambda _: ())
+        name_folders = self._hooks[route.mount.type].name_folders
         view, spellings = txn.view(route.view_prefix), list[str]()
-        for folder in name_folders(route.spec.pattern):
+        for folder in name_folders(route.spec.pattern) if name_folders else ():
             with contextlib.suppress(InvalidArgument):  # too long to be stored; the error would reveal the mount
                 spellings += await find_spellings(view, folder, route.fields[capture])
         return _Lookup(operation, route, capture, spellings)

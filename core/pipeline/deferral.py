@@ -11,6 +11,7 @@ from holdfast.core.background import deferred_writes
 from holdfast.core.mounts.table import MOUNTS_NAME
 from holdfast.core.pipeline.call import Admitted, Evaluated
 from holdfast.core.plugin import Engine
+from holdfast.core.plugin.hooks import hooks_by_type
 from holdfast.storage import compatibility
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.keys import KeyClass, segment_at
@@ -27,7 +28,7 @@ class Deferral:
     """
 
     def __init__(self, engines: Mapping[str, Engine], barrier: Callable[[], Barrier]) -> None:
-        self._folders: dict[str, str] = {name: getattr(one, "deferrable_folder", "") for name, one in engines.items()}
+        self._folders = {name: hooks.deferrable_folder for name, hooks in hooks_by_type(engines).items()}
         self._barrier = barrier
 
     async def defer(self, txn: Transaction, admitted: Admitted, evaluated: Evaluated) -> None:

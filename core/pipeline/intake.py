@@ -22,7 +22,7 @@ from holdfast.core.pipeline.call import Call, CallKind, HandOver
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.deadline import EXPIRED, Deadline
 from holdfast.core.pipeline.role import ClusterRole
-from holdfast.core.plugin import Engine
+from holdfast.core.plugin.hooks import Hooks
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Consistency, Request, Response
 from holdfast.proto.errors import AuditFailed, Fatal, HoldfastError, NotLeader, OutcomeUnknown, Unavailable
@@ -51,7 +51,7 @@ class Intake:
     audit: AuditSource
     runtime: Runtime
     rate_limiter: RateLimiter | None
-    methods: Mapping[str, Engine]
+    methods: Mapping[str, Hooks]
     gate: Callable[[], Barrier]
     """Returns the open barrier; raises Uninitialized or Sealed."""
     role: Callable[[], ClusterRole]

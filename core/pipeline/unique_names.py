@@ -13,6 +13,7 @@ from holdfast.core.mounts.router import Route
 from holdfast.core.mounts.stored_names import OTHER_SPELLING
 from holdfast.core.pipeline.call import HandOver
 from holdfast.core.plugin import Engine
+from holdfast.core.plugin.hooks import NO_HOOKS, hooks_by_type
 from holdfast.core.plugin.spellings import find_spellings
 from holdfast.proto.errors import AlreadyExists
 from holdfast.storage.transaction import Transaction
@@ -22,7 +23,7 @@ class UniqueNames:
     """Checks the name that a write may create. engines: the secrets engines by type."""
 
     def __init__(self, engines: Mapping[str, Engine]) -> None:
-        self._engines = engines
+        self._hooks = hooks_by_type(engines)
 
     def lock_key(self, route: Route) -> str:
         """Return the key of the lock that a write must hold from `check` until it has committed."""
@@ -31,7 +32,7 @@ class UniqueNames:
     async def check(self, txn: Transaction, route: Route, *, is_remote: bool) -> None:
         """Raise AlreadyExists if the name in a route's path is stored only in another letter case."""
         name, view = _name(route), txn.view(route.view_prefix)
-        name_folders = getattr(self._engines.get(route.mount_type), "name_folders", None)
+        name_folders = self._hooks.get(route.mount_type, NO_HOOKS).name_folders
         folders = name_folders(route.path_spec.pattern) if name and name_folders else ()
         if any([await view.get(f"{folder}/{name}") is not None for folder in folders]):
             return

@@ -26,7 +26,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.imports.state import Phase, import_state
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin import Engine
+from holdfast.core.plugin.hooks import Hooks
 from holdfast.core.quotas.login_roles import find_login_role
 from holdfast.core.quotas.rules import Config, Quotas, RateLimit, Rules, exempt
 from holdfast.core.quotas.token_buckets import Buckets, Exhausted, Limit
@@ -114,12 +114,12 @@ class RateLimiter:
         txn: Transaction,
         counted: set[Hashable] | None = None,
         *,
-        methods: Mapping[str, Engine] | None = None,
+        methods: Mapping[str, Hooks] | None = None,
     ) -> Rejection | None:
         """Count a request. Return None if it is allowed, and otherwise the rejection with its retry delay.
 
         counted: for a step of another request, the buckets that have counted it already. Its own are added.
-        methods: the auth methods by type, if the request can be a login.
+        methods: the auth methods' hooks by type, if the request can be a login.
         """
         if await self.idle(txn, (request,)):
             return None
@@ -137,7 +137,7 @@ class RateLimiter:
         return _rejection(quota.limit, quota.config, exhausted.wait_s)
 
     async def quotas_of(
-        self, request: Request, txn: Transaction, methods: Mapping[str, Engine] | None = None
+        self, request: Request, txn: Transaction, methods: Mapping[str, Hooks] | None = None
     ) -> list[AppliedQuota]:
         """Return the rate limits that apply to a request, at most one for each namespace."""
         namespaces = await stored_namespaces(txn)

@@ -12,8 +12,9 @@ from collections.abc import Mapping
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces import NamespacePath
-from holdfast.core.plugin import Engine, HandlerContext
+from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.fields import coerce_text
+from holdfast.core.plugin.hooks import NO_HOOKS, Hooks
 from holdfast.core.request import Request
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.storage.transaction import Transaction
@@ -22,7 +23,7 @@ _LOGIN = re.compile(r"(auth/.+?/)login(?:/(.+))?")
 
 
 async def find_login_role(
-    request: Request, place: NamespacePath, txn: Transaction, methods: Mapping[str, Engine], runtime: Runtime
+    request: Request, place: NamespacePath, txn: Transaction, methods: Mapping[str, Hooks], runtime: Runtime
 ) -> str:
     """Return a login's role, or "" for any other request.
 
@@ -33,7 +34,7 @@ async def find_login_role(
         return ""
     data = {name: text for name, value in request.data.items() if isinstance(text := coerce_text(value), str)}
     mount = (await mount_table(txn, place.scope)).mounts.get(login[1])
-    resolve = None if mount is None else getattr(methods.get(mount.type), "login_role", None)
+    resolve = None if mount is None else methods.get(mount.type, NO_HOOKS).login_role
     if mount is None or resolve is None:
         return login[2] or data.get("role", "")
     ctx = HandlerContext(

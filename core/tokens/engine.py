@@ -31,6 +31,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.fields import NotNull, missing
 from holdfast.core.plugin.forms import After, common
+from holdfast.core.plugin.hooks import NO_HOOKS, Hooks, hooks_by_type
 from holdfast.core.plugin.names import PAGING, read_page
 from holdfast.core.plugin.presentation import UNCONFIRMED, Capture, Presentation, Reference
 from holdfast.core.plugin.times import rfc3339
@@ -65,7 +66,7 @@ _VAULT_IGNORES_POLICY_CHANGES = frozenset(("approle", "aws", "azure", "jwt", "ku
 
 
 async def apply_auth_method_limits(
-    ctx: HandlerContext, tree: Transaction, scope: Scope, entry: TokenEntry, methods: Mapping[str, Engine]
+    ctx: HandlerContext, tree: Transaction, scope: Scope, entry: TokenEntry, methods: Mapping[str, Hooks]
 ) -> TokenEntry:
     """Return a token entry with the limits that currently apply to its renewal.
 
@@ -108,28 +109,25 @@ async def apply_auth_method_limits(
 
 
 async def _current_login(
-    ctx: HandlerContext, tree: Transaction, scope: Scope, entry: TokenEntry, methods: Mapping[str, Engine]
+    ctx: HandlerContext, tree: Transaction, scope: Scope, entry: TokenEntry, methods: Mapping[str, Hooks]
 ) -> tuple[Login, Mount] | None:
     table = await find_mount_table(tree, scope) if entry.mount else None
     mount = None if table is None else table.by_uuid.get(entry.mount)
-    hook = _renewal_hook(ctx, methods.get(mount.type)) if mount is not None else None
-    login: Login | None
-    if mount is not None and mount.plugin is not None:
-        binary: Any = methods.get(mount.type)
-        login = None if binary is None else await binary.renew_login(ctx, entry)
-    elif mount is None or hook is None:
+    if mount is None:
         return None
+    hooks = methods.get(mount.type, NO_HOOKS)
+    metadata = {**entry.metadata, **entry.renewal_data}
+    if mount.plugin is not None:
+        login = None if hooks.renew_login is None else await hooks.renew_login(ctx, entry)
+    elif hooks.login_of_holder is not None:
+        login = await hooks.login_of_holder(ctx, metadata, tree.view(mount.records(scope)))
+    elif hooks.login_now is not None:
+        login = await hooks.login_now(metadata, tree.view(mount.records(scope)))
     else:
-        login = await hook({**entry.metadata, **entry.renewal_data}, tree.view(mount.records(scope)))
+        return None
     if login is None:
         raise FailedPrecondition("the auth method no longer accepts the holder of this token: log in again")
     return login, mount
-
-
-def _renewal_hook(ctx: HandlerContext, method: Engine | None) -> Any:
-    """Return the auth method's renewal hook, or None if it has none."""
-    for_holder = getattr(method, "login_of_holder", None)
-    return getattr(method, "login_now", None) if for_holder is None else functools.partial(for_holder, ctx)
 
 
 _TOKEN: Mapping[str, Field] = {
@@ -161,7 +159,7 @@ class TokenEngine:
 
     def __init__(self, batch: BatchTokens, methods: Mapping[str, Engine] | None = None) -> None:
         self._batch = batch
-        self._methods = methods or {}
+        self._methods = hooks_by_type(methods or {})
 
     def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report invalid token roles."""

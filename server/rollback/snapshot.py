@@ -23,6 +23,7 @@ from holdfast.core.mounts.system import system_mounts
 from holdfast.core.mounts.table import Kind, Mount, MountTable, find_mount_table
 from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.plugin import Caller, Field, HandlerContext, Operation, PathSpec, StorageView
+from holdfast.core.plugin.hooks import hooks_by_type
 from holdfast.core.plugin.names import scan
 from holdfast.core.policy.engine import policy_mounts
 from holdfast.core.policy.passwords import password_mounts
@@ -89,6 +90,7 @@ class Snapshot:
         loaded, batch = plugins.load(()), BatchTokens(lambda: self._barrier)
         engines, methods = plugins.served(loaded, "secret"), plugins.served(loaded, "auth")
         self._engines = {Kind.SECRET: engines, Kind.AUTH: methods}
+        self._hooks = {kind: hooks_by_type(plugins) for kind, plugins in self._engines.items()}
         self._system = [
             *system_mounts(engines, methods, batch),
             *password_mounts(),
@@ -159,7 +161,7 @@ class Snapshot:
         paths = {mount.path: mount.engine.paths() for mount in self._system}
         for path, mount in (await self.mounts(scope)).mounts.items():
             if engine := self._engines[mount.kind].get(mount.type):
-                variant = getattr(engine, "variant", None)
+                variant = self._hooks[mount.kind][mount.type].variant
                 paths[path] = (engine if variant is None else variant(mount.options)).paths()
         return paths
 

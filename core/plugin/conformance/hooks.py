@@ -25,6 +25,7 @@ from holdfast.core.plugin.conformance.trial import (
 )
 from holdfast.core.plugin.contract import Engine
 from holdfast.core.plugin.fields import DURATION_S_MAX
+from holdfast.core.plugin.hooks import resolve_hooks
 from holdfast.core.plugin.leasing import PRIVATE_BYTES_MAX, LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.request import NewLease
@@ -90,7 +91,8 @@ class Hooks:
         failures = [f"{issued.sample}: {fault}" for issued in leases for fault in _faults(issued.lease)]
         if leases and getattr(engine, "kind", "secret") != "secret":
             failures.append("an auth method must not issue leases: its tokens expire on their own")
-        if not leases and (hasattr(engine, "revoke") or hasattr(engine, "renew")):
+        hooks = resolve_hooks(engine)
+        if not leases and (hooks.revoke or hooks.renew):
             failures.append("the engine has `revoke` or `renew`, but no sample receives a lease")
         _raise(failures)
 
@@ -98,13 +100,13 @@ class Hooks:
         """Check that renewed terms respect the maximum TTL for any increment, and that errors are HoldfastErrors."""
         failures: list[str] = []
         for issued in self._issued_leases():
-            renew = getattr(self.factory(), "renew", None)
+            renew = resolve_hooks(self.factory()).renew
             if renew is None or not issued.lease.renewable:
                 continue
             for increment_s in (0, 1, DURATION_S_MAX):
                 where = f"{issued.sample}: renewing by {increment_s} s"
                 try:
-                    terms = asyncio.run(
+                    terms: object = asyncio.run(
                         renew(issued.context(self.trial.options, increment_s=increment_s), issued.view.copy())
                     )
                 except Exception as error:  # noqa: BLE001  (what is looked for)
@@ -153,7 +155,7 @@ class Hooks:
 
         Also check that revoking in batches gives the same result.
         """
-        if getattr(self.factory(), "revokes_in_view", False) is not True:
+        if not resolve_hooks(self.factory()).revokes_in_view:
             return
         leases, failures = self._issued_leases(), list[str]()
         together, singly = self.trial.plain.view.copy(), self.trial.plain.view.copy()
@@ -173,14 +175,14 @@ class Hooks:
 
     def leases_taken_back_in_one_call_end_as_one_by_one(self) -> None:
         """Check that `revoke_many` has the same result as `revoke` and reports every lease."""
-        engine: Any = self.factory()
+        revoke_many = resolve_hooks(self.factory()).revoke_many
         leases, failures = self._issued_leases(), list[str]()
-        if not hasattr(engine, "revoke_many") or not leases:
+        if revoke_many is None or not leases:
             return
         together, singly = self.trial.plain.view.copy(), self.trial.plain.view.copy()
         contexts = [issued.context(self.trial.options) for issued in leases]
         for _ in range(2):  # a lost call, then its retry
-            outcomes = asyncio.run(engine.revoke_many(contexts, together))
+            outcomes = asyncio.run(revoke_many(contexts, together))
             if dict(outcomes) != dict.fromkeys(context.lease_id for context in contexts):
                 failures.append("`revoke_many` does not report success for every lease")
         for issued in leases:
@@ -227,7 +229,7 @@ class Hooks:
         ]
 
     def _revoke(self, issued: _IssuedLease, view: MemoryView, doing: str) -> Iterator[str]:
-        revoke = getattr(self.factory(), "revoke", None)
+        revoke = resolve_hooks(self.factory()).revoke
         try:
             if revoke is not None:
                 asyncio.run(revoke(issued.context(self.trial.options), view))
@@ -238,16 +240,16 @@ class Hooks:
 
     def periodic_work_comes_to_an_end(self) -> None:
         """Check that a periodic task has a period and eventually reports no more work."""
-        engine = self.factory()
-        if hasattr(engine, "periodic"):
-            period_s = getattr(engine, "period_s", None)
+        if periodic := resolve_hooks(self.factory()).periodic:
+            period_s = periodic.period_s()
             if not isinstance(period_s, int | float) or not 0 < period_s < math.inf:
                 raise NotConforming("the engine has `periodic` and no `period_s`, a number of seconds")
             self._work(again=False)
 
     def periodic_work_can_be_done_again(self) -> None:
         """Check that a periodic step whose commit was lost gives the same result when another node repeats it."""
-        if hasattr(self.factory(), "periodic") and self._work(again=False).records != self._work(again=True).records:
+        periodic = resolve_hooks(self.factory()).periodic
+        if periodic and self._work(again=False).records != self._work(again=True).records:
             raise NotConforming("repeating a periodic step leaves different records")
 
     def _work(self, *, again: bool) -> MemoryView:

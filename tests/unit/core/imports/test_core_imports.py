@@ -213,9 +213,12 @@ async def test_expired_tokens_are_not_swept_during_an_import() -> None:
     assert len((await node.ask("list", "auth/token/accessors"))["keys"]) == 1
 
 
+class ExternalLeaseEngine(LeaseEngine):
+    revokes_in_view = False
+
+
 async def test_external_leases_are_revoked_only_after_activation() -> None:
-    rig = engine_node(LeaseEngine())
-    rig.engines[0].revokes_in_view = False  # type: ignore[attr-defined]
+    rig = engine_node(ExternalLeaseEngine())
     await empty(rig)
     await rig.ask("update", "sys/import/begin", DIGEST)
     await rig.ask("update", "sys/mounts/lease", {"type": "leasing"})
@@ -354,8 +357,7 @@ async def test_drill_suspends_side_effects_and_periodic_tasks() -> None:
 
 
 async def test_drill_suspends_external_lease_revocation() -> None:
-    rig = engine_node(LeaseEngine())
-    rig.engines[0].revokes_in_view = False  # type: ignore[attr-defined]
+    rig = engine_node(ExternalLeaseEngine())
     await rig.bootstrap()
     await rig.ask("update", "sys/mounts/lease", {"type": "leasing"})
     await rig.ask("update", "lease/config/r", {"ttl": "60s", "max_ttl": "1h"})
@@ -380,8 +382,7 @@ async def test_a_drill_closes_the_import_paths() -> None:
 
 
 async def test_a_deactivated_cluster_revokes_no_external_lease_until_it_is_activated() -> None:
-    rig = engine_node(LeaseEngine())
-    rig.engines[0].revokes_in_view = False  # type: ignore[attr-defined]
+    rig = engine_node(ExternalLeaseEngine())
     await empty(rig)
     await rig.ask("update", "sys/mounts/lease", {"type": "leasing"})
     await rig.ask("update", "lease/config/r", {"ttl": "60s", "max_ttl": "1h"})

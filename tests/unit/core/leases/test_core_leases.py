@@ -186,13 +186,20 @@ async def test_a_failed_synchronous_revocation_is_reported_and_does_not_stop_the
 
 
 async def test_an_engine_that_hangs_leaves_the_lease_queued(monkeypatch: pytest.MonkeyPatch) -> None:
-    rig = await lease_node()
+    responsive = asyncio.Event()
+
+    class HangingEngine(LeaseEngine):
+        async def revoke(self, context: LeaseContext, view: StorageView) -> None:
+            await responsive.wait()
+            await super().revoke(context, view)
+
+    rig = await lease_node(HangingEngine())
     lease = {"lease_id": (await issue_lease(rig)).lease_id}
     with monkeypatch.context() as patch:
         patch.setattr("holdfast.core.leases.engine._HTTP_SYNC_TIMEOUT_S", 0.01)
-        patch.setattr(rig.engines[0], "revoke", lambda *_: asyncio.Event().wait())
         with pytest.raises(FailedPrecondition, match="TimeoutError"):
             await rig.ask("update", "sys/leases/revoke", lease, lenient=True)
+    responsive.set()
     await rig.jobs.expire_leases()
     assert await count_lease_records(rig) == 0
 
@@ -309,16 +316,17 @@ async def test_force_revocation_over_vaults_api_tries_engine_before_responding()
 
 
 async def test_disabled_mount_revokes_leases_before_deleting_data() -> None:
-    rig = await lease_node()
+    engine = LeaseEngine()
     taken: list[str] = []
-    revoke = rig.engines[0].revoke  # type: ignore[attr-defined]
+    revoke = engine.revoke
 
     async def noting(context: LeaseContext, view: StorageView) -> None:
         assert await view.get(f"live/{context.private['number']}"), "the mount's records went first"
         taken.append(context.private["number"])
         await revoke(context, view)
 
-    rig.engines[0].revoke = noting  # type: ignore[attr-defined]
+    engine.revoke = noting  # type: ignore[method-assign]
+    rig = await lease_node(engine)
     for _ in range(70):
         await issue_lease(rig)
     await rig.ask("delete", "sys/mounts/lease")

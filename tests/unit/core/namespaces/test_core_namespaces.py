@@ -309,7 +309,6 @@ async def test_namespace_deletion_removes_all_its_data(
 
 async def test_namespace_deletion_revokes_leases_first_including_disabled_mounts() -> None:
     engine = LeaseEngine()
-    rig = await lease_node(engine)
     taken: list[str] = []
     revoke = engine.revoke
 
@@ -319,6 +318,7 @@ async def test_namespace_deletion_revokes_leases_first_including_disabled_mounts
         await revoke(context, view)
 
     engine.revoke = noting  # type: ignore[method-assign]
+    rig = await lease_node(engine)
     await rig.ask("update", "sys/namespaces/a")
     for path in ("kept", "disabled"):
         await rig.ask("update", f"sys/mounts/{path}", {"type": "leasing"}, namespace="a")

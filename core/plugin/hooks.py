@@ -1,0 +1,98 @@
+"""The optional hooks of a plugin, as a typed record.
+
+A plugin declares a hook by having an attribute of that name. Only `resolve_hooks` looks for these attributes, while the
+node starts. The rest of the core uses the record, so mypy checks each name and call.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
+from dataclasses import dataclass, field, fields
+from typing import Any, TypeVar, cast
+
+from holdfast.core.plugin.contract import Engine, HandlerContext, StorageView
+from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.fields import Field
+from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
+from holdfast.core.plugin.periodic import Periodic, PeriodicContext
+from holdfast.core.plugin.restrictions import Restriction
+from holdfast.core.plugin.usage import UsageReport
+from holdfast.core.request import Login, NewLease
+from holdfast.proto.errors import HoldfastError
+
+T = TypeVar("T")
+_Async = Coroutine[Any, Any, T]
+PeriodicStep = Callable[[PeriodicContext, StorageView], _Async[bool]]
+_RevokeMany = Callable[[Sequence[LeaseContext], StorageView], _Async[Mapping[str, HoldfastError | None]]]
+_Options = Mapping[str, str]
+_Metadata = Mapping[str, str]
+
+
+@dataclass(frozen=True, kw_only=True)
+class PeriodicTask:
+    """The members of `periodic.Periodic`."""
+
+    step: PeriodicStep
+    local_step: PeriodicStep | None
+    work_folders: Sequence[str] | None
+    period_s: Callable[[], Any]
+    """A function, because a plugin may change its period. The caller must check that it is a number."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Hooks:
+    """What a plugin implements beyond `Engine`. Each field has the name of the plugin's attribute."""
+
+    # See the protocols in `contract.py`.
+    check_options: Callable[[_Options], None] | None = None
+    check_change: Callable[[_Options, _Options], None] | None = None
+    variant: Callable[[_Options], Engine] | None = None
+    login_now: Callable[[_Metadata, StorageView], _Async[Login | None]] | None = None
+    login_of_holder: Callable[[HandlerContext, _Metadata, StorageView], _Async[Login | None]] | None = None
+    login_role: Callable[[HandlerContext, StorageView], _Async[str]] | None = None
+    authorities: Callable[[StorageView], _Async[Sequence[str]]] | None = None
+
+    # See `leasing.py`.
+    renew: Callable[[LeaseContext, StorageView], _Async[NewLease | None]] | None = None
+    revoke: Callable[[LeaseContext, StorageView], _Async[None]] | None = None
+    revoke_many: _RevokeMany | None = None
+    revokes_in_view: bool = False
+    import_lease: Callable[[ImportedLease, StorageView], _Async[Mapping[str, Any]]] | None = None
+    imported_lease_fields: Mapping[str, Field] = field(default_factory=dict)
+
+    # See `periodic.py`, `usage.py`, `diagnostics.py`, `restrictions.py` and `spellings.py`.
+    periodic: PeriodicTask | None = None
+    usage: UsageReport | None = None
+    diagnose: Callable[[HandlerContext, StorageView], AsyncIterator[Finding]] | None = None
+    restriction: Callable[[HandlerContext, StorageView], _Async[Restriction | None]] | None = None
+    name_folders: Callable[[str], Sequence[str]] | None = None
+
+    deferrable_folder: str = ""
+    """The storage folder whose new records a performance secondary may send to its primary later."""
+    renew_login: Callable[[HandlerContext, Any], _Async[Login | None]] | None = None
+    """Asks a binary plugin to renew the token with this entry. For the core's own `BinaryEngine` only."""
+
+
+NO_HOOKS = Hooks()
+
+
+def resolve_hooks(engine: Engine) -> Hooks:
+    """Return the hooks that a plugin has now."""
+    declared = {hook.name: getattr(engine, hook.name) for hook in fields(Hooks) if hasattr(engine, hook.name)}
+    declared["revokes_in_view"] = declared.get("revokes_in_view") is True
+    declared["periodic"] = _periodic_task(cast("Periodic", engine)) if callable(declared.get("periodic")) else None
+    return Hooks(**declared)
+
+
+def hooks_by_type(engines: Mapping[str, Engine]) -> Mapping[str, Hooks]:
+    """Resolve the hooks of several plugins."""
+    return {name: resolve_hooks(engine) for name, engine in engines.items()}
+
+
+def _periodic_task(engine: Periodic) -> PeriodicTask:
+    return PeriodicTask(
+        step=engine.periodic,
+        local_step=getattr(engine, "periodic_local", None),
+        work_folders=getattr(engine, "work_folders", None),
+        period_s=lambda: getattr(engine, "period_s", None),
+    )
