@@ -27,6 +27,9 @@ class FeatureLevel(enum.IntEnum):
     V0_4 = 3
     """The formats that release 0.4.0 added."""
 
+    V0_5 = 4
+    """The formats that release 0.5.0 added."""
+
     def require(self, needed: FeatureLevel, feature: str) -> None:
         """Raise FailedPrecondition if this level is below `needed`. `feature` is the subject of the error message."""
         if self < needed:
