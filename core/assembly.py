@@ -43,6 +43,7 @@ from holdfast.core.policy.validation import validation_mounts
 from holdfast.core.quotas.engine import quota_mounts
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import RateLimiter
+from holdfast.core.shares.limit import LimitRegistry
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.vault_mode.engine import vault_mode_mount
 from holdfast.core.wrapping.engine import wrapping_mounts
@@ -70,6 +71,8 @@ class Guards:
     lease_quotas: LeaseQuotas
     network: NetworkGuard
     rate_limiter: RateLimiter | None = None
+    limits: LimitRegistry = field(default_factory=LimitRegistry)
+    """Where the core registers its limits."""
     write_queues: RecordQueues | None = None
     """The queues of contended records and folders, if the batches of performance secondaries also observe them."""
     policy: Policy | None = None

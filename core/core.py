@@ -140,13 +140,15 @@ class Core:
         stored, batch = StoredPolicies(), BatchTokens(self._gate)
         self._router = build_router(self._plugins, guards, self._intake, stored, batch)
         effects = EffectGuard(self._router, guards.policy or stored, guards.network, runtime)
+        contexts = Contexts(effects, runtime, settings.longest_ttl_s, settings.default_ttl_s, settings.api_url)
+        guards.limits.add(contexts.authenticated.share, contexts.public.share)
         self._admission = Admission(
             node_id=self._node_id,
             router=self._router,
             policy=effects.policy,
             batch=batch,
             decision_cache=DecisionCache(batch, self._on_authorized),
-            contexts=Contexts(effects, runtime, settings.longest_ttl_s, settings.default_ttl_s, settings.api_url),
+            contexts=contexts,
             network=guards.network,
             runtime=runtime,
             rate_limiter=guards.rate_limiter,

@@ -432,6 +432,7 @@ class Node:
             guards=Guards(
                 rate_limiter=self._rate_limiter,
                 write_queues=self._write_queues,
+                limits=self._metrics.limits,
                 lease_quotas=lease_quotas(self._consensus, self._barrier, self._metrics, runtime),
                 network=network_guard(self._metrics, self._auditing.event, runtime),
                 role=lambda: self._replication.role,

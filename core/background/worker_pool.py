@@ -1,4 +1,4 @@
-"""Thread pools with bounded queues for expensive handler work, such as password hashing."""
+"""Thread pools with fair, bounded queues for expensive handler work, such as password hashing."""
 
 from __future__ import annotations
 
@@ -12,22 +12,19 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
 from holdfast.core.plugin.context import run_without_thread
-from holdfast.proto.errors import Overloaded
+from holdfast.core.shares.queue import NODE, Tenant
+from holdfast.core.shares.share import FairShare
 
 T = TypeVar("T")
 
 RUNNING_MAX = 2
 """The number of concurrent jobs. Each may need a core and tens of megabytes of memory."""
 
-WAITING_MAX = 64
-"""The queue length for unauthenticated requests. Further requests are rejected immediately."""
+WAITING_MAX = 4096
+"""The queue length. It exceeds the number of request slots, so a request that has a slot waits until its deadline."""
 
 EXTERNAL_CALLS_MAX = 16
 """The number of concurrent calls to external servers. They have their own threads and need no core."""
-
-AUTHENTICATED_WAITING_MAX = 4096
-"""The queue length for authenticated requests. They have their own pool, so a login flood does not delay them."""
-
 
 UNAUTHENTICATED_NICE = 10
 """The nice value of threads that serve unauthenticated requests. Under contention each gets a tenth of the CPU time of
@@ -36,12 +33,12 @@ another thread, so a login flood barely slows reads and writes, especially on th
 
 
 class WorkerPool:
-    """A thread pool with a bounded queue.
+    """A thread pool that tenants share fairly.
 
     It has its own threads, because malloc retains the memory of a password hash for each thread that has computed one.
 
     running_max, waiting_max: the limits on running and queued jobs.
-    name, nice: the name and the nice increment of the threads.
+    name: of the threads and of the limit. nice: the nice increment of the threads.
     """
 
     def __init__(
@@ -49,53 +46,25 @@ class WorkerPool:
     ) -> None:
         begin = functools.partial(_lower_priority, nice)
         self._threads = ThreadPoolExecutor(running_max, name, begin)
-        self._running_max = running_max
-        self._waiting_max = waiting_max
-        self._running = 0
-        self._waiting: list[asyncio.Future[None]] = []
+        self.share = FairShare(name, capacity=running_max, waiting_max=waiting_max)
 
-    async def run(self, function: Callable[..., T], *args: Any) -> T:
-        """Run a function in the pool. Raises Overloaded immediately if the queue is full.
+    async def run(self, function: Callable[..., T], *args: Any, tenant: Tenant = NODE, until: float | None = None) -> T:
+        """Run a function in the pool. Waits and raises like `FairShare.acquire`.
 
         If the caller is cancelled, the job continues and holds its slot until it finishes.
         """
-        await self._acquire()
+        await self.share.acquire(tenant, until)
         loop = asyncio.get_running_loop()
         try:
             work = loop.run_in_executor(self._threads, functools.partial(function, *args))
         except BaseException:
-            self._release()
+            self.share.release(tenant)
             raise
-        work.add_done_callback(lambda _work: self._release())
+        work.add_done_callback(lambda _work: self.share.release(tenant))
         return await asyncio.shield(work)
 
-    async def _acquire(self) -> None:
-        if self._running < self._running_max:
-            self._running += 1
-            return
-        if len(self._waiting) >= self._waiting_max:
-            raise Overloaded("this node's worker queue is full: retry shortly")
-        waiter = asyncio.get_running_loop().create_future()
-        self._waiting.append(waiter)
-        try:
-            await waiter
-        except asyncio.CancelledError:
-            if waiter.done() and not waiter.cancelled():
-                self._release()  # a slot was granted just before the cancellation
-            elif waiter in self._waiting:  # `_release` drops a cancelled turn that it reaches first
-                self._waiting.remove(waiter)
-            raise
-
-    def _release(self) -> None:
-        while self._waiting:
-            waiter = self._waiting.pop(0)
-            if not waiter.done():
-                waiter.set_result(None)
-                return
-        self._running -= 1
-
     def __repr__(self) -> str:
-        return f"<WorkerPool running={self._running} waiting={len(self._waiting)}>"
+        return f"<WorkerPool running={self.share.in_use()} waiting={self.share.waiting()}>"
 
 
 def _lower_priority(nice: int) -> None:
@@ -109,9 +78,11 @@ def _lower_priority(nice: int) -> None:
 class Memo:
     """Memoizes one request's expensive calls, so that re-evaluating the request does not repeat them."""
 
-    __slots__ = ("_results", "_workers")
+    __slots__ = ("_results", "_tenant", "_until", "_workers")
 
-    def __init__(self, workers: WorkerPool) -> None:
+    def __init__(self, workers: WorkerPool, tenant: Tenant = NODE, until: float | None = None) -> None:
+        self._tenant = tenant
+        self._until = until
         self._workers = workers
         self._results: dict[tuple[Any, ...], Any] = {}
 
@@ -119,8 +90,10 @@ class Memo:
         """Run `function(*args)` in the pool, or return its memoized result. Implements `Compute`."""
         key = (function, *args)
         if key not in self._results:
-            direct = function is run_without_thread
-            self._results[key] = function(*args) if direct else await self._workers.run(function, *args)
+            if function is run_without_thread:
+                self._results[key] = function(*args)
+            else:
+                self._results[key] = await self._workers.run(function, *args, tenant=self._tenant, until=self._until)
         result: T = self._results[key]
         return result
 

@@ -10,13 +10,13 @@ from weakref import WeakValueDictionary
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.background.worker_pool import (
-    AUTHENTICATED_WAITING_MAX,
     EXTERNAL_CALLS_MAX,
     UNAUTHENTICATED_NICE,
     Memo,
     WorkerPool,
 )
 from holdfast.core.mounts.router import Route
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind
 from holdfast.core.pipeline.call import Admitted
 from holdfast.core.pipeline.effect_guard import EffectGuard, RoutedRequest
@@ -25,7 +25,8 @@ from holdfast.core.plugin.contract import Compute, Subrequest
 from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.request import Operation, Response
-from holdfast.core.tokens import NOBODY
+from holdfast.core.shares.queue import Tenant
+from holdfast.core.tokens import NOBODY, AuthenticatedToken
 from holdfast.storage.transaction import Transaction
 
 
@@ -38,10 +39,10 @@ class Contexts:
     longest_ttl_s: int = LONGEST_TTL_S
     default_ttl_s: int = 0
     api_url: str = ""
-    authenticated: WorkerPool = field(default_factory=lambda: WorkerPool(waiting_max=AUTHENTICATED_WAITING_MAX))
-    public: WorkerPool = field(default_factory=lambda: WorkerPool(name="unauthenticated", nice=UNAUTHENTICATED_NICE))
     external: WeakValueDictionary[str, WorkerPool] = field(default_factory=WeakValueDictionary)
     """The pool of each mount that is calling another server."""
+    authenticated: WorkerPool = field(default_factory=WorkerPool)
+    public: WorkerPool = field(default_factory=lambda: WorkerPool(name="password", nice=UNAUTHENTICATED_NICE))
 
     def build(
         self, routed: RoutedRequest, auth_mounts: Container[str], now: datetime, subrequest: Subrequest
@@ -86,7 +87,10 @@ class Contexts:
         call = routed.target.call
         if call.memo is None:
             pool = self.public if routed.token is NOBODY else self.authenticated
-            call.memo = Memo(self._external_pool(routed) if routed.route.spec.calls_external else pool)
+            tenant = tenant_of(routed.target.namespace_path.scope, routed.route.mount_path, routed.token)
+            call.memo = Memo(
+                self._external_pool(routed) if routed.route.spec.calls_external else pool, tenant, call.deadline.at
+            )
         return call.memo
 
     def _external_pool(self, routed: RoutedRequest) -> WorkerPool:
@@ -94,6 +98,11 @@ class Contexts:
         mount = routed.route.mount
         uuid = routed.token.entry.mount if mount is None else mount.uuid
         return self.external.setdefault(uuid, WorkerPool(running_max=EXTERNAL_CALLS_MAX, name="outside"))
+
+
+def tenant_of(scope: Scope, mount_path: str, token: AuthenticatedToken) -> Tenant:
+    """Return whose share a request uses."""
+    return Tenant(scope.path, mount_path, token.client, token.scope.path)
 
 
 def view_of(txn: Transaction, route: Route) -> StorageView:

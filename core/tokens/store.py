@@ -99,6 +99,15 @@ class AuthenticatedToken:
         return tuple(sorted({*self.entry.policies, *self.identity.policies}))
 
     @cached_property
+    def client(self) -> str:
+        """Identifies the client in fair shares. All tokens of an entity are one client."""
+        if self.entry.entity_id:
+            return f"entity:{self.entry.entity_id}"
+        if self.entry.accessor:
+            return f"accessor:{self.entry.accessor}"
+        return "" if self is NOBODY else "batch"
+
+    @cached_property
     def caller(self) -> Caller:
         """The caller information that engines receive."""
         token, identity = self.entry, self.identity

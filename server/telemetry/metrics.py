@@ -23,6 +23,8 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.registry import Collector
 
 from holdfast.cluster.raft.consensus import ConsensusStatus, Role
+from holdfast.core.shares.limit import LimitRegistry
+from holdfast.server.telemetry.limits import LimitCollector
 from holdfast.server.telemetry.vault_aliases import vault_aliases
 
 LATENCY_BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 30.0)
@@ -114,6 +116,8 @@ class Metrics:
         self.calls = CallMeter()
         """The request metrics of the gateways."""
         self._registry.register(self.calls)
+        self.limits = LimitRegistry()
+        self._registry.register(LimitCollector(self.limits))
         self._count_requests()
         self._measure_consensus()
         self._count_rejections()

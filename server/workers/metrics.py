@@ -7,7 +7,15 @@ from typing import Any
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-_SUMMED_GAUGES = ("process_resident_memory_bytes", "process_virtual_memory_bytes")
+from holdfast.server.telemetry import limits
+
+_SUMMED_GAUGES = (
+    limits.CAPACITY,
+    limits.IN_USE,
+    limits.WAITING,
+    "process_resident_memory_bytes",
+    "process_virtual_memory_bytes",
+)
 
 _Key = tuple[str, tuple[tuple[str, str], ...]]
 """A sample's name and labels."""

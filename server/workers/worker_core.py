@@ -84,6 +84,7 @@ class WorkerCore:
                 rate_limiter=RateLimiterProxy(link, runtime=runtime, on_rejected=metrics.rate_limit_rejected),
                 lease_quotas=LeaseQuotas(self._consensus, barrier=main.barrier, runtime=runtime),
                 network=network,
+                limits=metrics.limits,
                 waited_s=self.suspension.waited_s,
             ),
             settings=settings,

@@ -219,7 +219,7 @@ async def _check_seed(
     return "\n".join(lines)
 
 
-async def _run_in_loop(_pool: WorkerPool, function: Callable[..., Any], *arguments: Any) -> Any:
+async def _run_in_loop(_pool: WorkerPool, function: Callable[..., Any], *arguments: Any, **_share: Any) -> Any:
     await asyncio.sleep(0.001)  # virtual time does not wait for threads
     return function(*arguments)
 

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import sys
-import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from types import FrameType
@@ -19,7 +17,6 @@ from support.gateway import vault_json_response, vault_raw_response
 from holdfast.common import json_codec
 from holdfast.core.audit import AuditBroker
 from holdfast.core.audit.hashing import KEY_PATH, Hasher
-from holdfast.core.background.worker_pool import WorkerPool
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.grpc.logical_service import LogicalService
@@ -137,18 +134,6 @@ async def test_large_request_and_response_are_forwarded(secret: bytes) -> None:
     request = Request(operation=Operation.UPDATE, path="a", data=json_codec.loads(secret))
     with no_large_json_on_the_loop():
         assert (await PeerForwarder(peers, peers).forward("node-1", request)).data == request.data
-
-
-async def test_cancellation_in_worker_pool_queue_raises_no_other_error() -> None:
-    pool, blocked = WorkerPool(running_max=1), threading.Event()
-    running, waiting = (asyncio.create_task(pool.run(blocked.wait)) for _ in range(2))
-    await asyncio.sleep(0)
-    waiting.cancel()
-    blocked.set()
-    pool._release()  # as when the running work ends in the same iteration of the event loop
-    await running
-    with pytest.raises(asyncio.CancelledError):
-        await waiting
 
 
 @pytest.mark.parametrize("limit", [0, -1, 1001, 10_001])

@@ -18,9 +18,9 @@ async def test_issuance_loads_only_the_key_of_the_ca(monkeypatch: pytest.MonkeyP
     def count(owner: object, name: str) -> None:
         original = getattr(owner, name)
 
-        def counted(*arguments: Any) -> Any:
+        def counted(*arguments: Any, **options: Any) -> Any:
             calls[name] += 1
-            return original(*arguments)
+            return original(*arguments, **options)
 
         monkeypatch.setattr(owner, name, counted)
 

@@ -13,7 +13,6 @@ from support.declared import Recorder, product
 from support.transit import exported_as, imported, wrapped
 
 from holdfast.core.background.periodic import PeriodicWork
-from holdfast.core.background.worker_pool import WAITING_MAX
 from holdfast.core.plugin.helpers.batches import ITEMS_MAX
 from holdfast.engines.transit import TransitEngine, keys, store
 from holdfast.engines.transit.key_rotation import ROTATIONS
@@ -199,8 +198,8 @@ async def test_key_version_limit_is_reported_before_record_is_full(monkeypatch: 
 async def test_concurrent_signatures_queue_without_rejection() -> None:
     node = await transit()
     await node.ask("update", "transit/keys/a", {"type": "ml-dsa-44"})
-    asked = [node.ask("update", "transit/sign/a", {"input": TEXT}) for _ in range(3 * WAITING_MAX)]
-    assert len({answer["signature"] for answer in await asyncio.gather(*asked)}) == 3 * WAITING_MAX
+    asked = [node.ask("update", "transit/sign/a", {"input": TEXT}) for _ in range(200)]
+    assert len({answer["signature"] for answer in await asyncio.gather(*asked)}) == 200
 
 
 async def test_salt_length_may_be_a_number() -> None:

@@ -1,0 +1,1 @@
+"""Fair shares of the resources of a node, and the visibility of their limits."""

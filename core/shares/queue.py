@@ -1,0 +1,207 @@
+"""Decides which tenant gets the next slot of a resource, and which is rejected. A pure state machine; see DESIGN.md."""
+
+from __future__ import annotations
+
+import math
+from collections import OrderedDict
+from collections.abc import Hashable, Iterator
+from operator import attrgetter
+from typing import Generic, NamedTuple, TypeVar
+
+from holdfast.storage.redacted import Redacted
+
+T = TypeVar("T", bound=Hashable)
+
+SLOTS_PER_RESERVED = 9
+"""A namespace, a mount and a client each leave one slot free for every nine that they hold."""
+
+NEWEST_FIRST_TURNS = 8
+"""How many of a client's items are served newest first for each one that was abandoned."""
+
+
+class Tenant(Redacted, frozen=True):
+    """The user of a slot."""
+
+    namespace: str = ""
+    """The full path of the namespace."""
+    mount: str = ""
+    """Identifies the mount within the namespace."""
+    client: str = ""
+    """Empty for unauthenticated requests and for background work."""
+    client_namespace: str = ""
+    """The namespace of the client's token, which may be a parent of `namespace`."""
+
+
+NODE = Tenant()
+"""The tenant of work that belongs to no mount."""
+
+
+class Consumer(NamedTuple):
+    """What a tenant uses. rejected: counted since it last used nothing."""
+
+    tenant: Tenant
+    in_use: int
+    waiting: int
+    rejected: int
+
+
+class _Group(Generic[T]):
+    """The whole resource, a namespace, a mount or a client. It exists only while it holds or awaits a slot."""
+
+    __slots__ = ("backlogged", "children", "in_use", "items", "name", "newest_first", "rejected", "tenant", "waiting")
+
+    def __init__(self, name: str, tenant: Tenant) -> None:
+        self.name = name
+        self.in_use = 0
+        self.waiting = 0
+        self.children: dict[str, _Group[T]] = {}
+        self.backlogged: dict[_Group[T], None] = {}
+        """The children that have waiting items, the least recently served first."""
+
+        # Only a client uses the rest.
+        self.tenant = tenant
+        self.items: OrderedDict[T, None] = OrderedDict()
+        self.newest_first = 0
+        self.rejected = 0
+
+
+_IN_USE = attrgetter("in_use")
+_WAITING = attrgetter("waiting")
+
+
+class FairQueue(Generic[T]):
+    """Shares `capacity` slots by namespace, then by mount, then by client. An item stands for one waiting user."""
+
+    def __init__(self, capacity: float = math.inf) -> None:
+        self._capacity = capacity
+        self._root = _Group[T]("", NODE)
+        self._tenants: dict[T, Tenant] = {}
+
+    @property
+    def in_use(self) -> int:
+        """The number of slots that are held."""
+        return self._root.in_use
+
+    def __len__(self) -> int:
+        """Return the number of waiting items."""
+        return len(self._tenants)
+
+    def __contains__(self, item: T) -> bool:
+        return item in self._tenants
+
+    def take(self, tenant: Tenant) -> bool:
+        """Take a slot, unless the tenant has to wait."""
+        groups = _, namespace, mount, client = self._groups(tenant)
+        if client.waiting or not self._has_room(namespace, mount, client):
+            _prune(groups)
+            return False
+        for group in groups:
+            group.in_use += 1
+        return True
+
+    def release(self, tenant: Tenant) -> None:
+        """Return a slot that `take` or `pop` has granted."""
+        groups = self._groups(tenant)
+        assert groups[-1].in_use, "the tenant holds no slot"
+        for group in groups:
+            group.in_use -= 1
+        _prune(groups)
+
+    def push(self, tenant: Tenant, item: T) -> None:
+        """Let an item wait for a slot."""
+        self._tenants[item] = tenant
+        parent, *groups = self._groups(tenant)
+        for group in groups:
+            group.waiting += 1
+            parent.backlogged[group] = None
+            parent = group
+        parent.items[item] = None
+
+    def pop(self) -> T | None:
+        """Grant a slot to the lightest waiting tenant that has room, and return its item. Equal tenants take turns."""
+        if (client := self._find_lightest()) is None:
+            return None
+        item = next(reversed(client.items) if client.newest_first else iter(client.items))
+        client.newest_first = max(0, client.newest_first - 1)
+        parent, *groups = self._groups(client.tenant)
+        parent.in_use += 1
+        for group in groups:
+            group.in_use += 1
+            parent.backlogged[group] = parent.backlogged.pop(group)  # move to the back
+            parent = group
+        self.remove(item)
+        return item
+
+    def evict(self) -> T:
+        """Remove and return the newest item of the tenant that has the most waiting."""
+        group = self._root
+        while group.backlogged:
+            group = max(reversed(group.backlogged), key=_WAITING)
+        group.rejected += 1
+        item = next(reversed(group.items))
+        self.remove(item)
+        return item
+
+    def abandon(self, item: T) -> None:
+        """Remove an item whose user has stopped waiting.
+
+        The next oldest items of that client are likely to be abandoned while they run, so the newest go first.
+        """
+        client = self._groups(self._tenants[item])[-1]
+        client.newest_first += NEWEST_FIRST_TURNS
+        self.remove(item)
+
+    def remove(self, item: T) -> None:
+        """Remove a waiting item."""
+        groups = self._groups(self._tenants.pop(item))
+        parent = self._root
+        for group in groups[1:]:
+            group.waiting -= 1
+            if not group.waiting:
+                del parent.backlogged[group]
+            parent = group
+        client = groups[-1]
+        del client.items[item]
+        client.newest_first = min(client.newest_first, client.waiting)
+        _prune(groups)
+
+    def consumers(self) -> Iterator[Consumer]:
+        """Yield every tenant that holds or awaits a slot."""
+        for namespace in self._root.children.values():
+            for mount in namespace.children.values():
+                for client in mount.children.values():
+                    yield Consumer(client.tenant, client.in_use, client.waiting, client.rejected)
+
+    def _find_lightest(self) -> _Group[T] | None:
+        if self._root.in_use >= self._capacity:
+            return None
+        for namespace in sorted(self._root.backlogged, key=_IN_USE):
+            for mount in sorted(namespace.backlogged, key=_IN_USE):
+                client = min(mount.backlogged, key=_IN_USE)
+                if self._has_room(namespace, mount, client):
+                    return client
+        return None
+
+    def _has_room(self, namespace: _Group[T], mount: _Group[T], client: _Group[T]) -> bool:
+        # A mount's first slot may come from its namespace's reserve, because other mounts may hang in all the rest.
+        held = namespace.in_use + mount.in_use + client.in_use if mount.in_use else namespace.in_use / 2
+        return self._capacity - self._root.in_use > held / SLOTS_PER_RESERVED
+
+    def _groups(self, tenant: Tenant) -> list[_Group[T]]:
+        """Return the groups from the root down to a client, and create those that are missing."""
+        groups = [self._root]
+        for name in (tenant.namespace, tenant.mount, tenant.client):
+            children = groups[-1].children
+            if name not in children:
+                children[name] = _Group(name, tenant)
+            groups.append(children[name])
+        return groups
+
+
+def _prune(groups: list[_Group[T]]) -> None:
+    parent = groups[0]
+    for group in groups[1:]:
+        if not (group.in_use or group.waiting):
+            del parent.children[group.name]
+            return
+        parent = group
