@@ -226,6 +226,13 @@ async def rotate(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: A
     return Response(data={"success": True})
 
 
+async def revoked_serials(view: StorageView, issuer: Issuer, *, valid_at: float) -> set[int]:
+    """Return the serial numbers on an issuer's CRL whose certificates expire after a Unix time."""
+    summary = await records.find(view, f"revoked/{issuer.authority}", Revocations) or Revocations()
+    entries = await _load_entries(view, issuer.authority, summary)
+    return {int.from_bytes(serial) for serial, _, expires in entries if expires > valid_at}
+
+
 async def _load_entries(view: StorageView, authority: str, head: Revocations) -> Sequence[tuple[bytes, int, int]]:
     entries: list[tuple[bytes, int, int]] = []
     for number in range(1, head.pages + 1):

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from holdfast.server.rollback.published_crls import publish_revocations
 from holdfast.core.imports.state import import_state
 from holdfast.core.mounts.table import Kind
 from holdfast.core.vault_mode.state import is_vault_mode
@@ -141,6 +142,8 @@ async def _carry_contents(area: Area) -> None:
                 await carry(area)
         except objects.Unenforceable as error:
             await mounts.withhold_mount(area, str(error))
+    if key == "pki":  # after its settings, and even if the mount is withheld, because a CRL needs no token
+        await publish_revocations(area)
 
 
 async def _delete_removed(area: Area, selected: Sequence[objects.Kind]) -> None:
