@@ -22,7 +22,7 @@ from holdfast.core.pipeline.call import Admitted
 from holdfast.core.pipeline.effect_guard import EffectGuard, RoutedRequest
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.contract import Compute, Subrequest
-from holdfast.core.plugin.times import LONGEST_TTL_S
+from holdfast.core.plugin.times import LONGEST_TTL_S, system_default_ttl_s
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.request import Operation, Response
 from holdfast.core.shares.queue import Tenant
@@ -75,7 +75,7 @@ class Contexts:
             elsewhere=subrequest,
             make_password=partial(generate_password, target.txn, scope, random_bytes),
             longest_ttl_s=self.longest_ttl_s,
-            default_ttl_s=self.default_ttl_s,
+            default_ttl_s=system_default_ttl_s(self.default_ttl_s, self.longest_ttl_s, vault_mode=target.vault_mode),
             api_url=self.api_url,
             mount_ttl_s=(mount.config.default_lease_ttl_s if mount else 0) or self.default_ttl_s,
             mount_max_ttl_s=mount.config.max_lease_ttl_s if mount else 0,

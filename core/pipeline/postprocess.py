@@ -64,7 +64,7 @@ async def register(
     if mount is None or mount.kind is not Kind.SECRET:
         raise FailedPrecondition("only mounted secrets engines can issue leases")
     max_ttl_s = longest_s(lease.max_ttl_s, mount.config.max_lease_ttl_s, ctx.longest_ttl_s)
-    ttl_s = max(1, lifetime_s(lease.ttl_s, ctx.mount_ttl_s or max_ttl_s, max_ttl_s))
+    ttl_s = max(1, lifetime_s(lease.ttl_s, ctx.lease_ttl_s or max_ttl_s, max_ttl_s))
     tokens = tokens_prefix(admitted.token.scope)
     holder = admitted.token.entry
     # A batch token expires at its own expiry time, or with its parent token if it has one.

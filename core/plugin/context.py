@@ -200,8 +200,8 @@ class HandlerContext(msgspec.Struct, frozen=True):
     effects: the effects that the operation declares.
     check_effect: implements `authorize` and `permits`; None outside a node, where only `allows` is consulted.
     longest_ttl_s: the system's maximum TTL for tokens and leases, in seconds.
-    default_ttl_s: the system's default TTL in seconds; 0 if unset.
-    mount_ttl_s: the default TTL in seconds: the mount's, else the system's; 0 if neither is set.
+    default_ttl_s: the system's default TTL in seconds, which Vault mode may imply; 0 if there is none.
+    mount_ttl_s: the configured default TTL in seconds: the mount's, else the system's; 0 if neither is set.
     mount_max_ttl_s: the mount's maximum TTL in seconds; 0 if unset.
     api_url: the URL that this node advertises to clients; empty outside a node.
     sorted_lists: whether lists and their pages are in alphabetical order, as on Vault's API; see `names.select_page`.
@@ -246,6 +246,11 @@ class HandlerContext(msgspec.Struct, frozen=True):
     def subrequest(self) -> Subrequest:
         """Runs a read-only subrequest on another mount."""
         return self.elsewhere
+
+    @property
+    def lease_ttl_s(self) -> int:
+        """The TTL of a credential whose request and role set none; 0 if only the maximum applies."""
+        return self.mount_ttl_s or self.default_ttl_s
 
     @property
     def like_vault(self) -> bool:

@@ -10,6 +10,11 @@ LONGEST_TTL_S = 768 * 3600
 """The default maximum TTL of tokens and leases: 32 days, as in Vault."""
 
 
+def system_default_ttl_s(configured_s: int, longest_s: int, *, vault_mode: bool) -> int:
+    """Return the system's default TTL, or 0 for none. In Vault, a higher maximum does not raise the default."""
+    return configured_s or (LONGEST_TTL_S if vault_mode and longest_s >= LONGEST_TTL_S else 0)
+
+
 def rfc3339(moment: datetime) -> str:
     """Format an aware datetime as RFC 3339 in UTC with nine fractional digits: "2026-03-22T02:24:06.945319000Z"."""
     if moment.tzinfo is None:

@@ -56,6 +56,11 @@ CHANGES: Sequence[Change] = (
         "It succeeds until the lease's maximum TTL. To end such leases, revoke them by prefix.",
     ),
     Change(
+        "default TTL",
+        "Without a `default_lease_ttl`, a `max_lease_ttl` above 32 days also lengthens leases and certificates.",
+        "The default stays 32 days.",
+    ),
+    Change(
         "audit entries",
         "`error` is a code such as `PERMISSION_DENIED`, a write is an `update`, and all numbers are hashed.",
         "Entries have Vault's fields, operations and error phrases, with readable token metadata, versions and TTLs.",

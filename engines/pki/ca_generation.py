@@ -404,7 +404,7 @@ def _ca_not_after(ctx: HandlerContext, warnings: list[str]) -> int:
     now, max_ttl = int(ctx.now.timestamp()), ctx.mount_max_ttl_s or ctx.longest_ttl_s
     if ctx.data["not_after"]:
         return read_time(ctx.data["not_after"])
-    ttl = ctx.data["ttl"] or min(ctx.mount_ttl_s or ctx.longest_ttl_s, max_ttl)
+    ttl = ctx.data["ttl"] or min(ctx.lease_ttl_s or ctx.longest_ttl_s, max_ttl)
     if ttl > max_ttl:
         warnings.append(
             f"ttl was reduced to the mount's maximum of {max_ttl} seconds: raise it with `holdfast secrets tune"

@@ -128,7 +128,7 @@ def expiry(ctx: HandlerContext, issuer: Issuer, role: Role, warnings: list[str])
         ttl = ctx.data.get("ttl") or 0
         if ttl > max_ttl:
             warnings.append(f"ttl is longer than the allowed maximum and was reduced to {max_ttl} seconds")
-        expires = now + min(ttl or role.ttl or ctx.mount_ttl_s or ctx.longest_ttl_s, max_ttl)
+        expires = now + min(ttl or role.ttl or ctx.lease_ttl_s or ctx.longest_ttl_s, max_ttl)
     if expires <= now:
         raise InvalidArgument("not_after is in the past", field="not_after")
     return limit_to_issuer_expiry(issuer, expires)

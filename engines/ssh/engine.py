@@ -404,7 +404,7 @@ async def _sign_public_key(ctx: HandlerContext, view: StorageView, role: Role, p
         raise InvalidArgument("setting key_id is not allowed by role", field="key_id")
     valid_principals = principals(role, kind, data["valid_principals"], ctx.caller)
     max_ttl_s = ctx.mount_max_ttl_s or ctx.longest_ttl_s
-    ttl_s = resolve_ttl(role, data["ttl"], ctx.mount_ttl_s or max_ttl_s, max_ttl_s)
+    ttl_s = resolve_ttl(role, data["ttl"], ctx.lease_ttl_s or max_ttl_s, max_ttl_s)
     critical = options(role, data["critical_options"])
     cert_extensions = extensions(role, data["extensions"], ctx.caller)
     serial = int.from_bytes(ctx.random_bytes(8), "big") >> 1

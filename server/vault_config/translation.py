@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from holdfast.common.durations import parse_seconds
+from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.server.config import GRACE_ELECTION_TIMEOUTS, LOG_ALIASES, LONGEST_TTL_S_MAX, SealSettings, format_address
 from holdfast.server.vault_config.audit import read_audit
 from holdfast.server.vault_config.listeners import Network, read_network
@@ -93,7 +94,7 @@ def _read_document(top: Block, data_dir: str) -> dict[str, Any]:
         "cluster": storage.cluster,
         "seal": seal,
         "raft": storage.raft,
-        **{key: _read_ttl(top, key) for key in ("default_lease_ttl", "max_lease_ttl")},
+        **_read_ttls(top),
         "memory_lock": None if disable_mlock is None else "off" if disable_mlock else "on",
         "log": _read_log(top),
         "audit": read_audit(top),
@@ -143,6 +144,15 @@ def _api_section(network: Network, ca_file: str) -> dict[str, Any]:
     for other in network.others:
         other.block.explain("", "is now an entry of api.listeners")
     return api | settings | ({"listeners": [other.settings for other in network.others]} if network.others else {})
+
+
+def _read_ttls(top: Block) -> dict[str, str]:
+    """Read the system's TTLs. Vault's default is 768h whatever the maximum, but that of node.yaml is the maximum."""
+    default = _read_ttl(top, "default_lease_ttl")
+    maximum = _read_ttl(top, "max_lease_ttl")
+    if not default and (parse_seconds(maximum) or 0) > LONGEST_TTL_S:
+        default = f"{LONGEST_TTL_S // 3600}h"
+    return {"default_lease_ttl": default, "max_lease_ttl": maximum}
 
 
 def _read_ttl(top: Block, key: str) -> str:

@@ -23,6 +23,9 @@ _ENFORCEMENT = (
     "identity_entity_ids",
 )
 
+_SYSTEM_TTL_S_MAX = 87600 * 3600
+"""The highest TTL that a node's configuration accepts."""
+
 LOCKED = "cannot be compared while it is locked"
 QUOTAS = Collection("quota", "sys/quotas/rate-limit/")
 PASSWORD_POLICIES = Collection("password policy", "sys/policies/password/", ("policy",), records="sys/password_policy/")
@@ -38,6 +41,7 @@ def compare_all(comparison: Comparison, own_accessor: str) -> None:
     """Compare all namespaces of two stores. own_accessor: that of the cluster's token, which Vault need not have."""
     compare_collection(comparison, "quota", "", QUOTAS)
     _compare_audit_devices(comparison)
+    _compare_system_ttls(comparison)
     _compare_namespace(comparison, "", own_accessor)
 
 
@@ -60,6 +64,18 @@ def _compare_audit_devices(comparison: Comparison) -> None:
         return {} if store is comparison.source or rules.audit_path(path) in enabled else None
 
     comparison.compare("audit device", "", devices, describe)
+
+
+def _compare_system_ttls(comparison: Comparison) -> None:
+    """Compare the effective TTLs that mounts inherit. They are in the server's configuration, and in no snapshot."""
+    # This mount cannot be tuned, so it reports the system's values.
+    source, target = (store.read("sys/mounts/cubbyhole/tune") or {} for store in (comparison.source, comparison.target))
+    for name in rules.TTLS:
+        if not (source.get(name) and target.get(name)):
+            comparison.fail("server setting", name, "cannot be compared: sys/mounts/cubbyhole/tune does not report it")
+        elif target[name] != (wanted_s := min(source[name], _SYSTEM_TTL_S_MAX)):
+            problem = f"is {source[name]}s in Vault and {target[name]}s in Holdfast: set it to {wanted_s}s on each node"
+            comparison.fail("server setting", name, problem)
 
 
 def _compare_namespace(comparison: Comparison, namespace: str, own_accessor: str) -> None:

@@ -91,6 +91,13 @@ def with_listener(setting: str, text: str = HCL) -> str:
     return text.replace('listener "tcp" {', f'listener "tcp" {{\n{setting}')
 
 
+@pytest.mark.parametrize(
+    ("setting", "default"), [("", "768h"), ("default_lease_ttl = 0", "768h"), ('default_lease_ttl = "900h"', "900h")]
+)
+def test_higher_maximum_ttl_does_not_raise_the_default(setting: str, default: str) -> None:
+    assert read(HCL.replace('"24h"', '"8760h"') + setting).default_lease_ttl == default
+
+
 def test_settings_with_an_equivalent_are_obeyed() -> None:
     config = read(HCL + 'default_lease_ttl = "1h"')
     assert (config.node_id, config.cluster_name, config.data_dir) == ("vault-1", "prod", "/opt/vault/data")
