@@ -1,0 +1,38 @@
+"""The plugin that records the cost of test files and orders them."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+from support.prerequisites import ROOT
+from tiers.durations import Duration, order_files, read_durations
+
+BUSY_CHILDREN = """
+import subprocess, sys
+BUSY = [sys.executable, "-c", "import time\\nwhile time.process_time() < 0.3: pass\\nprint(flush=True); input()"]
+def test_reaped_child():
+    subprocess.run(BUSY, input=b"\\n")
+def test_running_child():
+    global child
+    child = subprocess.Popen(BUSY, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    child.stdout.readline()
+"""
+
+
+def test_cpu_time_of_running_and_reaped_children_counts_towards_their_file(tmp_path: Path) -> None:
+    (tmp_path / "test_busy.py").write_text(BUSY_CHILDREN)
+    (tmp_path / "test_idle.py").write_text("def test_nothing(): pass")
+    command = [sys.executable, "-m", "pytest", "-p", "tiers.durations", "-p", "xdist", "-n1", "--record-durations=out"]
+    environment = os.environ | {"PYTHONPATH": str(ROOT / "tests"), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    subprocess.run(command, cwd=tmp_path, env=environment, check=True)
+    durations = read_durations(tmp_path / "out")
+    assert durations["test_busy.py"].cpu_s >= 0.5 > durations["test_idle.py"].cpu_s
+    assert durations["test_busy.py"].wall_s >= 0.5
+
+
+def test_longest_files_start_first_within_their_suite() -> None:
+    wall_s = {"tests/z/short": 1, "tests/z/less-short": 2, "tests/z/long": 20, "tests/z/longer": 30, "tests/a/x": 99}
+    durations = {file: Duration(wall_s=seconds) for file, seconds in wall_s.items()}
+    ordered = order_files(["tests/z/new", *wall_s], durations)
+    assert [Path(file).name for file in ordered] == ["longer", "long", "new", "short", "less-short", "x"]
