@@ -5,6 +5,7 @@ interpreter imports this module at startup, so it imports nothing that is slow o
 """
 
 import _socket
+import os
 
 _DOMAINS = """
     amazonaws.com amazonaws.com.cn api.aws googleapis.com google.com google.internal metadata.goog github.com
@@ -27,3 +28,8 @@ def _resolve_unless_cloud(host, *more, **named):
 
 
 _socket.getaddrinfo = _resolve_unless_cloud  # HTTP clients call it for literal addresses too
+
+if "COVERAGE_PROCESS_CONFIG" in os.environ and __name__ == "sitecustomize":  # a process below `make coverage`
+    import coverage_on_kill
+
+    coverage_on_kill.install()
