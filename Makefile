@@ -10,8 +10,14 @@ LIVES  ?= 1000
 CASES  ?= 20000
 MINUTES ?= 60
 DIST   ?= dist
+SINCE  ?= HEAD
+# The suites with the longest files come first. tests/tiers/durations.py orders the files within a suite.
+TESTS  := $(addprefix tests/,ui installation e2e integration simulation fuzz property unit)
+# More processes than cores, because tests with real nodes often wait.
+JOBS   := 5
 PIP    := $(BIN)/pip --disable-pip-version-check -q
 PYTEST := $(BIN)/pytest -q $(TEST_FLAGS)
+PYTEST_BY_FILE := $(PYTEST) -n $(JOBS) --dist loadfile --no-loadscope-reorder
 SIMULATE := env PYTHONPATH=tests $(BIN)/python tests/simulation/simulate.py
 SIMULATE_REPLICATION := env PYTHONPATH=tests $(BIN)/python tests/simulation/simulate_replication.py
 INSTALL := PYTHON=$(PYTHON) packaging/install-locked
@@ -22,10 +28,10 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint check test test-long test-exhaustive test-all fuzz h2spec simulate simulate-replication simulate-mistakes mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
+.PHONY: help run dev system-deps lint check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate simulate-replication simulate-mistakes mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
 
 help: ## list the targets
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
 
 $(VENV)/.run: requirements/build.txt requirements/run.txt pyproject.toml
 	@echo "installing into $(VENV) (a minute or two the first time)"
@@ -62,29 +68,39 @@ lint: dev ## check formatting, lint rules, types, import contracts and .proto fi
 check: lint ## run lint, then the unit, property and simulation tests
 	@$(PYTEST) -n 2 -m "not slow and not exhaustive" tests/unit tests/property tests/simulation
 
-# More workers than cores, because tests with real processes mostly wait. The longest suites start first.
-test: dev ## run the tests of check and the cluster tests; skips tests that need a missing program or root
-	@$(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder -m "not slow and not exhaustive" \
-	  tests/ui tests/integration tests/e2e tests/simulation tests/fuzz tests/property tests/unit
+quick: dev ## run lint and the in-process tests of the packages that changed since SINCE=HEAD
+	@$(MAKE) -s lint & lint=$$!; \
+	PYTHONPATH=tests $(BIN)/python -P -m tiers.quick $(SINCE) -q -n 2 $(TEST_FLAGS); status=$$?; \
+	wait $$lint && exit $$status
 
-# The simulations use the CPU time that the tests leave idle. The installation tests take longest, so they start first.
-define beside_simulations
-nice -n 19 $(SIMULATE) $(1) > $(VENV)/.simulations 2>&1 & simulations=$$!; \
-$(PYTEST) -n 5 --dist loadfile --no-loadscope-reorder $(2) \
-  tests/installation tests/ui tests/simulation tests/integration tests/e2e tests/fuzz tests/property tests/unit; status=$$?; \
-wait $$simulations || status=1; grep -v ' left$$' $(VENV)/.simulations; exit $$status
-endef
+test: dev ## run the tests of check and the cluster tests (SLOW=1: all of CI's); skips tests that need a missing program or root
+	@$(PYTEST_BY_FILE) -m "$(if $(SLOW),,not slow and )not exhaustive" $(TESTS)
 
-test-long: dev ## run the slow tests: repeated kills, memory scans, chaos, full disks, installs, 100 simulations
-	@$(call beside_simulations,100,-m "slow and not exhaustive")
+test-long: dev ## run only the slow tests: kills, failovers, migrations, memory scans, full disks, installs
+	@$(PYTEST_BY_FILE) -m "slow and not exhaustive" $(TESTS)
 
-test-exhaustive: dev ## run what CI omits: full comparisons with Vault, more property examples, 300 simulations, self-checks of the tools
+test-exhaustive: dev ## run the tests that CI omits: repetitions, full comparisons with Vault, more property examples, self-checks of the tools
 	@! command -v cargo > /dev/null || cargo build -q --locked --manifest-path tests/clients/rust/Cargo.toml --target-dir $(VENV)/rust
 	@! command -v go > /dev/null || CGO_ENABLED=0 go build -C tests/plugins -buildvcs=false '-gcflags=all=-N -l -dwarf=false' \
 		-o "$(abspath $(VENV))/vault-plugin-secrets-kv" github.com/hashicorp/vault-plugin-secrets-kv/cmd/vault-plugin-secrets-kv
-	@$(call beside_simulations,300,-m "exhaustive or hypothesis" --hypothesis-profile=many)
+	@$(PYTEST_BY_FILE) -m "exhaustive or hypothesis" --hypothesis-profile=many $(TESTS)
 
-test-all: test test-long test-exhaustive ## run test, test-long and test-exhaustive; do this before a release
+test-all: test test-long test-exhaustive ## run test, test-long, test-exhaustive and 300 simulations
+	@$(SIMULATE) 300
+
+test-vault-mode-off: dev ## run all tests of the engines and auth methods with Vault mode off
+	@HOLDFAST_TEST_VAULT_MODE=off $(PYTEST_BY_FILE) $(foreach suite,integration property unit,tests/$(suite)/engines tests/$(suite)/auth)
+
+release-check: dev ## run everything that CI omits, resuming an earlier run on this commit (PARTS="mutants soak" runs only those)
+	@PYTHONPATH=tests $(BIN)/python -P -m tiers.release $(PARTS)
+
+release-status: dev ## list the parts of release-check, with the commit and result of each
+	@PYTHONPATH=tests $(BIN)/python -P -m tiers.release --status
+
+coverage: dev ## measure the branch coverage of CI's tests, in nodes and workers too (TESTS=tests/unit/auth ONLY='auth/*')
+	@$(BIN)/coverage erase
+	@$(BIN)/coverage run $(PYTEST_BY_FILE) -p tiers.killed_nodes -m "not exhaustive" $(TESTS); status=$$?; \
+	$(BIN)/coverage combine -q && $(BIN)/coverage report $(if $(ONLY),--include='$(ONLY)') && exit $$status
 
 fuzz: dev ## fuzz every parser and encoder for crashes and cost per byte, and HTTP against h11 and h2 (CASES=20000, SEED=1)
 	@$(PYTEST) tests/fuzz --fuzz-cases $(CASES) --fuzz-seed $(SEED)

@@ -1,0 +1,95 @@
+"""Runs the in-process tests of the packages that changed since a commit: `make quick SINCE=main`.
+
+    python -m tiers.quick COMMIT [PYTEST OPTION...]
+
+Uncommitted and untracked files count as changes.
+"""
+
+import subprocess
+import sys
+from collections.abc import Iterable
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[2]
+
+_MIRRORS = ("tests/unit", "tests/property")
+_IN_PROCESS = (*_MIRRORS, "tests/simulation", "tests/fuzz")
+_LARGE_PACKAGES = ("client", "cluster", "core", "engines", "gateways")
+"""The packages whose tests are selected by subpackage."""
+
+_OTHER_TESTS = {
+    "*.md": "tests/unit/project/test_documents.py",
+    "pyproject.toml": "tests/unit/project/test_requirements.py",
+    "requirements/*": "tests/unit/project/test_requirements.py",
+    "proto/*": "tests/unit/project/test_project_rules.py",
+    "proto/v1/*": "tests/unit/project/test_project_rules.py",
+    "tests/mutants/*": "tests/unit/project/test_mutants.py",
+    "tests/tiers/*": "tests/unit/harness",
+}
+"""The tests of files that have no mirrored directory."""
+
+
+def changed_files(commit: str, root: Path = ROOT) -> list[Path]:
+    """Return the files that changed since the checkout diverged from a commit. A renamed file has both names."""
+    names = ""
+    for arguments in (
+        ["diff", "-z", "--name-only", "--no-renames", "--merge-base", commit, "--"],
+        ["ls-files", "-z", "--others", "--exclude-standard"],
+    ):
+        names += subprocess.check_output(["git", *arguments], cwd=root, text=True)
+    return [Path(name) for name in names.split("\0") if name]
+
+
+def _package_tests(source: Path) -> Iterable[Path]:
+    package = source.parts[0]
+    directories = [ROOT / mirror / package for mirror in _MIRRORS]
+    if package not in _LARGE_PACKAGES:
+        return directories
+    subpackage = source.parts[1]
+    if not any((directory / subpackage).is_dir() for directory in directories):
+        return [file for directory in directories for file in directory.glob("test_*.py")]
+    named = [file for directory in directories for file in directory.glob(f"test_*{subpackage}*.py")]
+    return [*(directory / subpackage for directory in directories), *named]
+
+
+def _candidates(changed: Path) -> Iterable[Path]:
+    for pattern, tests in _OTHER_TESTS.items():
+        if changed.match(pattern):
+            return [ROOT / tests]
+    if any(changed.is_relative_to(suite) for suite in _IN_PROCESS):
+        if changed.match("test_*.py"):
+            return [ROOT / changed]
+        return [ROOT / changed.parent]
+    return _package_tests(changed)
+
+
+def select_tests(changed: Path) -> set[str]:
+    """Return the in-process test files for a changed file."""
+    files: set[Path] = set()
+    for candidate in _candidates(changed):
+        files.update([candidate] if candidate.is_file() else candidate.rglob("test_*.py"))
+    return {str(file.relative_to(ROOT)) for file in files}
+
+
+def main(commit: str, *options: str) -> int:
+    try:
+        selections = {changed: select_tests(changed) for changed in changed_files(commit)}
+    except subprocess.CalledProcessError:
+        print(f"Cannot compare the checkout with {commit!r}. Name a commit, as in `make quick SINCE=main`.")
+        return 2
+    if not selections:
+        print(f"Nothing changed since {commit}. To test your commits, name their base: `make quick SINCE=main`.")
+    for changed in (changed for changed, tests in selections.items() if not tests):
+        print(f"No tests are selected for {changed}: run its tests yourself, or `make test`.")
+    files = sorted(set().union(*selections.values()))
+    if not files:
+        return 0
+    print(f"Testing {len(files)} files in", *sorted({str(Path(file).parent) for file in files}), flush=True)
+    status = pytest.main(["-m", "not slow and not exhaustive", *options, *files])
+    return 0 if status == pytest.ExitCode.NO_TESTS_COLLECTED else status
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

@@ -1,0 +1,37 @@
+"""The parts of `make release-check`, in order: everything that CI omits. Each is a shell command."""
+
+
+def _exhaustive(*directories: str, ignore: tuple[str, ...] = ()) -> str:
+    paths = [f"tests/{directory}" for directory in directories]
+    paths += [f"--ignore=tests/{directory}" for directory in ignore]
+    return f"make test-exhaustive TEST_FLAGS=--no-skips TESTS='{' '.join(paths)}'"
+
+
+_SUBJECTS = {
+    "in-process": ("simulation", "fuzz", "property", "unit"),
+    "cluster": ("integration/cluster",),
+    "server": ("integration/server", "integration/project"),
+    "client": ("integration/client",),
+    "engines": ("integration/engines", "integration/auth"),
+    "protocols": ("integration/gateways", "integration/differential"),
+    "tools": ("integration/chaos", "integration/benchmarks"),
+    "ui": ("ui",),
+    "manual": ("installation", "e2e"),
+}
+"""The directories of each part of the exhaustive tests. The part `other` runs the rest, so none can be forgotten."""
+
+PARTS = {
+    **{name: _exhaustive(*directories) for name, directories in _SUBJECTS.items()},
+    "other": _exhaustive("", ignore=sum(_SUBJECTS.values(), ())),
+    "vault-mode-off": "make test-vault-mode-off TEST_FLAGS=--no-skips",
+    "fuzz": "make fuzz",
+    "h2spec": "make h2spec",
+    "permissions": "make permissions",
+    "simulate": "make simulate",
+    "simulate-replication": "make simulate-replication",
+    "simulate-mistakes": "make simulate-mistakes",
+    "mutants": "make mutants",
+    "mutants-replication": "make mutants-replication",
+    "chaos": "make chaos",
+    "soak": "make soak",
+}
