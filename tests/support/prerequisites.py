@@ -27,6 +27,7 @@ _FILES = {
     "mysql-server": [_VENV / "mysql/bin/mysqld"],  # on Debian, mysqld in PATH is MariaDB
     "mongodb": [_VENV / "mongodb/bin/mongod"],
     "valkey": [_VENV / "valkey/bin/valkey-server"],
+    "actionlint": [_VENV / "actionlint/bin/actionlint"],
     "vault-1.1": [_VENV / "vault-1.1/bin/vault"],
     "node-modules": [ROOT / "tests/clients/node/node_modules"],
     "axe-core": [ROOT / "ui/node_modules/axe-core/axe.min.js"],
