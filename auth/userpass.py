@@ -36,11 +36,12 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.bad_records import NewerRecord
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
-from holdfast.proto.errors import Corruption, InvalidArgument
+from holdfast.proto.errors import InvalidArgument
 
 PASSWORD_BYTES_MAX = 1024
 """The length limit of a password, in bytes of UTF-8."""
@@ -184,7 +185,7 @@ class _Users(Records[_User]):
     async def load(self, view: StorageView, name: str) -> _User | None:
         user = await super().load(view, name)
         if user is not None and not user.password.well_formed():
-            raise Corruption("a user's record has a format that this version does not support: upgrade the node")
+            raise NewerRecord("a user's record has a format that this version does not support: upgrade the node")
         return user
 
 

@@ -8,8 +8,9 @@ from collections.abc import Awaitable, Callable
 import structlog
 
 from holdfast.cluster import beat
+from holdfast.cluster.fail_stop import is_local_damage
 from holdfast.cluster.runtime import Runtime
-from holdfast.proto.errors import Conflict, Fatal, OutcomeUnknown, Overloaded, Unavailable
+from holdfast.proto.errors import Conflict, OutcomeUnknown, Overloaded, Unavailable
 
 PAUSE_S = 1.0
 """The pause in seconds before the first step, and after a step that hit a seal, a leader change or a full queue."""
@@ -21,7 +22,7 @@ log = structlog.stdlib.get_logger(__name__)
 
 
 class LeaderLoop:
-    """Runs a step repeatedly. A failed step is logged and retried; only a Fatal ends the loop.
+    """Runs a step repeatedly. A failed step is logged and retried; only local damage ends the loop.
 
     step: does some due work if the node is the leader, and returns the seconds to pause. It must be safe to retry.
     rest: sleeps between steps, and may return early when there is work.
@@ -60,12 +61,12 @@ class LeaderLoop:
             await self._rest(pause_s)
             try:
                 pause_s, backoff_s = await self._step(), PAUSE_S
-            except Fatal as error:
-                self._runtime.on_fatal(error)
-                return
             except (Unavailable, Overloaded, OutcomeUnknown, Conflict):
                 pause_s = PAUSE_S  # sealed, deposed, overloaded or in a race: the next leader or step continues
-            except Exception:
+            except Exception as error:
+                if is_local_damage(error):
+                    self._runtime.on_fatal(error)
+                    return
                 pause_s = backoff_s = min(2 * backoff_s, PAUSE_S_MAX)
                 log.exception("leader_work_failed", work=self._name, again_s=pause_s)
                 self._on_failure(self._name)

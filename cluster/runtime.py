@@ -11,10 +11,18 @@ from datetime import UTC, datetime
 
 from holdfast.common.clock import elapsed_s
 from holdfast.proto.errors import Fatal
+from holdfast.storage.inconsistency import (
+    Inconsistency,
+    Report,
+)
 
 
 def _unhandled(error: Fatal) -> None:
     raise error
+
+
+def _ignore(_found: Inconsistency) -> None:
+    pass
 
 
 @dataclass(frozen=True)
@@ -31,6 +39,8 @@ class Runtime:
     """Randomness without security relevance, such as election timeouts."""
     on_fatal: Callable[[Fatal], None] = _unhandled
     """Terminates the process soon, because its state cannot be trusted."""
+    on_inconsistent: Report = _ignore
+    """Reports a stored record that cannot be used. The process continues."""
 
     def now(self) -> datetime:
         """Return the wall clock time in UTC."""

@@ -133,7 +133,7 @@ def build_router(
             *approval_mounts(),
             *Introspection(policies, router.mounted).mounts(),
             *StoredNames(engines, router.find).mounts(),
-            *Diagnostics(router.mounted).mounts(),
+            *Diagnostics(router.mounted, intake.runtime.on_inconsistent).mounts(),
             *ImportEngine(lambda: intake.role().primary is not None, engines.get(BINARY_TYPE)).mounts(),
             *DryRunEngine(intake, router, policies, batch).mounts(),
             *plugins.system,

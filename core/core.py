@@ -332,7 +332,8 @@ class Core:
                 return admission.context_of(RoutedRequest(call.request, current, admitted.route, token))
 
             if check is not None:
-                await check(admitted.context, self._committer.transaction().view(admitted.route.view_prefix))
+                own = self._committer.transaction()
+                await self._committer.checked(own, check(admitted.context, own.view(admitted.route.view_prefix)))
             if before is None:
                 await call.trail.decision()
             return access_of(admitted, txn, call.approval, context)
@@ -350,7 +351,7 @@ class Core:
         """
         self._gate()
         txn = self._committer.transaction()
-        return await (signer_with(txn, token) if token else signer_of(txn, key_id))
+        return await self._committer.checked(txn, signer_with(txn, token) if token else signer_of(txn, key_id))
 
     async def create_root_token(self, txn: Transaction) -> str:
         """Store and return a new root token. Used by key share ceremonies such as generate-root."""

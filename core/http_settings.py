@@ -79,7 +79,7 @@ DEFAULT_SETTINGS = HttpSettings()
 
 
 def decode_settings(record: bytes | None) -> HttpSettings:
-    """Decode the record; a missing record means the defaults. Raises Corruption."""
+    """Decode the record; a missing record means the defaults. Raises BadRecord."""
     return records.decoded(HttpSettings, record) or DEFAULT_SETTINGS
 
 

@@ -21,6 +21,7 @@
     ├── Overloaded             a queue is full or a limit is reached        RESOURCE_EXHAUSTED   429
     │   └── NoSpace            not enough disk space                                             507
     ├── OutcomeUnknown         a write may or may not have been applied     DEADLINE_EXCEEDED    504
+    ├── Inconsistent           a stored record cannot be used               INTERNAL             500
     └── Fatal                  untrustworthy state: the process must exit   INTERNAL             500
         ├── Corruption         stored data is corrupt
         ├── Diverged           a replica's history differs from the leader's
@@ -226,6 +227,12 @@ class OutcomeUnknown(HoldfastError):
     http_status = 504
     retryable = True
     default_retry_after_ms: ClassVar[int | None] = 250
+
+
+class Inconsistent(HoldfastError):
+    """A stored record that the request needs is missing or cannot be decoded. Run `holdfast operator diagnose`."""
+
+    reason = "INCONSISTENT"
 
 
 class Fatal(HoldfastError):

@@ -18,6 +18,7 @@ import structlog
 import holdfast
 from holdfast.cluster.clock import ClusterClock
 from holdfast.cluster.drill import rejected_in_drill
+from holdfast.cluster.fail_stop import fail_stop
 from holdfast.cluster.hsm.processes import Hsm
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.peer.network import PeerNetwork
@@ -94,6 +95,7 @@ from holdfast.server.disk import DiskWatch
 from holdfast.server.feature_level import FeatureLevelManager
 from holdfast.server.forwarding import PeerForwarder, serve_forwarded, serve_submissions
 from holdfast.server.import_status import ImportStatus
+from holdfast.server.inconsistencies import Inconsistencies
 from holdfast.server.join.automatic import AutomaticJoin
 from holdfast.server.join.service import Joining
 from holdfast.server.limits import TRANSFER_TIMEOUT_S
@@ -109,6 +111,7 @@ from holdfast.server.sealing import Sealing
 from holdfast.server.snapshots.loaded import LoadedSnapshots
 from holdfast.server.snapshots.schedule import SnapshotSchedule, target_of
 from holdfast.server.sys.drill import DrillPaths
+from holdfast.server.sys.inconsistencies import InconsistencyPaths
 from holdfast.server.sys.join import Redemption
 from holdfast.server.sys.keys import KeyPaths
 from holdfast.server.sys.leadership import LeadershipPaths
@@ -129,6 +132,9 @@ from holdfast.server.workers.service import NodeParts
 from holdfast.server.workers.supervisor import Supervisor
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Record
+from holdfast.storage.inconsistency import (
+    Inconsistency,
+)
 from holdfast.storage.rocksdb import RocksStore
 from holdfast.storage.rocksdb_home import RocksHome
 from holdfast.storage.transaction import Transaction
@@ -144,7 +150,11 @@ class Node:
 
         Raises ConfigError if the data folder or a plug-in cannot be used, and Fatal if the stored data is corrupt.
         """
-        self._local_runtime = replace(runtime or Runtime(), on_fatal=self._on_fatal)
+        self._local_runtime = replace(
+            runtime or Runtime(),
+            on_fatal=fail_stop(self._on_fatal, self._on_inconsistent),
+            on_inconsistent=self._on_inconsistent,
+        )
         """Has this machine's wall clock, for what is compared with TLS certificates, files and other machines."""
         self._clock = ClusterClock(self._local_runtime)
         self._runtime = self._clock.runtime
@@ -376,6 +386,11 @@ class Node:
         self._versions = VersionHistory(holdfast.__version__, self._consensus, self._barrier, runtime)
         self._suspension = SuspensionDetector(runtime.monotonic)
         self._clients = ClientCount(self._config.node_id, self._consensus, self._network, self._barrier, runtime)
+        tracker = self._replication.state_tracker
+        self._inconsistencies = Inconsistencies(
+            self._consensus, self._network, self._barrier, lambda: tracker.whole and not tracker.closed, runtime
+        )
+        self._metrics.add_collector(self._inconsistencies)
         self._metrics_renderer = MetricsRenderer(self._metrics, runtime)
         self._loops = [
             loop("standstill", self._suspension.step),
@@ -391,6 +406,7 @@ class Node:
             loop("API address", ApiAddressUpdater(self._config, self._raft, self._network).step),
             loop("new clients", self._replication.unless_secondary(self._clients.collector.turn, shared=False)),
             loop("client retention", self._replication.unless_secondary(self._clients.recorder.turn, shared=False)),
+            loop("inconsistencies", self._inconsistencies.step),
             loop("plugin processes", self._plugin_host.step),
             loop("plugin files", binary_plugins.Manifest(self._data_dir, self._raft, self._barrier).step),
             *self._upkeep.loops(loop),
@@ -465,8 +481,8 @@ class Node:
             route=self._core.inspector.route,
             clock=runtime.monotonic,
         )
-        serve_forwarded(self._network, self._handle_forwarded, self._core.authorize, self._on_fatal)
-        serve_submissions(self._network, self._core.leader_link.receiver.receive, self._on_fatal)
+        serve_forwarded(self._network, self._handle_forwarded, self._core.authorize, runtime.on_fatal)
+        serve_submissions(self._network, self._core.leader_link.receiver.receive, runtime.on_fatal)
         self._raft.on_replaced(self._state_replaced)
         self._metrics.watch(self._state)
         self._metrics.add_collector(AutopilotCollector(self._raft.autopilot_state))
@@ -496,6 +512,7 @@ class Node:
         )
         drill = DrillPaths(self._raft, self._auditing.event)
         self._metrics.add_collector(drill)
+        operation_tokens = self._replication.create_operation_tokens(self._seal, self._auditing)
         return [
             *drill.mounts(),
             *SealPaths(
@@ -561,13 +578,25 @@ class Node:
             ).mounts(),
             *self._versions.mounts(),
             *self._feature_level.mounts(),
-            *self._replication.mounts(self._seal, self._safety_copies, self._auditing),
+            *InconsistencyPaths(
+                tokens=operation_tokens,
+                consensus=consensus,
+                barrier=self._barrier,
+                replication=self._replication,
+                snapshots=self._loaded_snapshots,
+                event=self._auditing.event,
+                runtime=runtime,
+            ).mounts(),
+            *self._replication.mounts(operation_tokens, self._seal, self._safety_copies, self._auditing),
             *Redemption(consensus, lambda request: self._core.serve_unauthenticated(request), runtime=runtime).mounts(),
         ]
 
     def _on_fatal(self, error: Fatal) -> None:
         if not self.fatal.done():
             self.fatal.set_result(error)
+
+    def _on_inconsistent(self, found: Inconsistency) -> None:
+        self._inconsistencies.report(found)
 
     def _accepts(self, _node_id: str, kind: Kind) -> bool:
         """Return whether to accept a message from a node that is not a known member.
@@ -873,6 +902,7 @@ class Node:
             self._workers.sealed(status.last_seal_reason)
             self._core.clear_caches()
             self._upkeep.clear_caches()
+            self._inconsistencies.clear()
             self._plugin_host.end_all()
             self._watches.disturbed()
             if self._hsm is not None:

@@ -48,7 +48,7 @@ class Upkeep:
         runtime: Runtime,
     ) -> None:
         self._replication = replication
-        index = self._index = MountIndex(consensus, barrier)
+        index = self._index = MountIndex(consensus, barrier, runtime.on_inconsistent)
         backends = Backends(
             host=plugin_host,
             consensus=consensus,
@@ -88,6 +88,7 @@ class Upkeep:
             consensus,
             barrier=barrier,
             can_write=lambda: not replication.is_secondary() or replication.shared_writes.reachable,
+            report=runtime.on_inconsistent,
             index=index,
         )
         self._namespaces = replication.own_namespaces(consensus, barrier, index)

@@ -7,6 +7,7 @@ from typing import Any, TypeVar, overload
 import msgspec
 
 from holdfast.proto.errors import Corruption, InvalidArgument
+from holdfast.storage.bad_records import BadRecord, NewerRecord, undecodable
 
 MALFORMED = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
 """The exceptions of `msgspec.msgpack.decode` for malformed input. Invalid UTF-8 and deep nesting raise built-in errors.
@@ -23,17 +24,26 @@ def decode_record(record: bytes, kind: type[T], what: str) -> T: ...
 @overload
 def decode_record(record: bytes | None, kind: type[T], what: str) -> T | None: ...
 def decode_record(record: bytes | None, kind: type[T], what: str) -> T | None:
-    """Decode a stored record, passing None through. `what` names the record in errors. Raises Corruption."""
+    """Decode a stored record, passing None through. `what` names the record in errors. Raises BadRecord."""
     if record is None:
         return None
     try:
         decoded: Any = msgspec.msgpack.decode(record, type=kind)
     except MALFORMED:
-        # Not chained: the cause may quote the record.
-        raise Corruption(f"{what} does not parse: restore this node from its peers or a snapshot") from None
+        raise undecodable(what, record) from None
     if getattr(decoded, "format", FORMAT) != FORMAT:
-        raise Corruption(f"{what} has format {decoded.format}, this build reads {FORMAT}: upgrade this node")
+        raise NewerRecord(f"{what} has format {decoded.format}, this build reads {FORMAT}: upgrade this node", record)
     return decoded  # type: ignore[no-any-return]
+
+
+def decode_vital(record: bytes, kind: type[T], what: str) -> T:
+    """Decode a record of the seal or of replication, without which a node cannot run safely. Raises Corruption."""
+    try:
+        return decode_record(record, kind, what)
+    except NewerRecord as error:
+        raise Corruption(error.message) from None
+    except BadRecord as error:
+        raise Corruption(f"{error.message}: restore this node from its peers or a snapshot") from None
 
 
 def decode_message(message: bytes, kind: type[T], what: str) -> T:
@@ -54,4 +64,14 @@ def decode_after_format(stored: bytes, kind: type[T], what: str) -> T:
     if stored[:1] != bytes((FORMAT,)):
         form = stored[0] if stored else "none"
         raise Corruption(f"{what} has the unknown format {form}: run the version that wrote it, or restore a snapshot")
-    return decode_record(stored[1:], kind, what)
+    return decode_vital(stored[1:], kind, what)
+
+
+def decode_request_state(stored: bytes, kind: type[T], what: str) -> T:
+    """Like `decode_after_format`, for a record that only requests need. Raises BadRecord."""
+    try:
+        return decode_after_format(stored, kind, what)
+    except Corruption:
+        if stored[:1] > bytes((FORMAT,)):
+            raise NewerRecord(f"{what} has the unknown format {stored[0]}: upgrade this node", stored) from None
+        raise undecodable(what, stored) from None

@@ -30,7 +30,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hpke import AEAD, KDF, KEM, Suite
 
 from holdfast.proto.errors import Corruption, FailedPrecondition
-from holdfast.storage.decoding import decode_record
+from holdfast.storage.decoding import decode_vital
 from holdfast.storage.redacted import Redacted
 
 KEY_BYTES = 32
@@ -227,7 +227,7 @@ def _prefix(format_byte: bytes, header: Header | LinkHeader) -> bytes:
 def _parse(blob: bytes, kind: type[H]) -> tuple[H, int]:
     """Return the header and the offset after it. Raises Corruption."""
     end = _LENGTH_END + int.from_bytes(blob[1:_LENGTH_END], "big")
-    return decode_record(blob[_LENGTH_END:end], kind, "the header of the stored keyring"), end
+    return decode_vital(blob[_LENGTH_END:end], kind, "the header of the stored keyring"), end
 
 
 def _encrypt(key: bytes, prefix: bytes, plaintext: bytes, purpose: bytes, random_bytes: RandomBytes) -> bytes:

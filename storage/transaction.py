@@ -6,6 +6,7 @@ A transaction serves one attempt at one request. After a conflict, the retry sta
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Hashable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -36,6 +37,9 @@ from holdfast.storage.view import View
 T = TypeVar("T")
 
 _COUNTED_AT_ONCE = 50
+
+_RECENT_READS_MAX = 64
+"""The number of reads among which the cause of an error is looked for."""
 
 _PARSED_BYTES = 600
 """The approximate size of the objects that hold a parsed record, and of the values derived from it."""
@@ -96,6 +100,9 @@ class Transaction:
         self._listed = False
         self._listings: list[RangePrecondition | Precondition] = []
         self._checks_listings = False
+        self._recent: deque[str] = deque(maxlen=_RECENT_READS_MAX)
+        self.on_skipped: Callable[[Any], None] | None = None
+        """In a background job, receives the inconsistency for which an item is skipped (`inconsistency.isolated`)."""
 
     @property
     def listed(self) -> bool:
@@ -144,6 +151,7 @@ class Transaction:
     async def get(self, path: str) -> bytes | None:
         """Return the plaintext at a path, including this transaction's own writes, or None."""
         key = self._key(path)
+        self._recent.append(path)
         if self._written and key in self._written:
             return self._written[key]
         known = self._read.get(key)
@@ -192,6 +200,7 @@ class Transaction:
                 if bytes_max is None or part.bytes_read <= bytes_max:
                     self._cache.keep(name, kept)
             except BaseException as error:
+                self._recent.extend(part._recent)  # noqa: SLF001 - a transaction too
                 kept = CachedValue(None, part.watches)
                 if not isinstance(error, Exception) or not self._has_written(kept):
                     self._rely_on(kept)
@@ -210,6 +219,7 @@ class Transaction:
         """
         if self._cache is None or (self._written and self._key(path) in self._written):
             return parse(await self.get(path))
+        self._recent.append(path)
         kept = self._cache.find((path, parse))
         if kept is None:
             key = self._key(path)
@@ -453,6 +463,11 @@ class Transaction:
             if (0 if record is None else record.revision) != revision:
                 return False
         return True
+
+    async def recent_records(self) -> dict[str, bytes | None]:
+        """Return the records that were read last, as they are committed now, the last one first."""
+        paths = dict.fromkeys(reversed(self._recent))
+        return {path: (await Transaction._opened(self, self._key(path)))[1] for path in paths}
 
     @property
     def relied_on(self) -> Collection[bytes] | None:

@@ -79,3 +79,8 @@ class View:
 
     def _absolute(self, path: str) -> str:
         return f"{self._prefix}/{path}"
+
+
+def transaction_of(view: View) -> Transaction:
+    """Return the transaction of a view. This is not a method, because it is not for plugins."""
+    return view._transaction  # noqa: SLF001

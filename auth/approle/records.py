@@ -23,6 +23,7 @@ from typing import Annotated, Any
 import msgspec
 
 from holdfast.core.plugin import Boolean, Duration, FeatureLevel, HandlerContext, Integer, Redacted, StorageView
+from holdfast.core.plugin.bad_records import UndecodableRecord
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written
 from holdfast.core.plugin.forms import Networks
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash, hmac_sha256
@@ -30,7 +31,7 @@ from holdfast.core.plugin.helpers.token_params import TokenParams
 from holdfast.core.plugin.local_storage import local_storage
 from holdfast.core.plugin.presentation import LOGIN_ROLE, Capture
 from holdfast.core.plugin.records import decoded, find
-from holdfast.proto.errors import Corruption, NotFound
+from holdfast.proto.errors import NotFound
 
 SALT_BYTES = 32
 
@@ -94,7 +95,7 @@ class Hashes:
 
     def __init__(self, salt: bytes | None) -> None:
         if salt is not None and len(salt) != SALT_BYTES:
-            raise Corruption("the salt of an AppRole mount is corrupt: restore this node from its peers")
+            raise UndecodableRecord("the salt of an AppRole mount has the wrong length", salt)
         self._keyed = KeyedHash(salt or b"")
 
     def role_id(self, role_id: str) -> str:
@@ -140,7 +141,7 @@ def role_name(ctx: HandlerContext) -> str:
 
 
 async def load_role(view: StorageView, name: str) -> Role | None:
-    """Load a role by name. Raises Corruption."""
+    """Load a role by name. Raises BadRecord."""
     return await view.parsed(f"role/{name}", _role)
 
 
@@ -199,7 +200,7 @@ async def require_role(ctx: HandlerContext, view: StorageView) -> Role:
 
 
 async def load_secret_id(view: StorageView, role: Role, hashed: str) -> SecretId | None:
-    """Load a secret ID by its hash. Raises Corruption."""
+    """Load a secret ID by its hash. Raises BadRecord."""
     return await find(secret_ids_of(view, role), secret_path(role.uuid, hashed), SecretId)
 
 

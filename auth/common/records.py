@@ -125,7 +125,7 @@ class Records(ABC, Generic[T]):
         return name if self._exact else name.lower()
 
     async def load(self, view: StorageView, name: str) -> T | None:
-        """Load a record. Returns None if it does not exist or the name is invalid. Raises Corruption."""
+        """Load a record. Returns None if it does not exist or the name is invalid. Raises BadRecord."""
         try:
             return await find(view, f"{self.folder}/{name}", self.kind) if name else None
         except InvalidArgument:

@@ -165,7 +165,7 @@ class Roles(Records[T]):
         )
 
     async def load(self, view: StorageView, name: str) -> T | None:
-        """Load a role from the cache. Returns None if it does not exist or the name is invalid. Raises Corruption."""
+        """Load a role from the cache. Returns None if it does not exist or the name is invalid. Raises BadRecord."""
         try:
             return await view.parsed(f"{self.folder}/{name}", self._decode) if name else None
         except (InvalidArgument, NotFound):

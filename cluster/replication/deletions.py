@@ -25,7 +25,7 @@ from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.replication.backlog import FIRST_KEY
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Put
-from holdfast.storage.decoding import decode_record
+from holdfast.storage.decoding import decode_vital
 from holdfast.storage.keys import cluster_key, frame, successor
 
 RECORDS_MAX = 200_000
@@ -184,5 +184,5 @@ def _records(state: StateMachine, prefix: bytes) -> Iterator[tuple[bytes, bytes]
 
 def _decode(stored: bytes) -> list[Deletion]:
     revision = int.from_bytes(stored[:_REVISION_BYTES], "big")
-    deletions = decode_record(stored[_REVISION_BYTES:], list[Deletion], "a record of the deletion journal")
+    deletions = decode_vital(stored[_REVISION_BYTES:], list[Deletion], "a record of the deletion journal")
     return [Deletion(deletion.key, deletion.revision or revision) for deletion in deletions]

@@ -21,7 +21,7 @@ import msgspec
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.replication.records import BOOKMARK_KEY, Bookmark, encode
 from holdfast.storage.batch import Batch, Change, Put, Replicated
-from holdfast.storage.decoding import decode_record
+from holdfast.storage.decoding import decode_vital
 from holdfast.storage.keys import cluster_key, frame, successor
 
 _PREFIX = cluster_key("undo")
@@ -105,7 +105,7 @@ def restoring_changes(state: StateMachine) -> tuple[list[Change], list[bytes]]:
     names: list[bytes] = []
     size = 0
     for name, stored in state.stored_after(_PREFIX, successor(_PREFIX)):
-        replaced = decode_record(stored[_REVISION_BYTES:], UndoRecord, "an undo record")
+        replaced = decode_vital(stored[_REVISION_BYTES:], UndoRecord, "an undo record")
         names.append(name)
         if replaced.stored is None:
             changes.append(Change(0, (), (replaced.key,)))

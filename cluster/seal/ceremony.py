@@ -20,14 +20,18 @@ from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.unseal import UnsealProgress
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Uninitialized
 from holdfast.storage.batch import Batch, Precondition, Put, RequestRecord
-from holdfast.storage.decoding import decode_after_format, encode_after_format
+from holdfast.storage.decoding import decode_request_state, encode_after_format
 from holdfast.storage.feature_level import FeatureLevel, level_of
+from holdfast.storage.inconsistency import (
+    checked,
+)
 from holdfast.storage.keyring import REQUEST_KEY_BYTES
 from holdfast.storage.transaction import Transaction
 
 NONCE_BYTES = 16
 """The length of the nonce that identifies a ceremony. The nonce is not secret."""
 
+T = TypeVar("T")
 R = TypeVar("R", bound=msgspec.Struct)
 
 
@@ -99,17 +103,26 @@ class CeremonyStore(Generic[R]):
             raise reliable_commit.not_leading(self._consensus.status())
         await self._consensus.read_barrier(timeout_s=reliable_commit.ATTEMPT_TIMEOUT_S)
         transaction = Transaction(self._consensus, self._seal.barrier)
-        stored = await transaction.get(self._path)
+        record = await self.read(transaction, self._path, self._kind, "a ceremony's record")
         seal_record = await self._consensus.get(SEAL_KEY)
         if seal_record is None:
             raise Uninitialized("the cluster is not initialized: run `holdfast operator init`")
         return CeremonyView(
             transaction=transaction,
-            record=None if stored is None else decode_after_format(stored, self._kind, "a ceremony's record"),
+            record=record,
             config=decode_config(seal_record.value),
             seal_revision=seal_record.revision,
             feature_level=level_of(seal_record.value),
         )
+
+    async def read(self, transaction: Transaction, path: str, kind: type[T], what: str) -> T | None:
+        """Return a decoded record, or None. `what` names it in errors. Raises Inconsistent."""
+
+        async def load() -> T | None:
+            stored = await transaction.get(path)
+            return None if stored is None else decode_request_state(stored, kind, what)
+
+        return await checked(transaction, load(), self._runtime.on_inconsistent)
 
     def put(self, view: CeremonyView[R], record: R) -> None:
         """Write the record of a rekey or root token generation in the view's transaction."""

@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from holdfast.cluster.seal.shares import SECRET_BYTES, SET_ID_BYTES, rejected
 from holdfast.proto.errors import Corruption
 from holdfast.storage import feature_level
-from holdfast.storage.decoding import decode_record
+from holdfast.storage.decoding import decode_vital
 from holdfast.storage.feature_level import FeatureLevel, level_of
 from holdfast.storage.keyring import KEY_BYTES
 from holdfast.storage.keys import cluster_key
@@ -155,7 +155,7 @@ def encode_config(config: SealConfig, level: FeatureLevel = FeatureLevel.V0_2) -
 def decode_config(value: bytes) -> SealConfig:
     """Decode the stored seal configuration. Raise Corruption if this version cannot read it."""
     level_of(value)
-    config = decode_record(value[1:], SealConfig, "the seal's record")
+    config = decode_vital(value[1:], SealConfig, "the seal's record")
     if not config.well_formed():
         raise Corruption(f"the seal's record is damaged: {_REMEDY}")
     return config

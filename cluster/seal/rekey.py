@@ -41,7 +41,7 @@ from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.share_set import make_share_set
 from holdfast.cluster.seal.shares import Shares
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, OutcomeUnknown, Unavailable
-from holdfast.storage.decoding import decode_after_format, encode_after_format
+from holdfast.storage.decoding import encode_after_format
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.keyring import KEY_BYTES
 
@@ -276,8 +276,7 @@ class Rekey:
     async def backup(self) -> ShareBackup | None:
         """Return the backup of the current shares, if there is one."""
         view = await self._store.open()
-        stored = await view.transaction.get(BACKUP_PATH)
-        backup = None if stored is None else decode_after_format(stored, ShareBackup, "the backup of the key shares")
+        backup = await self._store.read(view.transaction, BACKUP_PATH, ShareBackup, "the backup of the key shares")
         return backup if backup is not None and backup.set_id == view.config.set_id.hex() else None
 
     async def delete_backup(self) -> None:

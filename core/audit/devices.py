@@ -192,7 +192,7 @@ class DeclaredDevice(NamedTuple):
 
 
 def enabled_devices(record: bytes | None, declared: Mapping[str, DeclaredDevice]) -> dict[str, Device]:
-    """Return a node's devices by path, given the table's record. Raises Corruption."""
+    """Return a node's devices by path, given the table's record. Raises BadRecord."""
     return decode(record) | {path: entry.device for path, entry in declared.items()}
 
 
@@ -248,7 +248,7 @@ class AuditDevices:
         self._closing: set[asyncio.Task[None]] = set()
 
     async def current(self, txn: Transaction) -> AuditBroker:
-        """Return the broker for the devices enabled in `txn`. Raises Corruption if the table or the audit key is
+        """Return the broker for the devices enabled in `txn`. Raises BadRecord if the table or the audit key is
         damaged.
         """
         record = await txn.parsed(TABLE_PATH, _identity)
@@ -447,5 +447,5 @@ def _optional_chain_key(audit_key: bytes | None) -> bytes | None:
 
 
 def chain_key(audit_key: bytes | None) -> bytes:
-    """Derive the hash chain key from the cluster's audit key. Raises Corruption if the audit key is missing."""
+    """Derive the hash chain key from the cluster's audit key. Raises BadRecord if the audit key is missing."""
     return hmac.digest(split_key(audit_key)[0], _CHAIN_PURPOSE, "sha256")

@@ -10,7 +10,7 @@ from holdfast.common import json_codec
 from holdfast.core.audit.device_options import both_ways
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash
-from holdfast.proto.errors import Corruption
+from holdfast.storage.bad_records import BadRecord
 
 AUDIT_PREFIX = "local/audit"
 
@@ -63,7 +63,7 @@ class Hasher:
 
     @classmethod
     def load(cls, key: bytes | None, *, vault_mode: bool = False, keeps_accessors: bool = False) -> Hasher:
-        """Return the hasher for the stored key. Raises Corruption if the key is missing or damaged."""
+        """Return the hasher for the stored key. Raises BadRecord if the key is missing or damaged."""
         own_key, imported_salt = split_key(key)
         return cls(imported_salt or own_key, vault_mode=vault_mode, keeps_accessors=keeps_accessors)
 
@@ -108,9 +108,9 @@ def hasher_loader(*, vault_mode: bool, keeps_accessors: bool) -> Callable[[bytes
 
 
 def split_key(record: bytes | None) -> tuple[bytes, bytes]:
-    """Return the audit key and the imported salt, which is usually empty. Raises Corruption."""
+    """Return the audit key and the imported salt, which is usually empty. Raises BadRecord."""
     if record is None or not KEY_BYTES <= len(record) <= KEY_BYTES + SALT_BYTES_MAX:
-        raise Corruption("the audit key is missing or damaged: restore this cluster from a snapshot")
+        raise BadRecord("the audit key is missing or damaged", record)
     return record[:KEY_BYTES], record[KEY_BYTES:]
 
 

@@ -134,6 +134,6 @@ def encode(devices: Mapping[str, Device]) -> bytes:
 
 
 def decode(record: bytes | None) -> dict[str, Device]:
-    """Decode the table; a missing record means no devices. Raises Corruption."""
+    """Decode the table; a missing record means no devices. Raises BadRecord."""
     table = decode_record(record, _Table, "the audit device table")
     return {} if table is None else table.devices

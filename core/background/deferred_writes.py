@@ -6,7 +6,7 @@ issued certificates. A request that only adds records there does not need the pr
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 
 import msgspec
 import structlog
@@ -22,6 +22,11 @@ from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.decoding import FORMAT, decode_record
+from holdfast.storage.inconsistency import (
+    Report,
+    checked_job,
+    isolated,
+)
 from holdfast.storage.transaction import Transaction
 
 PREFIX = "local/deferred"
@@ -74,6 +79,11 @@ async def apply(txn: Transaction, mount: str, name: str) -> None:
             txn.put(target, value)
 
 
+async def _alone(txn: Transaction, work: Awaitable[object]) -> None:
+    async with isolated(txn):
+        await work
+
+
 class DeferredWrites:
     """Sends the primary the records and entities that this secondary created while the primary was unreachable.
 
@@ -81,6 +91,7 @@ class DeferredWrites:
     barrier: returns the open barrier; raises Sealed.
     can_write: whether replicated records can be committed now.
     index: the in-memory namespace and mount tables that the node's background jobs share.
+    report: receives a record that cannot be read.
     """
 
     def __init__(
@@ -90,7 +101,9 @@ class DeferredWrites:
         barrier: Callable[[], Barrier],
         can_write: Callable[[], bool],
         index: MountIndex | None = None,
+        report: Report = lambda _: None,
     ) -> None:
+        self._report = report
         self._consensus = consensus
         self._barrier = barrier
         self._can_write = can_write
@@ -108,7 +121,7 @@ class DeferredWrites:
             txn = self._transaction()
             for name in await txn.list(f"{PREFIX}/{mount}", limit=PAGE):
                 if txn.written_bytes < MAX_BATCH_BYTES // 2:
-                    await apply(txn, mount.removesuffix("/"), name)
+                    await checked_job(txn, _alone(txn, apply(txn, mount.removesuffix("/"), name)), self._report)
             sent |= await self._commit(txn)
         if (tables := await self._index.tables()) is not self._tables:
             self._tables = tables
@@ -117,7 +130,7 @@ class DeferredWrites:
             txn = self._transaction()
             if await self._work.is_idle(txn, scope, [f"{provisional.provisional_prefix(scope)}/entity"]):
                 continue
-            await provisional.publish(txn, scope, limit=PAGE)
+            await checked_job(txn, _alone(txn, provisional.publish(txn, scope, limit=PAGE)), self._report)
             if txn.writes and await txn.get(scope.shared(MOUNTS_NAME)) is not None:  # the namespace is replicated here
                 sent |= await self._commit(txn)
         return BUSY_S if sent else IDLE_S

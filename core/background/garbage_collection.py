@@ -15,11 +15,15 @@ from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.background.throttle import throttle
 from holdfast.core.leases.expiration import any_left
 from holdfast.core.leases.revocation_jobs import end_mount
+from holdfast.core.leases.store import LEASES_PREFIX, load_indexed
 from holdfast.core.mounts.scope import LOCAL_NAMESPACES, RETAINED, Scope, retained_prefix
 from holdfast.core.mounts.table import LOCAL_MOUNTS, MOUNTS_NAME, MountTable
 from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, stored_namespaces
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.walking import walk
+from holdfast.storage.inconsistency import (
+    isolated,
+)
 from holdfast.storage.paths import local_path
 from holdfast.storage.transaction import Transaction
 
@@ -75,8 +79,9 @@ class GarbageCollector:
     async def step(self, txn: Transaction) -> bool:
         """Delete one page of the data of disabled mounts and deleted namespaces. Return whether more may be ready."""
         tables = await self._index.tables()
-        if tables.namespaces.dropping and await self._collect_namespaces(txn):
-            return True
+        async with isolated(txn):
+            if tables.namespaces.dropping and await self._collect_namespaces(txn):
+                return True
         scopes = [scope for scope in tables.dropping if self._after is None or scope.path > self._after][:SCOPES_PIECE]
         for scope in scopes:
             if await self._collect_mounts(txn, scope):
@@ -105,6 +110,8 @@ class GarbageCollector:
                 await remove_below(txn, below, PIECE)
                 return True
         async for scope in paced(tables.scopes):
+            if scope in tables.unreadable:
+                continue
             below, table = scope.local(LOCAL_MOUNTS), tables.mounts.get(scope)
             known = set() if table is None else {mount.uuid for mount in table.mounts.values()}
             for uuid in await _names(txn, below):
@@ -137,7 +144,7 @@ class GarbageCollector:
         leased = [uuid for uuid in sorted(removed) if await self._has_leases(txn, [uuid])]
         self.dropped += len(removed - self._removed_at_primary)
         self._removed_at_primary = removed
-        if report is not None and await txn.unchanged():
+        if report is not None and not tables.unreadable and await txn.unchanged():
             report(leased)
 
     def _secondaries_need(self, txn: Transaction, table: str, prefix: str, uuids: Sequence[str]) -> bool:
@@ -196,6 +203,9 @@ class GarbageCollector:
         for uuid in uuids:
             has_leases = await any_left(txn, f"mount/{uuid}")
             left = left or has_leases
+            for ref in await txn.list(f"{LEASES_PREFIX}/mount/{uuid}", limit=1) if has_leases else ():
+                async with isolated(txn):  # reports an index entry that would keep the mount's data forever
+                    await txn.unchecked(load_indexed(txn.view(LEASES_PREFIX), f"mount/{uuid}/{ref}"))
             if not has_leases and not await any_left(txn, f"auth/{uuid}"):
                 self._revoking.discard(uuid)
             elif uuid not in self._revoking and await end_mount(txn, uuid):

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Callable
+from datetime import datetime
 from typing import NamedTuple
 
 from holdfast.cluster.raft.consensus import Conflicted, Consensus
@@ -22,9 +23,14 @@ from holdfast.core.identity.mfa.logins import PENDING_PREFIX
 from holdfast.core.identity.oidc.upkeep import tidy
 from holdfast.core.imports.state import Phase, import_state
 from holdfast.core.logins import lockout
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
 from holdfast.core.tokens.tidy import page, sweep
 from holdfast.storage.barrier import Barrier
+from holdfast.storage.inconsistency import (
+    checked_job,
+    isolated,
+)
 from holdfast.storage.transaction import Transaction
 
 IDLE_S = 2.0
@@ -69,7 +75,7 @@ class Housekeeper:
         self._barrier = barrier
         self._secondary = secondary
         self._runtime = runtime
-        self._index = index or MountIndex(consensus, barrier)
+        self._index = index or MountIndex(consensus, barrier, runtime.on_inconsistent)
         self._collector = GarbageCollector(self._index, removed_mounts)
         self._term = -1
         self._cursor = _BEGINNING
@@ -89,7 +95,8 @@ class Housekeeper:
         if term != self._term:  # the previous leader may have deleted a mount without sweeping
             self._term, self._cursor, self._sweep_due_s = term, _BEGINNING, self._runtime.monotonic()
         txn = self._transaction()
-        more = await (self._collector.step_own(txn) if self._secondary() else self._collector.step(txn))
+        collecting = self._collector.step_own(txn) if self._secondary() else self._collector.step(txn)
+        more = await checked_job(txn, collecting, self._runtime.on_inconsistent)
         if not await self._commit(txn) or more:
             return True
         if (await import_state(self._transaction())).phase is Phase.IMPORTING:
@@ -103,27 +110,46 @@ class Housekeeper:
 
     async def _sweep(self) -> bool:
         """Delete a page of one namespace's expired tokens, user lockouts, pending MFA logins and OIDC data."""
-        scan, txn = self._transaction(), self._transaction()
+        txn = self._transaction()
         scopes, done = (await self._index.tables()).scopes, self._cursor.scope
         position = 0 if done is None else bisect_right(scopes, done, key=lambda scope: scope.path)
         if position == len(scopes):
             self._cursor, self._sweep_due_s = _BEGINNING, self._runtime.monotonic() + SWEEP_S
             return False
         scope, now = scopes[position], self._runtime.now()
-        record = await txn.get(scope.shared(MOUNTS_NAME))
-        mounted = frozenset() if record is None else MountTable.decode(record).auth_uuids
-        prefix = tokens.tokens_prefix(scope)
-        hashes, after = await page(scan.view(prefix), self._cursor.after)
-        # Scan in a discarded transaction, so that valid tokens in use do not cause conflicts.
-        expired = await sweep(scan.view(prefix), hashes, now, mounted=mounted)
-        await sweep(txn.view(prefix), expired, now, mounted=mounted)
-        locks = await lockout.sweep(txn.view(lockout.lockout_prefix(scope)), now, limit=PIECE)
-        codes = await tidy(txn, scope, now, self._runtime.random_bytes, limit=PIECE, shared=not self._secondary())
-        logins = await mfa_logins.sweep(txn.view(PENDING_PREFIX), now, limit=PIECE) if scope.is_root else 0
+        report = self._runtime.on_inconsistent
+        after = await checked_job(txn, self._sweep_tokens(txn, scope, now), report)
+        swept = await checked_job(txn, self._sweep_logins(txn, scope, now), report)
         if await self._commit(txn):
-            finished = not after and max(locks, logins, codes) < PIECE
+            finished = not after and swept < PIECE
             self._cursor = _Cursor(scope.path if finished else self._cursor.scope, after)
         return True
+
+    async def _sweep_tokens(self, txn: Transaction, scope: Scope, now: datetime) -> str:
+        """Delete the expired tokens in the next page, and return the next cursor."""
+        after = ""
+        async with isolated(txn):
+            record = await txn.get(scope.shared(MOUNTS_NAME))
+            mounted = frozenset() if record is None else MountTable.decode(record).auth_uuids
+            prefix = tokens.tokens_prefix(scope)
+            # Scan in a discarded transaction, so that valid tokens in use do not cause conflicts.
+            scan = self._transaction()
+            hashes, after = await page(scan.view(prefix), self._cursor.after)
+            scanning = sweep(scan.view(prefix), hashes, now, mounted=mounted)
+            expired = await checked_job(scan, scanning, self._runtime.on_inconsistent)
+            await sweep(txn.view(prefix), expired, now, mounted=mounted)
+        return after
+
+    async def _sweep_logins(self, txn: Transaction, scope: Scope, now: datetime) -> int:
+        """Delete expired user lockouts, OIDC data and pending MFA logins. Return the largest number of one kind."""
+        locks = codes = logins = 0
+        async with isolated(txn):
+            locks = await lockout.sweep(txn.view(lockout.lockout_prefix(scope)), now, limit=PIECE)
+        async with isolated(txn):
+            codes = await tidy(txn, scope, now, self._runtime.random_bytes, limit=PIECE, shared=not self._secondary())
+        async with isolated(txn):
+            logins = await mfa_logins.sweep(txn.view(PENDING_PREFIX), now, limit=PIECE) if scope.is_root else 0
+        return max(locks, codes, logins)
 
     def _transaction(self) -> Transaction:
         return Transaction(self._consensus, self._barrier())

@@ -14,6 +14,11 @@ from holdfast.core.plugin.names import paced
 from holdfast.core.tokens import tokens_prefix
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.feature_level import SEAL_KEY
+from holdfast.storage.inconsistency import (
+    Report,
+    checked_job,
+    isolated,
+)
 from holdfast.storage.transaction import Transaction
 
 
@@ -24,12 +29,14 @@ class Tables:
     scopes: all namespaces in path order, the root first.
     mounts: the mount table of each namespace that this cluster has data for.
     dropping: the namespaces whose mount tables list prefixes for garbage collection, in path order.
+    unreadable: the namespaces whose mount tables cannot be decoded. Their mounts are unknown, not gone.
     """
 
     namespaces: Namespaces = field(repr=False)
     scopes: Sequence[Scope] = field(repr=False)
     mounts: Mapping[Scope, MountTable] = field(repr=False)
     dropping: Sequence[Scope] = field(repr=False)
+    unreadable: frozenset[Scope] = field(default=frozenset(), repr=False)
 
 
 class MountIndex:
@@ -37,9 +44,11 @@ class MountIndex:
 
     It only tells a background job where to look for work: a job that writes rereads the table in its transaction.
     barrier: returns the open barrier; raises Sealed.
+    report: receives a table that cannot be read.
     """
 
-    def __init__(self, consensus: Consensus, barrier: Callable[[], Barrier]) -> None:
+    def __init__(self, consensus: Consensus, barrier: Callable[[], Barrier], report: Report = lambda _: None) -> None:
+        self._report = report
         self._consensus = consensus
         self._barrier = barrier
         self._lock = asyncio.Lock()
@@ -63,7 +72,7 @@ class MountIndex:
             callback()
 
     async def tables(self) -> Tables:
-        """Return the tables, with every change that was applied before the call. Raises Sealed and Corruption."""
+        """Return the tables, with every change that was applied before the call. Raises Sealed, Inconsistent."""
         async with self._lock:
             try:
                 while True:
@@ -73,8 +82,9 @@ class MountIndex:
                         self._epoch = epoch
                     if self._tables is not None and not self._changed:
                         return self._tables
-                    tables = await self._load(self._tables)
-                    if self._epoch is not None:  # otherwise `forget` was called meanwhile
+                    txn = Transaction(self._consensus, self._barrier())
+                    tables = await checked_job(txn, self._load(txn, self._tables), self._report)
+                    if self._epoch is not None:  # otherwise `clear` was called meanwhile
                         self._tables = tables
                         return tables
             except BaseException:
@@ -93,9 +103,8 @@ class MountIndex:
         records = [await self._consensus.get(key) for key in keys]
         return barrier, self._consensus.leader_term(), [record and record.revision for record in records]
 
-    async def _load(self, cached: Tables | None) -> Tables:
+    async def _load(self, txn: Transaction, cached: Tables | None) -> Tables:
         """Read the new or changed namespace and mount tables, watching each storage key before reading it."""
-        txn = Transaction(self._consensus, self._barrier())
         changed, self._changed = self._changed, set()
         namespaces_key = txn.physical(TABLE_PATH)
         self._watched.add(namespaces_key)
@@ -106,18 +115,25 @@ class MountIndex:
             namespaces, scopes = cached.namespaces, cached.scopes
         keys: dict[Scope, bytes] = {}
         mounts: dict[Scope, MountTable] = {}
+        unreadable: set[Scope] = set()
         async for scope in paced(scopes):
             key = self._keys.get(scope)
             if cached is None or key is None or key in changed:
                 key = txn.physical(scope.shared(MOUNTS_NAME))
                 self._watched.add(key)
                 if (record := await txn.get(scope.shared(MOUNTS_NAME))) is not None:
-                    mounts[scope] = MountTable.decode(record)
+                    async with isolated(txn) as item:
+                        mounts[scope] = MountTable.decode(record)
+                    if item.is_skipped:
+                        unreadable.add(scope)
+            elif scope in cached.unreadable:
+                unreadable.add(scope)
             elif (table := cached.mounts.get(scope)) is not None:
                 mounts[scope] = table
             keys[scope] = key
         self._keys, self._watched = keys, {namespaces_key, *keys.values()}
-        return Tables(namespaces, scopes, mounts, [scope for scope, table in mounts.items() if table.dropping])
+        dropping = [scope for scope, table in mounts.items() if table.dropping]
+        return Tables(namespaces, scopes, mounts, dropping, frozenset(unreadable))
 
     def _applied(self, _revision: int, changed: Sequence[bytes]) -> None:
         self._changed |= self._watched.intersection(changed)

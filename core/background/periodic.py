@@ -35,6 +35,9 @@ from holdfast.core.policy.passwords import generate_password
 from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import Fatal
 from holdfast.storage.barrier import Barrier
+from holdfast.storage.inconsistency import (
+    checked_job,
+)
 from holdfast.storage.transaction import Transaction
 
 IDLE_S = 2.0
@@ -107,7 +110,7 @@ class PeriodicWork:
         self._tasks: dict[str, _Task] = {}
         self._tasks_of: tuple[Tables, bool] | None = None
         self._work = WorkSet[str](consensus)
-        self._index = index or MountIndex(consensus, barrier)
+        self._index = index or MountIndex(consensus, barrier, runtime.on_inconsistent)
         self._index.on_clear(self._clear)
 
     async def turn(self) -> float:
@@ -218,7 +221,8 @@ class PeriodicWork:
             vault_mode=await is_vault_mode(txn),
         )
         async with asyncio.timeout(PERIODIC_CALL_S):
-            more = bool(await step(context, txn.view(mount.records(scope))))
+            work = step(context, txn.view(mount.records(scope)))
+            more = bool(await checked_job(txn, work, self._runtime.on_inconsistent))
         if not txn.writes:
             return more
         if (await _table(txn, scope)).mounts.get(mount_path) != mount:  # also makes the table a precondition

@@ -131,7 +131,7 @@ class UsageSurvey:
         except Unavailable:
             raise
         except Exception as error:  # noqa: BLE001  (a plug-in may raise anything, and its message may contain secrets)
-            # This includes Corruption: otherwise one unreadable record that nothing uses would stop each new leader.
+            # This includes BadRecord, which is not reported: a long survey has probably read across other writes.
             usage.incomplete_mounts += 1
             if usage.incomplete_mounts == 1:
                 log.warning("usage_report_failed", engine=engine_type, error=type(error).__name__)

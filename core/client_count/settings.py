@@ -40,7 +40,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def load_settings(txn: Transaction) -> Settings:
-    """Return the settings. Raises Corruption."""
+    """Return the settings. Raises BadRecord."""
     return decode_record(await txn.get(SETTINGS_PATH), Settings, "the client count's settings") or Settings()
 
 

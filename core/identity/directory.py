@@ -32,7 +32,8 @@ from holdfast.core.identity.records import Alias, Entity, Group, decode, encode
 from holdfast.core.plugin import FeatureLevel, HandlerContext, StorageView
 from holdfast.core.plugin.diagnostics import stored_records
 from holdfast.core.plugin.names import Page, all_names, paced, scan, scan_sorted, select_names
-from holdfast.proto.errors import AlreadyExists, Corruption
+from holdfast.proto.errors import AlreadyExists
+from holdfast.storage.bad_records import BadRecord, MissingRecord, undecodable
 
 N = TypeVar("N", Entity, Group)
 
@@ -81,7 +82,7 @@ class Directory:
     async def entity_of_alias(self, accessor: str, name: str) -> Entity | None:
         """Return the entity that has this alias on a mount, or None. Both records are cached, since logins repeat."""
         id_ = await self._view.parsed(_alias_path("alias-of", accessor, name), _id)
-        entity = None if id_ is None else _require(await self._view.parsed(f"entity/{id_}", _entity))
+        entity = None if id_ is None else _require(await self._view.parsed(f"entity/{id_}", _entity), id_)
         return entity and _verified(entity, any(_alias_key(alias) == (accessor, name) for alias in entity.aliases))
 
     async def spellings_of_alias(self, accessor: str, name: str) -> list[str]:
@@ -203,7 +204,7 @@ class Directory:
     async def group_of_alias_id(self, id_: str) -> Group | None:
         """Return the group that has the alias with this ID, or None."""
         record = await self._get("group-alias", id_)
-        group = None if record is None else _require(await self.group(_decode_id(record)))
+        group = None if record is None else await self._group_at(record)
         return group and _verified(group, group.alias is not None and group.alias.id == id_)
 
     async def put_group(self, group: Group, before: Group | None = None) -> None:
@@ -299,11 +300,16 @@ class Directory:
         return None if record is None else await self._entity_at(record)
 
     async def _entity_at(self, record: bytes) -> Entity:
-        return _require(await self.entity(_decode_id(record)))
+        id_ = _decode_id(record)
+        return _require(await self.entity(id_), id_)
+
+    async def _group_at(self, record: bytes) -> Group:
+        id_ = _decode_id(record)
+        return _require(await self.group(id_), id_)
 
     async def _group_by(self, path: str) -> Group | None:
         record = await self._view.get(path)
-        return None if record is None else _require(await self.group(_decode_id(record)))
+        return None if record is None else await self._group_at(record)
 
     def _unindex_alias(self, alias: Alias) -> None:
         self._view.delete(_alias_path("alias-of", *_alias_key(alias)))
@@ -323,18 +329,18 @@ class Directory:
         self._view.put(path, id_.encode())
 
 
-def _require(record: N | None) -> N:
+def _require(record: N | None, id_: str) -> N:
+    """Return the record that an index entry refers to. id_: the entry's content."""
     if record is None:
-        raise Corruption("an identity store index points to a missing record: restore this node from its peers")
+        raise MissingRecord("an identity store index points to a missing record", id_.encode())
     return record
 
 
 def _verified(record: N, matches: bool) -> N:  # noqa: FBT001
-    """Return an indexed record, or raise Corruption if it does not match the index.
-
-    A torn read can cause a mismatch; the request is then re-evaluated.
-    """
-    return _require(record if matches else None)
+    """Return an indexed record, or raise BadRecord if it does not match the index."""
+    if not matches:
+        raise BadRecord("an identity store index points to a record without that alias", record.id.encode())
+    return record
 
 
 def _exists(record: bytes | None) -> bool:
@@ -342,9 +348,9 @@ def _exists(record: bytes | None) -> bool:
 
 
 def _decode_id(record: bytes) -> str:
-    """Decode an index entry. Raises Corruption."""
-    if not record.isascii():
-        raise Corruption("an identity store index is damaged: restore this node from its peers")
+    """Decode an index entry. Raises BadRecord."""
+    if not (record.isascii() and is_id(record.decode())):
+        raise undecodable("an identity store index", record)
     return record.decode()
 
 

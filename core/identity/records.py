@@ -132,5 +132,5 @@ def encode(record: Entity | Group) -> bytes:
 
 
 def decode(record: bytes, kind: type[R]) -> R:
-    """Decode a stored record. Raises Corruption."""
+    """Decode a stored record. Raises BadRecord."""
     return decode_record(record, kind, "an identity store record")

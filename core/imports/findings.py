@@ -40,7 +40,7 @@ class _Page(msgspec.Struct, frozen=True):
 
 
 async def stored_findings(tree: StorageView) -> list[Finding]:
-    """Return all findings of the cluster's import. Raises Corruption."""
+    """Return all findings of the cluster's import. Raises BadRecord."""
     pages = [await _load(tree, 0)]
     while pages[-1].more:
         pages.append(await _load(tree, len(pages)))

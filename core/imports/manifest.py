@@ -47,7 +47,7 @@ class Manifest(msgspec.Struct, frozen=True):
 
 
 async def stored_manifest(tree: StorageView) -> Manifest:
-    """Return the whole manifest, which is empty if the cluster has none. Raises Corruption."""
+    """Return the whole manifest, which is empty if the cluster has none. Raises BadRecord."""
     pages = [await _load(tree, 0)]
     while pages[-1].more:
         pages.append(await _load(tree, len(pages)))

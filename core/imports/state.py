@@ -80,12 +80,12 @@ _NEVER_IMPORTED = ImportState()
 
 
 def import_state(txn: Transaction) -> Awaitable[ImportState]:
-    """Read the import state in a transaction. Raises Corruption."""
+    """Read the import state in a transaction. Raises BadRecord."""
     return txn.parsed(STATE_PATH, decode_state)
 
 
 def decode_state(record: bytes | None) -> ImportState:
-    """Decode the stored import state. Raises Corruption."""
+    """Decode the stored import state. Raises BadRecord."""
     return decode_record(record, ImportState, "the import state") or _NEVER_IMPORTED
 
 

@@ -20,6 +20,9 @@ from holdfast.core.tokens.cubbyhole import cubbyhole_of
 from holdfast.core.tokens.store import AuthenticatedToken, tokens_prefix
 from holdfast.core.wrapping import wrapping_prefix
 from holdfast.storage.batch import MAX_BATCH_BYTES
+from holdfast.storage.inconsistency import (
+    isolated,
+)
 from holdfast.storage.transaction import Transaction
 
 CHILDREN, RECORDS, TOKENS = 40, 100, 20
@@ -84,9 +87,10 @@ class EndedTokens:
         for index, token_hash in enumerate(names, 1):
             await throttle(index)
             self._remember(self._token, scope.uuid, token_hash)
-            if not await self._clear(txn, scope, token_hash, now) or txn.written_bytes >= ROOM_BYTES:
-                break
-        return bool(names)
+            async with isolated(txn):
+                if not await self._clear(txn, scope, token_hash, now) or txn.written_bytes >= ROOM_BYTES:
+                    return True
+        return txn.writes
 
     def _remember(self, cursors: dict[str, str], key: str, cursor: str) -> None:
         if len(cursors) >= CURSORS_MAX:
@@ -94,25 +98,30 @@ class EndedTokens:
         cursors[key] = cursor
 
     async def _clear(self, txn: Transaction, scope: Scope, token_hash: str, now: datetime) -> bool:
-        """Clean up after one token. Return whether it is finished, so that the step can continue with another."""
+        """Clean up after one token. Return whether the step can continue with another."""
         view = txn.view(tokens_prefix(scope))
         children = await view.list(f"child/{token_hash}", limit=CHILDREN)
+        skipped = 0
         for index, child in enumerate(children, 1):
             await throttle(index)
-            entry = await store.entry_at(view, child)
-            if entry is not None:
-                await store.revoke(view, AuthenticatedToken(child, entry, scope))
-            elif namespace_id := await view.get(f"child/{token_hash}/{child}"):
-                await _revoke_in_namespace(txn, namespace_id.decode(), child)
-            view.delete(f"child/{token_hash}/{child}")
+            async with isolated(txn) as item:
+                entry = await store.entry_at(view, child)
+                if entry is not None:
+                    await store.revoke(view, AuthenticatedToken(child, entry, scope))
+                elif namespace_id := await view.get(f"child/{token_hash}/{child}"):
+                    await _revoke_in_namespace(txn, namespace_id.decode(), child)
+                view.delete(f"child/{token_hash}/{child}")
+            skipped += item.is_skipped
         records = await remove_below(txn, cubbyhole_of(scope, token_hash), RECORDS)
         after = await expiration.mark_page(txn, f"token/{token_hash}", now, after=self._after.get(token_hash, ""))
         if after:
             self._next = functools.partial(self._remember, self._after, token_hash, after)
         else:
             self._next = functools.partial(self._after.pop, token_hash, "")
-        if children or records or after:
+        if len(children) > skipped or records or after:
             return False
+        if skipped:
+            return True  # the token stays in the queue until those children are repaired
         wrapped = f"{wrapping_prefix(scope)}/{token_hash}"
         if await txn.get(wrapped) is not None:  # a wrapping token that was never unwrapped
             txn.delete(wrapped)

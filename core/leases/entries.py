@@ -100,5 +100,5 @@ def encode(entry: LeaseEntry) -> bytes:
 
 
 def decode(record: bytes) -> LeaseEntry:
-    """Decode a stored record. Raises Corruption."""
+    """Decode a stored record. Raises BadRecord."""
     return decode_record(record, LeaseEntry, "a lease's record")

@@ -16,6 +16,9 @@ from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders, schedule_check
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.storage.batch import MAX_BATCH_BYTES
+from holdfast.storage.inconsistency import (
+    isolated,
+)
 from holdfast.storage.transaction import Transaction
 
 PAGE = 50
@@ -24,6 +27,8 @@ PAGE = 50
 This many fit in one write batch even if each has the maximum amount of private data. A smaller page would not reduce
 the delay for concurrent reads, because they wait for a write whatever its size.
 """
+
+_POSTPONED = "postponed"
 
 _ROOM_BYTES = MAX_BATCH_BYTES // 2
 
@@ -38,18 +43,19 @@ async def check_due(txn: Transaction, ids: Sequence[str], now: datetime) -> None
         if count > PAGE and txn.written_bytes >= _ROOM_BYTES:
             return
         await throttle(count)
-        entry = await store.load(view, lease_id)
-        if entry is None or entry.state is not LeaseState.HELD:
-            continue
-        if entry.expires <= now:  # skip reading the token, which may be in heavy use
-            store.mark_for_revocation(view, entry, now)
-            continue
-        ended, expires_at = await holders.token_expiration(entry)
-        after = schedule_check(entry, expires_at)
-        if ended:
-            store.mark_for_revocation(view, entry, now)
-        elif after.due != entry.due:
-            store.change(view, entry, after)
+        async with isolated(txn):
+            entry = await store.load(view, lease_id)
+            if entry is None or entry.state is not LeaseState.HELD:
+                continue
+            if entry.expires <= now:  # skip reading the token, which may be in heavy use
+                store.mark_for_revocation(view, entry, now)
+                continue
+            ended, expires_at = await holders.token_expiration(entry)
+            after = schedule_check(entry, expires_at)
+            if ended:
+                store.mark_for_revocation(view, entry, now)
+            elif after.due != entry.due:
+                store.change(view, entry, after)
 
 
 async def mark(
@@ -70,7 +76,11 @@ async def mark(
     view = txn.view(LEASES_PREFIX)
     for count, lease_id in enumerate(ids, 1):
         await throttle(count)
-        entry = await store.load(view, lease_id)
+        entry = None
+        async with isolated(txn) as item:
+            entry = await store.load(view, lease_id)
+        if item.is_skipped:
+            _postpone(txn, f"entry/{lease_id}")
         if entry is None or (before is not None and entry.generation >= before):
             continue
         stuck = again and entry.state is LeaseState.IRREVOCABLE
@@ -78,12 +88,40 @@ async def mark(
             store.mark_for_revocation(view, entry, now, force=force)
 
 
+async def mark_postponed(txn: Transaction, now: datetime) -> None:
+    """Mark the leases that could not be read when they were to be revoked, once they are repaired."""
+    view = txn.view(LEASES_PREFIX)
+    for ref in await view.list(_POSTPONED, limit=PAGE):
+        async with isolated(txn):
+            path = await store.read_index(view, f"{_POSTPONED}/{ref}") or ""
+            is_lease = path.startswith("entry/")
+            lease_id = path.removeprefix("entry/") if is_lease else path and await store.read_index(view, path)
+            if lease_id and await store.load(view, lease_id) is not None:
+                await mark(txn, [lease_id], now)
+            view.delete(f"{_POSTPONED}/{ref}")
+
+
+async def ids_to_mark(txn: Transaction, paths: Sequence[str]) -> list[str]:
+    """Return the lease IDs in index entries. The lease of an entry that cannot be read is marked after its repair."""
+    ids = []
+    for path in paths:
+        async with isolated(txn) as item:
+            if (lease_id := await store.read_index(txn.view(LEASES_PREFIX), path)) is not None:
+                ids.append(lease_id)
+        if item.is_skipped:
+            _postpone(txn, path)
+    return ids
+
+
+def _postpone(txn: Transaction, path: str) -> None:
+    txn.put(f"{LEASES_PREFIX}/{_POSTPONED}/{path.rpartition('/')[2]}", path.encode())
+
+
 async def mark_page(txn: Transaction, index: str, now: datetime, *, after: str) -> str:
     """Mark one page of the leases in an index ("mount/<uuid>" or "token/<hash>"). Return the next cursor, or ""."""
     view = txn.view(LEASES_PREFIX)
     refs = await view.list(index, after=after, limit=PAGE)
-    names = [await view.get(f"{index}/{ref}") for ref in refs]
-    await mark(txn, [name.decode() for name in names if name is not None], now)
+    await mark(txn, await ids_to_mark(txn, [f"{index}/{ref}" for ref in refs]), now)
     return refs[-1] if len(refs) >= PAGE else ""
 
 

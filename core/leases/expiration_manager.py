@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime, timedelta
 from typing import Protocol
 
@@ -31,8 +31,12 @@ from holdfast.core.leases.revocation_queue import RevocationQueue
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import SLOT_S
 from holdfast.core.plugin import Engine
-from holdfast.proto.errors import Fatal, HoldfastError
+from holdfast.proto.errors import Fatal, HoldfastError, Inconsistent
 from holdfast.storage.barrier import Barrier
+from holdfast.storage.inconsistency import (
+    TornRead,
+    checked_job,
+)
 from holdfast.storage.transaction import Transaction
 
 TICK_S = 1.0
@@ -169,16 +173,27 @@ class ExpirationManager:
         state = await import_state(self._transaction())
         if state.phase is Phase.IMPORTING:  # a lease's token may not have been imported yet
             return False
-        more = await self._clear_ended_tokens()
-        more = await self._run_job_step() or more
-        more = await self._revoke_tokens() or more
+        more = await self._run_stage(self._clear_ended_tokens)
+        more = await self._run_stage(self._run_job_step) or more
+        more = await self._run_stage(self._revoke_tokens) or more
+        await self._run_stage(self._mark_postponed)
         grace = self._runtime.monotonic() - self._since < self._grace_s
         if not grace:
-            more = await self._check_due() or more
-        more = await self._queue_pending(hold_external=not await is_activated(self._transaction())) or more
+            more = await self._run_stage(self._check_due) or more
+        more = await self._run_stage(self._queue_pending) or more
         self._begin()
         self._done = self._ended_tokens.all_clear and not (more or grace or self._found or at[1] is None)
         return more
+
+    async def _run_stage(self, stage: Callable[[Transaction], Awaitable[bool]]) -> bool:
+        """Run one kind of work in its own transaction. A record that it cannot use does not stop the other kinds."""
+        txn = self._transaction()
+        try:
+            return await checked_job(txn, stage(txn), self._runtime.on_inconsistent)
+        except Inconsistent:
+            return False
+        except TornRead:
+            return True
 
     def _work_marker(self) -> tuple[int, int | None, int]:
         """Return a value that changes on a write, in a new Raft term, and in each five-second lease expiry slot.
@@ -220,11 +235,11 @@ class ExpirationManager:
 
     # --- marking
 
-    async def _check_due(self) -> bool:
+    async def _check_due(self, txn: Transaction) -> bool:
         if not self._due:
-            view = self._transaction().view(LEASES_PREFIX)
-            self._due.extend(await store.due(view, self._runtime.now(), limit=DUE_MAX))
-        txn = self._transaction()
+            self._due.extend(
+                await txn.unchecked(store.due(txn.view(LEASES_PREFIX), self._runtime.now(), limit=DUE_MAX))
+            )
         due = [self._due.popleft() for _ in range(min(len(self._due), expiration.PAGE))]
         if due:
             self._any, self._marked = True, self._marked + len(due)
@@ -233,31 +248,32 @@ class ExpirationManager:
         await expiration.check_due(txn, [lease_id for lease_id, _ in due], self._runtime.now())
         return not await self._commit(txn) or len(due) >= expiration.PAGE
 
-    async def _clear_ended_tokens(self) -> bool:
-        txn = self._transaction()
+    async def _clear_ended_tokens(self, txn: Transaction) -> bool:
         more = await self._ended_tokens.run_step(txn, self._runtime.now())
         if not await self._commit(txn):
             return True
         self._ended_tokens.done()
         return more
 
-    async def _run_job_step(self) -> bool:
+    async def _run_job_step(self, txn: Transaction) -> bool:
         if self._job is None:
-            due = await revocation_jobs.first(self._transaction().view(LEASES_PREFIX))
+            due = await txn.unchecked(revocation_jobs.first(txn.view(LEASES_PREFIX)))
             if due is None:
                 return False
             self._job = revocation_jobs.RunningJob(*due)
         job = self._job
         self._job = None  # restart the job unless this step commits
-        txn = self._transaction()
         more = await job.run_step(txn, self._runtime.now())
         self._marked += expiration.PAGE
         if await self._commit(txn) and more:
             self._job = job
         return True
 
-    async def _revoke_tokens(self) -> bool:
-        txn = self._transaction()
+    async def _mark_postponed(self, txn: Transaction) -> bool:
+        await expiration.mark_postponed(txn, self._runtime.now())
+        return not await self._commit(txn)
+
+    async def _revoke_tokens(self, txn: Transaction) -> bool:
         more = await token_prefix_revocation.run_step(txn)
         await self._commit(txn)
         return more
@@ -275,17 +291,18 @@ class ExpirationManager:
 
     # --- revocation
 
-    async def _queue_pending(self, *, hold_external: bool) -> bool:
+    async def _queue_pending(self, txn: Transaction) -> bool:
         """Queue the oldest pending revocations of some mounts. Return whether more mounts remain.
 
         Only IDs are queued; each lease is read again before it is revoked.
-        hold_external: leave the revocations that would change an external system pending.
+        Until the cluster is activated, revocations that would change an external system stay pending.
         """
         clock = self._runtime.monotonic()
         if not self._after and clock < self._search_at_s:
             return False
         pauses_s = set[float]()
-        view, now = self._transaction().view(LEASES_PREFIX), self._runtime.now()
+        hold_external = not await is_activated(txn)
+        view, now = txn.view(LEASES_PREFIX), self._runtime.now()
         mounts = await view.list("revoke", after=self._after, limit=_MOUNTS)
         for mount in (name.removesuffix("/") for name in mounts):
             room = self._queue.capacity(mount)

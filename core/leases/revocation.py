@@ -7,9 +7,10 @@ retried individually afterwards. Other engines may revoke a batch in one call an
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
-from typing import NamedTuple, Protocol
+from typing import NamedTuple, Protocol, TypeVar
 
 import msgspec
 import structlog
@@ -24,10 +25,16 @@ from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import TRIES_MAX, overdue, retry_at
 from holdfast.core.plugin import Engine, StorageView
 from holdfast.core.plugin.hooks import hooks_by_type
-from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, Sealed
+from holdfast.proto.errors import Fatal, HoldfastError, Inconsistent, InvalidArgument, Sealed
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import MAX_BATCH_BYTES
+from holdfast.storage.inconsistency import (
+    TornRead,
+    checked,
+)
 from holdfast.storage.transaction import Transaction
+
+T = TypeVar("T")
 
 ROOM_BYTES = MAX_BATCH_BYTES // 2
 """The bytes after which a revocation transaction takes on no further lease."""
@@ -93,15 +100,19 @@ class Revoker:
 
         ids: leases of one mount; more than one only if `batchable` allows it.
         """
-        for lease_id in ids if len(ids) == 1 else await self._revoke_batch(ids):
-            await self._revoke_one(lease_id)
+        if len(ids) > 1:
+            with suppress(Inconsistent, TornRead):  # alone, only the affected leases fail
+                ids = await self._revoke_batch(ids)
+        for lease_id in ids:
+            with suppress(Inconsistent):  # the lease itself cannot be read, and stays marked
+                await self._revoke_one(lease_id)
 
     async def _revoke_many(self, txn: Transaction, entries: Sequence[LeaseEntry], now: datetime) -> Sequence[_Outcome]:
         """Revoke leases in one engine call and write the results to the transaction. Return the outcomes to report."""
         view, before = txn.view(LEASES_PREFIX), txn.savepoint()
         outcomes: Mapping[str, EngineFailed | None]
         try:
-            outcomes = await self._hooks.revoke_many(txn, entries, now)
+            outcomes = await self._checked(txn, self._hooks.revoke_many(txn, entries, now))
         except EngineFailed as failure:
             txn.roll_back(before)
             outcomes = dict.fromkeys((entry.id for entry in entries), failure)
@@ -131,7 +142,7 @@ class Revoker:
                 if txn.written_bytes >= ROOM_BYTES:
                     break
                 await throttle(position)
-                entry = await _load_if_due(view, lease_id, now)
+                entry = await self._checked(txn, _load_if_due(view, lease_id, now))
                 if entry is None:
                     continue
                 if self._hooks.many(entry):
@@ -139,7 +150,7 @@ class Revoker:
                     continue
                 before = txn.savepoint()
                 try:
-                    await self._hooks.revoke(txn, entry, now)
+                    await self._checked(txn, self._hooks.revoke(txn, entry, now))
                     finish_revocation(view, entry, now)
                 except (Sealed, Fatal):
                     raise
@@ -163,17 +174,19 @@ class Revoker:
         for _ in range(_CONFLICTS_MAX):
             txn, now = self._transaction(), self._runtime.now()
             view = txn.view(LEASES_PREFIX)
-            entry = await _load_if_due(view, lease_id, now)
+            entry = await self._checked(txn, _load_if_due(view, lease_id, now))
             if entry is None:
                 return
             try:
-                await self._hooks.revoke(txn, entry, now)
+                await self._checked(txn, self._hooks.revoke(txn, entry, now))
                 finish_revocation(view, entry, now)
                 committed = await self._commit(txn)
             except EngineFailed as failure:
                 await self._commit_failure(lease_id, str(failure))
                 return
-            except InvalidArgument as rejected:  # the engine's reads or writes exceed the batch limit
+            except TornRead:
+                continue
+            except (InvalidArgument, Inconsistent) as rejected:  # too large for a batch; an unusable record
                 await self._commit_failure(lease_id, rejected.reason)
                 return
             except HoldfastError:
@@ -190,7 +203,7 @@ class Revoker:
         for _ in range(_CONFLICTS_MAX):
             txn, now = self._transaction(), self._runtime.now()
             view = txn.view(LEASES_PREFIX)
-            entry = await _load_if_due(view, lease_id, now)
+            entry = await self._checked(txn, _load_if_due(view, lease_id, now))
             if entry is None:
                 return
             report = self._note_failure(view, entry, problem, now)
@@ -227,6 +240,9 @@ class Revoker:
         if not txn.writes:
             return True
         return not isinstance(await self._consensus.propose(txn.batch(), timeout_s=PROPOSE_S), Conflicted)
+
+    def _checked(self, txn: Transaction, work: Awaitable[T]) -> Awaitable[T]:
+        return checked(txn, work, self._runtime.on_inconsistent)
 
     def _transaction(self) -> Transaction:
         return Transaction(self._consensus, self._barrier())

@@ -16,7 +16,11 @@ from holdfast.core.leases import expiration
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.plugin import StorageView
 from holdfast.proto.errors import Overloaded
+from holdfast.storage.bad_records import undecodable
 from holdfast.storage.decoding import FORMAT, decode_record
+from holdfast.storage.inconsistency import (
+    isolated,
+)
 from holdfast.storage.transaction import Transaction
 
 JOBS_MAX = 1000
@@ -49,7 +53,10 @@ async def generation(view: StorageView) -> int:
 
     A new lease stores the current value, so that revocation jobs that were created before the lease skip it.
     """
-    return int(await view.get("generation") or b"0")
+    record = await view.get("generation") or b"0"
+    if not record.isdigit():
+        raise undecodable("the counter of prefix revocations", record)
+    return int(record)
 
 
 async def add(view: StorageView, job: Job, random_bytes: Callable[[int], bytes]) -> None:
@@ -77,10 +84,12 @@ async def end_mount(txn: Transaction, uuid: str) -> bool:
 
 async def first(view: StorageView) -> tuple[str, Job] | None:
     """Return the name and content of a pending job, or None."""
-    for name in await view.list("job", limit=1):
-        record = await view.get(f"job/{name}")
-        if record is not None:
-            return name, _decode(record)
+    name = ""
+    while names := await view.list("job", after=name, limit=1):
+        name = names[0]
+        async with isolated(view):
+            if (record := await view.get(f"job/{name}")) is not None:
+                return name, _decode(record)
     return None
 
 
@@ -127,7 +136,7 @@ class RunningJob:
             return False
         ids = [path.removeprefix("entry/") for path in paths]
         if self._job.mount:
-            ids = [name.decode() for path in paths if (name := await view.get(path)) is not None]
+            ids = await expiration.ids_to_mark(txn, paths)
         if self._job.tidy:
             await expiration.check_due(txn, ids, now)
         else:

@@ -7,6 +7,7 @@ token/<hash>/<ref>             its ID, by owning token
 auth/<uuid>/<ref>              its ID, by the auth method of its owning batch token
 mount/<uuid>/<ref>             its ID, by issuing mount
 irrevocable/<ref>              its ID, if revocation has failed permanently
+postponed/<ref>                the path of its record that could not be read when it was to be revoked
 job/<name>                     a pending revocation job (see `revocation_jobs.py`)
 generation                     the number of prefix revocations so far; absent for 0
 
@@ -25,6 +26,10 @@ from holdfast.core.background.throttle import throttle
 from holdfast.core.leases.entries import LeaseEntry, LeaseState, decode, encode
 from holdfast.core.leases.times import SLOT_S, overdue, slot, slot_start
 from holdfast.core.plugin import StorageView
+from holdfast.storage.bad_records import MissingRecord, undecodable
+from holdfast.storage.inconsistency import (
+    isolated,
+)
 from holdfast.storage.transaction import Transaction
 
 LEASES_PREFIX = "local/lease"
@@ -43,6 +48,24 @@ async def load(view: StorageView, lease_id: str) -> LeaseEntry | None:
     """Return the lease with an ID, or None."""
     record = await view.get(f"entry/{lease_id}")
     return None if record is None else decode(record)
+
+
+async def load_indexed(view: StorageView, path: str) -> LeaseEntry | None:
+    """Return the lease of an index entry, or None if there is no such entry. Raises BadRecord."""
+    if (lease_id := await read_index(view, path)) is None:
+        return None
+    if (entry := await load(view, lease_id)) is None:
+        raise MissingRecord("a lease index points to a missing lease", lease_id.encode())
+    return entry
+
+
+async def read_index(view: StorageView, path: str) -> str | None:
+    """Return the text of an index entry, or None. Raises BadRecord."""
+    record = await view.get(path)
+    try:
+        return None if record is None else record.decode()
+    except UnicodeDecodeError:
+        raise undecodable("a lease index", record or b"") from None
 
 
 def add(view: StorageView, entry: LeaseEntry) -> None:
@@ -119,9 +142,11 @@ async def _scan_slots(
             page = await view.list(f"{tree}/{path}", after=after, limit=min(_PAGE, limit - len(found)))
             for position, ref in enumerate(page, 1):
                 await throttle(position)
-                name = await view.get(f"{tree}/{path}/{ref}")
-                if name is not None:
-                    found.append((name.decode(), when))
+                async with isolated(view):
+                    if not found:  # leases that cannot be read gather at the front, and must not fill the limit
+                        await load_indexed(view, f"{tree}/{path}/{ref}")
+                    if (lease_id := await read_index(view, f"{tree}/{path}/{ref}")) is not None:
+                        found.append((lease_id, when))
             if not page:
                 break
             after = page[-1]

@@ -164,7 +164,7 @@ def lock_path(accessor: str, alias: str) -> str:
 
 
 async def load(view: StorageView, path: str) -> Lock | None:
-    """Return the lock at a path, or None. Raises Corruption."""
+    """Return the lock at a path, or None. Raises BadRecord."""
     return decode_record(await view.get(path), Lock, "a user lockout record")
 
 

@@ -11,10 +11,12 @@ moment of an upgrade.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import aclosing
 from typing import Any
 
+from holdfast.core.inconsistencies import reports
+from holdfast.core.inconsistencies.descriptions import locate, related_records, remedy
 from holdfast.core.mounts.router import MountedEngine, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountConfig, MountTable, mount_table
@@ -22,6 +24,12 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.proto.errors import HoldfastError, NotFound
+from holdfast.storage.inconsistency import (
+    Inconsistency,
+    Report,
+    checked_job,
+    isolated,
+)
 from holdfast.storage.transaction import Transaction
 
 FINDINGS_MAX = 1000
@@ -29,16 +37,24 @@ FINDINGS_MAX = 1000
 
 _FIELDS = {"prefix": Text("Report only on paths that begin with this prefix, such as auth/ or team/pki/roles/.")}
 
+_INCOMPLETE = Finding(
+    "", "the mount was not fully checked, because a record could not be read", "repair any such record, and check again"
+)
+
 
 class Diagnostics:
-    """Serves `sys/diagnostics`. mounted: returns the mounts of a namespace, given its mount table."""
+    """Serves `sys/diagnostics`. mounted: returns the mounts of a namespace, given its mount table.
+
+    report: receives the inconsistent records that the checks meet.
+    """
 
     type = "diagnostics"
     help = "Stored configuration that is invalid or risky."
     sole_routes = ("",)
 
-    def __init__(self, mounted: Callable[[MountTable, Scope], Sequence[MountedEngine]]) -> None:
+    def __init__(self, mounted: Callable[[MountTable, Scope], Sequence[MountedEngine]], report: Report) -> None:
         self._mounted = mounted
+        self._report = report
 
     def mounts(self) -> Sequence[SystemMount]:
         """Return the system mounts for `sys/diagnostics`."""
@@ -51,6 +67,21 @@ class Diagnostics:
 
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
         assert isinstance(view, Transaction)
+        inconsistent = await view.unchecked(reports.current(view))
+
+        def note(found: Inconsistency) -> None:
+            self._report(found)
+            if found.path:
+                inconsistent[reports.id_of(view, found)] = found
+
+        findings = await checked_job(view, self._check_namespaces(ctx, view), note)
+        findings = await view.unchecked(_describe(ctx, view, inconsistent)) + findings
+        truncated = len(findings) > FINDINGS_MAX
+        findings = sorted(findings[:FINDINGS_MAX], key=lambda finding: finding["path"])
+        warning = f"only {FINDINGS_MAX} findings are shown: correct them, or select others with the prefix parameter"
+        return Response(data={"findings": findings, "truncated": truncated}, warnings=(warning,) if truncated else ())
+
+    async def _check_namespaces(self, ctx: HandlerContext, view: Transaction) -> list[dict[str, Any]]:
         findings: list[dict[str, Any]] = []
         namespaces = await stored_namespaces(view)
         for path in sorted(("", *namespaces.by_path)):
@@ -61,13 +92,12 @@ class Diagnostics:
                 locked = Finding("", "the namespace is locked, so it was not checked", "unlock it and check again")
                 findings.append(_to_response(_relative(ctx, scope, ""), "namespace", locked))
             else:  # unchecked: on a busy cluster, some record changes during every long scan
-                findings += await view.unchecked(self._check_namespace(ctx, view, scope, FINDINGS_MAX - len(findings)))
+                async with isolated(view):
+                    room = FINDINGS_MAX - len(findings)
+                    findings += await view.unchecked(self._check_namespace(ctx, view, scope, room))
             if len(findings) > FINDINGS_MAX:
                 break
-        truncated = len(findings) > FINDINGS_MAX
-        findings = sorted(findings[:FINDINGS_MAX], key=lambda finding: finding["path"])
-        warning = f"only {FINDINGS_MAX} findings are shown: correct them, or select others with the prefix parameter"
-        return Response(data={"findings": findings, "truncated": truncated}, warnings=(warning,) if truncated else ())
+        return findings
 
     async def _check_namespace(
         self, ctx: HandlerContext, txn: Transaction, scope: Scope, limit: int
@@ -86,14 +116,32 @@ class Diagnostics:
             seen.add(identity)
             base = _relative(ctx, scope, mount.path)
             config = table.mounts[mount.path].config if mount.path in table.mounts else MountConfig()
-            async with aclosing(_check_mount(ctx, txn, scope, mount, config)) as reported:
+            async with isolated(txn) as check, aclosing(_check_mount(ctx, txn, scope, mount, config)) as reported:
                 async for finding in reported:
                     if not finding.path or (base + finding.path).startswith(ctx.data["prefix"]):
                         findings.append(_to_response(base, mount.engine.type, finding))
                     if len(findings) > limit:
                         return findings
+            if check.is_skipped:
+                findings.append(_to_response(base, mount.engine.type, _INCOMPLETE))
             await asyncio.sleep(0)
         return findings
+
+
+async def _describe(
+    ctx: HandlerContext, txn: Transaction, inconsistent: Mapping[str, Inconsistency]
+) -> list[dict[str, Any]]:
+    """Return a finding for each inconsistent record in the request's namespace and its descendants."""
+    findings = []
+    for id_, found in inconsistent.items():
+        scope, mount, record = await locate(txn, found.path)
+        if ctx.scope.contains(scope) and _selected(ctx, scope, mount):
+            # The records that a namespace's mount refers to are its own. Others may be an ancestor's.
+            related = await related_records(txn, found) if ctx.scope.is_root or mount != "sys/" else []
+            names = f"record {record}; related: {', '.join(related)}" if related else f"record {record}"
+            finding = Finding("", f"{found.problem} ({names})", remedy(id_, found), invalid=True)
+            findings.append(_to_response(_relative(ctx, scope, mount), "inconsistency", finding))
+    return findings
 
 
 async def _check_mount(

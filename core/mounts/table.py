@@ -18,7 +18,8 @@ from uuid import UUID
 import msgspec
 
 from holdfast.core.mounts.scope import Scope
-from holdfast.proto.errors import Corruption, FailedPrecondition, NotFound
+from holdfast.proto.errors import FailedPrecondition, NotFound
+from holdfast.storage.bad_records import MissingRecord
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
 
@@ -207,9 +208,9 @@ class MountTable:
 
     @classmethod
     def decode(cls, record: bytes | None) -> MountTable:
-        """Decode a namespace's table. Raises Corruption if the record is missing or invalid."""
+        """Decode a namespace's table. Raises BadRecord if the record is missing or invalid."""
         if record is None:
-            raise Corruption("the mount table is missing from an initialised cluster: restore it from a snapshot")
+            raise MissingRecord("the mount table is missing from an initialised cluster")
         table = decode_record(record, _Table, "the mount table's record")
         return cls(table.mounts, table.dropping)
 
@@ -217,7 +218,7 @@ class MountTable:
 async def mount_table(txn: Transaction, scope: Scope) -> MountTable:
     """Read a namespace's mount table in a transaction, so that disabling a mount conflicts with writes in flight.
 
-    If the table is missing, raises Corruption for the root namespace and NotFound for any other.
+    If the table is missing, raises BadRecord for the root namespace and NotFound for any other.
     """
     table = await txn.parsed(scope.shared(MOUNTS_NAME), _decode_if_present)
     if table is not None:
@@ -250,7 +251,7 @@ class _ParsingView(Protocol):
 async def mount_table_in(view: _ParsingView) -> MountTable:
     """Read the mount table through a view of `Scope.shared()`. It shares the cached table that routed the request.
 
-    Raises Corruption if the table is missing.
+    Raises BadRecord if the table is missing.
     """
     return await view.parsed(MOUNTS_NAME, _decode_if_present) or MountTable.decode(None)
 

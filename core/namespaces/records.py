@@ -11,7 +11,8 @@ from typing import Protocol
 import msgspec
 
 from holdfast.core.mounts.scope import Scope
-from holdfast.proto.errors import AlreadyExists, Corruption
+from holdfast.proto.errors import AlreadyExists
+from holdfast.storage.bad_records import MissingRecord
 from holdfast.storage.decoding import FORMAT, decode_record
 
 
@@ -28,9 +29,9 @@ class NamespaceMetadata(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def decode(cls, record: bytes | None) -> NamespaceMetadata:
-        """Decode a stored record. Raises Corruption."""
+        """Decode a stored record. Raises BadRecord."""
         if record is None:
-            raise Corruption("a namespace's metadata record is missing: restore this node from its peers")
+            raise MissingRecord("a namespace's metadata record is missing")
         return decode_record(record, cls, "a namespace's metadata record")
 
 

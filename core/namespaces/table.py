@@ -148,7 +148,7 @@ class Namespaces:
 
     @classmethod
     def decode(cls, record: bytes | None) -> Namespaces:
-        """Decode the table; a missing record is an empty table. Raises Corruption."""
+        """Decode the table; a missing record is an empty table. Raises BadRecord."""
         table = decode_record(record, _Table, "the namespace table")
         return cls({}) if table is None else cls(table.namespaces, table.dropping)
 
@@ -177,5 +177,5 @@ def canonical(namespace: str) -> str:
 
 
 async def stored_namespaces(txn: Transaction) -> Namespaces:
-    """Read the namespace table in a transaction. Raises Corruption."""
+    """Read the namespace table in a transaction. Raises BadRecord."""
     return await txn.parsed(TABLE_PATH, Namespaces.decode)

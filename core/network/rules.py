@@ -57,7 +57,7 @@ class NetworkRules(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def decode(cls, record: bytes | None) -> NetworkRules:
-        """Decode the rules; a missing record means none. Raises Corruption."""
+        """Decode the rules; a missing record means none. Raises BadRecord."""
         return decode_record(record, cls, "the network rule record") or cls()
 
 

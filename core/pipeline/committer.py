@@ -33,6 +33,10 @@ from holdfast.proto.errors import (
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Batch
 from holdfast.storage.cache import RecordCache
+from holdfast.storage.inconsistency import (
+    TornRead,
+    checked,
+)
 from holdfast.storage.transaction import Transaction
 
 T = TypeVar("T")
@@ -85,10 +89,15 @@ class Committer:
         """Begin a transaction on the local state. Raises Sealed."""
         return Transaction(self.consensus, self.gate(), self.cache)
 
+    def checked(self, txn: Transaction, work: Awaitable[T]) -> Awaitable[T]:
+        """Await work that reads through `txn`. Raises TornRead, and Inconsistent after reporting the record."""
+        return checked(txn, work, self.runtime.on_inconsistent)
+
     async def read_parsed(self, path: str, parse: Callable[[bytes | None], T]) -> T:
         """Return `Transaction.parsed` of the local state, without creating a transaction if the result is cached."""
         if (cached := self.cache.find((path, parse))) is None:
-            return await self.transaction().parsed(path, parse)
+            txn = self.transaction()
+            return await self.checked(txn, txn.parsed(path, parse))
         value: T = cached.value
         return value
 
@@ -102,7 +111,9 @@ class Committer:
                 await self.pause(call, attempt)
             txn = self.transaction() if attempt or begun is None else begun
             try:
-                result = await evaluate(call, txn)
+                result = await self.checked(txn, evaluate(call, txn))
+            except TornRead:
+                continue
             except HoldfastError:
                 if await txn.unchanged():
                     raise
@@ -123,7 +134,7 @@ class Committer:
         if begun is None or not (begun.undisturbed or await begun.unchanged()):
             begun = self.transaction()
         try:
-            return begun, await evaluate(call, begun)
+            return begun, await self.checked(begun, evaluate(call, begun))
         except Unavailable:
             raise
         except HoldfastError:
@@ -242,11 +253,14 @@ class Committer:
                 return _Contended(key) if key in batch.written else None
 
     async def commit_change(self, call: Call, change: Callable[[Transaction], Awaitable[T]]) -> T:
-        """Commit an auxiliary change. Unlike `commit`, there is no request id, and errors are not re-evaluated."""
+        """Commit an auxiliary change. Unlike `commit`, there is no request id, and rejections are final."""
         for attempt in range(self.limits.attempts_max):
             await (self.pause(call, attempt) if attempt else asyncio.sleep(0))
             txn = self.transaction()
-            result = await change(txn)
+            try:
+                result = await self.checked(txn, change(txn))
+            except TornRead:
+                continue
             if not txn.writes or not isinstance(await self._propose(call, Proposal(txn.batch())), Conflicted):
                 return result
         raise Conflict("the request kept conflicting with concurrent writes: retry the request")

@@ -172,7 +172,7 @@ class Dispatcher:
         intake = self.intake
         if (is_audited := intake.committer.cache.value(_IS_AUDITED)) is None:
             txn = intake.committer.transaction()
-            is_audited = (await intake.audit.current(txn)).active
+            is_audited = (await intake.committer.checked(txn, intake.audit.current(txn))).active
             txn.cache_put(_IS_AUDITED, is_audited)
         if not is_audited:
             return await intake.audited(call, path.commit(call, begun))

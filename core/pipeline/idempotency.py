@@ -20,7 +20,7 @@ from holdfast.core.pipeline import response_codec
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.request_data import canonical_json
 from holdfast.core.request import Request, RequestId, Response
-from holdfast.proto.errors import Corruption, FailedPrecondition, InvalidArgument, OutcomeUnknown, Unavailable
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, OutcomeUnknown, Unavailable
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, RequestRecord
 from holdfast.storage.decoding import MALFORMED
@@ -44,7 +44,7 @@ _NOT_RECORDED = Response(
     warnings=("the write took effect, but its response was lost and was too large to record: do not repeat the write",)
 )
 
-_DAMAGED = "a request record is corrupt: restore this node from its peers"
+_UNREADABLE = "this node cannot read the recorded response of an earlier attempt, which took effect: check the result"
 
 
 class _Recorded(msgspec.Struct, frozen=True, array_like=True):
@@ -144,16 +144,14 @@ class Recorder:
     async def open(self, recorded: bytes) -> Response:
         """Return the response of the first attempt.
 
-        Raises InvalidArgument if the id was used for a different request, and Corruption if the record is unreadable.
+        Raises InvalidArgument if the id was used for another request, and OutcomeUnknown if the record does not parse.
         """
         try:
             record = msgspec.msgpack.decode(await self._decrypt(recorded), type=_Recorded)
         except MALFORMED:
-            raise Corruption(_DAMAGED) from None
+            raise OutcomeUnknown(_UNREADABLE) from None
         if record.format != _FORMAT:
-            raise Corruption(
-                f"a request record has format {record.format}, but this version reads {_FORMAT}: upgrade the node"
-            )
+            raise OutcomeUnknown(_UNREADABLE)
         if record.fingerprint != self._fingerprint:
             raise InvalidArgument(
                 "the request id was already used for a different request: use a new id for each request",
@@ -162,7 +160,7 @@ class Recorder:
         try:
             response = await response_codec.decode_async(record.answer)
         except response_codec.UnknownFormat:
-            raise Corruption(_DAMAGED) from None
+            raise OutcomeUnknown(_UNREADABLE) from None
         if response.warnings == _NOT_RECORDED.warnings:
             raise OutcomeUnknown(_NOT_RECORDED.warnings[0])
         return response

@@ -88,11 +88,11 @@ class Intake:
         txn = self.committer.transaction()
         if self.rate_limiter is None or call.request.forwarded_by or call.kind is CallKind.HANDED_OVER:
             return txn
-        rejection = await self.rate_limiter.admit(call.request, txn, methods=self.methods)
+        rejection = await self.committer.checked(txn, self.rate_limiter.admit(call.request, txn, methods=self.methods))
         if rejection is None:
             return txn
         if rejection.audit:
-            await call.trail.prepare(self.committer.transaction())
+            await self.committer.checked(txn, call.trail.prepare(txn))
             await call.trail.outcome(error=rejection.error)
         raise rejection.error
 

@@ -57,7 +57,8 @@ class Logins:
             prefix = lockout.lockout_prefix(context.scope)
             if spec.canonical_alias is not None:  # all names of one account share a count
                 async with self._named.acquire(mount.accessor, ""):
-                    name = await spec.canonical_alias(context, view_of(admitted.target.txn, route))
+                    txn = admitted.target.txn
+                    name = await self._committer.checked(txn, spec.canonical_alias(context, view_of(txn, route)))
             if spec.alias is not None:
                 name = name or spec.alias(context)
                 if name and spec.lockout and not config.disabled:

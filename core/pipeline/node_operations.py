@@ -47,6 +47,7 @@ from holdfast.proto.errors import (
     AuditFailed,
     FailedPrecondition,
     HoldfastError,
+    Inconsistent,
     NoLeader,
     NotLeader,
     OutcomeUnknown,
@@ -56,6 +57,10 @@ from holdfast.proto.errors import (
     Unavailable,
     Unimplemented,
     Uninitialized,
+)
+from holdfast.storage.bad_records import BadRecord
+from holdfast.storage.inconsistency import (
+    Inconsistency,
 )
 from holdfast.storage.transaction import Transaction
 
@@ -252,8 +257,11 @@ class ActionRunner:
         """Run an action whether or not an audit device works. Those that do record `audited`."""
         call = self.intake.accept(audited)
         self.intake.gate()
-        with suppress(AuditFailed):
-            await self._audit_unauthenticated(call)
+        try:
+            with suppress(AuditFailed):
+                await self._audit_unauthenticated(call)
+        except Inconsistent:  # the audit settings may be what the action repairs
+            return await self._run(request, declared, NOBODY)
         try:
             response = await self._run(request, declared, NOBODY)
         except HoldfastError as error:
@@ -266,7 +274,11 @@ class ActionRunner:
 
     async def _run(self, request: Request, declared: DeclaredAction, caller: Caller) -> Response:
         data, ignored = parse_parameters(request, declared.parameters, declared.endpoint)
-        response = await declared.action.run(ActionContext(request, declared.fields, data, caller))
+        try:
+            response = await declared.action.run(ActionContext(request, declared.fields, data, caller))
+        except BadRecord as error:  # an action has its own transactions, and is never repeated
+            self.intake.runtime.on_inconsistent(Inconsistency(problem=error.message))
+            raise Inconsistent(error.message) from None
         return msgspec.structs.replace(response, warnings=(*response.warnings, *ignored_parameters_warning(ignored)))
 
     def allowed(self, request: Request, *, asks: bool = True) -> AbstractAsyncContextManager[Caller]:
@@ -321,7 +333,8 @@ class ActionRunner:
 
     async def _audit_unauthenticated(self, call: Call) -> Caller:
         """Audit a request that requires no token."""
-        await call.trail.prepare(self.intake.committer.transaction())
+        txn = self.intake.committer.transaction()
+        await self.intake.committer.checked(txn, call.trail.prepare(txn))
         await call.trail.decision()
         return NOBODY
 

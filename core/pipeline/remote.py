@@ -42,15 +42,10 @@ class RemoteCommitter(Committer):
     async def evaluate_optimistically(
         self, call: Call, evaluate: Step[T], begun: Transaction | None = None
     ) -> tuple[Transaction, T]:
-        """Evaluate once: the leader confirms a rejection."""
+        """Evaluate once: the leader confirms a rejection, and repeats an evaluation whose reads were torn."""
         if begun is None or not await begun.unchanged():
             begun = self.transaction()
-        try:
-            return begun, await evaluate(call, begun)
-        except Fatal:
-            if await begun.unchanged():
-                raise
-        raise HandOver  # a torn read can look like corruption
+        return begun, await self.checked(begun, evaluate(call, begun))
 
     def _stable_at(self, relied_on: Collection[bytes]) -> int | None:  # noqa: ARG002
         return None  # only the leader sees pending proposals, so cached records are preconditions too

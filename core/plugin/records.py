@@ -23,19 +23,19 @@ R = TypeVar("R")
 
 
 async def find(view: StorageView, path: str, kind: type[R]) -> R | None:
-    """Return the record at a path, or None. Raises Corruption."""
+    """Return the record at a path, or None. Raises BadRecord."""
     return decoded(kind, await view.get(path))
 
 
 def decoded(kind: type[R], record: bytes | None) -> R | None:
-    """Decode a stored record; None stays None. Raises Corruption."""
+    """Decode a stored record; None stays None. Raises BadRecord."""
     return decode_record(record, kind, "a mount's record")
 
 
 def save(view: StorageView, path: str, record: Record) -> None:
     """Store a record. Raises InvalidArgument if it could not be decoded again.
 
-    A Struct checks its field types only when it is decoded, and an undecodable record would stop the node.
+    A Struct checks its field types only when it is decoded, and an undecodable record would fail every request for it.
     """
     encoded = msgspec.msgpack.encode(record)
     try:

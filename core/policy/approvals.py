@@ -112,12 +112,12 @@ class PendingRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def decode_pending_request(waiting: bytes) -> PendingRequest:
-    """Decode a stored pending request. Raises Corruption."""
+    """Decode a stored pending request. Raises BadRecord."""
     return decode_record(waiting, PendingRequest, "a pending request's record")
 
 
 async def load_pending_request(txn: Transaction, wrapped: Wrapped) -> PendingRequest:
-    """Return the pending request under a wrapping token, with only the approvals that still count. Raises Corruption.
+    """Return the pending request under a wrapping token, with only the approvals that still count. Raises BadRecord.
 
     Entities that were merged since count once, and cannot approve a request that one of them made. Approvals by
     disabled or deleted entities are dropped.

@@ -123,6 +123,7 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("feature-level", unmatched=_NEW_FEATURE),
         Extension("generate-root-token", unmatched=_KEY_SHARES),
         Extension("import", unmatched="an import needs a root token; a read only returns its phase"),
+        Extension("inconsistencies", unmatched=_NEW_FEATURE),
         Extension("internal/help", unmatched=_STATELESS),
         Extension("internal/stored-name", unmatched=_DELEGATES),
         Extension("join", _MEMBERSHIP),

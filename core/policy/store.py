@@ -26,7 +26,8 @@ from holdfast.core.policy.rules import Capability, Rule, read
 from holdfast.core.policy.templates import Subject
 from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken
 from holdfast.core.vault_mode.state import is_vault_mode
-from holdfast.proto.errors import Corruption, InvalidArgument
+from holdfast.proto.errors import InvalidArgument
+from holdfast.storage.bad_records import UndecodableRecord
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
 
@@ -216,7 +217,7 @@ def _compile(name: str, text: str) -> Acl:
     try:
         return (_Blocking if text == BLOCKING_TEXT else Acl)({name: read(text)})
     except InvalidArgument:
-        raise Corruption("a stored policy cannot be parsed: restore this node from its peers") from None
+        raise UndecodableRecord("a stored policy cannot be parsed") from None
 
 
 async def _run_inline(function: Callable[..., T], *arguments: Any) -> T:
@@ -224,7 +225,7 @@ async def _run_inline(function: Callable[..., T], *arguments: Any) -> T:
 
 
 def policy_text(name: str, record: bytes | None) -> str | None:
-    """Return the document in a policy record, or the built-in one, or None. Raises Corruption."""
+    """Return the document in a policy record, or the built-in one, or None. Raises BadRecord."""
     if name == WRAPPING_POLICY:
         return WRAPPING_TEXT
     if record is None:

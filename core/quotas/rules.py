@@ -82,7 +82,7 @@ class Quotas(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def decode(cls, record: bytes | None) -> Quotas:
-        """Decode the quotas; a missing record means none. Raises Corruption."""
+        """Decode the quotas; a missing record means none. Raises BadRecord."""
         return decode_record(record, cls, "the quota record") or cls()
 
 

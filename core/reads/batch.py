@@ -33,6 +33,10 @@ from holdfast.core.reads.decision_cache import (
 )
 from holdfast.core.request import Operation, Request, Response
 from holdfast.proto.errors import AuditFailed, Fatal, HoldfastError
+from holdfast.storage.bad_records import BadRecord
+from holdfast.storage.inconsistency import (
+    SUSPECT_ERRORS,
+)
 from holdfast.storage.transaction import Transaction
 
 Outcome = Response | HoldfastError
@@ -82,7 +86,10 @@ class ReadBatch:
         """
         self._txn, self._decided_at = self._intake.committer.transaction(), self._intake.runtime.now()
         self._time, limiter = rfc3339(self._decided_at), self._intake.rate_limiter
-        return limiter is None or await limiter.idle(self._txn, self.requests)
+        try:
+            return limiter is None or await limiter.idle(self._txn, self.requests)
+        except BadRecord:
+            return False  # only the reads that need the record fail
 
     async def serve_cached_responses(self, indexes: Sequence[int]) -> None:
         """Serve response cache hits. Secret data is never cached in plaintext, so decrypt it and add it to each
@@ -170,12 +177,10 @@ class ReadBatch:
                 return
             response = await run_read(admitted)
             outcome, audited = add_lenient_fields(call, response), await call.trail.prehash(response)
-        except (MustWrite, HandOver):
-            return
+        except (MustWrite, HandOver, *SUSPECT_ERRORS):
+            return  # the read is evaluated again, alone
         except Fatal:
-            if await txn.unchanged():  # a torn read can look like corruption
-                raise
-            return
+            raise
         except HoldfastError as error:
             outcome = audited = error
             drop_traceback(error)

@@ -106,5 +106,5 @@ def encode(entry: TokenEntry) -> bytes:
 
 
 def decode(record: bytes) -> TokenEntry:
-    """Decode a stored record. Raises Corruption."""
+    """Decode a stored record. Raises BadRecord."""
     return decode_record(record, TokenEntry, "a token's record")

@@ -81,5 +81,5 @@ def save(view: StorageView, revoked: RevokedPrefixes) -> None:
 
 
 def decode(record: bytes | None) -> RevokedPrefixes:
-    """Decode the stored record, which may be absent. Raises Corruption."""
+    """Decode the stored record, which may be absent. Raises BadRecord."""
     return decode_record(record, RevokedPrefixes, "the record of revoked token prefixes") or RevokedPrefixes()

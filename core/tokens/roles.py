@@ -140,7 +140,7 @@ def _matches_glob(name: str, patterns: Iterable[str]) -> bool:
 
 
 async def load(view: StorageView, name: str) -> TokenRole | None:
-    """Return a role, or None if it does not exist. Raises Corruption."""
+    """Return a role, or None if it does not exist. Raises BadRecord."""
     return await find(view, f"role/{name}", TokenRole)
 
 

@@ -38,7 +38,8 @@ from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash
 from holdfast.core.plugin.names import scan
 from holdfast.core.tokens import revoked_prefixes, vault_tokens
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry, decode, encode
-from holdfast.proto.errors import Corruption, FailedPrecondition, Unauthenticated, Unavailable
+from holdfast.proto.errors import FailedPrecondition, Unauthenticated, Unavailable
+from holdfast.storage.bad_records import MissingRecord, UndecodableRecord
 
 if TYPE_CHECKING:
     from holdfast.core.policy.templates import EntityPolicies
@@ -369,7 +370,7 @@ async def _hashes(view: StorageView) -> _Hashes:
         return hashes
     if getattr(view, "prefix", "").startswith(f"{LOCAL_NAMESPACES}/"):  # see server/replication/
         raise Unavailable("this cluster has not initialized its token store for this namespace yet: retry shortly")
-    raise _corrupt_salt()
+    raise MissingRecord("the token salt is missing")
 
 
 class _Hashes:
@@ -384,7 +385,7 @@ class _Hashes:
     def load(cls, salt: bytes | None) -> _Hashes | None:
         """Return the hasher for a stored salt, or None if there is no salt."""
         if salt is not None and len(salt) != SALT_BYTES:
-            raise _corrupt_salt()
+            raise UndecodableRecord("the token salt is damaged", salt)
         return None if salt is None else cls(salt)
 
     def token(self, token: str) -> str:
@@ -397,10 +398,6 @@ class _Hashes:
 
     def _hash(self, purpose: str, text: str) -> str:
         return self._keyed.hex(f"{purpose}:{text}".encode(errors="surrogatepass"))
-
-
-def _corrupt_salt() -> Corruption:
-    return Corruption("the token salt is missing or damaged: restore this cluster from a snapshot")
 
 
 def _base64url(raw: bytes) -> str:

@@ -9,6 +9,9 @@ from holdfast.core.background.throttle import throttle
 from holdfast.core.plugin import StorageView
 from holdfast.core.tokens import store
 from holdfast.core.tokens.store import AuthenticatedToken
+from holdfast.storage.inconsistency import (
+    isolated,
+)
 
 PAGE = 200
 """The number of tokens examined per request."""
@@ -32,8 +35,9 @@ async def sweep(view: StorageView, hashes: Sequence[str], now: datetime, *, moun
     removed = []
     for index, name in enumerate(hashes, 1):
         await throttle(index)
-        entry = await store.entry_at(view, name)
-        if entry is not None and not await store.is_valid(view, entry, now, mounted):
-            await store.revoke(view, AuthenticatedToken(name, entry))
-            removed.append(name)
+        async with isolated(view):
+            entry = await store.entry_at(view, name)
+            if entry is not None and not await store.is_valid(view, entry, now, mounted):
+                await store.revoke(view, AuthenticatedToken(name, entry))
+                removed.append(name)
     return removed

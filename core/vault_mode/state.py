@@ -19,12 +19,12 @@ class _Setting(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def is_vault_mode(txn: Transaction) -> Awaitable[bool]:
-    """Read the setting in a transaction. Raises Corruption."""
+    """Read the setting in a transaction. Raises BadRecord."""
     return txn.parsed(SETTING_PATH, decode_vault_mode)
 
 
 def decode_vault_mode(record: bytes | None) -> bool:
-    """Decode the record; without one, the mode is off. Raises Corruption."""
+    """Decode the record; without one, the mode is off. Raises BadRecord."""
     setting = decode_record(record, _Setting, "the setting of Vault mode")
     return setting is not None and setting.enabled
 

@@ -34,6 +34,7 @@ import msgspec
 import structlog
 
 from holdfast.cluster import beat
+from holdfast.cluster.fail_stop import is_local_damage
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.plugin import HandlerContext, StorageView
@@ -42,9 +43,13 @@ from holdfast.core.watch.index import WatchIndex, WatchTarget
 from holdfast.core.watch.messages import Changed, Established, Heartbeat, Message, Resynchronize
 from holdfast.core.watch.subject import Access, Change, Subject, Visibility
 from holdfast.core.watch.watch import Watch
-from holdfast.proto.errors import Conflict, Fatal, HoldfastError, Overloaded, Unavailable
+from holdfast.proto.errors import Conflict, Fatal, HoldfastError, Inconsistent, Overloaded, Unavailable
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import REVISION_BITS
+from holdfast.storage.inconsistency import (
+    TornRead,
+    checked,
+)
 from holdfast.storage.keys import segment_at
 from holdfast.storage.transaction import Transaction
 
@@ -322,11 +327,17 @@ class Watches:
         if not places:
             return
         path = self._path(places[0], key)
-        what = await self._describe(places[0].view_prefix, path, applied.changed)
-        message = Changed(applied.before, what)
+        message: Message
+        try:
+            what = await self._describe(places[0].view_prefix, path, applied.changed)
+            message = Changed(applied.before, what)
+            has_policy = what.has_policy
+        except (Inconsistent, TornRead):  # the watchers read it again, and other watches continue
+            message = Resynchronize(applied.before)
+            has_policy = True
         watches = dict.fromkeys(watch for target in places for watch in target.watches)
         for count, watch in enumerate(watches, 1):
-            if what.has_policy and any(not access.folder and access.path == path for access in watch.accesses):
+            if has_policy and any(not access.folder and access.path == path for access in watch.accesses):
                 self._schedule_review(watch)
             watch.put(message)
             if not count % NOTIFIED_PER_ITERATION:
@@ -373,9 +384,10 @@ class Watches:
             below = [key for key in changed or () if len(key) > len(parent) and key.startswith(parent)]
             return [barrier.open_segment(parent, segment_at(key, len(parent))) for key in below]
 
-        view = Transaction(self._consensus, barrier).view(view_prefix)
+        txn = Transaction(self._consensus, barrier)
         now = self._runtime.now()
-        return await self._subject.describe(view, path, None if changed is None else changed_below, now)
+        change = self._subject.describe(txn.view(view_prefix), path, None if changed is None else changed_below, now)
+        return await checked(txn, change, self._runtime.on_inconsistent)
 
     def _path(self, target: WatchTarget, key: bytes) -> str:
         """Return the logical path of a record at or below a watched target."""
@@ -417,10 +429,10 @@ class Watches:
         while True:
             try:
                 await work()
-            except Fatal as error:
-                self._runtime.on_fatal(error)
-                return
-            except Exception:
+            except Exception as error:
+                if is_local_damage(error):
+                    self._runtime.on_fatal(error)
+                    return
                 log.exception("watches_failed")
                 self._end_all(Unavailable("this node lost track of the changes to report: start the watch again"))
 

@@ -29,7 +29,8 @@ from holdfast.core.policy.names import WRAPPING_POLICY
 from holdfast.core.request import Response
 from holdfast.core.tokens import AuthenticatedToken, TokenEntry, by_token, tokens_prefix
 from holdfast.core.tokens.store import revoke
-from holdfast.proto.errors import Corruption, InvalidArgument
+from holdfast.proto.errors import InvalidArgument
+from holdfast.storage.bad_records import UndecodableRecord
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
 
@@ -123,11 +124,11 @@ async def consume(txn: Transaction, token: AuthenticatedToken) -> None:
 
 
 async def decode_response(wrapped: Wrapped) -> Response:
-    """Decode the wrapped response. Raises Corruption."""
+    """Decode the wrapped response. Raises BadRecord."""
     try:
         return await response_codec.decode_async(wrapped.answer)
     except response_codec.UnknownFormat:
-        raise Corruption("a wrapped response cannot be decoded: restore this node from its peers") from None
+        raise UndecodableRecord("a wrapped response cannot be decoded", wrapped.answer) from None
 
 
 async def store_under_new_token(

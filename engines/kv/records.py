@@ -23,6 +23,7 @@ import msgspec
 from holdfast.common import json_worker
 from holdfast.common.kv_paths import NO_SECRET
 from holdfast.core.plugin import HandlerContext, StorageView, StoredField, StoredJson
+from holdfast.core.plugin.bad_records import BadRecord, MissingRecord, NewerRecord, undecodable
 from holdfast.engines.kv import last_access as accesses
 from holdfast.engines.kv.contents import Content, Form
 from holdfast.engines.kv.resource_policy import check_policy
@@ -31,7 +32,7 @@ from holdfast.engines.kv.secret import MountSettings, Secret, VaultMountSettings
 from holdfast.engines.kv.transit_encryption import transit_decrypt
 from holdfast.engines.kv.unversioned import UnversionedSecret, decode_unversioned, is_unversioned
 from holdfast.engines.kv.versions import Version
-from holdfast.proto.errors import Corruption, FailedPrecondition, NotFound
+from holdfast.proto.errors import FailedPrecondition, NotFound
 
 SECRET_ID_BYTES = 16
 
@@ -80,7 +81,7 @@ async def load(ctx: HandlerContext, view: StorageView) -> Secret | None:
 
 
 def decode_secret(record: bytes | None) -> Secret | None:
-    """Parse a metadata record. Raise Corruption if it is malformed."""
+    """Parse a metadata record. Raise BadRecord if it is malformed."""
     if record is None:
         return None
     if is_unversioned(record):
@@ -89,7 +90,7 @@ def decode_secret(record: bytes | None) -> Secret | None:
         return Secret.decode(record)
     except (msgspec.MsgspecError, ValueError):
         # Not chained: the cause may quote the record.
-        raise Corruption("a secret's metadata is corrupt: restore this node from its peers") from None
+        raise undecodable("a secret's metadata", record) from None
 
 
 async def load_for_update(ctx: HandlerContext, view: StorageView, *, deleted_ok: bool = False) -> Secret | None:
@@ -152,7 +153,7 @@ def _first_version(plain: UnversionedSecret, secret_id: str) -> Secret:
 
 
 async def read_settings(view: StorageView, *, vault_mode: bool = False) -> MountSettings:
-    """Return the mount's configuration. Raise Corruption if it is malformed. vault_mode: needed to add versions."""
+    """Return the mount's configuration. Raise BadRecord if it is malformed. vault_mode: needed to add versions."""
     settings = await view.parsed(CONFIG, _settings_of)
     return _for_vault_mode(settings) if vault_mode else settings
 
@@ -163,7 +164,7 @@ def _settings_of(record: bytes | None) -> MountSettings:
     try:
         return MountSettings.decode(record)
     except (msgspec.MsgspecError, ValueError):
-        raise Corruption("a mount's configuration is corrupt: restore this node from its peers") from None
+        raise undecodable("a mount's configuration", record) from None
 
 
 @functools.lru_cache(maxsize=64)
@@ -177,15 +178,15 @@ async def _parse(content: Content) -> dict[str, Any]:
 
 async def read_version(ctx: HandlerContext, view: StorageView, secret: Secret, number: int) -> dict[str, Any]:
     """Return a version's data as an object. Raise the same errors as `read_content`."""
+    content = await read_content(ctx, view, secret, number)
     try:
-        content = await read_content(ctx, view, secret, number)
         return await _parse(content)
     except ValueError:
-        raise Corruption("a version's data is corrupt: restore this node from its peers") from None
+        raise BadRecord("a version's data does not parse", content.stored) from None
 
 
 async def read_content(ctx: HandlerContext, view: StorageView, secret: Secret, number: int) -> Content:
-    """Return a version's data. Raise FailedPrecondition if it is disabled, and Corruption if the data is unreadable."""
+    """Return a version's data. Raise FailedPrecondition if it is disabled, and BadRecord if the data is unreadable."""
     version = secret.versions[number]
     if version.attributes.disabled:
         raise FailedPrecondition("this version is disabled: enable it, or read another one", details=DISABLED)
@@ -193,11 +194,11 @@ async def read_content(ctx: HandlerContext, view: StorageView, secret: Secret, n
     if record is not None and not secret.id:
         record = decode_unversioned(record).data
     if record is None:
-        raise Corruption("a version's data is missing although its metadata exists: restore this node from its peers")
+        raise MissingRecord("a version's data is missing although its metadata exists")
     try:
         return Content(Form(version.form), await transit_decrypt(ctx, version.key, record))
     except ValueError:
-        raise Corruption("a version's data has an unsupported format: upgrade this node") from None
+        raise NewerRecord("a version's data has an unsupported format: upgrade this node", record) from None
 
 
 async def read_as_stored(

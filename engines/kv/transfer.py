@@ -15,6 +15,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from holdfast.core.plugin import Field, HandlerContext, Operation, Response, StorageView, Text
+from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.delegation import AuthorizedRequest, Delegate
 from holdfast.engines.kv import effects
 from holdfast.engines.kv.bulk import (
@@ -51,7 +52,6 @@ from holdfast.engines.kv.unversioned import decode_unversioned
 from holdfast.engines.kv.versions import arn_suffix
 from holdfast.proto.errors import (
     AlreadyExists,
-    Corruption,
     FailedPrecondition,
     HoldfastError,
     InvalidArgument,
@@ -408,5 +408,5 @@ async def _stored_data(mount: KvMount, name: str, secret: Secret, number: int) -
 async def _required(view: StorageView, key: str) -> bytes:
     record = await view.get(key)
     if record is None:
-        raise Corruption("a secret's record is missing although its metadata exists: restore this node from its peers")
+        raise MissingRecord("a secret's record is missing although its metadata exists")
     return record

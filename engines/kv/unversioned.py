@@ -18,13 +18,14 @@ import msgspec
 from holdfast.common import json_codec, json_worker
 from holdfast.common.kv_paths import NO_SECRET
 from holdfast.core.plugin import Duration, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin.bad_records import BadRecord, NewerRecord, undecodable
 from holdfast.core.plugin.effects import Effect, with_effects
 from holdfast.core.plugin.helpers.json_data import encode_data, respond_with
 from holdfast.engines.kv.fields import PAGE
 from holdfast.engines.kv.listing.names import Lister
 from holdfast.engines.kv.listing.search import SEARCH, SearchingLister
 from holdfast.engines.kv.restore.erasures import record_erasure
-from holdfast.proto.errors import Corruption, InvalidArgument, NotFound
+from holdfast.proto.errors import InvalidArgument, NotFound
 
 _FORMAT = "plain-1"
 
@@ -54,13 +55,13 @@ def is_unversioned(record: bytes) -> bool:
 
 
 def decode_unversioned(record: bytes) -> UnversionedSecret:
-    """Parse an unversioned secret. Raise Corruption if it is malformed or has an unsupported format."""
+    """Parse an unversioned secret. Raise BadRecord if it is malformed or has an unsupported format."""
     try:
         plain = msgspec.msgpack.decode(record, type=UnversionedSecret)
     except (msgspec.MsgspecError, ValueError):
-        raise Corruption("an unversioned secret is corrupt: restore this node from its peers") from None
+        raise undecodable("an unversioned secret", record) from None
     if plain.format != _FORMAT:
-        raise Corruption("an unversioned secret has an unsupported format: upgrade this node")
+        raise NewerRecord("an unversioned secret has an unsupported format: upgrade this node", record)
     return plain
 
 
@@ -85,7 +86,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     if record is None:
         raise NotFound(NO_SECRET)
     if not is_unversioned(record):
-        raise Corruption("an unversioned mount contains a versioned secret: restore this node from its peers")
+        raise BadRecord("an unversioned mount contains a record of another kind", record)
     text = decode_unversioned(record).data
     response = await respond_with(ctx, text)
     data = await json_worker.run(_refresh_fields, text) if response.data is None else response.data

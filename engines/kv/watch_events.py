@@ -13,13 +13,13 @@ from datetime import datetime
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Operation, StorageView
+from holdfast.core.plugin.bad_records import undecodable
 from holdfast.core.watch import Visibility
 from holdfast.engines.kv.effects import LIST
 from holdfast.engines.kv.listing.names import NameFilter
 from holdfast.engines.kv.records import load
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.unversioned import is_unversioned
-from holdfast.proto.errors import Corruption
 
 
 class ChangeKind(enum.Enum):
@@ -77,7 +77,7 @@ class WatchedSecrets:
         try:
             secret = Secret.decode(record)
         except (msgspec.MsgspecError, ValueError):
-            raise Corruption("a secret's metadata is corrupt: restore this node from its peers") from None
+            raise undecodable("a secret's metadata", record) from None
         return replace(self._describe_secret(secret, path, changed_below, now), has_policy=secret.guarded)
 
     def _describe_secret(

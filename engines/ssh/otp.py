@@ -14,11 +14,12 @@ from typing import Annotated, Any
 import msgspec
 
 from holdfast.core.plugin import MALFORMED, Field, HandlerContext, Integer, NewLease, Response, StorageView, Text
+from holdfast.core.plugin.bad_records import undecodable
 from holdfast.core.plugin.declared import Written, parameters, updated
 from holdfast.core.plugin.forms import Networks, contained
 from holdfast.engines.ssh import zero_address
 from holdfast.engines.ssh.role import CA_ROLE_FIELDS, CommaList, allows_all, check_literals
-from holdfast.proto.errors import Corruption, InvalidArgument
+from holdfast.proto.errors import InvalidArgument
 
 ECHO, ECHOED = "verify-echo-request", "verify-echo-response"
 """The request and response with which `vault-ssh-helper -verify-only` tests its connection."""
@@ -117,7 +118,7 @@ async def verify(ctx: HandlerContext, view: StorageView) -> Response:
     try:
         otp = msgspec.msgpack.decode(record, type=Password)
     except MALFORMED:
-        raise Corruption("a one-time password's record is corrupt: restore this node from its peers") from None
+        raise undecodable("a one-time password's record", record) from None
     view.delete(path)
     return Response(data={"ip": otp.ip, "role_name": otp.role_name, "username": otp.username})
 

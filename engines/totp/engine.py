@@ -25,10 +25,11 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.bad_records import undecodable
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name, from_url, secret_of
 from holdfast.core.plugin.presentation import CREATES_ONLY, STORES_NOTHING, EnginePresentation, masked, unmasked
-from holdfast.proto.errors import Corruption, FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 QR_PIXELS_MAX = 2000
 
@@ -203,4 +204,4 @@ def _decode(record: bytes | None, type_: type[list[T]]) -> list[T]:
     try:
         return msgspec.msgpack.decode(record, type=type_)
     except MALFORMED:
-        raise Corruption("the record of a key's used codes is corrupt: restore this node from its peers") from None
+        raise undecodable("the record of a key's used codes", record) from None

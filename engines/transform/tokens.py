@@ -14,10 +14,11 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from holdfast.core.plugin import HandlerContext, StorageView
+from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.transform.records import Key, Transformation
-from holdfast.proto.errors import Corruption, InvalidArgument
+from holdfast.proto.errors import InvalidArgument
 
 _DIGITS = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 _TOKEN_BYTES = 32
@@ -86,7 +87,7 @@ class TokenStore:
         try:
             return AESGCM(key).decrypt(record.value[:12], record.value[12:], mark.encode()).decode()
         except (InvalidTag, ValueError):
-            raise Corruption("a token's value cannot be decrypted: restore this node from its peers") from None
+            raise BadRecord("a token's value cannot be decrypted", record.value) from None
 
     async def of_value(self, value: str) -> tuple[Sequence[int], bool]:
         """Return the expiration times of a value's unexpired tokens (0 means never), and whether some of its tokens

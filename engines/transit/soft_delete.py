@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import MALFORMED, HandlerContext, Response, StorageView
+from holdfast.core.plugin.bad_records import undecodable
 from holdfast.core.plugin.effects import Check, Effect
 from holdfast.core.plugin.helpers.crypto.key_attributes import unix_s
 from holdfast.core.plugin.helpers.soft_delete import rules
@@ -20,7 +21,7 @@ from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.transit import effects, store
 from holdfast.engines.transit.keyring import Key
 from holdfast.engines.transit.version_response import describe_version
-from holdfast.proto.errors import AlreadyExists, Corruption, FailedPrecondition, NotFound
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound
 
 DELETED = "deleted"
 PURGE = "purge"
@@ -179,5 +180,5 @@ def _parse(record: bytes | None) -> DeletedKey | None:
         deleted = msgspec.msgpack.decode(record, type=DeletedKey)
         _ = deleted.key.kind, deleted.key.versions[deleted.key.latest]
     except (*MALFORMED, KeyError):
-        raise Corruption("a deleted key's record is corrupt: restore this node from its peers") from None
+        raise undecodable("a deleted key's record", record) from None
     return deleted

@@ -21,9 +21,10 @@ from datetime import datetime
 import msgspec
 
 from holdfast.core.plugin import MALFORMED, StorageView, records
+from holdfast.core.plugin.bad_records import MissingRecord, NewerRecord, undecodable
 from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
 from holdfast.engines.transit.keyring import Key, Material
-from holdfast.proto.errors import Corruption, FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 KEYS = "keys"
 DUE = "due"
@@ -64,7 +65,7 @@ async def material(view: StorageView, key: Key, version: int) -> Material:
         raise FailedPrecondition("this key is in an HSM and never leaves it: use the HSM's own backup")
     record = await view.get(f"material/{key.id}/{version}")
     if record is None:
-        raise Corruption("a key version has no key material: restore this node from its peers")
+        raise MissingRecord("a key version has no key material")
     return _material(record)
 
 
@@ -84,8 +85,8 @@ def _material(record: bytes) -> Material:
         decoded = _MATERIAL_DECODER.decode(record)
     except MALFORMED:
         # Not chained: the cause may quote the record.
-        raise Corruption("a key version is corrupt: restore this node from its peers") from None
-    _check_format(decoded.format)
+        raise undecodable("a key version", record) from None
+    _check_format(decoded.format, record)
     return decoded
 
 
@@ -189,13 +190,13 @@ def _parse(record: bytes | None) -> Key | None:
         return None
     try:
         key = _DECODER.decode(record)
-        _check_format(key.format)
+        _check_format(key.format, record)
         _ = key.kind, key.versions[key.latest]
     except (*MALFORMED, KeyError):
-        raise Corruption("a key's record is corrupt: restore this node from its peers") from None
+        raise undecodable("a key's record", record) from None
     return key
 
 
-def _check_format(number: int) -> None:
+def _check_format(number: int, record: bytes) -> None:
     if number != 1:
-        raise Corruption(f"a key has the unsupported format {number}: upgrade this node")
+        raise NewerRecord(f"a key has the unsupported format {number}: upgrade this node", record)

@@ -17,6 +17,7 @@ from typing import Any, Protocol, TypeVar
 import msgspec
 import structlog
 
+from holdfast.cluster.fail_stop import is_local_damage
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.tracebacks import drop_traceback
 from holdfast.gateways.asgi import Event, Receive, Send
@@ -229,8 +230,9 @@ class Interceptor:
             return await handle(message, call)
         except HoldfastError as error:
             outcome = error.reason
-            if isinstance(error, Fatal):
+            if is_local_damage(error):
                 log.critical("a call met a fatal error", method=entry.name, request_id=call_id, reason=error.reason)
+            if isinstance(error, Fatal):
                 self._runtime.on_fatal(error)
             else:
                 drop_traceback(error)

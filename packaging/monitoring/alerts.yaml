@@ -146,6 +146,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} is in a drill, so it revokes, rotates and saves nothing. Discard it or end the drill."
+      - alert: HoldfastInconsistentRecords
+        expr: |
+          max by (job) (holdfast_inconsistent_records) > 0
+          or sum by (job) (increase(holdfast_requests_total{outcome="INCONSISTENT"}[5m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has stored records that cannot be used. Run holdfast operator inconsistency list."
       - alert: HoldfastBackgroundJobFailing
         expr: sum by (job, work) (increase(holdfast_leader_work_failures_total[5m])) > 0
         for: 10m

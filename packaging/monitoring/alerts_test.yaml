@@ -117,6 +117,7 @@ tests:
       - {series: 'holdfast_snapshot_failures_total{job="h"}', values: "0x20 1x20"}
       - {series: 'holdfast_clock_skew_seconds{job="h"}', values: "0.2x20 -120x20"}
       - {series: 'holdfast_drill{job="h"}', values: "0x20 1x20"}
+      - {series: 'holdfast_inconsistent_records{job="h"}', values: "0x20 1x20"}
       - {series: 'holdfast_leader_work_failures_total{job="h", work="leases"}', values: "_x21 1+1x20"}
       - {series: 'holdfast_replication_secondary_connected{job="h", secondary="lost"}', values: "1x20 0x20"}
       - {series: 'holdfast_replication_secondary_lag_seconds{job="h", secondary="slow"}', values: "1x20 90x20"}
@@ -138,6 +139,7 @@ tests:
           - {labels: '{alertname="HoldfastClockSkew"}', value: 1}
           - {labels: '{alertname="HoldfastDiskSpaceLow"}', value: 1}
           - {labels: '{alertname="HoldfastEventLoopStalls"}', value: 1}
+          - {labels: '{alertname="HoldfastInconsistentRecords"}', value: 1}
           - {labels: '{alertname="HoldfastLeaseQuotaRejections"}', value: 1}
           - {labels: '{alertname="HoldfastInDrill"}', value: 1}
           - {labels: '{alertname="HoldfastLeasesNotRevoked"}', value: 1}

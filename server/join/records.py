@@ -68,5 +68,5 @@ def encode(record: StoredCa | StoredToken | StoredNode) -> bytes:
 
 
 def decode(stored: bytes, form: type[R]) -> R:
-    """Decode a stored record. Raises Corruption."""
+    """Decode a stored record. Raises BadRecord."""
     return decode_record(stored, form, "a record about joining nodes")

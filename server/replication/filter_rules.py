@@ -77,7 +77,7 @@ class Layout:
 
 
 async def load_layout(txn: Transaction, *, yielding: bool = False) -> Layout:
-    """Read the namespace table and all mount tables. Raises Corruption.
+    """Read the namespace table and all mount tables. Raises BadRecord.
 
     yielding: let the event loop run meanwhile, so that the tables may be from different moments."""
     namespaces, namespace_container = await stored_namespaces(txn), txn.physical(_NAMESPACES)

@@ -175,18 +175,23 @@ class NodeReplication(Replication):
         self.amend_filters = filters.amend
         return filters
 
-    def mounts(self, seal: SealManager, safety_copies: SafetyCopies, auditing: Auditing) -> Sequence[SystemMount]:
-        """Return the `sys/replication` and `sys/recovery` mounts."""
-        event, runtime = auditing.event, self._runtime
-        log = RecoveryLog(Path(self._config.data_dir), event, runtime)
-        tokens = OperationTokens(
+    def create_operation_tokens(self, seal: SealManager, auditing: Auditing) -> OperationTokens:
+        """Create the issuer of this cluster's operation tokens."""
+        log = RecoveryLog(Path(self._config.data_dir), auditing.event, self._runtime)
+        return OperationTokens(
             self._proposing,
             seal,
             log,
             lambda: self._raft.state.restored_at,
             lambda: copy_id(self._raft.state, self._raft.lineage),
-            runtime,
+            self._runtime,
         )
+
+    def mounts(
+        self, tokens: OperationTokens, seal: SealManager, safety_copies: SafetyCopies, auditing: Auditing
+    ) -> Sequence[SystemMount]:
+        """Return the `sys/replication` and `sys/recovery` mounts."""
+        event, runtime = auditing.event, self._runtime
         recovery = RecoveryPaths(
             tokens,
             replication=self,

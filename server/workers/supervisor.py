@@ -28,6 +28,9 @@ from holdfast.server.workers.metrics import WorkerMetrics
 from holdfast.server.workers.process import PING_S, WorkerProcess
 from holdfast.server.workers.relay import serve_relayed
 from holdfast.server.workers.service import NodeParts, WorkerService
+from holdfast.storage.inconsistency import (
+    Inconsistency,
+)
 
 EXIT_S = 2.0
 """How long a worker has to send its last responses and exit after sealing or draining. Then it is killed."""
@@ -189,6 +192,7 @@ class Supervisor:
             "last_metrics": partial(self.metrics.update, worker.number),
             "log_line": lambda level, texts: self._log_sink and self._log_sink(level, texts),
             "fatal": self._worker_found_fatal_error,
+            "inconsistent": self._worker_found_inconsistency,
             "audit_outage": partial(self._check_audit, parts, worker.number),
         }
         self._workers[worker.number] = worker
@@ -293,6 +297,9 @@ class Supervisor:
     def _broadcast(self, name: str, *arguments: object) -> None:
         for worker in self._services:
             worker.link.notify(name, *arguments)
+
+    def _worker_found_inconsistency(self, encoded: bytes) -> None:
+        self._runtime.on_inconsistent(msgspec.msgpack.decode(encoded, type=Inconsistency))
 
     def _worker_found_fatal_error(self, reason: str, message: str) -> None:
         """Stop the node: a record that a worker cannot decrypt is damaged for every process."""

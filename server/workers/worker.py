@@ -8,7 +8,6 @@ import mmap
 import os
 import socket
 from collections.abc import Mapping
-from dataclasses import replace
 from functools import partial
 from typing import Any, NoReturn, cast
 
@@ -17,6 +16,7 @@ import structlog
 
 import holdfast
 from holdfast.cluster.clock import ClusterClock
+from holdfast.cluster.fail_stop import fail_stop
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.watch import Watches
@@ -48,6 +48,9 @@ from holdfast.server.workers.metrics import snapshot
 from holdfast.server.workers.relay import Relay
 from holdfast.server.workers.routes import worker_engines
 from holdfast.server.workers.worker_core import WorkerCore
+from holdfast.storage.inconsistency import (
+    Inconsistency,
+)
 
 SEALED_DRAIN_S = 4.0
 """How long a sealed worker waits for its last calls, such as the one that sealed the node."""
@@ -61,10 +64,14 @@ log = structlog.stdlib.get_logger(__name__)
 async def run(descriptor: int) -> NoReturn:
     """Serve clients until the main process dismisses this worker or goes away, then exit."""
 
-    def report(error: Fatal) -> None:
+    def stop_node(error: Fatal) -> None:
         link.notify("fatal", error.reason, error.message)
 
-    link = Link(on_closed=partial(os._exit, EXIT_ERROR), on_fatal=report)
+    def report(found: Inconsistency) -> None:
+        link.notify("inconsistent", msgspec.msgpack.encode(found))
+
+    runtime = Runtime(on_fatal=fail_stop(stop_node, report), on_inconsistent=report)
+    link = Link(on_closed=partial(os._exit, EXIT_ERROR), on_fatal=runtime.on_fatal)
     loop = asyncio.get_running_loop()
     await loop.create_unix_connection(lambda: link, sock=socket.socket(fileno=descriptor))
     assignment = msgspec.msgpack.decode(await link.call("assignment", holdfast.__version__), type=Assignment)
@@ -74,7 +81,7 @@ async def run(descriptor: int) -> NoReturn:
     loop.set_exception_handler(_log_exception)
     try:
         lock_memory(config.memory_lock)
-        await Worker(link, assignment, replace(Runtime(), on_fatal=report)).serve()
+        await Worker(link, assignment, runtime).serve()
     except (ConfigError, HoldfastError, OSError):
         log.exception("worker_cannot_serve", worker=assignment.number)
         os._exit(EXIT_ERROR)

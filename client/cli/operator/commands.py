@@ -34,6 +34,7 @@ operator.add_later(
     {
         "diagnose": "holdfast.client.cli.operator.diagnose:diagnose",
         "drill": "holdfast.client.cli.operator.drill:drill",
+        "inconsistency": "holdfast.client.cli.operator.inconsistency:inconsistency",
         "drill-state": "holdfast.client.cli.operator.drill_state:drill_state",
         "vault-mode": "holdfast.client.cli.operator.vault_mode:vault_mode",
         "feature-level": "holdfast.client.cli.operator.feature_level:feature_level",

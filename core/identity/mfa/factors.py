@@ -61,7 +61,7 @@ def factor_path(entity_id: str, method_id: str) -> str:
 
 
 async def load(view: StorageView, entity_id: str, method_id: str) -> Factor | None:
-    """Return an entity's factor, or None. view: the identity store. Raises Corruption."""
+    """Return an entity's factor, or None. view: the identity store. Raises BadRecord."""
     return decode_record(await view.get(factor_path(entity_id, method_id)), Factor, "an MFA secret's record")
 
 

@@ -90,7 +90,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def decode(cls, record: bytes | None) -> Settings:
-        """Decode the settings; a missing record means none. Raises Corruption."""
+        """Decode the settings; a missing record means none. Raises BadRecord."""
         return decode_record(record, cls, "the MFA settings record") or _EMPTY
 
 

@@ -142,7 +142,7 @@ T = TypeVar("T", Config, Key, Role, ClaimScope, Assignment, Client, Provider, Co
 
 
 def decode(record: bytes, kind: type[T]) -> T:
-    """Decode a stored record. Raises Corruption."""
+    """Decode a stored record. Raises BadRecord."""
     return decode_record(record, kind, "an OIDC provider record")
 
 

@@ -109,7 +109,7 @@ def encode(*entries: Entry) -> bytes:
 
 
 def decode(record: bytes | None) -> Registration:
-    """Return a plugin's registration, which is empty if there is no record. Raises Corruption."""
+    """Return a plugin's registration, which is empty if there is no record. Raises BadRecord."""
     return decoded(Registration, record) or Registration()
 
 

@@ -30,7 +30,8 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.forms import After
 from holdfast.core.plugin.leasing import LeaseContext
-from holdfast.proto.errors import Corruption, NotFound, Unavailable
+from holdfast.proto.errors import NotFound, Unavailable
+from holdfast.storage.bad_records import undecodable
 
 SHARDS = 256
 """The number of counters, so that concurrent requests rarely conflict."""
@@ -155,5 +156,5 @@ def _read(record: bytes | None) -> dict[str, Any]:
         found = None
     if not isinstance(found, dict):
         # Not chained: the cause may quote the record.
-        raise Corruption("a record of the engine does not parse: restore this node from its peers") from None
+        raise undecodable("a record of the engine", record or b"") from None
     return found

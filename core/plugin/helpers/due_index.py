@@ -13,6 +13,9 @@ from holdfast.core.plugin.contract import StorageView
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import NothingDone
 from holdfast.proto.errors import Fatal, HoldfastError
+from holdfast.storage.inconsistency import (
+    isolated,
+)
 
 DUE, SLOT_S = "due", 10
 
@@ -59,7 +62,10 @@ async def do_first_due(
         return False
     path, folder, name = due
     view.delete(path)
-    await pieces[folder](context, view, name)
+    async with isolated(view) as item:
+        await pieces[folder](context, view, name)
+    if item.is_skipped:
+        view.put(due_at(context.now.timestamp() + AGAIN_S, folder, name), b"")
     return True
 
 

@@ -4,7 +4,7 @@ import bcrypt
 import pytest
 from support.core_node import CoreNode
 
-from holdfast.proto.errors import Corruption, Unauthenticated
+from holdfast.proto.errors import Inconsistent, Unauthenticated
 from holdfast.storage.transaction import Transaction
 
 
@@ -26,14 +26,14 @@ async def test_a_user_without_a_password_cannot_log_in_until_one_is_set() -> Non
 
 
 @pytest.mark.parametrize("record", [b"\xc1", b"\xff" * 40, b"\x81\xa1x" + b"\x91" * 100_000])
-async def test_any_damage_to_user_record_raises_corruption(record: bytes) -> None:
+async def test_any_damage_to_user_record_fails_the_request(record: bytes) -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
     uuid = (await node.ask("read", "sys/auth"))["userpass/"]["uuid"]
     txn = Transaction(node.consensus, node.barrier)
     txn.put(f"shared/mount/{uuid}/users/alice", record)
     await node.consensus.propose(txn.batch(), timeout_s=1)
-    with pytest.raises(Corruption, match="does not parse"):
+    with pytest.raises(Inconsistent, match="does not parse"):
         await node.ask("read", "auth/userpass/users/alice")
 
 

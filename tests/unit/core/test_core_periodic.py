@@ -11,7 +11,7 @@ from holdfast.cluster.raft.consensus import Role
 from holdfast.core.background.periodic import PeriodicWork
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.proto.errors import Corruption, Sealed
+from holdfast.proto.errors import Sealed, StorageFailed
 
 
 class PeriodicEngine:
@@ -118,11 +118,11 @@ async def test_invalid_period_does_not_block_other_engines(period_s: Any) -> Non
     assert [await work.step() for _ in range(3)] == [True, True, False]
 
 
-async def test_corruption_stops_node_and_seal_stops_only_task() -> None:
+async def test_local_damage_stops_node_and_seal_stops_only_task() -> None:
     engine = PeriodicEngine()
     node, work = await node_with(engine, "a")
-    engine.error = Corruption("a record does not parse")
-    with pytest.raises(Corruption):
+    engine.error = StorageFailed("a sync failed")
+    with pytest.raises(StorageFailed):
         await work.step()
     node.sealed = True
     with pytest.raises(Sealed):

@@ -14,7 +14,8 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from holdfast.core.plugin.contract import Compute, HandlerContext, StorageView
 from holdfast.core.request import Operation
-from holdfast.proto.errors import Corruption, FailedPrecondition, InvalidArgument, PermissionDenied
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
+from holdfast.storage.bad_records import UndecodableRecord
 
 BACKUP_BYTES_MAX = 1024 * 1024
 """The maximum size of a backup, which must fit in a request."""
@@ -76,5 +77,5 @@ async def check_may_create(ctx: HandlerContext, path: str) -> None:
 async def _key(view: StorageView, path: str) -> bytes | None:
     key = await view.get(path)
     if key is not None and len(key) != _KEY_BYTES:
-        raise Corruption("this mount's backup key is damaged: restore this node from its peers")
+        raise UndecodableRecord("this mount's backup key has the wrong length", key)
     return key

@@ -21,8 +21,8 @@ from holdfast.core.plugin.audit_device import Chain
 from holdfast.proto.errors import (
     AlreadyExists,
     AuditFailed,
-    Corruption,
     FailedPrecondition,
+    Inconsistent,
     InvalidArgument,
     NotFound,
     Unauthenticated,
@@ -188,12 +188,12 @@ async def test_cluster_verifies_only_its_own_audit_lines(tmp_path: Path) -> None
     await devices.close()
 
 
-async def test_corrupt_audit_table_stops_node() -> None:
+async def test_unreadable_audit_table_fails_requests() -> None:
     node, _ = await a_node()
     txn = Transaction(node.consensus, node.barrier)
     txn.put(TABLE_PATH, b"\xc1")
     await node.consensus.propose(txn.batch(), timeout_s=1)
-    with pytest.raises(Corruption):
+    with pytest.raises(Inconsistent):
         await node.ask("read", "sys/mounts")
 
 

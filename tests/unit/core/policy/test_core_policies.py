@@ -18,8 +18,8 @@ from holdfast.core.policy.acl import Acl
 from holdfast.core.policy.rules import read
 from holdfast.core.tokens import TokenEntry, tokens_prefix
 from holdfast.proto.errors import (
-    Corruption,
     FailedPrecondition,
+    Inconsistent,
     InvalidArgument,
     NotFound,
     PermissionDenied,
@@ -239,12 +239,12 @@ async def test_denial_explanation_lists_evaluated_rules() -> None:
         await node.ask("update", "sys/why-denied", {"accessor": "nobody", "path": "a"})
 
 
-async def test_a_stored_policy_that_does_not_parse_stops_the_node() -> None:
+async def test_a_stored_policy_that_does_not_parse_fails_the_request() -> None:
     node, token = await with_policy(rule("a", "read"))
     txn = Transaction(node.consensus, node.barrier)
     txn.put("shared/core/policy/app", b"\xc1")
     await node.consensus.propose(txn.batch(), timeout_s=1)
-    with pytest.raises(Corruption):
+    with pytest.raises(Inconsistent):
         await node.ask("read", "a", token=token)
 
 

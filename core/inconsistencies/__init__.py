@@ -1,0 +1,1 @@
+"""Stored records that cannot be used: the reports of them, and their repair."""
