@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from holdfast.server.rollback.published_crls import publish_revocations
 from holdfast.core.imports.state import import_state
 from holdfast.core.mounts.table import Kind
 from holdfast.core.vault_mode.state import is_vault_mode
@@ -16,6 +15,7 @@ from holdfast.server.rollback.identity import carry_enforcements, carry_identity
 from holdfast.server.rollback.kv import carry_kv
 from holdfast.server.rollback.pki import carry_pki
 from holdfast.server.rollback.policies import carry_policies
+from holdfast.server.rollback.published_crls import publish_revocations
 from holdfast.server.rollback.report import Report, Severity
 from holdfast.server.rollback.snapshot import Snapshot
 from holdfast.server.rollback.static_roles import carry_static_roles
