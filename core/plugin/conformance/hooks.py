@@ -199,6 +199,8 @@ class Hooks:
         The cases are a crash before the external change, a crash after it, and a change that happens late.
         """
         failures: list[str] = []
+        for issued in self._issued_leases():  # what the samples created may have the same name as a repetition's
+            failures += self._revoke(issued, issued.view.copy(), "revocation")
         for issued in self._issued_leases():
             for number, steps in enumerate((("revoke",), ("act", "revoke"), ("revoke", "act", "revoke"))):
                 view, before = issued.view.copy(), self.trial.outside()
