@@ -15,6 +15,7 @@ import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from json import JSONDecodeError
 from typing import TypeVar
 
 import msgspec
@@ -113,7 +114,7 @@ async def isolated(view: object) -> AsyncIterator[Item]:
     before = txn.savepoint()
     try:
         yield item
-    except Corruption as error:
+    except (Corruption, UnicodeDecodeError, JSONDecodeError) as error:
         if await _judge(error, txn, txn.on_skipped) is None:
             raise
         txn.roll_back(before)
@@ -127,6 +128,10 @@ def to_client_error(error: BadRecord) -> Inconsistent:
 
 async def _judge(error: Exception, txn: Transaction, report: Report) -> TornRead | Inconsistent | None:
     """Return the error that replaces `error`, or None if it stands."""
+    if isinstance(error, UnicodeDecodeError | JSONDecodeError):  # an index entry, or a secret's data
+        content = error.doc.encode(errors="replace") if isinstance(error, JSONDecodeError) else error.object
+        if content in (await txn.recent_records()).values():
+            error = BadRecord("a record does not parse", content)
     if not isinstance(error, Corruption):
         return None if await txn.unchanged() else TornRead()
     if not isinstance(error, BadRecord):

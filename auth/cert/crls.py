@@ -36,6 +36,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.bad_records import BadRecord, MissingRecord
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Format
@@ -81,7 +82,7 @@ async def check(view: StorageView, chain: Sequence[x509.Certificate], now: datet
             issuer = chain[place + 1] if place + 1 < len(chain) else None
             if issuer is None and place and certificate.issuer == certificate.subject:
                 continue  # a root CA
-            check_crl(listed, await view.get(f"revoked/{name}") or b"", certificate, issuer, now)
+            check_crl(listed, await _load_crl(view, name), certificate, issuer, now)
 
 
 async def lists_serial(view: StorageView, serial: int, issuer: bytes, key_id: bytes) -> bool:
@@ -99,14 +100,35 @@ async def lists_serial(view: StorageView, serial: int, issuer: bytes, key_id: by
             continue
         if key_id and listed.key_id and key_id != listed.key_id:
             continue
-        crl = x509.load_der_x509_crl(await view.get(f"revoked/{name}") or b"")
+        crl = await _load_crl(view, name)
         if crl.get_revoked_certificate_by_serial_number(serial) is not None:
             return True
     return False
 
 
+async def _load_content(view: StorageView, name: str) -> bytes:
+    if (stored := await view.get(f"revoked/{name}")) is None:
+        raise MissingRecord("a CRL's content is missing")
+    return stored
+
+
+async def _load_crl(view: StorageView, name: str) -> x509.CertificateRevocationList:
+    stored = await _load_content(view, name)
+    try:
+        return x509.load_der_x509_crl(stored)
+    except ValueError:
+        raise BadRecord("a stored CRL does not parse", stored) from None
+
+
+async def _load_serials(view: StorageView, name: str) -> bytes:
+    stored = await _load_content(view, name)
+    if stored.translate(None, b"0123456789 -"):
+        raise BadRecord("the serial numbers of an imported CRL do not parse", stored)
+    return stored
+
+
 async def _has_imported_serial(view: StorageView, name: str, serials: Sequence[int]) -> bool:
-    revoked = b" %b " % (await view.get(f"revoked/{name}") or b"")
+    revoked = b" %b " % await _load_serials(view, name)
     return any(b" %d " % serial in revoked for serial in serials)
 
 
@@ -133,7 +155,7 @@ async def fetch_next(
         try:
             crl = parse_crl(await context.compute(fetch_crl, listed.url))
             if not listed.serials_only:  # an imported CRL has no issuer or date to compare
-                existing = x509.load_der_x509_crl(await view.get(f"revoked/{name}") or b"")
+                existing = await _load_crl(view, name)
                 check_successor(
                     crl, existing, [x509.load_pem_x509_certificate(pem.encode()) for pem in await authorities(view)]
                 )
@@ -172,11 +194,10 @@ class _Lists(Records[CrlMetadata]):
         return listed, ()
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: CrlMetadata) -> dict[str, Any]:
-        stored = await view.get(f"revoked/{self.named(ctx)}") or b""
         if record.serials_only:
-            numbers = stored.decode().split()
+            numbers = (await _load_serials(view, self.named(ctx))).decode().split()
         else:
-            numbers = [str(revoked.serial_number) for revoked in x509.load_der_x509_crl(stored)]
+            numbers = [str(revoked.serial_number) for revoked in await _load_crl(view, self.named(ctx))]
         expires_at = rfc3339(datetime.fromtimestamp(record.next_update, UTC)) if record.next_update else ""
         place = {"url": record.url, "valid_until": expires_at} if record.url else None
         serials: dict[str, Any] = {number: {} for number in numbers}

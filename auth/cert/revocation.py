@@ -112,13 +112,16 @@ def build_crl_metadata(
 
 
 def check_crl(
-    listed: CrlMetadata, encoded: bytes, certificate: x509.Certificate, issuer: x509.Certificate | None, now: datetime
+    listed: CrlMetadata,
+    crl: x509.CertificateRevocationList,
+    certificate: x509.Certificate,
+    issuer: x509.Certificate | None,
+    now: datetime,
 ) -> None:
     """Raise Revoked if a CRL that covers the certificate lists it, or cannot be trusted.
 
-    listed, encoded: the CRL's metadata and its DER. issuer: the certificate's CA, or None if it is unknown.
+    listed: the CRL's metadata. issuer: the certificate's CA, or None if it is unknown.
     """
-    crl = x509.load_der_x509_crl(encoded)
     if issuer is not None and not _signed(crl, issuer):
         raise Revoked("a CRL is not signed by the CA that it names")
     if crl.get_revoked_certificate_by_serial_number(certificate.serial_number) is not None:

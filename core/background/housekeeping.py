@@ -99,7 +99,8 @@ class Housekeeper:
         more = await checked_job(txn, collecting, self._runtime.on_inconsistent)
         if not await self._commit(txn) or more:
             return True
-        if (await import_state(self._transaction())).phase is Phase.IMPORTING:
+        txn = self._transaction()
+        if (await checked_job(txn, import_state(txn), self._runtime.on_inconsistent)).phase is Phase.IMPORTING:
             return False  # a token's parent may not have been imported yet
         if self._cursor == _BEGINNING:
             dropped = self._collector.dropped  # disabling an auth method invalidates its tokens and their leases

@@ -125,7 +125,8 @@ class PeriodicWork:
         if not self._working or not self._consensus.leader_term():
             self._clear()
             return False
-        if not await is_activated(Transaction(self._consensus, self._barrier())):
+        txn = Transaction(self._consensus, self._barrier())
+        if not await checked_job(txn, is_activated(txn), self._runtime.on_inconsistent):
             return False  # Vault or the original cluster may still be running the same rotations
         due = await self._next()
         if due is None:

@@ -170,7 +170,8 @@ class ExpirationManager:
             self._ended_tokens.begin_round()
         if self._done:
             return False
-        state = await import_state(self._transaction())
+        txn = self._transaction()
+        state = await checked_job(txn, import_state(txn), self._runtime.on_inconsistent)
         if state.phase is Phase.IMPORTING:  # a lease's token may not have been imported yet
             return False
         more = await self._run_stage(self._clear_ended_tokens)

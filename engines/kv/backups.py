@@ -22,6 +22,7 @@ from holdfast.engines.kv.records import (
     remove,
     version_data_key,
 )
+from holdfast.engines.kv.resource_policy import load_policy
 from holdfast.engines.kv.secret import Secret
 from holdfast.proto.errors import AlreadyExists, InvalidArgument
 
@@ -57,7 +58,7 @@ async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
         raise not_found()
     data = {number: await view.get(version_data_key(secret, number)) for number in secret.stored_versions()}
     stored = {number: body for number, body in data.items() if body is not None}
-    policy = await view.get(f"policy/{secret.id}") if secret.guarded else None
+    policy = await load_policy(view, secret)
     plaintext = _Backup(path=ctx.fields["path"], secret=secret.encode(), data=stored, policy=policy or b"")
     content = msgspec.msgpack.encode(plaintext)
     backup = await encrypt_backup(ctx, view, _BACKUP_KEY_PATH, _KIND, content)

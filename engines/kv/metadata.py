@@ -21,7 +21,7 @@ from holdfast.engines.kv.records import (
     read_settings,
     store,
 )
-from holdfast.engines.kv.resource_policy import denies, parse_statements
+from holdfast.engines.kv.resource_policy import denies, load_policy, stored_statements
 from holdfast.engines.kv.responses import mount_settings, secret_metadata
 from holdfast.engines.kv.rotation.state import rotation_status
 from holdfast.engines.kv.secret import MAX_VERSIONS_LIMIT
@@ -49,8 +49,8 @@ async def readable_custom_metadata(ctx: HandlerContext, view: StorageView, path:
     secret = decode_secret(await view.get(f"meta/{path}"))
     if secret is None or secret.gone(ctx.now):
         return None
-    policy = await view.get(f"policy/{secret.id}") if secret.guarded else None
-    if policy is not None and denies(parse_statements(policy.decode()), AWS_ACTIONS[DESCRIBE], ctx.caller):
+    policy = await load_policy(view, secret)
+    if policy is not None and denies(stored_statements(policy), AWS_ACTIONS[DESCRIBE], ctx.caller):
         return None
     return secret.custom_metadata
 

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from holdfast.core.plugin import Caller, HandlerContext, StorageView
+from holdfast.core.plugin.bad_records import MissingRecord, undecodable
 from holdfast.core.plugin.effects import Effect
 from holdfast.engines.kv.effects import AWS_ACTIONS, CHANGE_VALUE, TAG, metadata_changes
 from holdfast.engines.kv.secret import Secret
@@ -42,14 +43,31 @@ class Denials:
         return Denials(without_exemptions, self.actions).denies(caller)
 
 
+async def load_policy(view: StorageView, secret: Secret) -> bytes | None:
+    """Return a secret's resource policy, or None if it has none. Raises BadRecord."""
+    if not secret.guarded:
+        return None
+    if (text := await view.get(f"policy/{secret.id}")) is None:
+        raise MissingRecord("a secret's resource policy is missing although its metadata exists", secret.id.encode())
+    return text
+
+
+def stored_statements(text: bytes) -> Sequence[Mapping[str, Any]]:
+    """Parse the statements of a stored policy. Raises BadRecord."""
+    try:
+        return parse_statements(text.decode())
+    except (InvalidArgument, UnicodeDecodeError):
+        raise undecodable("a secret's resource policy", text) from None
+
+
 async def find_denials(ctx: HandlerContext, view: StorageView, secret: Secret) -> Denials | None:
     """Return the part of the secret's resource policy that can deny the request, or None."""
-    if not secret.guarded or (text := await view.get(f"policy/{secret.id}")) is None:
+    if (text := await load_policy(view, secret)) is None:
         return None
     actions = _actions(ctx, secret)
     statements = [
         statement
-        for statement in parse_statements(text.decode())
+        for statement in stored_statements(text)
         if statement["Effect"] == "Deny" and any(_covers(statement, action) for action in actions)
     ]
     return Denials(statements, actions) if statements else None
@@ -66,8 +84,8 @@ async def check_policy_for_everyone(view: StorageView, secret: Secret, effect: E
 
     This is the check for periodic work, which has no caller.
     """
-    if secret.guarded and (text := await view.get(f"policy/{secret.id}")) is not None:
-        statements = [statement for statement in parse_statements(text.decode()) if "Principal" in statement]
+    if (text := await load_policy(view, secret)) is not None:
+        statements = [statement for statement in stored_statements(text) if "Principal" in statement]
         if denies(statements, AWS_ACTIONS[effect], Caller()):
             raise PermissionDenied(f"the secret's resource policy denies {AWS_ACTIONS[effect]} to every principal")
 

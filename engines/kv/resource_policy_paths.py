@@ -19,7 +19,13 @@ from holdfast.core.plugin.diagnostics import Finding, revalidate
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.engines.kv.records import decode_secret, load, load_for_update, not_found, store
-from holdfast.engines.kv.resource_policy import MALFORMED_POLICY, denies, is_public, parse_new_statements
+from holdfast.engines.kv.resource_policy import (
+    MALFORMED_POLICY,
+    denies,
+    is_public,
+    load_policy,
+    parse_new_statements,
+)
 from holdfast.proto.errors import InvalidArgument
 
 POLICY_BYTES_MAX = 20_480
@@ -65,7 +71,7 @@ async def read_policy(ctx: HandlerContext, view: StorageView) -> Response:
     secret = await load(ctx, view)
     if secret is None:
         raise not_found()
-    text = await view.get(f"policy/{secret.id}") if secret.guarded else None
+    text = await load_policy(view, secret)
     return Response(data={"policy": None if text is None else text.decode()})
 
 

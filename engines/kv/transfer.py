@@ -45,6 +45,7 @@ from holdfast.engines.kv.records import (
     remove,
     version_data_key,
 )
+from holdfast.engines.kv.resource_policy import load_policy
 from holdfast.engines.kv.rotation.rotators import find_rotator
 from holdfast.engines.kv.rotation.state import Rotation, delete_rotation, load_rotation, save_rotation
 from holdfast.engines.kv.secret import DEFAULT_ATTRIBUTES, MAX_VERSIONS_DEFAULT, MountSettings, Secret
@@ -256,7 +257,7 @@ class _Transfer:
 
     async def _authorize_resource_policy(self, source: str, destination: str, secret: Secret) -> None:
         """Authorize the transfer of a secret's resource policy, if it has one."""
-        policy = await self._source.view.get(f"policy/{secret.id}") if secret.guarded else None
+        policy = await load_policy(self._source.view, secret)
         if policy is not None:
             delegate, route = self._delegate, "resource-policy"
             await authorize(delegate, Operation.READ, self._source, route, source)

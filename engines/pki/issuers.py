@@ -22,6 +22,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.pki import effects, keys, records
@@ -437,7 +438,8 @@ async def _rebuild_chains(view: StorageView, there: Index) -> None:
 
 async def _load(view: StorageView, issuer_id: str) -> Issuer:
     issuer = await records.find(view, f"issuers/{issuer_id}", Issuer)
-    assert issuer is not None, "the index names what is there"
+    if issuer is None:
+        raise MissingRecord("the index of issuers points to a missing issuer")
     return issuer
 
 

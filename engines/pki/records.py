@@ -21,6 +21,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from holdfast.core.plugin import Boolean, Duration, HandlerContext, StorageView
+from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.declared import Stored, no_effect
 from holdfast.core.plugin.records import decoded as decoded
 from holdfast.core.plugin.records import find as find
@@ -272,7 +273,8 @@ async def resolve_issuer(view: StorageView, reference: str, usage: str = "") -> 
             field="issuer_ref",
         )
     issuer = await find_cached(view, f"issuers/{issuer_id}", Issuer)
-    assert issuer is not None, "the index names what is there"
+    if issuer is None:
+        raise MissingRecord("the index of issuers points to a missing issuer")
     if usage and usage not in issuer.usage:
         raise InvalidArgument(
             f"the issuer cannot be used for this operation: its usage lacks {usage}", field="issuer_ref"

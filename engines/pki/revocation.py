@@ -18,6 +18,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text
+from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import paced, scan
@@ -126,7 +127,7 @@ async def record_revocation(view: StorageView, serial: int, found: Certificate, 
     name = f"revoked/{found.authority}"
     before = await records.find(view, name, Revocations) or Revocations()
     number = max(before.pages, 1)
-    page = await records.find(view, f"taken/{found.authority}/{number}", RevocationPage) or RevocationPage()
+    page = await _load_page(view, found.authority, before, number)
     if len(page.taken) >= PAGE_SIZE:
         number, page = number + 1, RevocationPage()
     entry = (serial.to_bytes(20), revoked_at, found.expires)
@@ -150,7 +151,8 @@ async def revoke_leased_certificate(context: LeaseContext, view: StorageView) ->
 async def list_revoked(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
     """List the serial numbers of revoked certificates."""
     serials: list[str] = []
-    async for authority in scan(view, "revoked"):
+    names = [name for folder in ("revoked", "taken") async for name in scan(view, folder)]  # either may be lost
+    for authority in dict.fromkeys(name.removesuffix("/") for name in names):
         summary = await records.find(view, f"revoked/{authority}", Revocations) or Revocations()
         async for serial, _, _ in paced(await _load_entries(view, authority, summary)):
             serials.append(forms.format_serial(int.from_bytes(serial)))
@@ -235,10 +237,19 @@ async def revoked_serials(view: StorageView, issuer: Issuer, *, valid_at: float)
 
 async def _load_entries(view: StorageView, authority: str, head: Revocations) -> Sequence[tuple[bytes, int, int]]:
     entries: list[tuple[bytes, int, int]] = []
-    for number in range(1, head.pages + 1):
-        page = await records.find(view, f"taken/{authority}/{number}", RevocationPage)
-        entries += page.taken if page else ()
+    for number in range(1, max(head.pages, 1) + 1):
+        entries += (await _load_page(view, authority, head, number)).taken
     return tuple(entries)
+
+
+async def _load_page(view: StorageView, authority: str, head: Revocations, number: int) -> RevocationPage:
+    """Return a page of revocations. Raises BadRecord if the summary disagrees, because a CRL would then omit some."""
+    page = await records.find(view, f"taken/{authority}/{number}", RevocationPage)
+    if page is None and number <= head.pages:
+        raise MissingRecord("a page of a CA's revocations is missing")
+    if page is not None and not head.pages and await view.get(f"revoked/{authority}") is None:
+        raise MissingRecord("the summary of a CA's revocations is missing")
+    return page or RevocationPage()
 
 
 # --- certificate lookup

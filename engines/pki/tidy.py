@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Response, StorageView
+from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.times import rfc3339
@@ -211,7 +212,8 @@ async def _revocations(tidying: TidyOperation, context: PeriodicContext, view: S
     if len(remaining) < len(page.taken):
         records.save(view, f"taken/{path}", RevocationPage(taken=remaining))
         summary = await records.find(view, f"revoked/{path.partition('/')[0]}", Revocations)
-        assert summary is not None, "pages have a head"
+        if summary is None:
+            raise MissingRecord("the summary of a CA's revocations is missing")
         changed = msgspec.structs.replace(summary, count=summary.count + 1)  # invalidates cached CRLs
         records.save(view, f"revoked/{path.partition('/')[0]}", changed)
     unlisted = tidying.unlisted + len(page.taken) - len(remaining)

@@ -11,6 +11,7 @@ from http import HTTPStatus
 from typing import Any
 
 from holdfast.core.plugin import Base64, Duration, Field, HandlerContext, Response, StorageView, Text
+from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.forms import Metadata, matches
 from holdfast.core.plugin.helpers.batches import answer
 from holdfast.core.plugin.presentation import Format, Reference
@@ -136,8 +137,10 @@ class _BatchContext:
                 " role in its allowed_roles",
                 field="transformation",
             )
-        key = await find(self.view, f"key/{name}", Key) or Key(secret=b"", tweak=b"")
-        return transformation, key
+        key = await find(self.view, f"key/{name}", Key)
+        if key is None and transformation.type != MASKING:
+            raise MissingRecord("a transformation has no key")
+        return transformation, key or Key(secret=b"", tweak=b"")
 
     async def tokens(self, item: Mapping[str, Any]) -> TokenStore:
         """Return the token store of an item's transformation."""

@@ -14,7 +14,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from holdfast.core.plugin import HandlerContext, StorageView
-from holdfast.core.plugin.bad_records import BadRecord
+from holdfast.core.plugin.bad_records import BadRecord, undecodable
 from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.transform.records import Key, Transformation
@@ -95,8 +95,8 @@ class TokenStore:
         """
         folder = f"value/{self.name}/{self._mark('value', value)}"
         marks = await self.view.list(folder, limit=TOKENS_OF_VALUE_MAX + 1)
-        stored = [await self.view.get(f"{folder}/{mark}") for mark in marks[:TOKENS_OF_VALUE_MAX]]
-        expirations = sorted({int(end) for end in stored if end is not None and not self._ended(int(end))})
+        stored = [_expiration(await self.view.get(f"{folder}/{mark}")) for mark in marks[:TOKENS_OF_VALUE_MAX]]
+        expirations = sorted({end for end in stored if end is not None and not self._ended(end)})
         return expirations, len(marks) > TOKENS_OF_VALUE_MAX
 
     def convergent_token(self, value: str, expires: int) -> str:
@@ -144,3 +144,9 @@ def _encode_base58(token: bytes) -> str:
         number, digit = divmod(number, len(_DIGITS))
         characters.append(_DIGITS[digit])
     return "".join(characters)
+
+
+def _expiration(record: bytes | None) -> int | None:
+    if record is not None and not record.isdigit():
+        raise undecodable("the index of a value's tokens", record)
+    return None if record is None else int(record)

@@ -20,7 +20,7 @@ from holdfast.engines.kv.bulk import (
 )
 from holdfast.engines.kv.contents import Content
 from holdfast.engines.kv.records import read_content, read_settings
-from holdfast.engines.kv.resource_policy import check_policy
+from holdfast.engines.kv.resource_policy import check_policy, load_policy
 from holdfast.engines.kv.restore.erasures import find_logs, is_erased_since, may_be_erased, record_successor
 from holdfast.engines.kv.restore.history import NO_VALUE, arrived_since, inexact_parts, version_at
 from holdfast.engines.kv.restore.snapshots import reading_snapshot
@@ -325,7 +325,7 @@ class SecretRestore:
         if not earlier.id:
             return []
         with reading_snapshot():
-            policy = await view.get(f"policy/{earlier.id}") if earlier.guarded else None
+            policy = await load_policy(view, earlier)
             rotation = await load_rotation(view, earlier)
         if policy is not None:
             data = {"policy": policy.decode()}

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Response, StorageView
+from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import records
@@ -30,7 +31,8 @@ async def new_account(request: AcmeRequest) -> AcmeResponse:
     existing_id = await request.view.get(path)
     if existing_id is not None:
         existing = await account_of(request.view, existing_id.decode())
-        assert existing is not None, "the index names what is there"
+        if existing is None:
+            raise MissingRecord("the index of ACME keys points to a missing account", existing_id)
         if existing.status != store.VALID:
             raise Problem("unauthorized", f"the account of this key was {existing.status}")
         return _account_response(request, existing_id.decode(), existing)

@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import SideEffect, StorageView
+from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, SideEffectContext
 from holdfast.core.plugin.times import rfc3339
@@ -169,7 +170,8 @@ async def run_acme_step(context: PeriodicContext, view: StorageView) -> bool:
             return True
         if authorization.since < now_s - ABANDONED_AFTER_S:
             account = await account_of(view, authorization.account)
-            assert account is not None, "an account stays for longer than its authorizations"
+            if account is None:
+                raise MissingRecord("the account of an ACME authorization is missing")
             challenge = _challenge(authorization, account.key, await store.config(view))
             await _record_result(view, name, await _validate_with_retries(challenge, SIDE_EFFECT_S / 3))
             return True

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 
+from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.contract import StorageView
 from holdfast.proto.errors import InvalidArgument
 
@@ -23,6 +24,8 @@ async def manage(view: StorageView, account: str, by: str) -> None:
 async def check_unmanaged(view: StorageView, account: str, by: str) -> None:
     """Raise InvalidArgument if an existing record other than `by` manages the account."""
     other = (await view.get(_path(account)) or by.encode()).decode(errors="replace")
+    if other != by and "/" not in other:
+        raise BadRecord("the record of who manages an account does not parse")
     if other != by and await view.get(other) is not None:
         raise InvalidArgument(
             "another role or library of this mount rotates the password of this account: delete that one first",
