@@ -99,7 +99,7 @@ release-status: dev ## list the parts of release-check, with the commit and resu
 
 coverage: dev ## measure the branch coverage of CI's tests, in nodes and workers too (TESTS=tests/unit/auth ONLY='auth/*')
 	@$(BIN)/coverage erase
-	@$(BIN)/coverage run $(PYTEST_BY_FILE) -p tiers.killed_nodes -m "not exhaustive" $(TESTS); status=$$?; \
+	@$(BIN)/coverage run $(PYTEST_BY_FILE) -p tiers.process_coverage -m "not exhaustive" $(TESTS); status=$$?; \
 	$(BIN)/coverage combine -q && $(BIN)/coverage report $(if $(ONLY),--include='$(ONLY)') && exit $$status
 
 fuzz: dev ## fuzz every parser and encoder for crashes and cost per byte, and HTTP against h11 and h2 (CASES=20000, SEED=1)

@@ -11,6 +11,7 @@ from support.prerequisites import ROOT
 pytestmark = pytest.mark.exhaustive
 
 NODE_TEST = """
+import subprocess, sys
 from support.fork_server import ForkServer
 from support.running import configured, running_cluster
 
@@ -19,10 +20,13 @@ def test_node(monkeypatch):
         monkeypatch.setattr("holdfast.client.local_node._spawn", server.spawn)
         with running_cluster(1, configured(workers=1)) as running:
             assert running.cluster.nodes[0].worker_pids
+
+def test_command():
+    subprocess.run([sys.executable, "-m", "holdfast.client.cli.main", "version"], env={}, cwd="/", check=True)
 """
 
 
-def test_coverage_includes_forked_node_and_its_worker(tmp_path: Path) -> None:
+def test_coverage_includes_forked_node_worker_and_command(tmp_path: Path) -> None:
     import coverage
 
     (tmp_path / "test_node.py").write_text(NODE_TEST)
@@ -33,7 +37,8 @@ def test_coverage_includes_forked_node_and_its_worker(tmp_path: Path) -> None:
     data.read()
     only_in_node = ("server/workers/process.py", "socket.socketpair(")
     only_in_worker = ("server/workers/worker.py", "link = Link(")
-    for file, statement in (only_in_node, only_in_worker):
+    only_in_command = ("client/cli/main.py", "installation.overlap()")
+    for file, statement in (only_in_node, only_in_worker, only_in_command):
         lines = (ROOT / file).read_text().splitlines()
         assert any(statement in lines[number - 1] for number in data.lines(str(ROOT / file))), file
     data.close()

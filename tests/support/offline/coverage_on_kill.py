@@ -1,4 +1,4 @@
-"""A replacement for SIGKILL that first saves the process's coverage data. `tiers.killed_nodes` sends it."""
+"""A replacement for SIGKILL that first saves the process's coverage data. `tiers.process_coverage` sends it."""
 
 import os
 import signal

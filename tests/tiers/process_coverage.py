@@ -1,16 +1,22 @@
-"""The pytest plugin of `make coverage`. Tests end most nodes with SIGKILL, which would discard their coverage data."""
+"""The pytest plugin of `make coverage`. It measures two kinds of processes that coverage.py would miss: nodes that
+end with SIGKILL, as most do, and commands that get an environment of their own."""
 
 import contextlib
 import os
 import select
 import signal
+import subprocess
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 from support.offline.coverage_on_kill import SAVE_AND_DIE
 
 from holdfast.client.local_node import LocalNode
 
 _SAVE_TIMEOUT_S = 30
+
+_CONFIG = "COVERAGE_PROCESS_CONFIG"
 
 _kill = LocalNode.kill
 
@@ -30,4 +36,11 @@ def _save_and_kill(node: LocalNode) -> None:
 
 
 def pytest_configure() -> None:
+    start = subprocess.Popen.__init__
+    config = {_CONFIG: os.environ[_CONFIG]}
+
+    def start_measured(process: Any, *more: Any, env: Mapping[str, str] | None = None, **named: Any) -> None:
+        start(process, *more, env=None if env is None else {**config, **env}, **named)
+
+    subprocess.Popen.__init__ = start_measured  # type: ignore[assignment, method-assign]
     LocalNode.kill = _save_and_kill  # type: ignore[assignment, method-assign]
