@@ -169,3 +169,26 @@ async def test_a_role_without_a_type_or_bindings_accepts_only_oidc_logins(provid
     node = await node_with(provider, role_type=None)
     assert await finish(node, await begin(node, provider))
     assert (await node.ask("read", "auth/oidc/role/staff"))["role_type"] == "oidc"
+
+
+async def test_an_expired_state_is_rejected_although_the_id_token_is_valid(provider: Issuer) -> None:
+    node = await node_with(provider)
+    state = await begin(node, provider, exp=int(node.time) + 10 * VALID_S)
+    node.time += VALID_S + 1
+    with pytest.raises(Unauthenticated):
+        await finish(node, state)
+
+
+async def test_a_login_does_not_complete_after_its_role_was_deleted(provider: Issuer) -> None:
+    node = await node_with(provider)
+    state = await begin(node, provider)
+    await node.ask("delete", "auth/oidc/role/staff")
+    with pytest.raises(Unauthenticated):
+        await finish(node, state)
+
+
+async def test_an_id_token_without_the_groups_claim_is_rejected(provider: Issuer) -> None:
+    node = await node_with(provider, groups_claim="groups")
+    await finish(node, await begin(node, provider, groups=["ops"]))
+    with pytest.raises(Unauthenticated):
+        await finish(node, await begin(node, provider))
