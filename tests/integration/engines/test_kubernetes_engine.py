@@ -13,7 +13,7 @@ from support.kube_server import ADMIN, KubeServer, kube_server
 from support.kubernetes_samples import RULES
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
-from support.running import eventually
+from support.running import Running, eventually
 
 from holdfast.core.plugin.helpers import kubernetes_pod
 from holdfast.engines.kubernetes import KubernetesEngine
@@ -136,3 +136,16 @@ async def test_the_pods_token_is_used_only_for_its_own_api_server(
         await rig.ask("update", "kubernetes/config", {"kubernetes_host": host, "disable_local_ca_jwt": disabled})
         with pytest.raises(FailedPrecondition, match="no token"):
             await rig.ask("read", "kubernetes/check")
+
+
+def test_cluster_issues_and_revokes_a_service_account(running: Running, kubernetes: KubeServer) -> None:
+    before = objects(kubernetes)
+    with running.client() as client:
+        client.logical.write("sys/mounts/kubernetes", {"type": "kubernetes"})
+        for path, data in written(kubernetes, web=MADE).items():
+            client.logical.write(f"kubernetes/{path}", data)
+        issued = client.logical.write("kubernetes/creds/web", {"kubernetes_namespace": "shop"})
+        token = issued.data["service_account_token"]
+        eventually(lambda: may_list_pods(kubernetes, "shop", token), "the authorizer's cache has the new binding")
+        client.logical.write("sys/leases/revoke", {"lease_id": issued.lease_id})
+    eventually(lambda: objects(kubernetes) == before, "the account, its role and its binding are deleted")

@@ -8,6 +8,7 @@ from support.interrupted import check_no_orphaned_credentials
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
 from support.rabbitmq import ADMIN, PASSWORD, RabbitMq, rabbitmq
+from support.running import Running, eventually
 
 from holdfast.engines.rabbitmq import RabbitmqEngine
 from holdfast.proto.errors import FailedPrecondition
@@ -65,3 +66,15 @@ async def test_rejected_request_leaves_no_user_and_echoes_nothing(broker: Rabbit
 async def test_interrupted_creation_leaves_no_user(broker: RabbitMq, monkeypatch: pytest.MonkeyPatch) -> None:
     ask = ("read", "creds/web", {})
     assert await check_no_orphaned_credentials(monkeypatch, RabbitmqEngine, written(broker), ask, broker.users) >= 4
+
+
+def test_cluster_issues_and_revokes_a_user(running: Running, broker: RabbitMq) -> None:
+    with running.client() as client:
+        client.logical.write("sys/mounts/rabbitmq", {"type": "rabbitmq"})
+        for path, data in written(broker).items():
+            client.logical.write(f"rabbitmq/{path}", data)
+        issued = client.logical.read("rabbitmq/creds/web")
+        name = issued.data["username"]
+        assert broker.ask("whoami", name, issued.data["password"])["name"] == name
+        client.logical.write("sys/leases/revoke", {"lease_id": issued.lease_id})
+    eventually(lambda: not broker.users(), "the user is deleted")
