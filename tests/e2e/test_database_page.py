@@ -15,6 +15,7 @@ from support.running import running_cluster
 PAGE = Path(__file__).resolve().parents[2] / "docs/secrets-engines/database.md"
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
 def test_database_page_examples_create_users_on_each_server(tmp_path: Path) -> None:
     with (

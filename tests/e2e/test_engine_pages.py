@@ -18,7 +18,7 @@ from support.vault_server import vault_command, vault_server
 PAGES = Path(__file__).resolve().parents[2] / "docs/secrets-engines"
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.DOTALL | re.MULTILINE)
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
 
 class Shell(PageShell):

@@ -60,6 +60,7 @@ def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
         yield Shell(folder, os.environ | ENVIRONMENT | variables)
 
 
+@pytest.mark.exhaustive
 def test_ldap_page_examples_log_in_and_issue_credentials(shell: Shell, tmp_path: Path) -> None:
     engine_page = "secrets-engines/ldap.md"
     for text, name in re.findall(r"```ldif\n(# (\S+)\n.*?)```", (DOCS / engine_page).read_text(), re.DOTALL):
@@ -108,6 +109,7 @@ def test_aws_page_examples_log_in_and_create_iam_user(shell: Shell) -> None:
         assert len(iam.list_users()["Users"]) == 2
 
 
+@pytest.mark.exhaustive
 def test_gcp_page_examples_issue_access_token(shell: Shell) -> None:
     with google_cloud() as cloud:
         (shell.folder / "engine.json").write_text(cloud.config()["credentials"])

@@ -148,6 +148,7 @@ def start_sidecar(tutorial: Tutorial, api: KubeServer) -> None:
     eventually_passes(partial(tutorial.shell.run, shlex.join(sidecar["startupProbe"]["exec"]["command"])), "the probe")
 
 
+@pytest.mark.exhaustive
 @pytest.mark.requires("kubectl", "kube-controller-manager", "vault")
 def test_kubernetes_application_tutorial(tutorial: Tutorial) -> None:
     home = tutorial.home

@@ -160,6 +160,7 @@ def test_client_works_with_minimum_dependency_versions_and_git_installs_work(tmp
         assert oldest.puts_and_gets(variables)
 
 
+@pytest.mark.exhaustive
 def test_the_newest_python_runs_a_node_and_verifies_certificates_the_same_way(
     wheels: dict[str, Path], tmp_path: Path
 ) -> None:

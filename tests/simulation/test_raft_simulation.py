@@ -15,7 +15,7 @@ import structlog
 from support import sim_runs
 from support.raft_simulation import SimulationRun
 
-SEEDS = "12"  # `make test-long` runs the first 100
+SEEDS = "12"  # `make simulate` runs the first 1,000
 PARTS = 4
 
 

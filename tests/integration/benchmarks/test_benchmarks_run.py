@@ -30,6 +30,7 @@ def bench(*arguments: str, **environment: str) -> str:
     return result.stdout
 
 
+@pytest.mark.exhaustive
 def test_consensus_is_measured_and_reported_in_json() -> None:
     few = ["-operations=20", "-seconds=0.2", "-at-once=5", "-kills=1", "-snapshots=1", "-state-mib=2"]
     told = json.loads(bench("consensus", *few, "-format=json"))

@@ -35,14 +35,9 @@ def test_every_bug_has_a_test_of_its_effect() -> None:
     assert untested == FAILING_TESTS.keys()
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "bug",
-    [
-        pytest.param(bug, marks=[pytest.mark.exhaustive] if test == _WORKER_SIMULATION else [])
-        for bug, test in FAILING_TESTS.items()
-    ],
-)
+@pytest.mark.parametrize("bug", FAILING_TESTS)
 def test_bug_breaks_the_behavior_that_it_names(bug: str, tmp_path: Path) -> None:
     source = patched_source.copy(tmp_path, BUGS[bug].patches, f"bug.{bug}")
     run = subprocess.run(

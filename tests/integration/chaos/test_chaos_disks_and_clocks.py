@@ -39,6 +39,7 @@ def healthy(world: World) -> None:
         eventually(lambda node_id=node_id: caught_up(world, node_id), f"{node_id} serves")
 
 
+@pytest.mark.exhaustive
 def test_killed_node_restarts_and_serves(world: World) -> None:
     injection = kill("leader").inject(world)
     (victim,) = injection.targets
@@ -48,6 +49,7 @@ def test_killed_node_restarts_and_serves(world: World) -> None:
     eventually(lambda: caught_up(world, victim), "the killed node serves")
 
 
+@pytest.mark.exhaustive
 def test_killing_all_nodes_loses_no_acknowledged_write(world: World) -> None:
     put(world, "all", 7)
     injection = kill("all").inject(world)
@@ -65,6 +67,7 @@ def test_paused_node_does_not_respond_until_resumed(world: World) -> None:
     eventually(lambda: caught_up(world, victim), "the resumed node serves")
 
 
+@pytest.mark.exhaustive
 def test_a_rolling_restart_replaces_every_process_and_loses_nothing(world: World) -> None:
     put(world, "rolling", 3)
     before = {node_id: node.pid for node_id, node in world.cluster.nodes.items()}
@@ -150,6 +153,7 @@ def test_clock_drift_changes_clock_rate(world: World) -> None:
     injection.heal()
 
 
+@pytest.mark.exhaustive
 def test_disks_that_ignore_fsync_lose_acknowledged_writes_on_power_loss(world: World, tmp_path) -> None:
     """The simulated power loss discards acknowledged writes here, which the harness's checkers must detect."""
     with loopback_world(tmp_path, 1, prepare_disks) as alone:

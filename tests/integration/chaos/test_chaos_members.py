@@ -79,6 +79,7 @@ def test_restarted_node_unseals_with_new_keys_after_rekey(world: World) -> None:
     eventually(lambda: caught_up(world, victim), "the node serves with the new shares")
 
 
+@pytest.mark.exhaustive
 def test_lagging_node_receives_snapshot(world: World) -> None:
     injection = leave_behind().inject(world)
     (victim,) = injection.targets
@@ -114,6 +115,7 @@ def test_a_node_restored_from_an_old_image_catches_up(world: World) -> None:
     assert value(world, "image", victim) == 2
 
 
+@pytest.mark.exhaustive
 def test_cloned_node_runs_until_fault_is_healed(world: World) -> None:
     injection = clone("follower").inject(world)
     original, copy = injection.targets
@@ -130,6 +132,7 @@ def test_dns_fault_skips_node_without_own_hosts_file(world: World) -> None:
         lying_names("one").inject(world)
 
 
+@pytest.mark.exhaustive
 def test_replacement_member_becomes_voter(world: World) -> None:
     """This test must run last, because it changes the cluster's membership."""
     put(world, "members", 1)

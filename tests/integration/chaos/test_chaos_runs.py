@@ -135,6 +135,7 @@ while True:
     process.stdout.close()
 
 
+@pytest.mark.exhaustive
 @NETWORK
 @pytest.mark.slow
 def test_passing_run_writes_report_without_secrets(tmp_path: Path) -> None:

@@ -50,6 +50,7 @@ def restart(world: World) -> None:
     world.cluster.start("node-1")
 
 
+@pytest.mark.exhaustive
 def test_auto_unseal_requires_reachable_provider(world: World) -> None:
     restart(world)
     eventually(lambda: not sealed(world), "the provider unseals the node")
@@ -185,6 +186,7 @@ def test_dns_fault_makes_node_unreachable(tmp_path: Path) -> None:
     assert Path("/etc/hosts").read_bytes() == before
 
 
+@pytest.mark.exhaustive
 def test_node_on_full_disk_exits_and_recovers_with_free_space(tmp_path: Path) -> None:
     enclosed(FULL_DISK, tmp_path)
     assert not any((tmp_path / "cluster" / node / "data").is_mount() for node in ("node-1", "node-2", "node-3"))

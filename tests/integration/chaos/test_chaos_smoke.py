@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.requires("namespaces", "ip", "nft", 
 
 CHAOS = [sys.executable, "-m", "holdfast.chaos.cli"]
 SMOKE = [name for name in catalogue.names() if "smoke" in catalogue.load(name).tags]
-EVERY_CHANGE = ("brief", "self-check-ack-before-commit")
+EVERY_CHANGE = ("brief",)
 
 
 def run(name: str, folder: Path) -> outcome.Outcome:

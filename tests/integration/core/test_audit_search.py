@@ -68,6 +68,7 @@ def test_audit_search_covers_all_nodes_and_reports_unreachable_ones(tmp_path: Pa
         eventually(lambda: gap() == ["sealed"], "the restarted node is reported as sealed")
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
 def test_audit_search_during_upgrade_finds_old_entries_and_reports_old_nodes(tmp_path: Path) -> None:
     with running_cluster(2, lambda cluster: [install(node, "0.2.0") for node in cluster.nodes]) as running:

@@ -6,7 +6,6 @@ from support.vault_snapshots import Api
 
 
 @pytest.mark.slow
-@pytest.mark.exhaustive
 def test_clients_of_all_nodes_and_workers_are_counted() -> None:
     with running_cluster(3, configured(workers=1)) as running:
         cluster = running.cluster

@@ -16,7 +16,7 @@ from support.imported_engines import differences
 from support.running import running_cluster
 from support.vault_snapshots import Api, raft_vault
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
 COPIED = {
     "auth-approle": r"role/sample$",
@@ -90,7 +90,7 @@ def is_noted(finding: tuple[str, ...], entries: list[dict[str, str]], manual: se
     return severity == "note" and (name in manual or any(reason in note for note in notes))
 
 
-@pytest.mark.parametrize("count", [3, pytest.param(None, marks=[pytest.mark.exhaustive, pytest.mark.timeout(1800)])])
+@pytest.mark.parametrize("count", [3, pytest.param(None, marks=pytest.mark.timeout(1800))])
 def test_copy_equals_import(servers: Servers, count: int | None) -> None:
     with contextlib.ExitStack() as stack:
         vault = stack.enter_context(raft_vault())

@@ -100,6 +100,7 @@ def test_transit(servers: Servers) -> None:
         call("restore_key", backup)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
 @pytest.mark.requires("initdb")
 def test_database(servers: Servers) -> None:
@@ -146,6 +147,7 @@ def test_ldap(servers: Servers, tmp_path: Path) -> None:
         call("rotate_root")
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
 def test_aws(servers: Servers) -> None:
     policy = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": "*"}]}

@@ -11,7 +11,7 @@ from support.checkout import ROOT
 from support.differential import Servers
 from support.prerequisites import require
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
 
 def compare(servers: Servers, command: list[str], calls_min: int) -> None:
@@ -36,6 +36,5 @@ def test_vault_java_driver_and_spring_vault(servers: Servers) -> None:
     compare(servers, [require("java"), *quick_start, *program], 70)
 
 
-@pytest.mark.exhaustive
 def test_vaultrs(servers: Servers) -> None:
     compare(servers, [require("vault-client-rust")], 70)

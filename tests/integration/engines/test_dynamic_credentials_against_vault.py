@@ -23,7 +23,7 @@ from holdfast.engines.ldap import LdapEngine
 from holdfast.engines.rabbitmq import RabbitmqEngine
 from holdfast.proto.errors import HoldfastError, NotFound
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
 ROLE_ARN = "arn:aws:iam::123456789012:role/deploy"
 

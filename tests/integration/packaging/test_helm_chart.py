@@ -346,6 +346,7 @@ class ControlledRelease:
         assert self._job.wait(60) == 0
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
 def test_an_upgrade_stops_no_healthy_pod_while_another_is_down_or_sealed(api: KubeServer, tmp_path: Path) -> None:
     with contextlib.ExitStack() as stack:

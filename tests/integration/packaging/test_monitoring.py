@@ -84,6 +84,7 @@ def prometheus(folder: Path, jobs: dict[str, Running]) -> Iterator[Any]:
             process.kill()
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
 @pytest.mark.requires("prometheus")
 def test_every_dashboard_query_returns_data(tmp_path: Path) -> None:

@@ -64,6 +64,7 @@ def test_a_transit_seal_decrypts_the_snapshot_and_bad_input_changes_nothing(targ
             assert client.logical.read("kv/db").data == {"password": "p"}
 
 
+@pytest.mark.exhaustive
 def test_an_aws_kms_seal_decrypts_the_snapshot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name, value in ENVIRONMENT.items():
         monkeypatch.setenv(name, value)
@@ -98,6 +99,7 @@ def move_to_raft(vault: RaftVault) -> None:
     vault.start(vault_command())
 
 
+@pytest.mark.exhaustive
 def test_data_that_vault_1_1_wrote_keeps_working(target: Running, tmp_path: Path) -> None:
     plaintext = base64.b64encode(b"4111").decode()
     with raft_vault(require("vault-1.1"), storage="file") as vault:

@@ -74,6 +74,7 @@ def test_repeated_leader_kills_under_load(running: Running, capsys: pytest.Captu
     assert not failures
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_ten_kills_of_all_nodes_under_load(running: Running, capsys: pytest.CaptureFixture[str]) -> None:

@@ -11,7 +11,7 @@ from support.replicas import assert_all_equal
 from support.running import Running, assert_nothing_lost, eventually, own_cluster
 from support.trimmed import away_until_trimmed, events, prepare
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 
 WRITES = 1200
 SIZE = 24_000  # about 30 MiB in all, of which at most 16 are sent in a second

@@ -189,6 +189,7 @@ def test_a_restore_warns_without_drill_and_begins_one_over_http(tmp_path: Path) 
         assert read(london, "sys/drill") == {"drill": True, "origin": "restore"}
 
 
+@pytest.mark.exhaustive
 def test_drills_interoperate_with_release_0_3_0(tmp_path: Path) -> None:
     with running_cluster(1, lambda local: install(local.nodes[0], "0.3.0")) as london, running_cluster(1) as paris:
         follow(paris, london)

@@ -51,6 +51,7 @@ def catch_up(secondary: Running, primary: Running, base: str) -> None:
         eventually(reported, "the secondary catches up")
 
 
+@pytest.mark.exhaustive
 def test_upgraded_secondaries_survive_diverged_keys_at_feature_level_1() -> None:
     with (
         running_cluster(1, use_release) as london,

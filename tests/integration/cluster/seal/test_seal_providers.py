@@ -278,6 +278,7 @@ def test_unauthenticated_client_sees_only_provider_health(tmp_path: Path) -> Non
         assert running.seal_status(node).sealed, "manual waits for people"
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
 def test_auto_unseal_with_transit_engine_of_another_cluster(tmp_path: Path) -> None:
     rule = 'path "transit/{}/unseal" {{ capabilities = ["update"] }}'

@@ -33,7 +33,7 @@ def mysql() -> Iterator[MysqlServer]:
         yield server
 
 
-@pytest.fixture(params=["mariadb", pytest.param("mysql", marks=pytest.mark.slow)])
+@pytest.fixture(params=["mariadb", pytest.param("mysql", marks=pytest.mark.exhaustive)])
 def server(request: pytest.FixtureRequest) -> MysqlServer:
     server: MysqlServer = request.getfixturevalue(request.param)
     server.sql("DROP VIEW IF EXISTS shop.own; DROP USER IF EXISTS limited; DELETE FROM shop.things WHERE name <> 'one'")

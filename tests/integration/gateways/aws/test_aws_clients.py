@@ -225,6 +225,7 @@ def test_token_signs_as_temporary_credentials(account: AwsAccount, running: Runn
     assert code(account.client(key_id="any", secret="no", token=token).list_secrets) == "InvalidSignatureException"
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
 def test_aws_cli_commands_work_as_typed(account: AwsAccount, tmp_path: Path) -> None:
     def typed(line: str) -> Any:

@@ -120,7 +120,13 @@ def killed_at(stage: Stage, step: str, user: str, begin: Callable[[], Any]) -> A
     return begun
 
 
-@pytest.mark.parametrize("step", STEPS)
+# CI interrupts the step that changes the password, after which the database and the secret disagree.
+at_each_step = pytest.mark.parametrize(
+    "step", [pytest.param(step, marks=() if step == "setSecret" else pytest.mark.exhaustive) for step in STEPS]
+)
+
+
+@at_each_step
 @pytest.mark.parametrize("how", ["single", "alternating"])
 def test_database_password_rotation_completes_despite_node_kills(stage: Stage, how: str, step: str) -> None:
     user, path = f"{how}_{step.lower()}", f"{how}/{step}"
@@ -167,7 +173,7 @@ class Interrupted(RotationFunction):
             self.stage.leader.kill()
 
 
-@pytest.mark.parametrize("step", STEPS)
+@at_each_step
 def test_rotation_function_is_retried_until_all_steps_complete(stage: Stage, step: str) -> None:
     function, path = Interrupted(stage, step), f"function/{step}"
     with function, ThreadPoolExecutor(1) as thread, stage.running.client() as client:

@@ -25,6 +25,7 @@ def compare(*options: str) -> None:
         pytest.fail(ended.stdout + ended.stderr, pytrace=False)
 
 
+@pytest.mark.exhaustive
 def test_sample_of_resource_types() -> None:
     compare("--sample=10", "--seed=1")
 

@@ -27,7 +27,7 @@ from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.rollback.report import Report
 from holdfast.server.snapshots import loaded
 
-pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("vault")]
+pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]
 
 READ_ALL = 'path "secret/*" { capabilities = ["read"] }\npath "transit/+/*" { capabilities = ["update"] }'
 LDAP = {"url": "ldap://127.0.0.1:1", "binddn": "cn=admin", "bindpass": "plaintext-bind"}

@@ -20,7 +20,7 @@ from support.vault_snapshots import Api, RaftVault, raft_vault
 from holdfast.server.rollback import kinds
 from holdfast.server.rollback.report import Report, Severity
 
-pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("vault", "initdb")]
+pytestmark = [pytest.mark.slow, pytest.mark.requires("vault", "initdb")]
 
 EVERYTHING = 'path "*" { capabilities = ["read", "list", "update", "sudo"] }'
 NETWORK_RULES = ("auth/okta", "auth/moved", "auth/partial", "consul", "ssh", "identity/entity/name/a", "sys/health")

@@ -16,7 +16,7 @@ from support.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.proto.errors import FailedPrecondition
 
-pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("vault")]
+pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]
 
 NAMES = ("untouched", "changed", "both", "removed", "deleted")
 LATE = ("changed", "both", "removed", "created")
