@@ -5,6 +5,7 @@ from mutants import (
     copies,
     durability,
     elections,
+    engines,
     factors,
     failover,
     health,
@@ -16,6 +17,7 @@ from mutants import (
     permissions,
     remote_writes,
     replication,
+    rollback,
     seal,
     secondaries,
     snapshots,
@@ -43,4 +45,6 @@ MUTANTS: tuple[Mutant, ...] = (
     *failover.MUTANTS,
     *workers.MUTANTS,
     *remote_writes.MUTANTS,
+    *engines.MUTANTS,
+    *rollback.MUTANTS,
 )

@@ -31,6 +31,8 @@ SCENES = ("tests/simulation/test_raft_scripts.py",)
 SIMULATION = ("tests/simulation/test_raft_simulation.py",)
 ALL = ("tests/unit/cluster/raft", "tests/property/cluster/raft", *SCENES, *SIMULATION)
 TIMEOUT_S = 300
+BASELINE_TIMEOUT_S = 1800
+"""For the tests of all mutants together."""
 PASSED, FAILED = 0, 1
 """Pytest's exit codes. Any other code is inconclusive, because the mutant did not load."""
 
@@ -62,7 +64,15 @@ class Copy:
     def __init__(self, folder: Path, *, seeds: int) -> None:
         self.root = folder / "tree"
         ignored = shutil.ignore_patterns(
-            ".git", ".venv", "__pycache__", ".*_cache", ".demo", ".hypothesis", "*.egg-info"
+            ".git",
+            ".venv",
+            "node_modules",
+            "test-reports",
+            "__pycache__",
+            ".*_cache",
+            ".demo",
+            ".hypothesis",
+            "*.egg-info",
         )
         shutil.copytree(ROOT, self.root, symlinks=True, ignore=ignored)
         # Compile once and invalidate by hash, because a mutant may be applied and reverted within one second.
@@ -77,10 +87,10 @@ class Copy:
         }
         self._environment.pop("HOLDFAST_REWRITE_SCRIPTS", None)
 
-    def first_failure(self, tests: tuple[str, ...]) -> str:
-        """Return the ID of the first failing test, or an empty string if all pass."""
+    def first_failure(self, tests: tuple[str, ...], timeout_s: int = TIMEOUT_S) -> str:
+        """Return the ID of the first failing test, or an empty string if all pass. Only CI's tests count."""
         command = [sys.executable, "-m", "pytest", "-x", "-q", "-rfE", "--tb=no", "-p", "no:cacheprovider"]
-        command += ["--timeout", str(TIMEOUT_S // 3), *tests]
+        command += ["-m", "not exhaustive", "--timeout", str(TIMEOUT_S // 3), *tests]
         try:
             ran = subprocess.run(
                 command,
@@ -88,11 +98,11 @@ class Copy:
                 env=self._environment,
                 capture_output=True,
                 text=True,
-                timeout=TIMEOUT_S,
+                timeout=timeout_s,
                 check=False,
             )
         except subprocess.TimeoutExpired:
-            return f"{tests[0]} (did not end in {TIMEOUT_S} s)"
+            return f"{tests[0]} (did not end in {timeout_s} s)"
         if ran.returncode == PASSED:
             return ""
         failed = re.search(r"^FAILED (\S+)", ran.stdout, re.MULTILINE)
@@ -176,7 +186,7 @@ def main() -> int:
     began_s = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="holdfast-mutants-") as folder:
         named = tuple(dict.fromkeys(test for mutant in mutants for test in mutant.tests))
-        failing = Copy(Path(folder), seeds=chosen.seeds).first_failure(named)
+        failing = Copy(Path(folder), seeds=chosen.seeds).first_failure(named, BASELINE_TIMEOUT_S)
         if failing:
             print(f"{failing} fails without any mutant")
             return 1

@@ -2,6 +2,7 @@
 
 import ast
 import re
+from zlib import crc32
 
 import pytest
 from mutants.catalogue import MUTANTS
@@ -65,8 +66,9 @@ def test_attributes_that_replacements_introduce_exist() -> None:
 @pytest.mark.parametrize(
     "mutant",
     [
-        pytest.param(mutant, id=mutant.name, marks=[pytest.mark.slow, pytest.mark.exhaustive] if index % 20 else [])
-        for index, mutant in enumerate(MUTANTS)
+        # CI's sample depends on the name, so that a new mutant does not change which others it has.
+        pytest.param(mutant, id=mutant.name, marks=pytest.mark.exhaustive if crc32(mutant.name.encode()) % 20 else ())
+        for mutant in MUTANTS
     ],
 )
 def test_mutant_survives_rename_of_each_identifier_in_its_anchor(mutant: Mutant) -> None:
