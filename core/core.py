@@ -44,6 +44,7 @@ from holdfast.core.pipeline.role import NO_REPLICATION
 from holdfast.core.pipeline.secondary import SecondaryWrites
 from holdfast.core.pipeline.shield import Shield
 from holdfast.core.pipeline.side_effects import SideEffectRunner
+from holdfast.core.pipeline.slots import RequestSlots
 from holdfast.core.pipeline.submission import BatchReceiver
 from holdfast.core.pipeline.unique_names import UniqueNames
 from holdfast.core.pipeline.write_path import WritePath, WriteStages
@@ -62,7 +63,6 @@ from holdfast.proto.errors import (
     HoldfastError,
     InvalidArgument,
     NotLeader,
-    Overloaded,
     Unauthenticated,
     Unavailable,
 )
@@ -112,6 +112,8 @@ class Core:
         self._reads = ReadPath(self._intake, self._admission, self._write, self._dispatcher.hand_over)
         self.allowed = self._actions.allowed
         self.inspector = Inspector(self._admission, self._committer)
+        self._slots = RequestSlots(self.inspector, settings.limits)
+        guards.limits.add(self._slots.share)
 
     def _build_intake(self, audit: AuditSource, *, in_worker: bool) -> None:
         guards, limits = self._guards, self._settings.limits
@@ -202,10 +204,12 @@ class Core:
         if request.data and is_expensive_value(request.data):
             request = await self._intake.prepare(request)
         self.check_serving()
-        if self._in_flight >= self._settings.limits.in_flight_max:
-            raise Overloaded("too many requests are in flight on this node: back off or use another node")
+        tenant = None
         self._in_flight += 1
         try:
+            if self._in_flight > self._settings.limits.unshared_max:
+                tenant, request = await self._slots.acquire(request)
+                self.check_serving()
             if self._router.may_read(request):
                 try:
                     (response,) = await self._reads.serve((request,), kind)
@@ -220,6 +224,8 @@ class Core:
             return await self._write(call, await self._intake.apply_rate_limit(call))
         finally:
             self._in_flight -= 1
+            if tenant is not None:
+                self._slots.share.release(tenant)
 
     async def _write(self, call: Call, begun: Transaction | None = None) -> Response:
         """Commit a write. If the write approved a pending node operation, run it afterwards."""
@@ -234,17 +240,24 @@ class Core:
         """Serve a batch of reads from this node's state. Return, for each, its response or the error that `handle`
         would raise.
 
-        All reads share the first one's deadline. Raises Fatal, Sealed if the node is sealed before they complete, and
-        read barrier errors unless all reads allow stale data.
+        All reads share the first one's deadline and slot. Raises Fatal, Overloaded, Sealed if the node is sealed before
+        they complete, and read barrier errors unless all reads allow stale data.
         """
         if not requests:
             return []
         self.check_serving()
-        self._in_flight += len(requests)
+        tenant = None
+        self._in_flight += 1
         try:
+            if self._in_flight > self._settings.limits.unshared_max:
+                tenant, first = await self._slots.acquire(requests[0])
+                requests = (first, *requests[1:])
+                self.check_serving()
             return await self._reads.serve(requests, CallKind.CLIENT)
         finally:
-            self._in_flight -= len(requests)
+            self._in_flight -= 1
+            if tenant is not None:
+                self._slots.share.release(tenant)
 
     async def authenticate(self, request: Request) -> None:
         """Check only the token of a request, for a gateway that is about to parse a large request body.

@@ -15,8 +15,9 @@ from holdfast.gateways.common.call import AUDITED_HEADERS, LISTENER_TIMEOUT_S, P
 from holdfast.gateways.common.limits import STALL_S
 from holdfast.gateways.grpc.web import is_grpc_web, serve_grpc_web
 from holdfast.gateways.http import tls
+from holdfast.gateways.http.connection_limit import ConnectionLimit
 from holdfast.gateways.http.exchange import send_error
-from holdfast.gateways.http.server import ConnectionLimit, Server
+from holdfast.gateways.http.server import Server
 from holdfast.gateways.http.settings import ListenerSettings
 from holdfast.gateways.http.sockets import bind_tcp, bind_unix
 from holdfast.gateways.listener_rules import PUBLIC_METRICS_KEY, TIMEOUT_KEY, apply_rules, is_grpc

@@ -13,13 +13,23 @@ from holdfast.gateways.asgi import App
 from holdfast.gateways.aws.gateway import AwsGateway, token_of_access_key
 from holdfast.gateways.azure.gateway import AzureGateway
 from holdfast.gateways.common.interceptor import Interceptor
-from holdfast.gateways.common.shedding import UNAUTHENTICATED_IN_FLIGHT_MAX, Credentials, LoadShedder
+from holdfast.gateways.common.limits import REQUESTS_IN_FLIGHT_MAX
+from holdfast.gateways.common.shedding import Credentials, LoadShedder
 from holdfast.gateways.common.snapshots import SnapshotStreams
+from holdfast.gateways.common.usage import Usage
 from holdfast.gateways.listener import Gateways
 from holdfast.gateways.ui.gateway import UiGateway
 from holdfast.gateways.vault.gateway import VaultGateway
 from holdfast.server.config import NodeConfig
 from holdfast.server.telemetry.metrics import Metrics
+
+
+def build_interceptor(config: NodeConfig, runtime: Runtime, metrics: Metrics, usage: Usage | None) -> Interceptor:
+    """Return the interceptor of a process. Each worker has its own request queue, so the limit grows with them."""
+    in_flight_max = REQUESTS_IN_FLIGHT_MAX * max(1, config.workers)
+    interceptor = Interceptor(meter=metrics.calls, runtime=runtime, in_flight_max=in_flight_max, usage=usage)
+    metrics.limits.add(*interceptor.limits)
+    return interceptor
 
 
 def build_client_app(
@@ -52,12 +62,15 @@ def build_client_app(
         ui=UiGateway() if config.ui else None,
     )
     signing_token = partial(token_of_access_key, signer, runtime.now)
-    return LoadShedder(
+    shedder = LoadShedder(
         gateways,
         Credentials(knows_token=inspector.knows_token, signing_token=signing_token, clock=runtime.monotonic),
+        find_tenant=inspector.tenant,
         overdue=overdue,
-        has_capacity=lambda: interceptor.in_flight < UNAUTHENTICATED_IN_FLIGHT_MAX,
+        has_capacity=interceptor.admits_unauthenticated,
         on_request=on_request,
         on_shed=metrics.request_shed,
         clock=runtime.monotonic,
     )
+    metrics.limits.add(*shedder.limits)
+    return shedder

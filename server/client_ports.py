@@ -6,8 +6,9 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from holdfast.core.shares.limit import LimitRegistry
 from holdfast.gateways.asgi import App
-from holdfast.gateways.http.server import ConnectionLimit
+from holdfast.gateways.http.connection_limit import ConnectionLimit
 from holdfast.gateways.listener import Listener
 from holdfast.server.config import ConfigError, NodeConfig, client_listeners, parse_address
 
@@ -15,8 +16,9 @@ from holdfast.server.config import ConfigError, NodeConfig, client_listeners, pa
 class ClientPorts:
     """Serves an application on every client listener of a node. Listeners are named by the field of their address."""
 
-    def __init__(self, config: NodeConfig, app: App) -> None:
+    def __init__(self, config: NodeConfig, app: App, limits: LimitRegistry) -> None:
         limit = ConnectionLimit()
+        limits.add(limit)
         self._listeners = {
             field: Listener(
                 app,

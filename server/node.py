@@ -49,12 +49,12 @@ from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin.binary.host import PluginHost
 from holdfast.core.plugin.contract import ActionContext
 from holdfast.core.request import Request, Response
+from holdfast.core.shares.limit import LimitState
 from holdfast.core.vault_mode.state import store_vault_mode
 from holdfast.core.watch import Watches
 from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.engines.kv.watch_events import WatchedSecrets
 from holdfast.gateways.common.health import HealthReport, state_of
-from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.gateways.common.limits import DRAIN_TIMEOUT_S, FATAL_DRAIN_TIMEOUT_S, WATCHES_MAX
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.gateways.grpc import services
@@ -77,7 +77,7 @@ from holdfast.server.api_address import ApiAddressUpdater
 from holdfast.server.audit import Auditing
 from holdfast.server.audit_settings import device_settings, own_paths
 from holdfast.server.certificate_reload import Certificates
-from holdfast.server.client_app import build_client_app
+from holdfast.server.client_app import build_client_app, build_interceptor
 from holdfast.server.client_count import ClientCount
 from holdfast.server.client_ports import ClientPorts
 from holdfast.server.clock_sync import ClockSync
@@ -110,6 +110,7 @@ from holdfast.server.request_limits import lease_quotas, network_guard, rate_lim
 from holdfast.server.sealing import Sealing
 from holdfast.server.snapshots.loaded import LoadedSnapshots
 from holdfast.server.snapshots.schedule import SnapshotSchedule, target_of
+from holdfast.server.sys.capacity import capacity_mount
 from holdfast.server.sys.drill import DrillPaths
 from holdfast.server.sys.inconsistencies import InconsistencyPaths
 from holdfast.server.sys.join import Redemption
@@ -211,7 +212,7 @@ class Node:
         self._metrics = Metrics(version=holdfast.__version__)
         self._workers = Supervisor(config, runtime, self._own_paths)
         self._metrics.add_workers(self._workers.collect_metrics, self._workers.metrics.merge)
-        self._interceptor = Interceptor(meter=self._metrics.calls, runtime=runtime, usage=self._workers.usage)
+        self._interceptor = build_interceptor(config, runtime, self._metrics, self._workers.usage)
         self._certificates = Certificates(config, runtime=self._local_runtime)
         self._metrics.add_collector(self._certificates)
         self._network = PeerNetwork(
@@ -473,6 +474,7 @@ class Node:
             runtime=runtime,
             position_at=watch_positions(self._replication, self._raft),
         )
+        self._metrics.limits.add(self._watches.limit)
         clear_caches_after_restores(self._raft, self._core)
         self._handle = self._workers.with_seal_wait(self._core.handle)
         self._loop_lag = LoopLagMonitor(
@@ -576,6 +578,7 @@ class Node:
                 self._like_vault,
                 self._workers.follow_log,
             ).mounts(),
+            capacity_mount(self._config.node_id, self._read_limits),
             *self._versions.mounts(),
             *self._feature_level.mounts(),
             *InconsistencyPaths(
@@ -708,7 +711,7 @@ class Node:
             overdue=self._raft.overdue,
             on_request=self._loop_lag.note_request,
         )
-        self._ports = ClientPorts(self._config, self._app)
+        self._ports = ClientPorts(self._config, self._app, self._metrics.limits)
         self._certificates.on_reload(self._ports.reload_certificates)
         self._certificates.on_reload(self._workers.reload_certificates)
         self._metrics_server = (
@@ -772,6 +775,9 @@ class Node:
     async def _describe_calls(self) -> list[tuple[str, str, str, float]]:
         return [*self._interceptor.describe_calls(), *await self._workers.calls_in_progress()]
 
+    async def _read_limits(self) -> list[LimitState]:
+        return [*self._metrics.limits.states(), *await self._workers.limit_states()]
+
     def _remote_leader_address(self) -> str:
         """Return the leader's API URL, or an empty string if the leader is unknown or is this node."""
         status = self._consensus.status()
@@ -810,7 +816,9 @@ class Node:
         await self._grpc_health.start()
         await self._ports.start()
         if self._config.workers:
-            self._workers.start(self._parts_for_workers(), self._ports)
+            parts = self._parts_for_workers()
+            self._metrics.limits.add(parts.unauthenticated.limit)
+            self._workers.start(parts, self._ports)
         if self._metrics_server is not None:
             await _start_listener("metrics.bind", self._metrics_server.start)
 
@@ -861,7 +869,7 @@ class Node:
         await self._watches.stop()
         for loop in self._loops:
             await loop.stop()
-        await self._upkeep.leases.stop()
+        await self._upkeep.stop()
         await self._plugin_host.stop()
         self._loaded_snapshots.stop()
         if self._schedule is not None:

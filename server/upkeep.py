@@ -106,6 +106,12 @@ class Upkeep:
             rate_per_s=revocations_per_s,
             check_side_effects=replication.fence.check_side_effects,
         )
+        metrics.limits.add(*self._periodic.limits, self.leases.limit)
+
+    async def stop(self) -> None:
+        """Cancel the work that outlives a step of its loop. Stop the loops first."""
+        await self._periodic.stop()
+        await self.leases.stop()
 
     def clear_caches(self) -> None:
         """Drop the decrypted mount and namespace tables. Call this when the node is sealed."""

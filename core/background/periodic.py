@@ -1,4 +1,7 @@
-"""Runs the periodic tasks of engines on the leader, one mount at a time, each step in a transaction with a timeout.
+"""Runs the periodic tasks of engines on the leader, each step in a transaction with a timeout.
+
+Steps start one at a time, and namespaces take turns. A slow step continues in the background, so that it delays only
+its own mount.
 
 The mount table is a precondition, so nothing is committed for a disabled mount. A failure is logged with only the
 engine type and the error class, and is retried with exponential backoff. A mount whose `work_folders` are empty is not
@@ -11,7 +14,6 @@ mount); an initialization hook (a mount creates what it needs on first use).
 from __future__ import annotations
 
 import asyncio
-from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -32,6 +34,8 @@ from holdfast.core.plugin.hooks import PeriodicStep, hooks_by_type
 from holdfast.core.plugin.names import BATCH
 from holdfast.core.plugin.periodic import PERIOD_S_MIN, PERIODIC_CALL_S, PeriodicContext
 from holdfast.core.policy.passwords import generate_password
+from holdfast.core.shares.limit import Limit
+from holdfast.core.shares.queue import FairQueue, Tenant
 from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import Fatal
 from holdfast.storage.barrier import Barrier
@@ -43,6 +47,12 @@ from holdfast.storage.transaction import Transaction
 IDLE_S = 2.0
 BUSY_S = 0.05
 """The pause between steps, in seconds, when idle and when work is due."""
+
+SLOW_S = 0.1
+"""After this many seconds, the next mount no longer waits for a step."""
+
+RUNNING_MAX = 256
+"""The limit on concurrent steps. A mount runs one at a time."""
 
 BACK_OFF_MAX = 64
 """The maximum backoff for a failing mount, in periods."""
@@ -58,6 +68,10 @@ class _Task(NamedTuple):
     scope: Scope
     path: str
     mount: Mount
+
+    @property
+    def tenant(self) -> Tenant:
+        return Tenant(self.scope.path, self.path)
 
 
 @dataclass
@@ -103,10 +117,14 @@ class PeriodicWork:
         self._secondary = secondary
         self._check_side_effects = check_side_effects
         self._runtime = runtime
-        self._workers = WorkerPool()
+        self._workers = WorkerPool(name="periodic_compute")
         self._schedules: dict[str, _Schedule] = {}
-        self._due: deque[str] = deque()
-        """The UUIDs of the mounts found due by the last scan. A scan costs much more than most steps."""
+        self._due = FairQueue[tuple[str, Tenant]](RUNNING_MAX)
+        """The mounts that scans have found due, by UUID. A scan costs much more than most steps."""
+        self._next_scan_s = 0.0
+        self._running: dict[str, asyncio.Task[None]] = {}
+        self._limit = Limit("periodic_work", RUNNING_MAX, self._running.__len__, self._due.__len__, self._due.consumers)
+        self.limits = self._limit, self._workers.share
         self._tasks: dict[str, _Task] = {}
         self._tasks_of: tuple[Tables, bool] | None = None
         self._work = WorkSet[str](consensus)
@@ -115,10 +133,19 @@ class PeriodicWork:
 
     async def turn(self) -> float:
         """Run one step of the leader's loop over periodic engine tasks, and return the pause before the next."""
-        return BUSY_S if await self.step() else IDLE_S
+        # While steps wait for a thread, more of them would only run into their timeout.
+        more = await self.step(IDLE_S if self._workers.share.waiting() else SLOW_S)
+        return BUSY_S if more or self._running else IDLE_S
 
-    async def step(self) -> bool:
-        """Run the most overdue task on the leader, and return whether more may be due.
+    async def stop(self) -> None:
+        """Cancel the steps that are running in the background."""
+        for running in self._running.values():
+            running.cancel()
+        if self._running:
+            await asyncio.wait(self._running.values())
+
+    async def step(self, wait_s: float | None = None) -> bool:
+        """Start the next due task on the leader, wait up to `wait_s` for it, and return whether more may be due.
 
         Raises Fatal and node-level errors such as Sealed. An engine's errors are only logged.
         """
@@ -133,8 +160,32 @@ class PeriodicWork:
             return False
         self._check_side_effects()
         if step := self._step_function(due.mount):  # it may have been queued while this cluster was the primary
-            await self._run_with_backoff(due, step)
+            await self._start(due, step, wait_s)
         return True
+
+    async def _start(self, task: _Task, step: PeriodicStep, wait_s: float | None) -> None:
+        if not self._due.take(task.tenant):
+            return  # the next scan finds it again
+
+        def release(_running: asyncio.Task[None]) -> None:
+            del self._running[task.mount.uuid]
+            self._due.release(task.tenant)
+
+        running = asyncio.create_task(self._run_with_backoff(task, step), name="periodic-step")
+        self._running[task.mount.uuid] = running
+        running.add_done_callback(release)
+        await asyncio.wait({running}, timeout=wait_s)
+        if running.done():
+            running.result()
+        else:
+            running.add_done_callback(self._report_fatal)
+
+    def _report_fatal(self, running: asyncio.Task[None]) -> None:
+        try:
+            if not running.cancelled():
+                running.result()
+        except Fatal as error:
+            self._runtime.on_fatal(error)
 
     def _step_function(self, mount: Mount) -> PeriodicStep | None:
         """Return the engine's method that this cluster calls for a mount, or None."""
@@ -151,20 +202,32 @@ class PeriodicWork:
     async def _next(self) -> _Task | None:
         """Return the next due mount that is enabled now and may have work."""
         await self._update_tasks()
-        if not self._due:
-            now_s = self._runtime.monotonic()
-            due_s = {uuid: self._schedules.setdefault(uuid, _Schedule(now_s)).due_s for uuid in self._work.active}
-            self._due.extend(sorted((uuid for uuid in due_s if due_s[uuid] <= now_s), key=due_s.__getitem__))
+        if not self._due or self._runtime.monotonic() >= self._next_scan_s:
+            self._scan()
         skipped = 0
-        while self._due:
-            task = self._tasks.get(self._due.popleft())
-            if task is not None and not await self._is_idle(task):
+        while (due := self._due.pop()) is not None:
+            uuid, tenant = due
+            self._due.release(tenant)  # only a step that starts holds a slot
+            task = self._tasks.get(uuid)
+            if task is not None and uuid not in self._running and not await self._is_idle(task):
                 return task
             skipped += 1
             if skipped % BATCH == 0:
                 await asyncio.sleep(0)
                 await self._update_tasks()
+        if self._due:
+            self._limit.note_reached()
         return None
+
+    def _scan(self) -> None:
+        """Queue the mounts that are due, the most overdue first."""
+        now_s = self._runtime.monotonic()
+        self._next_scan_s = now_s + IDLE_S
+        due_s = {uuid: self._schedules.setdefault(uuid, _Schedule(now_s)).due_s for uuid in self._work.active}
+        for uuid in sorted((uuid for uuid in due_s if due_s[uuid] <= now_s), key=due_s.__getitem__):
+            tenant = self._tasks[uuid].tenant
+            if uuid not in self._running and (uuid, tenant) not in self._due:
+                self._due.push(tenant, (uuid, tenant))
 
     async def _update_tasks(self) -> None:
         """Update the set of periodic tasks after a change to the mount tables or to the cluster's replication role."""
@@ -216,7 +279,7 @@ class PeriodicWork:
             now=self._runtime.now(),
             random_bytes=self._runtime.random_bytes,
             options=mount.options,
-            compute=Memo(self._workers),
+            compute=Memo(self._workers, Tenant(scope.path, mount_path)),
             make_password=partial(generate_password, txn, scope, self._runtime.random_bytes),
             audit=lambda effect, captures: effects.append((effect.name, mount_path + effect.path(captures))),
             vault_mode=await is_vault_mode(txn),

@@ -2,7 +2,7 @@
 
 All work is found through time-ordered indexes in storage, so a new leader loads nothing and simply continues.
 
-The queue is processed in expiration order, round-robin by mount. Requests have priority: marking never outpaces
+The queue is processed in expiration order, in fair shares. Requests have priority: marking never outpaces
 revocation, and the rate drops as event loop lag or write latency grows, since reads wait for both. The work sleeps for
 2 ms after every few leases (`background/throttle.py`). Scans skip RocksDB tombstones (10 ms after 10,000 revocations),
 so they fetch 1,000 due leases at a time and pending revocations once a second. A batch that takes over a second is
@@ -27,10 +27,13 @@ from holdfast.core.imports.state import Phase, import_state, is_activated
 from holdfast.core.leases import expiration, revocation_jobs, store, token_prefix_revocation
 from holdfast.core.leases.ended_tokens import EndedTokens
 from holdfast.core.leases.revocation import PROPOSE_S, Outcomes, Revoker
-from holdfast.core.leases.revocation_queue import RevocationQueue
+from holdfast.core.leases.revocation_queue import RUNNING_MAX, RevocationQueue
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import SLOT_S
+from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Engine
+from holdfast.core.shares.limit import Limit
+from holdfast.core.shares.queue import Tenant
 from holdfast.proto.errors import Fatal, HoldfastError, Inconsistent
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.inconsistency import (
@@ -131,6 +134,8 @@ class ExpirationManager:
         self._job: revocation_jobs.RunningJob | None = None
         self._queue = RevocationQueue(rate_per_s, runtime.monotonic())
         self._running: set[asyncio.Task[None]] = set()
+        slots = self._queue.slots
+        self.limit = Limit("lease_revocation", RUNNING_MAX, self._running.__len__, slots.__len__, slots.consumers)
         self._after, self._overdue_s = "", 0.0
         self._due = deque[tuple[str, datetime]]()
         self._search_at_s = 0.0
@@ -305,6 +310,7 @@ class ExpirationManager:
         hold_external = not await is_activated(txn)
         view, now = txn.view(LEASES_PREFIX), self._runtime.now()
         mounts = await view.list("revoke", after=self._after, limit=_MOUNTS)
+        namespaces = None
         for mount in (name.removesuffix("/") for name in mounts):
             room = self._queue.capacity(mount)
             due = await store.pending_revocations(view, mount, now, limit=max(1, room))
@@ -316,7 +322,11 @@ class ExpirationManager:
             entry = await store.load(view, due[0][0])
             if room and entry is not None and not (hold_external and self._revoker.is_external(entry)):
                 ids = [lease_id for lease_id, _ in due]
-                self._queue.add(mount, ids, self._runtime.monotonic(), batchable=self._revoker.batchable(entry))
+                namespaces = namespaces or await stored_namespaces(txn)
+                place = namespaces.locate("", entry.mount_path)
+                tenant = Tenant(place.scope.path, place.path)
+                batchable = self._revoker.batchable(entry)
+                self._queue.add(mount, ids, self._runtime.monotonic(), batchable=batchable, tenant=tenant)
         self._search_at_s = clock + min(pauses_s, default=0.0)
         self._after = mounts[-1].removesuffix("/") if len(mounts) >= _MOUNTS else ""
         if not self._after:
@@ -336,6 +346,8 @@ class ExpirationManager:
             return
         while (chosen := self._queue.next(self._runtime.monotonic())) is not None:
             self._begin_one(*chosen)
+        if self._queue.lacks_slots:
+            self.limit.note_reached()
 
     def _begin_one(self, mount: str, ids: list[str]) -> None:
         task = asyncio.create_task(self._revoke(ids), name="lease-revocation")

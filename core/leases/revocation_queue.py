@@ -1,6 +1,6 @@
 """The leader's in-memory queue of pending revocations, per mount, with rate and concurrency limits.
 
-The per-mount limits keep a hanging external system from delaying other mounts. Time is passed in.
+Namespaces and their mounts have fair shares, so a hanging external system delays no other mount. Time is passed in.
 """
 
 from __future__ import annotations
@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+
+from holdfast.core.shares.queue import FairQueue, Tenant
 
 TOGETHER_MAX = 25
 """The maximum number of leases in one revocation batch."""
@@ -20,11 +22,7 @@ a user for a waiting client.
 """
 
 RUNNING_MAX, CALLS_MAX_MOUNT, PAGES_MAX_MOUNT = 256, 32, 2
-"""Concurrency limits: revocations in total, single revocations per mount, and batches per mount.
-
-A mount may start another revocation only while its number of running revocations is below the number of slots that are
-still free in total. Mounts whose engines hang therefore leave capacity for other mounts.
-"""
+"""Concurrency limits: revocations in total, single revocations per mount, and batches per mount."""
 
 BURST_MAX, BURST_S = 25, 0.1
 """The burst size after an idle period: this many revocations, or this many seconds' worth if that is more. It spreads
@@ -43,18 +41,20 @@ QUEUED_MAX = 500
 
 @dataclass
 class _Mount:
+    tenant: Tenant
     batchable: bool
     queued: deque[str] = field(default_factory=deque)
     running: int = 0
     page: int = TOGETHER_MAX
 
-    def ready(self, free: int) -> bool:
-        """Return whether another revocation may start, given the number of free slots."""
-        return bool(self.queued) and self.running < min(free, PAGES_MAX_MOUNT if self.batchable else CALLS_MAX_MOUNT)
+    @property
+    def is_ready(self) -> bool:
+        """Whether the mount's own limit allows another revocation."""
+        return bool(self.queued) and self.running < (PAGES_MAX_MOUNT if self.batchable else CALLS_MAX_MOUNT)
 
 
 class RevocationQueue:
-    """Schedules revocations fairly across mounts.
+    """Schedules revocations fairly across namespaces and mounts.
 
     rate_per_s: the limit on leases started per second. See BURST_MAX for bursts and `adapt` for the rate under load.
     clock_s: the monotonic time.
@@ -68,7 +68,10 @@ class RevocationQueue:
         self._mounts: dict[str, _Mount] = {}
         self._known: set[str] = set()
         self._put_off: dict[str, float] = {}
-        self._running = 0
+        self.slots = FairQueue[str](RUNNING_MAX)
+        """Each running revocation holds a slot, and each mount that is ready waits for one."""
+        self._chosen: str | None = None
+        """The mount that has a slot and waits for the rate limit."""
 
     def capacity(self, mount: str) -> int:
         """Return how many of a mount's leases to fetch, or 0 if enough are queued.
@@ -81,37 +84,49 @@ class RevocationQueue:
             return QUEUED_MAX + postponed
         return QUEUED_MAX + postponed + state.running * TOGETHER_MAX if len(state.queued) < QUEUED_MAX // 2 else 0
 
-    def add(self, mount: str, ids: Sequence[str], clock_s: float, *, batchable: bool) -> None:
+    def add(
+        self, mount: str, ids: Sequence[str], clock_s: float, *, batchable: bool, tenant: Tenant | None = None
+    ) -> None:
         """Queue a mount's pending leases, oldest first. Queued, running and postponed leases are skipped."""
         self._put_off = {lease_id: at_s for lease_id, at_s in self._put_off.items() if at_s > clock_s}
         new_ids = [lease_id for lease_id in ids if lease_id not in self._known and lease_id not in self._put_off]
         if new_ids:
-            state = self._mounts.setdefault(mount, _Mount(batchable))
+            state = self._mounts.setdefault(mount, _Mount(tenant or Tenant(mount=mount), batchable))
             state.batchable = batchable
             state.queued.extend(new_ids)
             self._known.update(new_ids)
+            self._request_slot(mount)
 
     def next(self, clock_s: float) -> tuple[str, list[str]] | None:
-        """Return the next mount, round-robin, and the leases to revoke, or None if none may start. Call `ended`
-        afterwards.
-        """
+        """Return the next mount and the leases to revoke, or None if none may start. Call `ended` afterwards."""
         gained = (clock_s - self._budget_at_s) * self._rate_per_s
         self._budget, self._budget_at_s = min(self._burst, self._budget + gained), clock_s
         if self._budget < 1:
             return None
-        for name, mount in self._mounts.items():
-            page = max(1, min(mount.page, int(self._rate_max_per_s / 10)))
-            if mount.batchable and self._budget < min(page, len(mount.queued)):
-                continue  # a batch costs little more than one lease, so wait for a full one
-            if mount.ready(RUNNING_MAX - self._running):
-                count = min(mount.page if mount.batchable else 1, int(self._budget), len(mount.queued))
-                ids = [mount.queued.popleft() for _ in range(count)]
-                mount.running += 1
-                self._running += 1
-                self._budget -= count
-                self._mounts[name] = self._mounts.pop(name)  # move to the back
-                return name, ids
-        return None
+        name = self._chosen = self._chosen or self.slots.pop()
+        if name is None:
+            return None
+        mount = self._mounts[name]
+        page = max(1, min(mount.page, int(self._rate_max_per_s / 10)))
+        if mount.batchable and self._budget < min(page, len(mount.queued)):
+            return None  # a batch costs little more than one lease, so wait for a full one
+        count = min(mount.page if mount.batchable else 1, int(self._budget), len(mount.queued))
+        ids = [mount.queued.popleft() for _ in range(count)]
+        mount.running += 1
+        self._budget -= count
+        self._chosen = None
+        self._request_slot(name)
+        return name, ids
+
+    def _request_slot(self, name: str) -> None:
+        mount = self._mounts[name]
+        if mount.is_ready and name not in self.slots and name != self._chosen:
+            self.slots.push(mount.tenant, name)
+
+    @property
+    def lacks_slots(self) -> bool:
+        """Whether `next` has just returned None for lack of a slot, and not because of the rate limit."""
+        return bool(self.slots) and self._chosen is None and self._budget >= 1
 
     def adapt(self, late_s: float) -> None:
         """Lower the rate as event loop lag grows: 100 per second at an average lag of 10 ms, and 10 at 100 ms."""
@@ -124,16 +139,21 @@ class RevocationQueue:
 
     def ended(self, mount: str, ids: Sequence[str], took_s: float = 0.0) -> None:
         """Record that a batch from `next` has finished, successfully or not, after `took_s` seconds."""
-        self._running -= 1
         self._known.difference_update(ids)
         state = self._mounts[mount]
         state.running -= 1
+        self.slots.release(state.tenant)
+        self._request_slot(mount)
         state.page = max(1, len(ids) // 2) if took_s > PAGE_S else min(TOGETHER_MAX, state.page + 1)
         if not state.running and not state.queued:
             del self._mounts[mount]
 
     def clear(self) -> None:
         """Drop all queued leases that are not running."""
+        self.slots.clear()
+        if self._chosen is not None:
+            self.slots.release(self._mounts[self._chosen].tenant)
+            self._chosen = None
         for name, mount in list(self._mounts.items()):
             self._known.difference_update(mount.queued)
             mount.queued.clear()

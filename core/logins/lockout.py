@@ -1,4 +1,4 @@
-"""Login throttling, and user lockout after repeated failed logins.
+"""User lockout after repeated failed logins.
 
 Failures are counted in the leader's memory, because unauthenticated clients must not be able to cause a write per
 attempt. Reaching the threshold stores a lock, which all nodes and later leaders see. Names are counted and locked
@@ -22,69 +22,16 @@ from __future__ import annotations
 
 import hashlib
 import math
-from collections import Counter, OrderedDict
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections import OrderedDict
 from datetime import datetime, timedelta
 
 import msgspec
 
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import LockoutConfig
-from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.plugin import StorageView
-from holdfast.proto.errors import Overloaded, PermissionDenied
+from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.decoding import FORMAT, decode_record
-
-ATTEMPTS_MAX = 512
-"""The limit on concurrent login attempts with a username."""
-
-ATTEMPTS_OF_MOUNT_MAX = 128
-"""The limit on concurrent login attempts per mount, so that a flood on one mount does not affect the others."""
-
-NAMELESS_MAX = 4096
-"""The limit on concurrent unauthenticated requests without a username, such as machine logins. It is high because these
-are fast: rejecting one costs half as much as serving it, and a starting deployment would retry them all.
-"""
-
-NAMELESS_OF_MOUNT_MAX = 2048
-"""The limit on concurrent unauthenticated requests without a username, per mount."""
-
-
-class LoginThrottle:
-    """Limits concurrent unauthenticated requests on this node, per mount and in total, separately from writes.
-
-    Attempts for the same name are serialized, so that parallel guesses count like sequential ones.
-    """
-
-    def __init__(self, *, of_mount_max: int = ATTEMPTS_OF_MOUNT_MAX, total_max: int = ATTEMPTS_MAX) -> None:
-        self._of_mount_max = of_mount_max
-        self._locks = KeyedLocks(waiters_max=of_mount_max, total_max=total_max)
-        self._by_mount: Counter[str] = Counter()
-
-    @asynccontextmanager
-    async def acquire(self, accessor: str, alias: str) -> AsyncIterator[None]:
-        """Hold a slot for the mount and, if `alias` is set, the lock for that name.
-
-        Raises Overloaded if none is free.
-        """
-        if self._by_mount[accessor] >= self._of_mount_max:
-            raise Overloaded("too many unauthenticated requests are in progress on this mount: retry shortly")
-        self._by_mount[accessor] += 1
-        try:
-            if not alias:
-                yield
-                return
-            async with self._locks.hold(f"{accessor}/{alias}"):
-                yield
-        finally:
-            self._by_mount[accessor] -= 1
-            if not self._by_mount[accessor]:
-                del self._by_mount[accessor]
-
-    def __repr__(self) -> str:
-        return f"<LoginThrottle in_flight={self._by_mount.total()}>"
-
 
 DEFAULTS = LockoutConfig()
 """The user lockout settings of a mount that has no `user_lockout_config`."""

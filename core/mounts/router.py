@@ -257,6 +257,14 @@ class Router:
         found = MatchedPath(spec, fields, below, stored.records(scope), mount_path, stored)
         return _as_in_vault(found, patterns) if vault_mode else found
 
+    def mount_path(self, table: MountTable, path: str) -> str:
+        """Return the path of the mount that serves a path. Raises InvalidArgument and NotFound."""
+        segments = split(path, Operation.LIST)
+        for depth in self._system_depths:
+            if known := self._system.get(segments[:depth]):
+                return known[0].path
+        return table.lookup(segments)[0]
+
     def _patterns(self, engine: Engine, options: Mapping[str, str]) -> _Patterns:
         variant = self._hooks[id(engine)].variant
         chosen: Engine = engine if variant is None else variant(options)

@@ -70,7 +70,10 @@ class MainProcess(Protocol):
 class Limits:
     """Limits of the request path.
 
-    in_flight_max: concurrent requests.
+    unshared_max: up to this many concurrent requests take no slot, which saves finding their tenants.
+    slots: further concurrent requests. The sum is below the limit on calls to the leader, which operators need too.
+    slot_waiters_max: requests that wait for a slot.
+    contended_max: writes that queue at contended records.
     writes_max: concurrent writes that hold or wait for an object lock.
     waiters_max: writes that wait for the same object.
     attempts_max: evaluations of a request that keeps conflicting.
@@ -78,7 +81,10 @@ class Limits:
     pause_s_min, pause_s_max: the initial and the maximum backoff between attempts.
     """
 
-    in_flight_max: int = 8192
+    unshared_max: int = 64
+    slots: int = 896
+    slot_waiters_max: int = 2048
+    contended_max: int = 8192
     writes_max: int = 4096
     waiters_max: int = 512
     attempts_max: int = 16

@@ -38,7 +38,7 @@ class RecordQueues:
     """A FIFO lock for each contended record. A request holds at most one lock, so requests cannot deadlock."""
 
     def __init__(self, limits: Limits) -> None:
-        self._locks = KeyedLocks(waiters_max=limits.waiters_max, total_max=limits.in_flight_max)
+        self._locks = KeyedLocks(waiters_max=limits.waiters_max, total_max=limits.contended_max)
         self._holders: dict[Call, bytes] = {}
         self._reservations: dict[Hashable, _Reservation] = {}
 

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass
 
 from holdfast.core import tokens
 from holdfast.core.http_settings import DEFAULT_SETTINGS, SETTINGS_PATH, HttpSettings, decode_settings
+from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.committer import Committer
+from holdfast.core.pipeline.contexts import tenant_of
 from holdfast.core.request import Request
+from holdfast.core.shares.queue import Tenant
 from holdfast.core.vault_mode.state import SETTING_PATH, decode_vault_mode
 from holdfast.proto.errors import HoldfastError
 
@@ -24,13 +28,26 @@ class Inspector:
 
     async def knows_token(self, token: str, remote_address: str) -> bool:
         """Return whether a token is valid from an address."""
+        return await self._find_token(token, remote_address) is not tokens.NOBODY
+
+    async def tenant(self, namespace: str, path: str, token: str = "", remote_address: str = "") -> Tenant:
+        """Return whose share a request uses. Invented namespaces, mounts and tokens get no share of their own."""
+        scope = ROOT
+        mount_path = ""
+        with suppress(HoldfastError):
+            txn = self.committer.transaction()
+            place = (await stored_namespaces(txn)).locate(namespace, path)
+            scope = place.scope
+            mount_path = self.admission.router.mount_path(await mount_table(txn, scope), place.path)
+        return tenant_of(scope, mount_path, await self._find_token(token, remote_address) if token else tokens.NOBODY)
+
+    async def _find_token(self, token: str, remote_address: str) -> tokens.AuthenticatedToken:
         try:
             session = self.committer.cache.value(self.admission.decision_cache.token_key(token))
             session = session or await self.admission.session_of(token, self.committer.transaction())
-            tokens.check(session.token, now=self.admission.runtime.now(), remote_address=remote_address)
+            return tokens.check(session.token, now=self.admission.runtime.now(), remote_address=remote_address)
         except HoldfastError:
-            return False
-        return True
+            return tokens.NOBODY
 
     async def get_http_settings(self) -> HttpSettings:
         """Return the settings for CORS and audited headers; the defaults while the node is sealed."""

@@ -1,16 +1,17 @@
-"""The login stage of a write: throttles attempts, and locks a name out after repeated failures."""
+"""The login stage of a write: serializes the attempts for one name, and locks a name out after repeated failures."""
 
 from __future__ import annotations
 
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass
 
 from holdfast.core.logins import lockout
-from holdfast.core.logins.lockout import NAMELESS_MAX, NAMELESS_OF_MOUNT_MAX, FailedLogins, LoginThrottle
+from holdfast.core.logins.lockout import FailedLogins
 from holdfast.core.mounts.table import LockoutConfig
 from holdfast.core.pipeline.call import Admitted, Call, CallKind
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contexts import view_of
+from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.storage.transaction import Transaction
 
 
@@ -37,37 +38,40 @@ def has_user_lockout(admitted: Admitted) -> bool:
 
 
 class Logins:
-    """The throttles of unauthenticated requests, which are separate from those of writes, and the failure counts."""
+    """The locks of unauthenticated requests, which are separate from those of writes, and the failure counts."""
 
     def __init__(self, committer: Committer) -> None:
         self._committer = committer
         self._runtime = committer.runtime
         self.failures = FailedLogins()
-        self._named = LoginThrottle()
-        self._nameless = LoginThrottle(of_mount_max=NAMELESS_OF_MOUNT_MAX, total_max=NAMELESS_MAX)
+        requests_max = committer.limits.unshared_max + committer.limits.slots
+        self._locks = KeyedLocks(waiters_max=requests_max, total_max=requests_max)
 
     async def begin(
         self, admitted: Admitted, lock_key: str
     ) -> tuple[LoginAttempt | None, AbstractAsyncContextManager[None] | None]:
-        """Return a request's attempt, if its failure counts, and the slot that it holds instead of an object lock."""
+        """Return a request's attempt, if its failure counts, and the lock that it holds instead of an object lock."""
         route, context, attempt = admitted.route, admitted.context, None
         spec, mount = route.spec, route.mount
         if mount is not None and has_user_lockout(admitted):
             config, name = mount.config.user_lockout or lockout.DEFAULTS, ""
             prefix = lockout.lockout_prefix(context.scope)
             if spec.canonical_alias is not None:  # all names of one account share a count
-                async with self._named.acquire(mount.accessor, ""):
-                    txn = admitted.target.txn
-                    name = await self._committer.checked(txn, spec.canonical_alias(context, view_of(txn, route)))
+                txn = admitted.target.txn
+                name = await self._committer.checked(txn, spec.canonical_alias(context, view_of(txn, route)))
             if spec.alias is not None:
                 name = name or spec.alias(context)
                 if name and spec.lockout and not config.disabled:
                     attempt = LoginAttempt((mount.accessor, name), config, prefix)
-                return attempt, self._named.acquire(mount.accessor, name)
+                return attempt, self._hold(mount.accessor, name)
             assert spec.optional_lockout is not None, "checked by has_user_lockout()"
             attempt = LoginAttempt((mount.accessor, spec.optional_lockout(context)), config, prefix)
         is_nameless = admitted.is_public and admitted.target.call.kind is not CallKind.INTERNAL
-        return attempt, self._nameless.acquire(route.view_prefix, lock_key) if is_nameless else None
+        return attempt, self._hold(route.view_prefix, lock_key) if is_nameless else None
+
+    def _hold(self, mount: str, name: str) -> AbstractAsyncContextManager[None]:
+        """Serialize the attempts for one name, so that parallel guesses count like sequential ones."""
+        return self._locks.hold(f"{mount}/{name}") if name else nullcontext()
 
     async def check(self, txn: Transaction, attempt: LoginAttempt) -> None:
         """Raise PermissionDenied if the name is locked out."""

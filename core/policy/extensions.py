@@ -116,6 +116,7 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("audit-search", {"update": [_READ_AUDIT]}),
         Extension("audit-verify", unmatched="it only checks lines that the caller already has"),
         Extension("cluster-ca", _MEMBERSHIP),
+        Extension("capacity", {"read": ["read /sys/in-flight-req", "list /auth/token/accessors"]}),
         Extension("config/vault-mode", unmatched="a change needs a root token; a read only returns the setting"),
         Extension("control-group/pending", unmatched="it lists only the caller's own requests and approvals"),
         Extension("diagnostics", {"read": ["read /sys/mounts", "read /sys/auth", _READ_POLICIES]}),

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 import structlog
 
@@ -27,6 +28,8 @@ class Limit:
     in_use: Callable[[], int]
     waiting: Callable[[], int] = field(default=lambda: 0)
     consumers: Callable[[], Iterable[Consumer]] = tuple
+    spans_processes: bool = False
+    """The capacity and its use are those of the whole node, so only the main process reports them."""
     reached: int = field(default=0, init=False)
     """How often work was rejected, closed or postponed at this limit."""
     _logged_at: float = field(default=-math.inf, init=False)
@@ -42,15 +45,33 @@ class Limit:
             )
 
 
+class LimitState(NamedTuple):
+    """One process's part of a limit. The node's figures are the sums."""
+
+    name: str
+    capacity: int
+    in_use: int
+    waiting: int
+    reached: int
+    consumers: list[Consumer]
+
+
 class LimitRegistry:
     """The limits of one process."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, in_worker: bool = False) -> None:
+        self._in_worker = in_worker
         self._limits: dict[str, Limit] = {}
 
     def add(self, *limits: Limit) -> None:
         """Register limits, replacing any of the same name."""
         self._limits.update((limit.name, limit) for limit in limits)
 
-    def __iter__(self) -> Iterator[Limit]:
-        return iter(self._limits.values())
+    def states(self) -> list[LimitState]:
+        """Return the current state of each limit."""
+        return [self._describe(limit) for limit in self._limits.values()]
+
+    def _describe(self, limit: Limit) -> LimitState:
+        consumers = list(limit.consumers())
+        state = LimitState(limit.name, limit.capacity, limit.in_use(), limit.waiting(), limit.reached, consumers)
+        return state._replace(capacity=0, in_use=0) if limit.spans_processes and self._in_worker else state

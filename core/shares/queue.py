@@ -165,6 +165,11 @@ class FairQueue(Generic[T]):
         client.newest_first = min(client.newest_first, client.waiting)
         _prune(groups)
 
+    def clear(self) -> None:
+        """Remove all waiting items."""
+        for item in list(self._tenants):
+            self.remove(item)
+
     def consumers(self) -> Iterator[Consumer]:
         """Yield every tenant that holds or awaits a slot."""
         for namespace in self._root.children.values():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from typing import NoReturn
 
 from holdfast.core.shares.limit import Limit
 from holdfast.core.shares.queue import FairQueue, Tenant
@@ -30,12 +31,16 @@ class FairShare(Limit):
     async def acquire(self, tenant: Tenant, until: float | None = None) -> None:
         """Wait for a slot, or raise Overloaded. until: the deadline, on the event loop's clock."""
         if not (self._queue.take(tenant) or await self._wait(tenant, until)):
-            self.note_reached()
-            raise Overloaded(
-                f"this node is overloaded, and this client, mount or namespace has used its share of the `{self.name}`"
-                " limit: back off and retry",
-                retry_after_ms=RETRY_AFTER_MS,
-            )
+            self.reject()
+
+    def reject(self) -> NoReturn:
+        """Count a rejection and raise its error."""
+        self.note_reached()
+        raise Overloaded(
+            f"this node is overloaded, and this client, mount or namespace has used its share of the `{self.name}`"
+            " limit: back off and retry",
+            retry_after_ms=RETRY_AFTER_MS,
+        )
 
     def release(self, tenant: Tenant) -> None:
         """Return a slot, and wake the callers that now have room."""

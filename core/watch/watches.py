@@ -39,6 +39,7 @@ from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.request import Consistency, Request
+from holdfast.core.shares.limit import Limit
 from holdfast.core.watch.index import WatchIndex, WatchTarget
 from holdfast.core.watch.messages import Changed, Established, Heartbeat, Message, Resynchronize
 from holdfast.core.watch.subject import Access, Change, Subject, Visibility
@@ -136,6 +137,7 @@ class Watches:
         self._watches_max = watches_max
         self._index = WatchIndex()
         self._watches: dict[Watch, None] = {}
+        self.limit = Limit("watches", watches_max, lambda: len(self._watches))
         self._pending: deque[_Applied | _Current] = deque()
         self._has_pending = asyncio.Event()
         self._to_reauthorize: dict[Watch, None] = {}
@@ -190,6 +192,7 @@ class Watches:
         if not self._tasks:
             raise _stopping()
         if len(self._watches) >= self._watches_max:
+            self.limit.note_reached()
             raise Overloaded(f"this node has reached its limit of {self._watches_max} watches: use another node")
         # One read barrier covers all the authorizations, so they can use the local state.
         requests = [msgspec.structs.replace(request, consistency=Consistency.STALE) for request in requests]

@@ -20,6 +20,7 @@ import structlog
 from holdfast.cluster.fail_stop import is_local_damage
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.tracebacks import drop_traceback
+from holdfast.core.shares.limit import Limit
 from holdfast.gateways.asgi import Event, Receive, Send
 from holdfast.gateways.common.call import LISTENER_TIMEOUT_S, Call
 from holdfast.gateways.common.limits import (
@@ -43,6 +44,7 @@ class Intake:
     def __init__(self, bytes_max: int = INCOMING_BYTES_MAX, *, held: Tally | None = None) -> None:
         self._bytes_max = bytes_max
         self._held = held or Tally()
+        self.limit = _limit_of("incoming_bytes", bytes_max, self._held)
 
     @property
     def held_bytes(self) -> int:
@@ -64,6 +66,7 @@ class Intake:
             brought += size
             self._held.add(size)
             if size and self._held.total > self._bytes_max:
+                self.limit.note_reached()
                 raise Overloaded("this node's buffer for incoming requests is full; retry or use another node")
             return event
 
@@ -88,6 +91,7 @@ class Outflow:
         self._bytes_max = bytes_max
         self._kept = kept
         self._held = held or Tally()
+        self.limit = _limit_of("outgoing_bytes", bytes_max, self._held)
 
     @property
     def held_bytes(self) -> int:
@@ -97,6 +101,7 @@ class Outflow:
     def check(self, size: int) -> None:
         """Raise Overloaded for a large response if too many bytes are unsent. Call this before `send`."""
         if size > self._kept and self.held_bytes + size > self._bytes_max:
+            self.limit.note_reached()
             raise Overloaded("this node's buffer for unsent responses is full; use another node")
 
     async def send(self, send: Send, size: int, *events: Event) -> None:
@@ -172,6 +177,9 @@ class Interceptor:
         self._streams_max = streams_max
         self._in_flight = usage.requests
         self._streams = usage.streams
+        self._request_limit = _limit_of("open_requests", in_flight_max, usage.requests)
+        self._stream_limit = _limit_of("streams", streams_max, usage.streams)
+        self.limits = self._request_limit, self._stream_limit, self.intake.limit, self.outflow.limit
         self._loop = asyncio.get_running_loop()
         self._running: dict[asyncio.Task[Any], tuple[float, float, Entry, Call]] = {}
         """The deadline, start time, entry and metadata of each running call."""
@@ -182,6 +190,10 @@ class Interceptor:
     def in_flight(self) -> int:
         """The number of unary calls in progress on the node."""
         return self._in_flight.total
+
+    def admits_unauthenticated(self) -> bool:
+        """Return whether an unauthenticated request may start. A quarter of the limit is reserved for the others."""
+        return self._in_flight.total < self._in_flight_max * 3 // 4
 
     def describe_calls(self) -> list[tuple[str, str, str, float]]:
         """Return the id, method, client address and duration in seconds of every call in this process."""
@@ -279,8 +291,10 @@ class Interceptor:
         if not entry.counted:
             return
         if entry.stream_s is None:
+            self._request_limit.note_reached()
             raise Overloaded(f"this node is already serving {self._in_flight_max} requests; retry or use another node")
         if self._streams.total > self._streams_max:
+            self._stream_limit.note_reached()
             raise Overloaded(f"this node is already serving {self._streams_max} streams; retry or use another node")
 
     def _sweep(self) -> None:
@@ -297,6 +311,10 @@ class Interceptor:
         if task not in self._ended:
             self._ended[task] = error
             task.cancel()
+
+
+def _limit_of(name: str, capacity: int, tally: Tally) -> Limit:
+    return Limit(name, capacity, lambda: tally.total, spans_processes=True)
 
 
 async def with_stall_timeout(part: Awaitable[R], *, stall_s: float = STALL_S) -> R:

@@ -33,8 +33,10 @@ METADATA_BYTES_MAX = 16 * 1024
 HEAD_BYTES_MAX = 2 * METADATA_BYTES_MAX
 """The largest request head: headers, path and query."""
 
-REQUESTS_IN_FLIGHT_MAX = 1024
-"""The maximum number of concurrent requests. Further requests get Overloaded."""
+REQUESTS_IN_FLIGHT_MAX = 4096
+"""The maximum number of open requests for each process that serves clients. It exceeds the core's request slots and
+their queue, which reject the heaviest tenant first, and so leaves room for node operations.
+"""
 
 STREAMS_MAX = 128
 """The maximum number of concurrent streaming calls (reflection, snapshots). Further calls get Overloaded."""
@@ -42,9 +44,12 @@ STREAMS_MAX = 128
 WATCHES_MAX = 4096
 """The maximum number of concurrent watches of secrets, which are cheap while idle. Further watches get Overloaded."""
 
-CONNECTIONS_MAX = 12 * 1024
-"""The maximum number of client connections, of 30 kB each; further connections wait. The listener also uses at most
-half of the process's file descriptors, because the node stops if storage cannot open a file.
+CONNECTIONS_MAX = 24 * 1024
+"""The maximum number of client connections of a process, of 30 kB each. A further one replaces the longest idle."""
+
+RESERVED_FILES = 8 * 1024
+"""Client connections leave this many file descriptors, or half of all if that is less, because the node stops if
+storage cannot open a file.
 """
 
 HEALTH_WATCHES_MAX = CONNECTIONS_MAX

@@ -8,14 +8,21 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections import deque
+from collections import OrderedDict
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
 from typing import NamedTuple
 
+from google.protobuf.message import DecodeError
+
+from holdfast.core.shares.limit import Limit
+from holdfast.core.shares.queue import NODE, FairQueue, Tenant
 from holdfast.gateways.asgi import App, Event, Receive, Scope, Send
 from holdfast.gateways.common.call import address_of
-from holdfast.gateways.common.limits import HEALTH_WATCHES_MAX, REQUESTS_IN_FLIGHT_MAX, TOKEN_BYTES_MAX
+from holdfast.gateways.common.limits import HEALTH_WATCHES_MAX, TOKEN_BYTES_MAX
 from holdfast.proto.errors import Overloaded
+from holdfast.proto.v1.logical_pb2 import ExecuteRequest
 
 REQUEST_BYTES = 4096
 """The fixed cost of a request, expressed as bytes of input."""
@@ -23,23 +30,12 @@ REQUEST_BYTES = 4096
 ITERATION_BYTES = 16 * REQUEST_BYTES
 """How many bytes of unauthenticated requests a queue admits per event loop iteration. The last may exceed it."""
 
-UNAUTHENTICATED_IN_FLIGHT_MAX = REQUESTS_IN_FLIGHT_MAX * 3 // 4
-"""With this many requests in flight, the remaining capacity is reserved for authenticated ones."""
-
 WAITING_MAX = 4096
 WAITING_BYTES_MAX = 64 * 1024 * 1024
-"""How many unauthenticated requests may wait in one queue, and how much input they may hold."""
-
-WAIT_CPU_S_MAX = 2.0
-"""How long an unauthenticated request may wait for admission, in seconds of the event loop's CPU time.
-
-CPU time is used so that requests are not rejected merely because other processes keep the host busy.
-"""
+"""How many unauthenticated requests may wait in one queue, and how much input the large ones may hold."""
 
 WAIT_S_MAX = 15.0
-"""The maximum wall-clock time that a request may wait, for example while the node is full of requests that wait for a
-leader.
-"""
+"""How long an unauthenticated request may wait for admission: half of the default timeout."""
 
 POLL_S = 0.01
 REST_S_MAX = 0.05
@@ -65,23 +61,28 @@ LANES = {
 """The paths whose unauthenticated requests have their own queues, which a flood on other paths does not fill."""
 
 _TOKEN_HEADERS = frozenset((b"x-holdfast-token", b"x-vault-token", b"x-amz-security-token"))
+_NAMESPACE_HEADERS = frozenset((b"x-holdfast-namespace", b"x-vault-namespace"))
+
+_EXECUTE = "/holdfast.v1.LogicalService/Execute"
+_GRPC_PREFIX_BYTES = 5
 
 
 class _Waiter(NamedTuple):
     admitted: asyncio.Future[bool]
     size: int
-    since_cpu_s: float
+    tenant: Tenant
     since_s: float
 
 
 class Lane:
-    """A FIFO queue that admits `ITERATION_BYTES` at a time, in at most half of the event loop's time.
+    """A fair queue that admits `ITERATION_BYTES` at a time, in at most half of the event loop's time.
 
     has_capacity: whether the node may take another request in the lane. cpu_clock: event loop CPU seconds.
     """
 
     def __init__(
         self,
+        name: str,
         *,
         waiting_max: int,
         has_capacity: Callable[[], bool],
@@ -92,7 +93,10 @@ class Lane:
         self._has_capacity = has_capacity
         self._clock = clock
         self._cpu_clock = cpu_clock
-        self._waiting: deque[_Waiter] = deque()
+        self._queue = FairQueue[_Waiter]()
+        self._waiting: OrderedDict[_Waiter, None] = OrderedDict()
+        """The requests in the queue, the oldest first."""
+        self.limit = Limit(f"{name}_queue", waiting_max, self._queue.__len__, consumers=self._queue.consumers)
         self._waiting_bytes = 0
         self._budget = ITERATION_BYTES
         self._scheduled = False
@@ -101,7 +105,7 @@ class Lane:
         """Return whether a request would be admitted without waiting."""
         return not self._waiting and self._budget > 0 and self._has_capacity()
 
-    async def admit(self, size: int) -> bool:
+    async def admit(self, size: int, tenant: Tenant = NODE) -> bool:
         """Wait until `size` bytes of input may be processed. Return False if the request is to be rejected."""
         loop = asyncio.get_running_loop()
         if not self._scheduled:
@@ -110,15 +114,23 @@ class Lane:
         if self.is_open():
             self._budget -= REQUEST_BYTES + size
             return True
-        if len(self._waiting) >= self._waiting_max or self._waiting_bytes + size > WAITING_BYTES_MAX:
+        if size > REQUEST_BYTES and self._waiting_bytes + size > WAITING_BYTES_MAX:
+            self.limit.note_reached()
             return False
-        waiter = _Waiter(loop.create_future(), size, self._cpu_clock(), self._clock())
-        self._waiting.append(waiter)
+        waiter = _Waiter(loop.create_future(), size, tenant, self._clock())
+        self._queue.push(tenant, waiter)
+        self._waiting[waiter] = None
         self._waiting_bytes += size
-        return await waiter.admitted
+        if len(self._waiting) > self._waiting_max:
+            self._end_wait(self._queue.evict(), admitted=False)
+        try:
+            return await waiter.admitted
+        finally:
+            if waiter in self._queue:  # the client has left
+                self._abandon(waiter)
 
     def _release(self) -> None:
-        """Reset the bytes that the queue may admit in this event loop iteration, and admit the oldest requests."""
+        """Reset the bytes that the queue may admit in this event loop iteration, and admit the next requests."""
         self._budget = ITERATION_BYTES
         has_capacity = self._has_capacity()
         if self._waiting:
@@ -142,17 +154,25 @@ class Lane:
             self._release()
 
     def _decide(self, *, has_capacity: bool) -> None:
-        oldest_cpu_s, oldest_s = self._cpu_clock() - WAIT_CPU_S_MAX, self._clock() - WAIT_S_MAX
-        while self._waiting:
-            waiter = self._waiting[0]
-            expired = waiter.since_cpu_s < oldest_cpu_s or waiter.since_s < oldest_s
-            if not waiter.admitted.cancelled():
-                if not expired and (self._budget <= 0 or not has_capacity):
-                    return
-                waiter.admitted.set_result(not expired)
-                self._budget -= 0 if expired else REQUEST_BYTES + waiter.size
-            self._waiting.popleft()
-            self._waiting_bytes -= waiter.size
+        expired_s = self._clock() - WAIT_S_MAX
+        while self._waiting and (oldest := next(iter(self._waiting))).since_s < expired_s:
+            self._abandon(oldest)
+        while has_capacity and self._budget > 0 and (waiter := self._queue.pop()) is not None:
+            self._queue.release(waiter.tenant)  # a lane shares turns, not slots
+            self._budget -= REQUEST_BYTES + waiter.size
+            self._end_wait(waiter, admitted=True)
+
+    def _abandon(self, waiter: _Waiter) -> None:
+        self._queue.abandon(waiter)
+        self._end_wait(waiter, admitted=False)
+
+    def _end_wait(self, waiter: _Waiter, *, admitted: bool) -> None:
+        del self._waiting[waiter]
+        self._waiting_bytes -= waiter.size
+        if not waiter.admitted.cancelled():
+            waiter.admitted.set_result(admitted)
+            if not admitted:
+                self.limit.note_reached()
 
 
 class Credentials:
@@ -214,12 +234,24 @@ def _token(scope: Scope) -> bytes:
     return token
 
 
+def _target(scope: Scope, body: bytes) -> tuple[str, str]:
+    """Return the namespace and the path of a request. The path is empty unless the protocol is one that logins use."""
+    namespace = next((value.decode("latin-1") for name, value in scope["headers"] if name in _NAMESPACE_HEADERS), "")
+    if scope["path"].startswith("/v1/"):
+        return namespace, scope["path"].removeprefix("/v1/")
+    if scope["path"] == _EXECUTE and len(body) <= ITERATION_BYTES:
+        with suppress(DecodeError):
+            return namespace, ExecuteRequest.FromString(body[_GRPC_PREFIX_BYTES:]).path
+    return namespace, ""
+
+
 class LoadShedder:
     """An ASGI application around `app`. It rejects a request by raising Overloaded from `receive`, so each gateway
     returns the error in its own protocol.
 
     overdue: whether consensus is waiting for the event loop. has_capacity: whether the node may take another
     unauthenticated request. on_request: called for every request. on_shed: called with the lane of a rejected request.
+    find_tenant: takes a namespace and a path.
     """
 
     def __init__(
@@ -227,6 +259,7 @@ class LoadShedder:
         app: App,
         credentials: Credentials,
         *,
+        find_tenant: Callable[[str, str], Awaitable[Tenant]],
         overdue: Callable[[], bool],
         has_capacity: Callable[[], bool],
         on_request: Callable[[], None],
@@ -236,14 +269,17 @@ class LoadShedder:
     ) -> None:
         self._app = app
         self._credentials = credentials
+        self._find_tenant = find_tenant
         self._overdue = overdue
         self._on_request = on_request
         self._on_shed = on_shed
+        new_lane = partial(Lane, clock=clock, cpu_clock=cpu_clock)
         self._lanes = {
-            HEALTH: Lane(waiting_max=HEALTH_WATCHES_MAX, has_capacity=lambda: True, clock=clock, cpu_clock=cpu_clock),
-            UNSEAL: Lane(waiting_max=WAITING_MAX, has_capacity=lambda: True, clock=clock, cpu_clock=cpu_clock),
-            OTHER: Lane(waiting_max=WAITING_MAX, has_capacity=has_capacity, clock=clock, cpu_clock=cpu_clock),
+            HEALTH: new_lane(HEALTH, waiting_max=HEALTH_WATCHES_MAX, has_capacity=lambda: True),
+            UNSEAL: new_lane(UNSEAL, waiting_max=WAITING_MAX, has_capacity=lambda: True),
+            OTHER: new_lane(OTHER, waiting_max=WAITING_MAX, has_capacity=has_capacity),
         }
+        self.limits = [lane.limit for lane in self._lanes.values()]
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
@@ -262,8 +298,7 @@ class LoadShedder:
                 if would_wait and await self._credentials.verify_signature(scope, event.get("body", b"")):
                     lane = None
                 if lane is not None and event["type"] == "http.request":
-                    size = len(event.get("body", b"")) + len(scope["raw_path"]) + len(scope["query_string"])
-                    shed = not await self._lanes[lane].admit(size)
+                    shed = not await self._admit(self._lanes[lane], scope, event.get("body", b""))
                     if shed:
                         self._on_shed(lane)
                 if self._overdue():
@@ -276,6 +311,10 @@ class LoadShedder:
             )
 
         await self._app(scope, paced, send)
+
+    async def _admit(self, lane: Lane, scope: Scope, body: bytes) -> bool:
+        tenant = NODE if lane.is_open() else await self._find_tenant(*_target(scope, body))
+        return await lane.admit(len(body) + len(scope["raw_path"]) + len(scope["query_string"]), tenant)
 
     async def _yield_to_consensus(self) -> None:
         for _ in iter(self._overdue, False):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import select
 import socket
 import struct
 from collections.abc import Callable
@@ -26,11 +27,17 @@ TURN_BYTES = 64 * 1024
 HEAD_TIMEOUT_S = 30.0
 """How long a client may take from connecting to its first HTTP/1 head or HTTP/2 preface, and for each later head."""
 
+SILENT_S = 2.0
+"""A new connection that has sent no request for this long counts as idle at the connection limit."""
+
 LINGER_S = 5.0
 """How long a closing connection discards input. Closing a socket with unread input would destroy the last response."""
 
 PLAIN_HTTP_MESSAGE = "Client sent an HTTP request to an HTTPS server. Use an https:// address."
 UNEXPECTED_PROXY_MESSAGE = "this listener does not accept the PROXY protocol; set proxy_protocol_behavior"
+
+_CLOSED_BY_PEER = b"\x07", b"\x08"
+"""The first byte of Linux's `tcp_info` in the states TCP_CLOSE and TCP_CLOSE_WAIT."""
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -51,6 +58,8 @@ class Connection(asyncio.Protocol):
         self.deadline = server.loop.time() + HEAD_TIMEOUT_S
         self.write_blocked = self.closed = False
         self._write_deadline = math.inf
+        self._silent_at = server.loop.time() + SILENT_S
+        self._sent_hello = False
         self._tls: TlsSession | None = None
         self._http: Http1 | Http2 | None = None
         self._process: Callable[[bytes], None] = self._read_preamble
@@ -174,11 +183,15 @@ class Connection(asyncio.Protocol):
 
     def _queue_handshake_step(self, data: bytes) -> None:
         self.hold("handshake")
+        self.server.limit.idle.pop(self, None)
         self.server.handshakes.run_soon(partial(self._run_handshake_step, data))
 
     def _run_handshake_step(self, data: bytes) -> None:
         """Process the cheap part of the data now, and the rest in a thread, where it cannot block the event loop."""
         if self._tls is None:
+            return
+        if not self._sent_hello and self._has_client_left():  # later data may end with a request
+            self.close(linger=False)
             return
         try:
             complete, rest = self._tls.advance_handshake_quickly(data)
@@ -186,10 +199,16 @@ class Connection(asyncio.Protocol):
             self._finish_handshake_step(error=error)
             return
         if rest:
-            step = self.server.loop.run_in_executor(self.server.handshakes.threads, self._tls.advance_handshake, rest)
+            step = self.server.loop.run_in_executor(self.server.handshakes.threads, self._advance_in_thread, rest)
             step.add_done_callback(self._on_thread_done)
         else:
             self._finish_handshake_step(complete=complete)
+
+    def _advance_in_thread(self, data: bytes) -> bool:
+        tls = self._tls
+        if tls is None or (self._eof and not self._sent_hello):
+            return False  # the client left while this step waited for a thread
+        return tls.advance_handshake(data)
 
     def _on_thread_done(self, step: asyncio.Future[bool]) -> None:
         if not step.cancelled():
@@ -202,7 +221,9 @@ class Connection(asyncio.Protocol):
         if self._transport.is_closing():  # connection_lost is about to be called
             self._mark_closed()
             return
-        self._transport.write(self._tls.take_output())
+        output = self._tls.take_output()
+        self._sent_hello |= bool(output)
+        self._transport.write(output)
         self.release("handshake")
         if error is not None:
             log.debug("tls_handshake_failed", client=self.client, reason=str(error))
@@ -297,13 +318,50 @@ class Connection(asyncio.Protocol):
     # Timeouts and closing
 
     def mark_idle(self) -> None:
-        """Start the idle timeout, if the listener has one."""
+        """Start the idle timeout, and let a new connection replace this one at the limit."""
         if not self.closed:
             idle_s = self.server.idle_timeout_s
             self.deadline = math.inf if idle_s is None else self.server.loop.time() + idle_s
+            limit = self.server.limit
+            limit.idle[self] = None
+            if limit.on_room:
+                limit.announce_room()
+
+    def mark_busy(self) -> None:
+        """Undo `mark_idle`, because a request has begun."""
+        self.deadline = math.inf
+        self.server.limit.idle.pop(self, None)
+
+    def has_pending_bytes(self) -> bool:
+        """Return whether the last response of an idle connection is unsent, or its next request is unread."""
+        if self._holds or self._backlog or self._transport.is_closing() or self._transport.get_write_buffer_size():
+            return True
+        poller = select.poll()
+        poller.register(self._transport.get_extra_info("socket").fileno(), select.POLLIN)
+        return bool(poller.poll(0))
+
+    def close_idle(self) -> None:
+        """Close an idle connection immediately."""
+        if isinstance(self._http, Http2):
+            self._http.announce_close()
+        self.close(linger=False)
+
+    def close_if_abandoned(self) -> None:
+        """Cancel the requests if the client has left, although the event loop has not reported that yet."""
+        if not self.closed and self._has_client_left():
+            self._handle_eof()
+
+    def _has_client_left(self) -> bool:
+        if self._eof or self._transport.is_closing():
+            return True
+        if self.client is None:
+            return False
+        state = self._transport.get_extra_info("socket").getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)
+        return state in _CLOSED_BY_PEER
 
     def start_head_timeout(self) -> None:
         """Limit the time for the rest of a request head."""
+        self.mark_busy()
         self.deadline = self.server.loop.time() + HEAD_TIMEOUT_S
 
     def check_deadlines(self, now: float) -> None:
@@ -318,6 +376,8 @@ class Connection(asyncio.Protocol):
                 self._http.shut_down()
             else:
                 self.close(linger=False)
+        elif self._http is None and now >= self._silent_at and not (self.closed or self._holds):
+            self.server.limit.idle[self] = None
 
     @property
     def is_http1(self) -> bool:
@@ -360,6 +420,7 @@ class Connection(asyncio.Protocol):
     def _mark_closed(self) -> None:
         """Cancel the requests, and break the reference cycles so that the buffers are freed immediately."""
         self.closed = True
+        self.server.limit.idle.pop(self, None)
         http, self._http, self._tls = self._http, None, None
         self._process, self._backlog = _discard, b""
         if http is not None:

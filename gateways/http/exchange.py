@@ -22,6 +22,9 @@ TOKEN = rb"[!#$%&'*+.^_`|~0-9A-Za-z-]+"
 CACHED_BYTES_MAX = 2048
 """The largest request headers whose parsed form a connection caches for its next request."""
 
+BUSY_REQUESTS = 64
+"""With more open requests, a request may have waited, so a system call first checks that its client is still there."""
+
 log = structlog.stdlib.get_logger(__name__)
 
 
@@ -159,6 +162,8 @@ class Exchange(ABC):
 
     async def _run(self, app: App) -> None:
         try:
+            if len(self._connection.server.tasks) > BUSY_REQUESTS and self.request_complete:
+                self._connection.close_if_abandoned()
             if not self.aborted:  # a task that is cancelled before its first step would skip the `finally` block
                 self._running = True
                 await app(self.scope, self.receive, self.send)

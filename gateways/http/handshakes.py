@@ -14,6 +14,10 @@ from concurrent.futures import ThreadPoolExecutor
 TURN_S = 0.004
 """After this much time in handshake steps, the remaining steps wait for the next event loop iteration."""
 
+LOOP_SHARE = 0.25
+TURN_S_MAX = 0.04
+"""On a busy event loop, a turn grows to this share of the time that it waited, so that new clients are not starved."""
+
 THREADS = 2
 
 
@@ -28,7 +32,7 @@ class Handshakes:
     def run_soon(self, step: Callable[[], None]) -> None:
         """Run a short step on the event loop, after those that are already waiting."""
         if not self._steps:
-            self._loop.call_soon(self._run_steps)
+            self._loop.call_soon(self._run_steps, time.thread_time())
         self._steps.append(step)
 
     def stop(self) -> None:
@@ -36,8 +40,9 @@ class Handshakes:
         self._steps.clear()
         self.threads.shutdown(wait=False, cancel_futures=True)
 
-    def _run_steps(self) -> None:
-        deadline = time.perf_counter() + TURN_S
+    def _run_steps(self, scheduled_cpu_s: float) -> None:
+        share_s = (time.thread_time() - scheduled_cpu_s) * LOOP_SHARE
+        deadline = time.perf_counter() + min(max(TURN_S, share_s), TURN_S_MAX)
         try:
             while self._steps:
                 self._steps.popleft()()
@@ -45,4 +50,4 @@ class Handshakes:
                     break
         finally:
             if self._steps:
-                self._loop.call_soon(self._run_steps)
+                self._loop.call_soon(self._run_steps, time.thread_time())

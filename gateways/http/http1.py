@@ -5,7 +5,6 @@ The parser is strict: it rejects every request whose length a proxy could interp
 
 from __future__ import annotations
 
-import math
 import re
 from http import HTTPStatus
 from typing import TYPE_CHECKING, NamedTuple
@@ -212,7 +211,7 @@ class Http1:
             self._expecting, self._remaining = _BODY, fields.body_bytes
         else:
             self._expecting, exchange.request_complete = _RESPONSE, True
-        connection.deadline = math.inf
+        connection.mark_busy()
         exchange.start(connection.server.app)
 
     def _await_head(self, buffer: bytes) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import re
 import struct
 from collections import deque
@@ -164,6 +163,10 @@ class Http2:
             self._write_goaway(_INT31_MAX, _Code.NO_ERROR)
             self.write_frame(_PING, 0, 0, _SHUTDOWN_PING)
 
+    def announce_close(self) -> None:
+        """Tell the client that it may repeat any stream that has not arrived yet."""
+        self._write_goaway(min(self._last_stream_id, self._accepted_id_max), _Code.NO_ERROR)
+
     def abort(self) -> None:
         """Cancel all streams, because the connection is closed."""
         for stream in self._streams.values():
@@ -309,7 +312,7 @@ class Http2:
         stream = _Stream(connection, build_scope(connection, "2", method, target, headers.copy()))
         stream.protocol, stream.id, stream.declared_bytes = self, stream_id, declared_bytes
         self._streams[stream_id] = stream
-        connection.deadline = math.inf
+        connection.mark_busy()
         stream.start(_reject_large_headers if request is _TOO_LARGE else connection.server.app)
         if flags & _END_STREAM:
             self._end_request(stream)

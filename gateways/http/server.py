@@ -5,20 +5,19 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
-import resource
 import socket
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from email.utils import formatdate
 from typing import Any
 
 import structlog
 
 from holdfast.gateways.asgi import App
-from holdfast.gateways.common.limits import CONNECTIONS_MAX
 from holdfast.gateways.http import tls
 from holdfast.gateways.http.addresses import Client, is_within, normalize_host
 from holdfast.gateways.http.connection import Connection
+from holdfast.gateways.http.connection_limit import ConnectionLimit
 from holdfast.gateways.http.handshakes import Handshakes
 from holdfast.gateways.http.settings import ListenerSettings, parse_networks
 
@@ -32,34 +31,6 @@ SWEEP_INTERVAL_S = 1.0
 """The interval between checks of the connections' deadlines. A timer per request would cost more."""
 
 log = structlog.stdlib.get_logger(__name__)
-
-
-def connections_max() -> int:
-    """Return the maximum number of client connections."""
-    files_max, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return CONNECTIONS_MAX if files_max == resource.RLIM_INFINITY else min(CONNECTIONS_MAX, files_max // 2)
-
-
-class ConnectionLimit:
-    """Counts the connections of all listeners in a process. Further connections wait in the kernel's queue."""
-
-    def __init__(self) -> None:
-        self._available = connections_max()
-        self._waiting: set[Callable[[], None]] = set()
-
-    def acquire(self, on_available: Callable[[], None]) -> bool:
-        """Reserve a connection. At the limit, return False and call `on_available` when a connection has closed."""
-        if self._available <= 0:
-            self._waiting.add(on_available)
-            return False
-        self._available -= 1
-        return True
-
-    def release(self) -> None:
-        """Undo a reservation."""
-        self._available += 1
-        while self._waiting:
-            self._waiting.pop()()
 
 
 class Server:
@@ -95,7 +66,7 @@ class Server:
         self.keep_alive = True
         """If False, each HTTP/1 response closes its connection and says so. Unlike closing an idle connection, that
         cannot race with the client's next request."""
-        self._limit = limit
+        self.limit = limit
         self._connections: set[Connection] = set()
         self._unflushed: list[Connection] = []
         self._attaching: set[asyncio.Task[None]] = set()
@@ -135,7 +106,7 @@ class Server:
     def remove(self, connection: Connection) -> None:
         """Unregister a closed connection."""
         self._connections.discard(connection)
-        self._limit.release()
+        self.limit.release()
         if not self._connections:
             self._no_connections.set()
 
@@ -188,21 +159,28 @@ class Server:
             self.loop.remove_reader(listening.fileno())
 
     def _accept(self, listening: socket.socket) -> None:
-        for _ in range(ACCEPTS_PER_TURN):
-            if not self._limit.acquire(self._start_accepting):
-                self._stop_accepting()
+        for number in range(ACCEPTS_PER_TURN):
+            replaced = None
+            if self.limit.is_full and (replaced := self.limit.find_longest_idle()) is None:
+                if not number:  # only then is a client known to be waiting
+                    self._wait_for_room()
                 return
             try:
                 accepted, address = listening.accept()
             except OSError as error:
-                self._limit.release()
                 if not isinstance(error, BlockingIOError | ConnectionAbortedError):
                     self._retry_later(error)
                 return
             if self._accept_failed:
                 self._accept_failed = False
                 log.info("client_port_open_again")
-            self._admit(accepted, address)
+            self._admit(accepted, address, replaced)
+
+    def _wait_for_room(self) -> None:
+        """Leave new connections in the kernel's queue, because every open one has a request."""
+        self.limit.note_reached()
+        self.limit.on_room.add(self._start_accepting)
+        self._stop_accepting()
 
     def _retry_later(self, error: OSError) -> None:
         if not self._accept_failed:
@@ -211,7 +189,7 @@ class Server:
         self._stop_accepting()
         self.loop.call_later(ACCEPT_RETRY_S, self._start_accepting)
 
-    def _admit(self, accepted: socket.socket, address: Any) -> None:
+    def _admit(self, accepted: socket.socket, address: Any, replaced: Connection | None) -> None:
         client: Client | None = None
         if isinstance(address, tuple):
             client = normalize_host(address[0]) if ":" in address[0] else address[0], address[1]
@@ -219,8 +197,11 @@ class Server:
             client and is_within(client[0], self.authorized_proxies)
         ):
             accepted.close()
-            self._limit.release()
             return
+        if replaced is not None:
+            self.limit.note_reached()
+            replaced.close_idle()
+        self.limit.acquire()
         attaching = self.loop.create_task(self._attach(accepted, Connection(self, client)))
         self._attaching.add(attaching)
         attaching.add_done_callback(self._attaching.discard)
@@ -233,10 +214,11 @@ class Server:
         except OSError:  # the client has already reset the connection
             accepted.close()
             if not connection.closed and connection not in self._connections:
-                self._limit.release()
+                self.limit.release()
 
     def _sweep(self) -> None:
         self._sweeper = self.loop.call_later(SWEEP_INTERVAL_S, self._sweep)
         now = self.loop.time()
         for connection in list(self._connections):
             connection.check_deadlines(now)
+        self.limit.announce_room()

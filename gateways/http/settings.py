@@ -60,7 +60,7 @@ class ListenerSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
     proxy_protocol_authorized_addrs: tuple[str, ...] = ()
     max_request_size: str | int | None = None
     max_request_duration: str | int | float | None = None
-    http_idle_timeout: str | int | float | None = None
+    http_idle_timeout: str | int | float | None = "5m"
     custom_response_headers: dict[str, dict[str, tuple[str, ...]]] = {}  # msgspec copies it
     unauthenticated_metrics_access: bool = False
     socket_mode: str = ""

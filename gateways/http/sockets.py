@@ -12,7 +12,7 @@ from typing import Any
 
 from holdfast.gateways.http.settings import ListenerSettings
 
-BACKLOG = 1024
+BACKLOG = 4096
 
 KEEPALIVE_IDLE_S = 60
 KEEPALIVE_PROBES = 4

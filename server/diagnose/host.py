@@ -6,10 +6,13 @@ import resource
 import sys
 from collections.abc import Iterator
 
+from holdfast.gateways.http.connection_limit import connections_max
 from holdfast.server.diagnose.finding import Context, Finding, failed, passed, warned
 from holdfast.server.memory import lock_problem, swap_is_on
+from holdfast.server.process import FILES_MAX
 
-FILES_WARN = 16_384
+CONNECTIONS_WARN = 20_000
+"""A node should be able to hold this many client connections, as when the other nodes of its cluster restart."""
 
 
 def check_host(context: Context) -> Iterator[Finding]:
@@ -22,9 +25,13 @@ def check_host(context: Context) -> Iterator[Finding]:
 
 def judge_files(hard: int) -> Finding:
     """Evaluate the hard limit on open files. The node raises its soft limit to this value."""
-    if hard != resource.RLIM_INFINITY and hard < FILES_WARN:
-        return warned("host.open_files", f"at most {hard}", f"allow {FILES_WARN} (LimitNOFILE= in systemd)")
-    return passed("host.open_files", "unlimited" if hard == resource.RLIM_INFINITY else f"at most {hard}")
+    connections = connections_max(hard)
+    files = "unlimited" if hard == resource.RLIM_INFINITY else f"at most {hard}"
+    detail = f"{files}, enough for {connections} client connections"
+    if connections < CONNECTIONS_WARN:
+        remedy = f"for {CONNECTIONS_WARN} connections, allow {FILES_MAX} (LimitNOFILE= in systemd)"
+        return warned("host.open_files", detail, remedy)
+    return passed("host.open_files", detail)
 
 
 def judge_memory(mode: str, problem: str, *, swap: bool) -> Finding:

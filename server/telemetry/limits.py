@@ -27,9 +27,9 @@ class LimitCollector(Collector):
         reached = CounterMetricFamily(
             "holdfast_limit_reached", "Times that work was rejected, closed or postponed at a limit.", labels=["limit"]
         )
-        for limit in self._limits:
+        for limit in self._limits.states():
             capacity.add_metric([limit.name], limit.capacity)
-            in_use.add_metric([limit.name], limit.in_use())
-            waiting.add_metric([limit.name], limit.waiting())
+            in_use.add_metric([limit.name], limit.in_use)
+            waiting.add_metric([limit.name], limit.waiting)
             reached.add_metric([limit.name], limit.reached)
         yield from (capacity, in_use, waiting, reached)

@@ -106,7 +106,7 @@ class _Registry(CollectorRegistry):
 class Metrics:
     """The metrics of one node. Each counter is a callable that takes its label values."""
 
-    def __init__(self, *, version: str) -> None:
+    def __init__(self, *, version: str, in_worker: bool = False) -> None:
         self._version = version
         self._aliases_of: Callable[[list[Metric]], list[Metric]] = lambda _: []
         self._registry = _Registry()
@@ -116,7 +116,7 @@ class Metrics:
         self.calls = CallMeter()
         """The request metrics of the gateways."""
         self._registry.register(self.calls)
-        self.limits = LimitRegistry()
+        self.limits = LimitRegistry(in_worker=in_worker)
         self._registry.register(LimitCollector(self.limits))
         self._count_requests()
         self._measure_consensus()

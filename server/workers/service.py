@@ -43,7 +43,9 @@ Handle = Callable[[Request], Awaitable[Response | None]]
 
 
 def _unauthenticated_lane() -> Lane:
-    return Lane(waiting_max=WAITING_MAX, has_capacity=lambda: True, clock=time.monotonic, cpu_clock=time.thread_time)
+    return Lane(
+        "handover", waiting_max=WAITING_MAX, has_capacity=lambda: True, clock=time.monotonic, cpu_clock=time.thread_time
+    )
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -184,7 +186,7 @@ class WorkerService:
         self._on_hand_over()
         request = await json_worker.parse(payload, lambda: decode_request(payload, forwarded_by=""))
         is_valid = request.token and await parts.core.inspector.knows_token(request.token, request.remote_address)
-        if not is_valid and not await parts.unauthenticated.admit(len(payload)):
+        if not is_valid and not await self._admit_unauthenticated(request, len(payload)):
             raise Overloaded(
                 "this node is overloaded and rejects requests without a valid token first: retry, or use another node",
                 retry_after_ms=RETRY_AFTER_MS,
@@ -197,6 +199,10 @@ class WorkerService:
             request, timeout_s=timeout_s, request_id=request_id, node_retries=node_retries
         )
         return await response_codec.encode_async(await serve(request) or Response())
+
+    async def _admit_unauthenticated(self, request: Request, size: int) -> bool:
+        tenant = await self._parts.core.inspector.tenant(request.namespace, request.path)
+        return await self._parts.unauthenticated.admit(size, tenant)
 
     async def _take_tokens(self, buckets: Sequence[Any]) -> Exhausted | None:
         return await self._parts.rate_limiter.take([(tuple(key), Limit(*limit)) for key, limit in buckets])

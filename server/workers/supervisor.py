@@ -17,6 +17,7 @@ import holdfast
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.request import Request, Response
+from holdfast.core.shares.limit import LimitState
 from holdfast.gateways.common.usage import Usage
 from holdfast.proto.errors import Fatal, HoldfastError, from_wire
 from holdfast.server.client_ports import ClientPorts
@@ -151,6 +152,10 @@ class Supervisor:
     async def calls_in_progress(self) -> list[tuple[str, str, str, float]]:
         """Return the id, method, client address and age in seconds of each call in the workers."""
         return [tuple(call) for _, calls in await self._query("calls") for call in calls]
+
+    async def limit_states(self) -> list[LimitState]:
+        """Return the limits of all workers."""
+        return [msgspec.convert(state, LimitState) for _, states in await self._query("limits") for state in states]
 
     async def _query(self, name: str) -> list[tuple[WorkerProcess, Any]]:
         results = []

@@ -8,6 +8,7 @@ import mmap
 import os
 import socket
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import partial
 from typing import Any, NoReturn, cast
 
@@ -19,10 +20,10 @@ from holdfast.cluster.clock import ClusterClock
 from holdfast.cluster.fail_stop import fail_stop
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.assembly import Settings
 from holdfast.core.watch import Watches
 from holdfast.gateways.asgi import App, Receive, Scope, Send
 from holdfast.gateways.aws.gateway import TARGET
-from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.gateways.common.usage import Usage
 from holdfast.gateways.grpc.gateway import GrpcGateway
@@ -32,9 +33,9 @@ from holdfast.gateways.grpc.rpc import methods_of
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.proto.v1 import kv_pb2, logical_pb2
 from holdfast.server.audit_settings import device_settings
-from holdfast.server.client_app import build_client_app
+from holdfast.server.client_app import build_client_app, build_interceptor
 from holdfast.server.client_ports import ClientPorts
-from holdfast.server.config import ConfigError, cache_bytes, core_settings
+from holdfast.server.config import ConfigError, NodeConfig, cache_bytes, core_settings
 from holdfast.server.exits import EXIT_ERROR
 from holdfast.server.garbage_collector import GarbageCollector
 from holdfast.server.memory import lock_memory
@@ -57,6 +58,9 @@ SEALED_DRAIN_S = 4.0
 
 AUDIT_OUTAGE_EVERY_S = 10.0
 """The minimum time between two reports that this worker cannot audit."""
+
+SLOTS_MIN = 128
+"""The fewest request slots of a worker, however many workers there are."""
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -92,6 +96,13 @@ def _log_exception(_loop: asyncio.AbstractEventLoop, context: dict[str, Any]) ->
     log.error("unexpected exception in the event loop", what=context.get("message"), exc_info=context.get("exception"))
 
 
+def _worker_settings(config: NodeConfig) -> Settings:
+    """Divide the request slots among the workers, because their writes share one connection to the leader."""
+    settings = core_settings(config)
+    slots = max(SLOTS_MIN, settings.limits.slots // config.workers)
+    return replace(settings, limits=replace(settings.limits, slots=slots))
+
+
 class Worker:
     """A worker's components. It has no keys until `serve` asks for them."""
 
@@ -101,9 +112,9 @@ class Worker:
         clock = ClusterClock(runtime)
         self._runtime = runtime = clock.runtime
         config = assignment.config
-        self._metrics = Metrics(version=holdfast.__version__)
+        self._metrics = Metrics(version=holdfast.__version__, in_worker=True)
         usage = Usage.shared(memoryview(mmap.mmap(assignment.usage, 0)), assignment.number)
-        self._interceptor = Interceptor(meter=self._metrics.calls, runtime=runtime, usage=usage)
+        self._interceptor = build_interceptor(config, runtime, self._metrics, usage)
         self._core = WorkerCore(
             link,
             node_id=config.node_id,
@@ -113,11 +124,11 @@ class Worker:
             runtime=runtime,
             audit=device_settings(config.audit, config.node_id, assignment.own_paths, config.data_dir),
             on_audit_outage=self._report_audit_outage,
-            settings=core_settings(config),
+            settings=_worker_settings(config),
         )
         self._relay = Relay(link)
         self._local = self._wire_gateways()
-        self._ports = ClientPorts(config, self._serve_call)
+        self._ports = ClientPorts(config, self._serve_call, self._metrics.limits)
         self._hints = NodeHints(accepts_batches=False, is_secondary=False, leader_address="", log_levels={})
         send_line = partial(asyncio.get_running_loop().call_soon_threadsafe, link.notify, "log_line")
         self._log_lines = LineHandler(config.node_id, send_line)
@@ -129,6 +140,7 @@ class Worker:
             "hints": self._adopt_hints,
             "reload_certificates": self._reload_certificates,
             "metrics": lambda: snapshot(self._metrics.families()),
+            "limits": self._metrics.limits.states,
             "calls": self._interceptor.describe_calls,
             "disable_keep_alive": self._ports.disable_keep_alive,
             "seal": self._seal,

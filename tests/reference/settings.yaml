@@ -24,7 +24,7 @@ api.proxy_protocol_behavior: Accept PROXY protocol headers from every address, o
 api.proxy_protocol_authorized_addrs: The addresses and CIDR networks of the load balancers whose PROXY header is trusted.
 api.max_request_size: The largest request body. It can only lower the [built-in limit](limits.md), and does not apply to snapshots.
 api.max_request_duration: The longest time that a request may take. It can only lower the built-in limit, and does not apply to streams.
-api.http_idle_timeout: Close a connection that has had no request for this long. By default, idle connections stay open.
+api.http_idle_timeout: Close a connection that has had no request for this long. With `0`, idle connections stay open until the connection limit is reached.
 api.custom_response_headers: Extra response headers, by status (`default`, `4xx` or `404`) and then by name. Each has a list of values.
 api.unauthenticated_metrics_access: Whether `GET /v1/sys/metrics` needs no token on this listener. It then also works while the node is sealed, and is not audited.
 api.socket_mode: The octal file mode of a Unix socket, in quotes. Defaults to `600`.

@@ -33,6 +33,7 @@ from holdfast.core.policy import Policy
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Operation, Request, RequestId, Response
+from holdfast.core.shares.limit import LimitRegistry
 from holdfast.engines.kv import KvEngine
 from holdfast.proto.errors import Sealed, Unavailable
 from holdfast.storage.barrier import Barrier
@@ -112,6 +113,7 @@ class CoreNode:
         )
         served: Mapping[str, Engine] = {engine.type: engine for engine in (KvEngine(), *engines)}
         self.client_recorder = ClientRecorder(self.consensus, self.open_barrier, self.runtime)
+        self.limit_registry = LimitRegistry()
         self.core = Core(
             node_id=self.consensus.node_id,
             consensus=self.consensus,
@@ -129,6 +131,7 @@ class CoreNode:
                 lease_quotas=self.lease_quotas,
                 network=network or NetworkGuard(runtime=self.runtime),
                 rate_limiter=rate_limiter,
+                limits=self.limit_registry,
                 policy=policy,
                 role=lambda: self.role,
                 check_disk_space=check_disk_space,

@@ -13,8 +13,9 @@ import hpack
 
 from holdfast.gateways.asgi import App, Receive, Scope, Send
 from holdfast.gateways.http.connection import Connection
+from holdfast.gateways.http.connection_limit import ConnectionLimit
 from holdfast.gateways.http.http2 import PREFACE
-from holdfast.gateways.http.server import ConnectionLimit, Server
+from holdfast.gateways.http.server import Server
 from holdfast.gateways.http.settings import ListenerSettings
 
 DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS, PUSH_PROMISE, PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = range(10)

@@ -83,7 +83,7 @@ class SimulatedWorker:
             "seal": core.seal,
         }
         clock = asyncio.get_running_loop().time
-        lane = Lane(waiting_max=WAITING_MAX, has_capacity=lambda: True, clock=clock, cpu_clock=lambda: 0.0)
+        lane = Lane("handover", waiting_max=WAITING_MAX, has_capacity=lambda: True, clock=clock, cpu_clock=lambda: 0.0)
         supervisor._connect(self._process, dataclasses.replace(node._parts_for_workers(), unauthenticated=lane))
         supervisor._workers[1] = self._process
 

@@ -186,6 +186,15 @@ def test_limits_lockouts_and_single_use_values_count_for_the_whole_node(connecti
     assert [connection.send("GET", "secret/data/limited", token=token)[0] for connection in connections] == [200, 403]
 
 
+def test_capacity_includes_the_workers_and_every_limit_is_documented(connections) -> None:
+    limits = {limit["name"]: limit for limit in connections[0].ok("GET", "sys/capacity")["data"]["limits"]}
+    assert limits["compute"]["capacity"] == 2 * (1 + WORKERS)
+    assert limits["streams"]["capacity"] == 128, "a limit of the whole node counts once"
+    assert limits["connections"]["in_use"] >= len(connections)
+    page = (Path(__file__).parents[3] / "docs/reference/limits.md").read_text()
+    assert [name for name in limits if f"`{name}`" not in page] == []
+
+
 def test_a_change_of_vault_mode_applies_at_once_on_workers_and_followers(running, connections) -> None:
     root, follower = connections[0], Connection(running, running.cluster.nodes[1])
     root.put("mode/key", 1)

@@ -1,6 +1,8 @@
 """Periodic tasks run on the leader, atomically per mount, and never for a disabled mount."""
 
+import asyncio
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -65,6 +67,47 @@ async def test_each_mount_runs_once_per_period() -> None:
     node.time += 1
     assert [await work.step() for _ in range(3)] == [True, True, False]
     assert (await turns(node, "a"), await turns(node, "b")) == (2, 2)
+
+
+async def test_hanging_steps_delay_no_other_mount_and_are_not_started_twice() -> None:
+    engine, entered = PeriodicEngine(), asyncio.Queue[None]()
+
+    async def hang() -> None:
+        entered.put_nowait(None)
+        await asyncio.Event().wait()
+
+    node, work = await node_with(engine, "a", "b", "healthy")
+    engine.before_return = hang
+    for _ in "ab":
+        await work.turn()
+        await entered.get()
+    engine.before_return = None
+    for _ in range(2):
+        assert [await work.step(), await work.step()] == [True, False]
+        node.time += 60
+    assert [await turns(node, mount) for mount in ("a", "b", "healthy")] == [0, 0, 2]
+    await work.stop()
+    assert not list(work.limits[0].consumers())
+
+
+async def test_fatal_error_of_a_background_step_stops_the_node() -> None:
+    engine, released, fatal = PeriodicEngine(), asyncio.Event(), asyncio.Queue[Exception]()
+    engine.before_return = released.wait
+    engine.error = StorageFailed("the disk failed")
+    node, _ = await node_with(engine, "a")
+    node.runtime = replace(node.runtime, on_fatal=fatal.put_nowait)
+    await node.periodic_work(engine).step(wait_s=0)
+    released.set()
+    assert await fatal.get() is engine.error
+
+
+async def test_namespaces_take_turns() -> None:
+    node, work = await node_with(PeriodicEngine(), *"abcde")
+    await node.ask("update", "sys/namespaces/team")
+    await node.ask("update", "team/sys/mounts/a", {"type": PeriodicEngine.type})
+    for _ in range(2):
+        await work.step()
+    assert await turns(node, "team/a") == 1
 
 
 async def test_unfinished_periodic_task_continues_immediately() -> None:

@@ -24,7 +24,7 @@ from holdfast.gateways.grpc.rpc import methods_of
 from holdfast.gateways.listener import Gateways
 from holdfast.gateways.vault.gateway import VaultGateway
 from holdfast.proto.errors import Overloaded
-from holdfast.proto.v1 import kv_pb2, sys_pb2
+from holdfast.proto.v1 import kv_pb2, logical_pb2, sys_pb2
 
 Headers = Sequence[tuple[str, str]]
 LOGIN = "/v1/auth/approle/login"
@@ -47,6 +47,7 @@ class Rig:
                 signing_token=partial(token_of_access_key, node.core.signer, lambda: datetime.now(UTC)),
                 clock=lambda: self.now_s,
             ),
+            find_tenant=inspector.tenant,
             overdue=lambda: self.overdue,
             has_capacity=lambda: self.has_capacity,
             on_request=lambda: None,
@@ -131,7 +132,8 @@ async def test_a_burst_of_logins_on_a_busy_host_is_paced_and_not_rejected() -> N
     burst = [rig.send(LOGIN) for _ in range(2000)]
     await iterations(3)
     assert 0 < len(rig.served) <= 3 * PER_ITERATION
-    rig.now_s += 5.0  # the process had no CPU
+    rig.now_s += 5.0
+    rig.cpu_s += 5.0
     await asyncio.gather(*burst)
     assert (len(rig.served), rig.shed) == (2000, [])
 
@@ -139,26 +141,51 @@ async def test_a_burst_of_logins_on_a_busy_host_is_paced_and_not_rejected() -> N
 async def test_requests_are_shed_after_sustained_overload() -> None:
     rig = Rig(await CoreNode().bootstrap())
     flood = [rig.send(LOGIN) for _ in range(500)]
-    await iterations(2)
-    rig.cpu_s += shedding.WAIT_CPU_S_MAX + 0.1
+    await iterations(6)
+    rig.now_s += shedding.WAIT_S_MAX + 0.1
     await asyncio.gather(*flood)
     assert len(rig.shed) == 500 - len(rig.served) > 400
     await rig.send("/v1/later")
     assert rig.served[-1] == "/v1/later"
 
 
-@pytest.mark.parametrize(("limit", "value"), [("WAITING_MAX", 10), ("WAITING_BYTES_MAX", 10_500)])
+@pytest.mark.parametrize(("limit", "value"), [("WAITING_MAX", 10), ("WAITING_BYTES_MAX", 50_500)])
 async def test_priority_lane_is_bounded(limit: str, value: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shedding, limit, value)
     rig = Rig(await CoreNode().bootstrap())
     rig.has_capacity = False
-    flood = [rig.send(LOGIN, body=b"x" * 1000) for _ in range(30)]
-    await iterations(3)
+    flood = [rig.send(LOGIN, body=b"x" * 5000) for _ in range(30)]
+    await iterations(20)
     assert (rig.served, rig.shed) == ([], ["unauthenticated"] * 20)
     flood.pop(0).cancel()
     rig.has_capacity = True
     await asyncio.gather(*flood)
     assert len(rig.served) == 9
+
+
+@pytest.mark.parametrize("protocol", ["http", "grpc"])
+async def test_login_overtakes_a_flood_on_another_mount(protocol: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(shedding, "WAITING_MAX", 200)
+    node = await CoreNode().bootstrap()
+    for mount in ("noisy", "quiet"):
+        await node.ask("update", f"sys/auth/{mount}", {"type": "approle"})
+    rig = Rig(node)
+
+    def log_in(mount: str) -> asyncio.Task[list[Event]]:
+        if protocol == "http":
+            return rig.send(f"/v1/auth/{mount}/login")
+        message = logical_pb2.ExecuteRequest(path=f"auth/{mount}/login").SerializeToString()
+        return rig.send("/holdfast.v1.LogicalService/Execute", body=len(message).to_bytes(5) + message)
+
+    rig.has_capacity = False
+    flood = [log_in("noisy") for _ in range(200)]
+    quiet = log_in("quiet")
+    await asyncio.wait([*flood, quiet], return_when=asyncio.FIRST_COMPLETED)
+    assert not quiet.done(), "a request of the flood was rejected instead"
+    rig.has_capacity = True
+    await quiet
+    assert len(rig.served) <= 2 * PER_ITERATION
+    await asyncio.gather(*flood)
 
 
 async def test_no_request_starts_while_a_heartbeat_is_overdue() -> None:

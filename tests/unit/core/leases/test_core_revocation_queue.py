@@ -12,6 +12,7 @@ from holdfast.core.leases.revocation_queue import (
     TOGETHER_MAX,
     RevocationQueue,
 )
+from holdfast.core.shares.queue import Tenant
 
 
 def begun(waiting: RevocationQueue, clock_s: float) -> list[tuple[str, list[str]]]:
@@ -43,6 +44,14 @@ def test_many_hanging_mounts_do_not_starve_another() -> None:
     [first, *_] = begun(waiting, 1.0)
     waiting.ended(*first)
     assert [mount for mount, _ in begun(waiting, 1.0)] == ["works"]
+
+
+def test_namespace_with_many_mounts_gets_no_more_turns_than_another() -> None:
+    waiting = RevocationQueue(20, 0.0)
+    for mount in map(str, range(300)):
+        waiting.add(mount, [mount], 0.0, batchable=False, tenant=Tenant("large/", mount))
+    waiting.add("only", [f"o{n}" for n in range(100)], 0.0, batchable=False, tenant=Tenant("small/", "only"))
+    assert [mount for mount, _ in begun(waiting, 0.0)].count("only") == 10
 
 
 def test_concurrency_adapts_to_slow_backend() -> None:
@@ -154,3 +163,4 @@ def test_limits_hold_and_no_revocation_runs_twice_concurrently(steps: list[tuple
     waiting.clear()
     assert waiting._known == set()
     assert not waiting.busy
+    assert not list(waiting.slots.consumers())

@@ -11,7 +11,7 @@ from support.core_node import CoreNode, request_id, run_due_work
 from holdfast.auth.common import passwords
 from holdfast.core.background.worker_pool import WorkerPool
 from holdfast.core.logins import lockout
-from holdfast.core.logins.lockout import ATTEMPTS_OF_MOUNT_MAX, LOCKED_S, THRESHOLD, FailedLogins, LoginThrottle
+from holdfast.core.logins.lockout import LOCKED_S, THRESHOLD, FailedLogins
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.request import Response
 from holdfast.proto.errors import (
@@ -307,25 +307,6 @@ def test_failure_counters_are_bounded_and_expire() -> None:
     for name in ("x", "y", "z"):
         counted.failed("a", name, 2.0)
     assert not counted.reached("a", "alice", 2.0)
-
-
-async def test_login_attempts_are_bounded_per_mount() -> None:
-    attempts, release = LoginThrottle(), asyncio.Event()
-
-    async def wait(n: int) -> None:
-        async with attempts.acquire("a", str(n)):
-            await release.wait()
-
-    waiting = [asyncio.create_task(wait(n)) for n in range(ATTEMPTS_OF_MOUNT_MAX)]
-    await asyncio.sleep(0)
-    with pytest.raises(Overloaded):
-        async with attempts.acquire("a", "one more"):
-            pass
-    async with attempts.acquire("b", "another mount"):
-        pass
-    release.set()
-    await asyncio.gather(*waiting)
-    assert "in_flight=0" in repr(attempts)
 
 
 async def test_hashing_is_bounded_and_cancelled_caller_frees_slot() -> None:

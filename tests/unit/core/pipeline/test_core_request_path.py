@@ -375,13 +375,6 @@ async def test_too_many_waiters_for_one_object_are_rejected_and_others_are_serve
     assert not isinstance(answers[-1], Exception)
 
 
-async def test_excess_concurrent_requests_are_rejected() -> None:
-    node = await CoreNode(limits=Limits(in_flight_max=3)).bootstrap()
-    answers = await asyncio.gather(*(node.ask("read", "sys/mounts") for _ in range(5)), return_exceptions=True)
-    assert sum(isinstance(answer, Overloaded) for answer in answers) == 2
-    await node.ask("read", "sys/mounts")
-
-
 async def test_locks_are_globally_bounded_and_cleaned_up() -> None:
     locks = KeyedLocks(waiters_max=5, total_max=2)
     async with locks.hold("a"), locks.hold("b"):

@@ -8,14 +8,12 @@ from support.core_node import CoreNode
 from support.local_consensus import LocalConsensus
 from support.node.leases import lease_node, live_credentials
 
-from holdfast.core.logins.lockout import NAMELESS_OF_MOUNT_MAX
 from holdfast.core.pipeline.call import Limits
 from holdfast.core.request import Response
 from holdfast.proto.errors import (
     HoldfastError,
     InvalidArgument,
     NotFound,
-    Overloaded,
     PermissionDenied,
     Unauthenticated,
 )
@@ -118,16 +116,12 @@ async def test_unauthenticated_lookups_block_no_writes_or_lookups() -> None:
     async def guess() -> None:
         await node.ask("update", "sys/wrapping/lookup", {"token": "hvs.none"}, token="")
 
-    guesses = [asyncio.create_task(guess()) for _ in range(NAMELESS_OF_MOUNT_MAX - 1)]
+    guesses = [asyncio.create_task(guess()) for _ in range(200)]
     for _ in guesses:
         await consensus.waiting.get()
     known = {"token": kept.wrap_info["token"]}
     assert (await node.ask("update", "sys/wrapping/lookup", known, token=""))["creation_ttl"] == 60
     await node.ask("update", "secret/data/y", {"data": {"a": 1}})
-    guesses.append(asyncio.create_task(guess()))
-    await consensus.waiting.get()
-    with pytest.raises(Overloaded):
-        await guess()
     consensus.quorum.set()
     assert {type(end) for end in await asyncio.gather(*guesses, return_exceptions=True)} == {InvalidArgument}
 

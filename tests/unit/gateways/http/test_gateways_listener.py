@@ -7,15 +7,12 @@ import ssl
 import struct
 from pathlib import Path
 
-import pytest
 from structlog.testing import capture_logs
 from support.gateway import Served, served
 
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.common.limits import METADATA_BYTES_MAX, RECEIVED_BYTES_MAX
 from holdfast.gateways.grpc.rpc import methods_of, rpc
-from holdfast.gateways.http import server
-from holdfast.gateways.http.server import connections_max
 from holdfast.proto.v1 import replica_pb2 as pb
 from holdfast.server.pki import create_ca, issue_node, renew_node
 
@@ -24,28 +21,10 @@ PATH = "/holdfast.v1.ReplicaService/ReplicaState"
 ANSWER = pb.ReplicaStateResponse(node_id="x").SerializeToString()
 
 
-def test_client_port_reserves_half_of_file_descriptors_for_storage(monkeypatch: pytest.MonkeyPatch) -> None:
-    for files, expected in ((1024, 512), (20_000, 10_000), (resource.RLIM_INFINITY, 12_288)):
-        monkeypatch.setattr(resource, "getrlimit", lambda _, files=files: (files, files))
-        assert connections_max() == expected
-
-
 async def connected(front: Served, protocol: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     context = ssl.create_default_context(cadata=front.ca.decode())
     context.set_alpn_protocols([protocol])
     return await asyncio.open_connection("localhost", front.listener.port, ssl=context)
-
-
-async def test_connection_above_limit_waits_for_free_slot(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(server, "CONNECTIONS_MAX", 3)
-    async with asyncio.timeout(60), served(tmp_path, {}) as front:
-        opened = [await connected(front, "http/1.1") for _ in range(3)]
-        waiting = asyncio.create_task(connected(front, "http/1.1"))
-        await asyncio.wait({waiting}, timeout=0.5)
-        assert not waiting.done()
-        opened.pop()[1].close()
-        for _, writer in (*opened, await waiting):
-            writer.close()
 
 
 async def test_listener_recovers_from_file_descriptor_exhaustion(tmp_path: Path) -> None:

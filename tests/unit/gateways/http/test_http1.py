@@ -158,12 +158,12 @@ async def test_a_body_that_stalls_ends_the_connection() -> None:
         assert wire.aborted
 
 
-@pytest.mark.parametrize(("timeout", "ends"), [(None, False), ("5m", True)])
-async def test_an_idle_connection_is_closed_only_with_http_idle_timeout(timeout: str | None, ends: bool) -> None:
-    async with connect(http_idle_timeout=timeout) as wire:
+@pytest.mark.parametrize("timeout", [None, "6m", 0])
+async def test_idle_connection_is_closed_after_five_minutes_by_default(timeout: str | int | None) -> None:
+    async with connect() if timeout is None else connect(http_idle_timeout=timeout) as wire:
         await wire.send(GET)
         wire.connection.check_deadlines(asyncio.get_running_loop().time() + 301)
-        assert wire.ended is ends
+        assert wire.ended is (timeout is None)
 
 
 @pytest.mark.parametrize("start", [POST + b"Content-Length: 99999999\r\n\r\n", GET])

@@ -83,7 +83,7 @@ def test_held_lock_is_detected_without_acquiring_it(tmp_path: Path) -> None:
 
 
 def test_open_file_limit_and_core_dump_checks() -> None:
-    assert [judge_files(limit).result for limit in (1024, 16_384, resource.RLIM_INFINITY)] == ["warn", "pass", "pass"]
+    assert [judge_files(limit).result for limit in (28_191, 28_192, resource.RLIM_INFINITY)] == ["warn", "pass", "pass"]
     assert judge_core_dumps("linux").result == "pass"
     assert judge_core_dumps("darwin").result == "warn"
 

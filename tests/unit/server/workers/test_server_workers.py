@@ -26,6 +26,7 @@ from holdfast.core.pipeline.submission import Submission, sign
 from holdfast.core.plugin import Operation
 from holdfast.core.reads.read_path import ReadPath
 from holdfast.core.request import Consistency
+from holdfast.core.shares.limit import LimitRegistry
 from holdfast.engines.kv.engine import KvEngine
 from holdfast.engines.pki import PkiEngine
 from holdfast.gateways.common.call import Call
@@ -440,7 +441,8 @@ def start_supervisor(rig: NodeWithWorkers, tmp_path: Path) -> Supervisor:
         workers=1,
     )
     supervisor = Supervisor(config, Runtime())
-    supervisor.start(rig.create_parts(), ClientPorts(config, AsyncMock()))  # the ports are never opened
+    ports = ClientPorts(config, AsyncMock(), LimitRegistry())  # they are never opened
+    supervisor.start(rig.create_parts(), ports)
     return supervisor
 
 
