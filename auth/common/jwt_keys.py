@@ -1,6 +1,6 @@
 """The keys that verify JWTs: configured directly, or fetched from the configured URL and from nowhere else.
 
-Fetched keys are stored in the mount. A login refetches them when they are stale or a JWT names an unknown key, at the
+Fetched keys are stored in the mount. A login refetches them when they are stale or none verifies its JWT, at the
 rate that `ThrottledCall` allows.
 """
 
@@ -174,7 +174,16 @@ async def verified_claims(
     """Verify a JWT's signature and return its claims. kept: the storage path of fetched keys. Raises LoginRejected or
     Unavailable.
     """
-    return claims.verify_jwt(token, await keys_for(ctx, view, config, _key_id(token), kept), config.algorithms)
+    key_id = _key_id(token)
+    keys = await keys_for(ctx, view, config, key_id, kept)
+    try:
+        return claims.verify_jwt(token, keys, config.algorithms)
+    except LoginRejected:
+        # The issuer may have replaced a key and kept its ID, or may not use key IDs.
+        latest = await keys_for(ctx, view, config, key_id, kept, is_suspect=True)
+        if latest == keys:
+            raise
+    return claims.verify_jwt(token, latest, config.algorithms)
 
 
 def _key_id(token: str) -> str:
@@ -187,22 +196,22 @@ def _key_id(token: str) -> str:
 
 
 async def keys_for(
-    ctx: HandlerContext, view: StorageView, config: Config, key_id: str, kept: str = "keys"
+    ctx: HandlerContext, view: StorageView, config: Config, key_id: str, kept: str = "keys", *, is_suspect: bool = False
 ) -> Sequence[Any]:
     """Return the candidate keys for a key ID, or all keys for "". kept: the storage path of fetched keys. Raises
-    Unavailable if the keys cannot be fetched.
+    Unavailable if the keys cannot be fetched. is_suspect: the stored keys did not verify a signature.
     """
     if config.public_keys:
         return [read_public_key(pem) for pem in config.public_keys]
     if config.jwks_pairs:
-        return await _keys_of_pairs(ctx, view, config, key_id)
+        return await _keys_of_pairs(ctx, view, config, key_id, is_suspect=is_suspect)
     cached, now = await find(view, kept, Fetched), int(ctx.now.timestamp())
     chosen = _chosen(cached, key_id)
     age_s = FRESH_S if cached is None else now - cached.at
-    if age_s >= FRESH_S or (not chosen and age_s >= RETRY_S):
+    if age_s >= FRESH_S or ((is_suspect or not chosen) and age_s >= RETRY_S):
         asking = await view.parsed("config", ProviderThrottles)
         fetch = asking.keys[kept]
-        if chosen and fetch.busy:
+        if chosen and fetch.busy and not is_suspect:
             return chosen  # only one login waits for a slow server
         try:
             keys = await fetch(ctx, fetch_jwks, config.jwks_url, config.discovery_url, config.ca_pem)
@@ -216,12 +225,15 @@ async def keys_for(
     return chosen
 
 
-async def _keys_of_pairs(ctx: HandlerContext, view: StorageView, config: Config, key_id: str) -> Sequence[Any]:
+async def _keys_of_pairs(
+    ctx: HandlerContext, view: StorageView, config: Config, key_id: str, *, is_suspect: bool
+) -> Sequence[Any]:
     """Return the candidate keys of all key sets. One that is unavailable fails only the logins that may need it."""
     keys, failure = list[Any](), None
     for index, (url, ca_pem) in enumerate(config.jwks_pairs):
         try:
-            keys += await keys_for(ctx, view, Config(jwks_url=url, ca_pem=ca_pem), key_id, f"keys-{index}")
+            source = Config(jwks_url=url, ca_pem=ca_pem)
+            keys += await keys_for(ctx, view, source, key_id, f"keys-{index}", is_suspect=is_suspect)
         except Unavailable as error:
             failure = error
     if failure and not keys:

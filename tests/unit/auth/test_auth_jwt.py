@@ -193,6 +193,18 @@ async def test_jwks_is_cached_and_refetched_when_stale_or_key_is_unknown(signer:
         await login(node, token(node, signer))
 
 
+async def test_jwks_is_refetched_when_a_key_is_replaced_under_the_same_id(signer: Issuer) -> None:
+    node = await node_with(signer)
+    old_token = token(node, signer)
+    signer.keys = dict(zip(signer.keys, Issuer().keys.values(), strict=True))
+    asked = signer.asked
+    node.time += 11
+    await login(node, token(node, signer))
+    with pytest.raises(Unauthenticated):
+        await login(node, old_token)
+    assert signer.asked == asked + 1
+
+
 async def test_logins_with_known_keys_do_not_wait_for_a_slow_server(
     signer: Issuer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
