@@ -289,7 +289,8 @@ def reviewed(host: str, ca_pem: str, reviewer: str, token: str, audience: str) -
     body = json.dumps({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec})
     presented = (("Authorization", f"Bearer {reviewer}"),)
     rejections = (401,) if reviewer == token else ()  # an invalid token cannot review itself
-    status = fetch_json(_WHO, f"{host.rstrip('/')}{_REVIEW}", ca_pem, body, presented, rejections).get("status")
+    url = f"{host.rstrip('/')}{_REVIEW}"
+    status = fetch_json(_WHO, url, ca_pem, body, presented, rejections, read_only=True).get("status")
     if not isinstance(status, dict) or status.get("authenticated") is not True:
         return None
     if audience and audience not in (status.get("audiences") or ()):  # a server without audience support returns none

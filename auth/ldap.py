@@ -110,7 +110,7 @@ class LdapMethod:
     sole_routes = ("config", "config/rotate-root", "groups", "groups/{name...}", "users", "users/{name...}")
 
     def __init__(self) -> None:
-        self._threads = Threads("ldap-auth")
+        self._threads = Threads()
 
     def paths(self) -> Sequence[PathSpec]:
         return (

@@ -18,6 +18,8 @@ import msgspec
 from holdfast.auth.common.policy_mappings import NAME, POLICIES, Entries, is_normalized, load, requested_name
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler
 from holdfast.auth.common.settings import Settings
+from holdfast.core.outbound.attempts import Attempt, cap_timeout
+from holdfast.core.outbound.destinations import Outcome, join_address
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -163,13 +165,20 @@ def accepted(server: Server, name: str, password: str) -> str:
         raise Unavailable(
             "RADIUS logins need an optional library: pip install 'holdfast-secrets[radius]' on every node"
         ) from None
+
+    def classify(error: Exception) -> Outcome:
+        if isinstance(error, Timeout):
+            return Outcome.TIMED_OUT
+        return Outcome.FAILED if isinstance(error, OSError) else Outcome.ABANDONED
+
+    timeout_s = min(server.read_timeout or TIMEOUT_S_MAX, TIMEOUT_S_MAX)
     client = Client(
         server.host,
         authport=server.port or 1812,
         secret=server.secret.encode(),
         dict=Dictionary(io.StringIO(_ATTRIBUTES)),
         retries=ATTEMPTS,
-        timeout=min(server.read_timeout or TIMEOUT_S_MAX, TIMEOUT_S_MAX) / ATTEMPTS,
+        timeout=cap_timeout(timeout_s) / ATTEMPTS,
         enforce_ma=server.require_message_authenticator,
     )
     request = client.CreateAuthPacket(code=packet.AccessRequest, User_Name=name, NAS_Port=server.nas_port)
@@ -177,7 +186,8 @@ def accepted(server: Server, name: str, password: str) -> str:
     if server.nas_identifier:
         request["NAS-Identifier"] = server.nas_identifier
     try:
-        response = client.SendPacket(request)
+        with Attempt(join_address(server.host, client.authport), classify, timeout_s):
+            response = client.SendPacket(request)
     except Timeout:
         raise Unavailable(
             "the RADIUS server sent no valid response: check host, port and secret, and that it signs its"

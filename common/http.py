@@ -39,6 +39,9 @@ logging.getLogger("urllib3.connection").setLevel(logging.ERROR)  # its warnings 
 class HttpError(ConnectionError):
     """No complete response arrived. The message is a short reason, such as "Connection refused"."""
 
+    was_sent = False
+    """Set by a caller that connects ahead of its request, if the server may have received the request."""
+
     def __init__(self, reason: str) -> None:
         super().__init__(reason)
         self.strerror = reason  # where code that handles any OSError looks for a reason that is safe to log
@@ -63,12 +66,14 @@ class Limits:
     total_s: the time for connecting, sending and receiving the whole response.
     bytes_max: the size of the response body.
     idle_s: the longest wait for any single step, such as connecting or receiving more data.
-    truncate: whether a larger body is cut off instead of raising ResponseTooLarge."""
+    truncate: whether a larger body is cut off instead of raising ResponseTooLarge.
+    connect_s: the time for connecting, for a caller that does so ahead of its request."""
 
     total_s: float
     bytes_max: int
     idle_s: float = math.inf
     truncate: bool = False
+    connect_s: float = math.inf
 
 
 @dataclass(frozen=True)
@@ -129,6 +134,16 @@ class Connection:
 
     def __exit__(self, *exc: object) -> None:
         self.close()
+
+    @property
+    def is_open(self) -> bool:
+        """Whether there is a socket."""
+        return self._http is not None and self._http.sock is not None
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether there is a socket, and the server has not closed it."""
+        return self._http is not None and self._http.is_connected
 
     def connect(self, timeout_s: float) -> None:
         """Connect ahead of `request`, for a caller that must know that nothing was sent. Raises HttpError."""

@@ -27,6 +27,7 @@ from holdfast.core.namespaces.engine import namespace_mounts
 from holdfast.core.network.engine import network_mounts
 from holdfast.core.network.guard import NetworkGuard
 from holdfast.core.network.matching import find_problem
+from holdfast.core.outbound.engine import DestinationsEngine
 from holdfast.core.pipeline.call import Limits
 from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.intake import Intake
@@ -134,6 +135,7 @@ def build_router(
             *Introspection(policies, router.mounted).mounts(),
             *StoredNames(engines, router.find).mounts(),
             *Diagnostics(router.mounted, intake.runtime.on_inconsistent).mounts(),
+            *DestinationsEngine(intake.node_id).mounts(),
             *ImportEngine(lambda: intake.role().primary is not None, engines.get(BINARY_TYPE)).mounts(),
             *DryRunEngine(intake, router, policies, batch).mounts(),
             *plugins.system,

@@ -159,6 +159,7 @@ class Core:
     def _build_write_stages(self) -> None:
         guards, committer, admission = self._guards, self._committer, self._admission
         side_effects = SideEffectRunner(committer, guards.check_side_effects)
+        guards.limits.add(*side_effects.limits)
         postprocessor = Postprocessor(admission.batch, guards.lease_quotas, side_effects, self._on_acme_order)
         backends = self._plugins.binary
         self._stages = WriteStages(

@@ -158,6 +158,8 @@ class SideEffect(Redacted, frozen=True, kw_only=True):
     forget: Callable[[Any], Awaitable[None]] | None = None
     lease_private: Callable[[], Mapping[str, Any]] | None = None
     """Returns the lease's private data after `do`, if the external system chooses the name of what it creates."""
+    destination: str = ""
+    """Names the external system, if the mount has several. Side effects wait only for those with the same name."""
 
 
 class TokenType(enum.StrEnum):

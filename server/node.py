@@ -43,6 +43,7 @@ from holdfast.core.core import Core
 from holdfast.core.imports.state import STATE_PATH, Phase, decode_state
 from holdfast.core.mounts.catalog import catalog_mounts
 from holdfast.core.mounts.router import SystemMount
+from holdfast.core.outbound.resources import resources
 from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.node_operations import not_joined
 from holdfast.core.pipeline.role import ClusterRole
@@ -210,6 +211,7 @@ class Node:
         """Create the metrics, load the certificates and set up the peer network."""
         config, runtime = self._config, self._runtime
         self._metrics = Metrics(version=holdfast.__version__)
+        self._metrics.watch_outbound(resources())
         self._workers = Supervisor(config, runtime, self._own_paths)
         self._metrics.add_workers(self._workers.collect_metrics, self._workers.metrics.merge)
         self._interceptor = build_interceptor(config, runtime, self._metrics, self._workers.usage)

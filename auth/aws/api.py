@@ -15,8 +15,9 @@ import msgspec
 
 from holdfast.auth.aws import principals
 from holdfast.auth.common.rejections import LoginRejected
-from holdfast.common import insecure
+from holdfast.common import http, insecure
 from holdfast.common.tls import describe_failure
+from holdfast.core.plugin.helpers import aws_transport
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.proto.errors import FailedPrecondition, Unavailable
 
@@ -175,8 +176,6 @@ def _client(access: Access) -> tuple[Any, Any]:
             "EC2 and IAM lookups need an optional library: pip install 'holdfast-secrets[aws]' on every node"
         ) from None
     settings = Config(
-        connect_timeout=TIMEOUT_S,
-        read_timeout=TIMEOUT_S,
         retries={"total_max_attempts": 1},
         parameter_validation=False,
     )
@@ -188,6 +187,8 @@ def _client(access: Access) -> tuple[Any, Any]:
         key = None
     if key is None:
         raise Unavailable("the node has no AWS credentials: write access_key and secret_key to config/client")
+    limits = http.Limits(3 * TIMEOUT_S, aws_transport.BYTES_MAX, TIMEOUT_S)
+    session.register("before-send", functools.partial(aws_transport.send, session, limits, lambda: None))
     create = functools.partial(session.create_client, region_name=access.region, config=settings)
     if access.assumed is not None:
         role, external_id, endpoint, region = access.assumed

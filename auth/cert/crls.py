@@ -25,6 +25,7 @@ from holdfast.auth.cert.revocation import (
 )
 from holdfast.auth.common.http_client import BYTES_MAX, check_http_url
 from holdfast.auth.common.records import Records, RecordWithWarnings
+from holdfast.core.outbound.threads import run_in_thread
 from holdfast.core.plugin import (
     Boolean,
     Field,
@@ -153,7 +154,7 @@ async def fetch_next(
     problem: HoldfastError | None = None
     for name, listed in sorted(due, key=lambda one: -one[1].fetched):
         try:
-            crl = parse_crl(await context.compute(fetch_crl, listed.url))
+            crl = parse_crl(await run_in_thread(fetch_crl, listed.url))
             if not listed.serials_only:  # an imported CRL has no issuer or date to compare
                 existing = await _load_crl(view, name)
                 check_successor(

@@ -21,6 +21,8 @@ from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsag
 
 from holdfast.auth.common.http_client import fetch
 from holdfast.auth.common.rejections import LoginRejected
+from holdfast.core.outbound.attempts import prefer_working
+from holdfast.core.outbound.destinations import url_address
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 SKEW = timedelta(minutes=5)
@@ -187,7 +189,7 @@ def check_ocsp(
     for certificate, issuer in pairwise(chain):
         is_leaf, problem, good = certificate is chain[0], "neither the role nor the certificate names an OCSP server", 0
         urls = servers or _ocsp_servers_of(certificate)
-        for server in [url for url in urls if url not in unreachable]:
+        for server in prefer_working((url for url in urls if url not in unreachable), url_address):
             try:
                 if not _is_good(certificate, issuer, server, trusted, now, max_age_s):
                     what = "the certificate" if is_leaf else "a CA certificate in the chain"
@@ -227,7 +229,9 @@ def _is_good(
     headers = (("Content-Type", "application/ocsp-request"),)
     try:  # some responders, such as Vault's, send an error for another CA's certificate with a 4xx status
         body = ocsp_request.public_bytes(Encoding.DER)
-        encoded = fetch(_WHO_ANSWERS, server, "", body, headers, (400, 401), told=True, signed=True) or b""
+        encoded = (
+            fetch(_WHO_ANSWERS, server, "", body, headers, (400, 401), told=True, signed=True, read_only=True) or b""
+        )
     except Unavailable as error:
         raise _Unreachable(error.message) from None
     try:

@@ -15,6 +15,7 @@ from urllib.parse import urljoin, urlsplit
 
 from holdfast.common import http, insecure
 from holdfast.common.proxy import node_proxy
+from holdfast.core.outbound import http_calls
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.helpers.http_json import LOOPBACK, check_http_url, check_url, split, trust_of
 from holdfast.proto.errors import InvalidArgument, Unavailable
@@ -87,12 +88,23 @@ def fetch_json(
     *,
     told: bool = False,
     redirects: int = 0,
+    read_only: bool = False,
 ) -> dict[str, Any]:
     """Like `fetch`, but return a JSON object, which is empty where `fetch` returns None. `body` is JSON unless a header
     says otherwise.
     """
     sent = {"Accept": "application/json", **({"Content-Type": "application/json"} if body else {}), **dict(headers)}
-    response = fetch(who, url, ca_pem, body.encode(), tuple(sent.items()), rejections, told=told, redirects=redirects)
+    response = fetch(
+        who,
+        url,
+        ca_pem,
+        body.encode(),
+        tuple(sent.items()),
+        rejections,
+        told=told,
+        redirects=redirects,
+        read_only=read_only,
+    )
     try:
         document = {} if response is None else json.loads(response)
     except (ValueError, RecursionError):
@@ -113,6 +125,7 @@ def fetch(
     told: bool = False,
     signed: bool = False,
     redirects: int = 0,
+    read_only: bool = False,
 ) -> bytes | None:
     """GET a URL, or POST `body` to it, and return the response body.
 
@@ -120,6 +133,7 @@ def fetch(
     rejections: error statuses for which None is returned, or the body if `told` is true.
     signed: the response is signed and the request has no secret, so plain HTTP is not insecure.
     redirects: how many redirects to follow, if they keep the URL's scheme, host and port.
+    read_only: the POST has no side effects, so it may be repeated.
     Raises Unavailable, which quotes neither the request nor the response, or FailedPrecondition for a forbidden URL.
     """
     if not signed:
@@ -128,7 +142,7 @@ def fetch(
     if body and "content-type" not in map(str.lower, sent):
         sent["Content-Type"] = "application/x-www-form-urlencoded"
     try:
-        response = http.request(
+        response = http_calls.request(
             "POST" if body else "GET",
             url,
             limits=http.Limits(TOTAL_TIMEOUT_S, BYTES_MAX, TIMEOUT_S),
@@ -136,6 +150,7 @@ def fetch(
             headers=sent,
             tls=trust_of(ca_pem, "ca"),
             proxy=node_proxy(),
+            is_repeatable=read_only or not body,
         )
     except http.UntrustedCertificate as error:
         raise Unavailable(f"{who} has a certificate that is not trusted ({error}): check the configured CA") from None

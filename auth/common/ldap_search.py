@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager, suppress
 from typing import Annotated, Any, NamedTuple
 
 import msgspec
@@ -19,7 +19,7 @@ from holdfast.common.tls import describe_failure
 from holdfast.core.plugin import Boolean, FeatureLevel, Integer, Text
 from holdfast.core.plugin.declared import Stored, no_effect
 from holdfast.core.plugin.forms import Defaulted
-from holdfast.core.plugin.helpers.ldap import GROUPS, USERS, LdapEndpoint, open_connection
+from holdfast.core.plugin.helpers.ldap import GROUPS, USERS, LdapEndpoint, connected
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
@@ -224,7 +224,7 @@ def _query_with_failover(
     ldap3 = _import_ldap3()
     insecure.enforce(directory.risks())
     reason = "url is empty"
-    for url in directory.urls():
+    for url in directory.preferred_urls():
         try:
             return _query_server(ldap3, directory, url, name, password, alias_only=alias_only)
         except _Rejected:
@@ -237,7 +237,7 @@ def _query_with_failover(
 def _query_server(
     ldap3: Any, directory: Directory, url: str, name: str, password: str | None, *, alias_only: bool
 ) -> Person | None:
-    with _connected(ldap3, directory, url) as connection:
+    with _connected(directory, url) as connection:
         entry = None
         if directory.searches:
             _search_as(ldap3, connection, directory)
@@ -267,38 +267,19 @@ def _query_server(
         return _describe(ldap3, connection, directory, name, entry)
 
 
-@contextmanager
-def _connected(ldap3: Any, directory: Directory, url: str, *, read_only: bool = True) -> Iterator[Any]:
+def _connected(directory: Directory, url: str, *, read_only: bool = True) -> AbstractContextManager[Any]:
     timeout_s = min(directory.request_timeout or WAITS_S, WAITS_S)
-    server = ldap3.Server(url, get_info=ldap3.NONE, connect_timeout=directory.connect_timeout_s(timeout_s))
-    connection = ldap3.Connection(
-        server,
-        receive_timeout=timeout_s,
-        raise_exceptions=True,
-        read_only=read_only,
-        auto_referrals=False,
-        auto_range=False,
-        check_names=False,
-    )
-    try:
-        open_connection(connection, directory)
-        yield connection
-    finally:
-        sock = connection.socket
-        with suppress(ldap3.core.exceptions.LDAPException, OSError):
-            connection.unbind()
-        if sock is not None:  # ldap3 leaves the socket open after a failed connection attempt
-            sock.close()
+    return connected(directory, url, timeout_s, binds_user_first=not directory.searches, read_only=read_only)
 
 
 def set_bind_password(directory: Directory, until: Deadline) -> None:
     """Change the search account's password to `next_bindpass`, and verify it. Raises NothingDone or Unavailable."""
     ldap3, reason = _import_ldap3(), "url is empty"
     errors = ldap3.core.exceptions
-    for url in directory.urls():
+    for url in directory.preferred_urls():
         is_sent = False
         try:
-            with _connected(ldap3, directory, url, read_only=False) as connection:
+            with _connected(directory, url, read_only=False) as connection:
                 if _search_as(ldap3, connection, directory) == directory.next_bindpass:
                     return  # an earlier attempt has set it
                 until.remaining_s()

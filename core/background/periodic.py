@@ -29,6 +29,7 @@ from holdfast.core.background.worker_pool import Memo, WorkerPool
 from holdfast.core.imports.state import is_activated
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable
+from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.hooks import PeriodicStep, hooks_by_type
 from holdfast.core.plugin.names import BATCH
@@ -286,7 +287,8 @@ class PeriodicWork:
         )
         async with asyncio.timeout(PERIODIC_CALL_S):
             work = step(context, txn.view(mount.records(scope)))
-            more = bool(await checked_job(txn, work, self._runtime.on_inconsistent))
+            with calling_for(mount.uuid, Tenant(scope.path, mount_path), PERIODIC_CALL_S):
+                more = bool(await checked_job(txn, work, self._runtime.on_inconsistent))
         if not txn.writes:
             return more
         if (await _table(txn, scope)).mounts.get(mount_path) != mount:  # also makes the table a precondition

@@ -9,7 +9,7 @@ import os
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from holdfast.core.plugin.context import run_without_thread
 from holdfast.core.shares.queue import NODE, Tenant
@@ -22,9 +22,6 @@ RUNNING_MAX = 2
 
 WAITING_MAX = 4096
 """The queue length. It exceeds the number of request slots, so a request that has a slot waits until its deadline."""
-
-EXTERNAL_CALLS_MAX = 16
-"""The number of concurrent calls to external servers. They have their own threads and need no core."""
 
 UNAUTHENTICATED_NICE = 10
 """The nice value of threads that serve unauthenticated requests. Under contention each gets a tenth of the CPU time of
@@ -75,12 +72,20 @@ def _lower_priority(nice: int) -> None:
             os.setpriority(os.PRIO_PROCESS, thread, min(os.getpriority(os.PRIO_PROCESS, thread) + nice, 19))
 
 
+class Runner(Protocol):
+    """Runs functions in threads."""
+
+    async def run(self, function: Callable[..., T], *args: Any, tenant: Tenant = NODE, until: float | None = None) -> T:
+        """See `WorkerPool.run`."""
+        ...
+
+
 class Memo:
     """Memoizes one request's expensive calls, so that re-evaluating the request does not repeat them."""
 
     __slots__ = ("_results", "_tenant", "_until", "_workers")
 
-    def __init__(self, workers: WorkerPool, tenant: Tenant = NODE, until: float | None = None) -> None:
+    def __init__(self, workers: Runner, tenant: Tenant = NODE, until: float | None = None) -> None:
         self._tenant = tenant
         self._until = until
         self._workers = workers

@@ -14,6 +14,7 @@ from holdfast.core.imports.state import check_activated
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.mounts.table import BINARY_TYPE
 from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import NewLease, StorageView
 from holdfast.core.plugin.context import Compute, inline
 from holdfast.core.plugin.hooks import NO_HOOKS, Hooks
@@ -25,6 +26,7 @@ from holdfast.core.plugin.leasing import (
     RenewalRejected,
 )
 from holdfast.core.policy.passwords import generate_password
+from holdfast.core.shares.queue import Tenant
 from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import Fatal, HoldfastError, Sealed
 from holdfast.storage.transaction import Transaction
@@ -99,7 +101,7 @@ class LeaseHooks:
         context = replace(
             self._context(txn, entry, now, increment_s), vault_mode=await is_vault_mode(txn), compute=compute
         )
-        terms = await self._call(renew, context, txn, entry, (RenewalRejected,))
+        terms = await self._call(renew, context, txn, entry, (RenewalRejected,), is_revocation=False)
         if terms is not None and not isinstance(terms, NewLease):
             raise EngineFailed("TypeError")
         return terms
@@ -139,19 +141,28 @@ class LeaseHooks:
         txn: Transaction,
         entry: LeaseEntry,
         passed_on: tuple[type[Exception], ...] = (),
+        *,
+        is_revocation: bool = True,
     ) -> R:
         self._check_side_effects()
         if not self.in_view(entry):
             await check_activated(txn)
         try:
             async with asyncio.timeout(LEASE_CALL_S):
-                return await function(context, txn.view(entry.mount_view))
+                with calling_for(entry.mount, _tenant_of(entry), LEASE_CALL_S, is_revocation=is_revocation):
+                    return await function(context, txn.view(entry.mount_view))
         except (Sealed, Fatal):
             raise
         except passed_on:
             raise
         except Exception as error:  # noqa: BLE001  (whatever it is, it is the engine's failure)
             raise _to_failure(error) from None
+
+
+def _tenant_of(entry: LeaseEntry) -> Tenant:
+    """A lease does not record where its namespace's path ends, so the mount `a/b/` counts as `b/` in namespace `a/`."""
+    parent, separator, name = entry.mount_path.removesuffix("/").rpartition("/")
+    return Tenant(parent + separator, f"{name}/")
 
 
 def _to_failure(error: Exception) -> EngineFailed:

@@ -184,6 +184,11 @@ class MountTable:
         """All mounts, by UUID."""
         return {mount.uuid: mount for mount in self._mounts.values()}
 
+    @cached_property
+    def path_by_uuid(self) -> Mapping[str, str]:
+        """The paths of all mounts, by UUID."""
+        return {mount.uuid: path for path, mount in self._mounts.items()}
+
     @property
     def mounts(self) -> Mapping[str, Mount]:
         """All mounts, by path."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Awaitable, Callable, Hashable
+from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -227,6 +228,8 @@ class Write:
     call: Call
     reservation: LeaseReservation | None = None
     """The write's reservation under lease count quotas."""
+    side_effect_slots: ExitStack | None = None
+    """Releases the slots that the write holds for its side effect."""
     caught_up: bool = False
     """This performance secondary has caught up with its primary since the request arrived."""
     use_claim: bytes = b""

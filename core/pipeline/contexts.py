@@ -6,18 +6,18 @@ from collections.abc import Awaitable, Container
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
-from weakref import WeakValueDictionary
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.background.worker_pool import (
-    EXTERNAL_CALLS_MAX,
     UNAUTHENTICATED_NICE,
     Memo,
+    Runner,
     WorkerPool,
 )
 from holdfast.core.mounts.router import Route
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind
+from holdfast.core.outbound.threads import RequestThreads
 from holdfast.core.pipeline.call import Admitted
 from holdfast.core.pipeline.effect_guard import EffectGuard, RoutedRequest
 from holdfast.core.plugin import HandlerContext, StorageView
@@ -39,8 +39,6 @@ class Contexts:
     longest_ttl_s: int = LONGEST_TTL_S
     default_ttl_s: int = 0
     api_url: str = ""
-    external: WeakValueDictionary[str, WorkerPool] = field(default_factory=WeakValueDictionary)
-    """The pool of each mount that is calling another server."""
     authenticated: WorkerPool = field(default_factory=WorkerPool)
     public: WorkerPool = field(default_factory=lambda: WorkerPool(name="password", nice=UNAUTHENTICATED_NICE))
 
@@ -86,18 +84,15 @@ class Contexts:
         """Return the runner of a handler's expensive calls."""
         call = routed.target.call
         if call.memo is None:
-            pool = self.public if routed.token is NOBODY else self.authenticated
             tenant = tenant_of(routed.target.namespace_path.scope, routed.route.mount_path, routed.token)
-            call.memo = Memo(
-                self._external_pool(routed) if routed.route.spec.calls_external else pool, tenant, call.deadline.at
-            )
+            call.memo = Memo(self._runner(routed), tenant, call.deadline.at)
         return call.memo
 
-    def _external_pool(self, routed: RoutedRequest) -> WorkerPool:
-        """Return the pool of the route's mount or, for a renewal, of the mount that issued the token."""
-        mount = routed.route.mount
-        uuid = routed.token.entry.mount if mount is None else mount.uuid
-        return self.external.setdefault(uuid, WorkerPool(running_max=EXTERNAL_CALLS_MAX, name="outside"))
+    def _runner(self, routed: RoutedRequest) -> Runner:
+        route = routed.route
+        if route.spec.calls_external:
+            return RequestThreads("" if route.mount is None else route.mount.uuid)
+        return self.public if routed.token is NOBODY else self.authenticated
 
 
 def tenant_of(scope: Scope, mount_path: str, token: AuthenticatedToken) -> Tenant:

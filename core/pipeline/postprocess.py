@@ -138,6 +138,8 @@ class Postprocessor:
             response = await self._complete_login(call, admitted, response, without_primary=without_primary)
             if response.refusal or not (response.auth or {}).get("client_token"):
                 return Evaluated(response)  # no token yet, so nothing to wrap
+        if side_effect is not None:
+            await self.side_effects.reserve(write, admitted, side_effect)
         if response.lease is not None:
             await self._reserve_lease(write, admitted)
             entry = await register(txn, admitted, response.lease, is_unconfirmed=side_effect is not None)

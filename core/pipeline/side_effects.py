@@ -15,8 +15,8 @@ side effect adds.
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
 from collections.abc import Callable, Mapping
+from contextlib import ExitStack
 from datetime import timedelta
 from typing import Any
 
@@ -30,18 +30,23 @@ from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders, schedule_check
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.table import find_mount_table
-from holdfast.core.pipeline.call import Admitted, Call, Evaluated, Intent
-from holdfast.core.pipeline.committer import Committer
-from holdfast.core.pipeline.contexts import view_of
+from holdfast.core.outbound.caller import calling_for
+from holdfast.core.outbound.lanes import Lanes
+from holdfast.core.outbound.resources import CALLS_PER_DESTINATION_MAX, WAITING_MAX
+from holdfast.core.pipeline.call import Admitted, Call, Evaluated, Intent, Write
+from holdfast.core.pipeline.committer import Committer, Reevaluate
+from holdfast.core.pipeline.contexts import tenant_of, view_of
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.failures import attribute_to_mount
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, NothingDone, SideEffectContext
 from holdfast.core.request import NewLease, Response, SideEffect
-from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, Overloaded, Unavailable
+from holdfast.core.shares.queue import Tenant
+from holdfast.core.shares.share import FairShare
+from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, Unavailable
 from holdfast.storage.transaction import Transaction
 
-SIDE_EFFECTS_MAX, SIDE_EFFECTS_MAX_MOUNT = 256, 64
-"""The limits on concurrent side effects, in total and per mount."""
+SIDE_EFFECTS_MAX = 1024
+"""The limit on concurrent side effects of all mounts."""
 
 SLOW_S = 1.0
 """The duration above which a call to an external system is logged as slow, in seconds."""
@@ -63,16 +68,35 @@ class SideEffectRunner:
         self._committer = committer
         self._runtime = runtime = committer.runtime
         self._log = RateLimitedLog(structlog.get_logger(__name__), clock=runtime.monotonic, interval_s=LOG_EVERY_S)
-        self._running = Counter[str]()
+        self._lanes = Lanes("destination_side_effects", CALLS_PER_DESTINATION_MAX)
+        self._share = FairShare("side_effects", capacity=SIDE_EFFECTS_MAX, waiting_max=WAITING_MAX)
+        self.limits = (self._lanes, self._share)
         self._in_progress: dict[tuple[bytes, int], asyncio.Task[Response]] = {}
 
-    def intended(self, side_effect: SideEffect, admitted: Admitted, lease: LeaseEntry | None) -> Intent:
-        """Return the description of a pending change to an external system and of its lease."""
+    async def reserve(self, write: Write, admitted: Admitted, side_effect: SideEffect) -> None:
+        """Take the slots for a side effect. Raises Reevaluate after waiting for them, or Overloaded at the deadline.
+
+        A burst waits here, before its intents are stored, because a side effect has only SIDE_EFFECT_S afterwards.
+        """
         mount = admitted.route.mount
         if mount is None:
             raise FailedPrecondition("only mounted engines can have external side effects")
-        if self._running[mount.uuid] >= SIDE_EFFECTS_MAX_MOUNT or self._running.total() >= SIDE_EFFECTS_MAX:
-            raise Overloaded("too many requests are waiting for this mount's external system: retry shortly")
+        if write.side_effect_slots is not None:
+            return
+        tenant = _tenant(admitted)
+        has_waited = False
+        with ExitStack() as slots:
+            for share in (self._lanes.lane((mount.uuid, side_effect.destination)), self._share):
+                if not share.try_acquire(tenant):
+                    has_waited = True
+                    await share.acquire(tenant, write.call.deadline.at)
+                slots.callback(share.release, tenant)
+            write.side_effect_slots = slots.pop_all()
+        if has_waited:
+            raise Reevaluate  # the token may have expired, and the lease must begin now
+
+    def intended(self, side_effect: SideEffect, admitted: Admitted, lease: LeaseEntry | None) -> Intent:
+        """Return the description of a pending change to an external system and of its lease."""
         self._check_side_effects()
         until = Deadline(SIDE_EFFECT_S)
         if lease is None:
@@ -94,13 +118,14 @@ class SideEffectRunner:
         if isinstance(failed, Unavailable):
             raise type(failed)(failed.message, details=dict(failed.details))
 
-    async def run(self, call: Call, intent: Intent, response: Response) -> Response:
+    async def run(self, write: Write, intent: Intent, response: Response) -> Response:
         """Run a side effect, commit its result and return the response. After an error it has not run or is being
         undone.
 
         With a client-supplied request id, the side effect continues if the caller is cancelled, because the client will
         retry. Without one, no client could receive the result.
         """
+        call = write.call
         request_id = call.request.request_id
         if request_id is None or call.own_id:
             return await self._run(call, intent, response)
@@ -109,8 +134,11 @@ class SideEffectRunner:
         task = asyncio.create_task(self._run(own, intent, response))
         key = (request_id.client, request_id.sequence)
         self._in_progress[key] = task
+        assert write.side_effect_slots is not None, "taken by reserve()"
+        slots = write.side_effect_slots.pop_all()
 
         def over(task: asyncio.Task[Response]) -> None:
+            slots.close()
             if self._in_progress.get(key) is task:
                 del self._in_progress[key]
             if not task.cancelled():
@@ -144,11 +172,13 @@ class SideEffectRunner:
 
         A slow or failing external system is logged, so that operators do not blame the node.
         """
-        began_s, problem, mount = self._runtime.monotonic(), "", Counter((intent.admitted.context.mount_uuid,))
-        self._running += mount
+        began_s = self._runtime.monotonic()
+        problem = ""
         try:
-            async with asyncio.timeout(intent.context.until.remaining_s()):
-                return await intent.side_effect.do(intent.context)
+            timeout_s = intent.context.until.remaining_s()
+            async with asyncio.timeout(timeout_s):
+                with calling_for(intent.admitted.context.mount_uuid, _tenant(intent.admitted), timeout_s):
+                    return await intent.side_effect.do(intent.context)
         except (NothingDone, HoldfastError) as error:
             met = error.error if isinstance(error, NothingDone) else error
             problem = met.reason if isinstance(met, Unavailable) else ""
@@ -161,7 +191,6 @@ class SideEffectRunner:
             problem = type(error).__name__
             raise Unavailable(f"this mount's external system failed ({problem}): check that it is working") from None
         finally:
-            self._running -= mount
             took_s = self._runtime.monotonic() - began_s
             if problem or took_s > SLOW_S:
                 cause = f"{intent.admitted.route.mount_type} {problem}".rstrip()
@@ -214,6 +243,10 @@ class SideEffectRunner:
             raise
         except HoldfastError as error:
             log.info("act_is_undone_later", problem=error.reason)
+
+
+def _tenant(admitted: Admitted) -> Tenant:
+    return tenant_of(admitted.context.scope, admitted.route.mount_path, admitted.token)
 
 
 async def _is_mounted(intent: Intent, txn: Transaction) -> bool:

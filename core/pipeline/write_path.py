@@ -88,6 +88,14 @@ class WritePath:
             await self._stages.side_effects.earlier(call)
         write = Write(call)
         try:
+            return await self._commit(write, begun)
+        finally:
+            if write.side_effect_slots is not None:
+                write.side_effect_slots.close()
+
+    async def _commit(self, write: Write, begun: Transaction | None) -> Response:
+        call = write.call
+        try:
             evaluated = await self._authorize_and_commit(write, begun)
         except (Unavailable, OutcomeUnknown, Fatal):
             raise
@@ -107,7 +115,7 @@ class WritePath:
         if response.follow_up is not None:
             warnings = await self._committer.follow_up(call, response.follow_up)
             return msgspec.structs.replace(response, follow_up=None, warnings=(*response.warnings, *warnings))
-        return response if intent is None else await self._stages.side_effects.run(call, intent, response)
+        return response if intent is None else await self._stages.side_effects.run(write, intent, response)
 
     async def _consume_use(self, write: Write) -> None:
         async def take(txn: Transaction) -> None:

@@ -84,7 +84,7 @@ class OperationSpec:
     lockout: lock a username out after too many failures.
     optional_lockout: for a login without `alias`, returns the name by which failures are counted on a mount that has a
         `user_lockout_config`. Logins with the same name are not serialized, because many machines may share it.
-    calls_external: its `compute` calls wait for another server. They use a separate pool, so a slow server does not
+    calls_external: its `compute` calls wait for another server. They use outbound threads, so a slow server does not
         delay password hashing or signing.
     frees: this write frees space or needs almost none, so it is allowed when the disks are nearly full.
     action: runs instead of the handler (`node_actions.py`). For the core's own engines only.

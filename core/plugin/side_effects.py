@@ -26,6 +26,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, TypeVar
 
+from holdfast.core.outbound.threads import run_in_thread
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.plugin.aliases import field_aliases
 from holdfast.core.request import SideEffect
@@ -121,16 +122,19 @@ def attempt_all(steps: Iterable[Callable[[], object]]) -> None:
 
 
 class Threads:
-    """A thread pool for the calls of a blocking library. name: the thread name prefix.
+    """Runs the calls of a blocking library in the node's outbound threads, within the limits of the calling mount.
 
     A call continues if its caller is cancelled, so it must enforce its own deadline.
+    name, threads_max: for a library that needs a private pool of this size instead. All its mounts then share it.
     """
 
-    def __init__(self, name: str, threads_max: int = 32) -> None:
-        self._pool = ThreadPoolExecutor(threads_max, name)
+    def __init__(self, name: str = "", threads_max: int | None = None) -> None:
+        self._pool = None if threads_max is None else ThreadPoolExecutor(threads_max, name)
 
     async def __call__(self, function: Callable[..., T], /, *args: Any) -> T:
-        """Run a function in the pool and return its result."""
+        """Run a function in a thread and return its result. Raises Overloaded if none becomes free in time."""
+        if self._pool is None:
+            return await run_in_thread(function, *args)
         return await asyncio.shield(asyncio.get_running_loop().run_in_executor(self._pool, function, *args))
 
     async def undo(self, function: Callable[..., T], /, *args: Any) -> T:

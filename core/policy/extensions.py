@@ -119,6 +119,7 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("capacity", {"read": ["read /sys/in-flight-req", "list /auth/token/accessors"]}),
         Extension("config/vault-mode", unmatched="a change needs a root token; a read only returns the setting"),
         Extension("control-group/pending", unmatched="it lists only the caller's own requests and approvals"),
+        Extension("destinations", {"read": ["read /sys/mounts", "read /sys/auth"]}),
         Extension("diagnostics", {"read": ["read /sys/mounts", "read /sys/auth", _READ_POLICIES]}),
         Extension("drill/end", unmatched=_NEW_FEATURE),
         Extension("feature-level", unmatched=_NEW_FEATURE),

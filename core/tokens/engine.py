@@ -13,6 +13,7 @@ from holdfast.core.logins.token_issue import bounds, initial_ttl
 from holdfast.core.mounts.built_in import with_token_tuning
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount, find_mount_table
+from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import (
     Duration,
     Engine,
@@ -36,6 +37,7 @@ from holdfast.core.plugin.names import PAGING, read_page
 from holdfast.core.plugin.presentation import UNCONFIRMED, Capture, Presentation, Reference
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.names import DEFAULT_POLICY
+from holdfast.core.shares.queue import Tenant
 from holdfast.core.tokens import store, token_scope
 from holdfast.core.tokens.access_keys import create_access_key
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens
@@ -113,14 +115,15 @@ async def _current_login(
 ) -> tuple[Login, Mount] | None:
     table = await find_mount_table(tree, scope) if entry.mount else None
     mount = None if table is None else table.by_uuid.get(entry.mount)
-    if mount is None:
+    if table is None or mount is None:
         return None
     hooks = methods.get(mount.type, NO_HOOKS)
     metadata = {**entry.metadata, **entry.renewal_data}
     if mount.plugin is not None:
         login = None if hooks.renew_login is None else await hooks.renew_login(ctx, entry)
     elif hooks.login_of_holder is not None:
-        login = await hooks.login_of_holder(ctx, metadata, tree.view(mount.records(scope)))
+        with calling_for(mount.uuid, Tenant(scope.path, table.path_by_uuid[mount.uuid])):
+            login = await hooks.login_of_holder(ctx, metadata, tree.view(mount.records(scope)))
     elif hooks.login_now is not None:
         login = await hooks.login_now(metadata, tree.view(mount.records(scope)))
     else:

@@ -21,9 +21,13 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from holdfast.common import http
 from holdfast.common.aws_regions import iam_region
 from holdfast.common.insecure import url_risks
 from holdfast.common.tls import describe_failure
+from holdfast.core.outbound.attempts import is_caused_by, prefer_working
+from holdfast.core.outbound.destinations import url_address
+from holdfast.core.plugin.helpers import aws_transport
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
 from holdfast.engines.aws.records import ASSUMED, FEDERATED, Role, RootConfig
@@ -260,7 +264,7 @@ def _call_sts(root: RootConfig, operation: str, until: Deadline, more: Mapping[s
     endpoints = [(root.sts_endpoint, root.sts_region or root.region)]
     endpoints += zip(root.sts_fallback_endpoints, root.sts_fallback_regions, strict=True)
     first_error: NothingDone | None = None
-    for number, (endpoint, region) in enumerate(endpoints, 1):
+    for number, (endpoint, region) in enumerate(prefer_working(endpoints, _sts_address), 1):
         config = msgspec.structs.replace(root, sts_endpoint=endpoint, sts_region=region)
         try:
             sts = replace(_client("sts", config, until), retries_connection=number == len(endpoints))
@@ -273,6 +277,11 @@ def _call_sts(root: RootConfig, operation: str, until: Deadline, more: Mapping[s
             return response
     assert first_error is not None, "there is one place at least"
     raise first_error
+
+
+def _sts_address(endpoint_and_region: tuple[str, str]) -> str:
+    endpoint, region = endpoint_and_region
+    return url_address(endpoint or f"https://sts.{region or 'us-east-1'}.amazonaws.com")
 
 
 @functools.cache
@@ -301,8 +310,6 @@ def _client(service: str, root: RootConfig, until: Deadline) -> _Service:
     region = (root.sts_region if service == "sts" else "") or root.region
     key_id, secret = (root.retired, root.retired_secret) if root.retired_secret else (root.access_key, root.secret_key)
     config = Config(
-        connect_timeout=min(_CONNECT_S, left_s),
-        read_timeout=min(_READ_S, left_s),
         retries={"total_max_attempts": 1},  # its retries would hide whether an earlier attempt took effect
         parameter_validation=False,  # validation errors quote the invalid value
     )
@@ -321,16 +328,15 @@ def _client(service: str, root: RootConfig, until: Deadline) -> _Service:
         raise NothingDone(
             FailedPrecondition(f"cannot create an AWS client ({type(error).__name__}): check region in config/root")
         ) from None
-
-    def in_time(**_: Any) -> None:
-        until.remaining_s()
-
-    client.meta.events.register("before-send", in_time)
+    limits = http.Limits(left_s, aws_transport.BYTES_MAX, _READ_S, connect_s=_CONNECT_S)
+    client.meta.events.register(
+        "before-send", functools.partial(aws_transport.send, session, limits, until.remaining_s)
+    )
     return _Service(client, until, _DEFAULT_RETRIES if root.max_retries < 0 else root.max_retries)
 
 
 def _call(service: _Service, operation: str, **arguments: Any) -> Any:
-    """Send a request, and retry after throttling, server errors and network errors while the deadline allows.
+    """Send a request, and retry after throttling, server errors and failures to connect while the deadline allows.
 
     A retry has the same user name, and revocation deletes all keys of a user, so a repeated creation leaves nothing
     behind. After an attempt that may have taken effect, a rejection such as EntityAlreadyExists does not prove that
@@ -346,6 +352,8 @@ def _call(service: _Service, operation: str, **arguments: Any) -> Any:
             if isinstance(error, _AwsRejected) and error.code == _NOT_FOUND:
                 raise
             if isinstance(error, Unavailable):
+                if is_caused_by(error, http.HttpError) and not operation.startswith(("get_", "list_")):
+                    raise  # AWS may still be processing the change
                 unknown_outcome = error
             pause_s = _backoff_s(error, attempts)
             attempts += 1

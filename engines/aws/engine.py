@@ -134,7 +134,7 @@ class AwsEngine:
 
     def __init__(self, cloud: AwsClient | None = None) -> None:
         self._cloud = cloud or AwsClient()
-        self._threads = Threads("aws")
+        self._threads = Threads()
         self._roles = Roles(ROLES, Role)
         self._root = RootKey(self._cloud, self._threads)
         self._static = StaticRoles(self._cloud, self._threads)

@@ -11,6 +11,8 @@ from typing import Any
 from weakref import WeakValueDictionary
 
 from holdfast.common import insecure
+from holdfast.core.outbound.caller import current_caller, in_lane
+from holdfast.core.outbound.resources import resources
 from holdfast.core.plugin.binary.host import PluginHost
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.credentials import usernames
@@ -56,7 +58,7 @@ class Connections:
         self.plugins = PluginUsers(host)
         self._drivers = dict(drivers or {})
         self._user_drivers: dict[str, UserDriver] = {}
-        self._slots: WeakValueDictionary[tuple[str, int, bool], asyncio.Semaphore] = WeakValueDictionary()
+        self._slots: WeakValueDictionary[tuple[str, str, int, bool], asyncio.Semaphore] = WeakValueDictionary()
 
     async def driver(self, plugin_name: str) -> Driver:
         """Return the SQL driver for a plugin name.
@@ -180,18 +182,20 @@ class Connections:
         address = config.connection_url or f"{config.settings.get('host')}:{config.settings.get('port')}"
         address = address if config.binary is None else f"{config.binary.mount_uuid}/{config.binary.connection}"
         semaphore = self._slots.setdefault(
-            (address, limit, reserve),
+            (current_caller().mount_uuid, address, limit, reserve),
             asyncio.Semaphore(max(1, limit - 1) if reserve else limit),
         )
         try:
             async with asyncio.timeout(until.remaining_s() / 2):
                 await semaphore.acquire()
         except TimeoutError:
+            resources().lanes.note_reached()
             raise NothingDone(
                 Overloaded("too many connections are waiting for this database: check that it is healthy")
             ) from None
         try:
-            yield
+            with in_lane(address):
+                yield
         finally:
             semaphore.release()
 
@@ -203,7 +207,8 @@ class Connections:
         """
         username, passwords = user
         driver = await self.driver(plugin_name)
-        await driver.run(Target(url, username, tuple(passwords)), texts, until)
+        with in_lane(url):
+            await driver.run(Target(url, username, tuple(passwords)), texts, until)
 
 
 async def _load(module_name: str, driver_name: str, extra: str) -> Any:

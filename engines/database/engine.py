@@ -588,7 +588,11 @@ class DatabaseEngine:
         return Response(
             data={"username": name, **credential.data},
             lease=NewLease(ttl_s=ttl_s, max_ttl_s=role.max_ttl, private=private | revocation),
-            act=SideEffect(do=make, lease_private=(lambda: private | revocation) if config.binary else None),
+            act=SideEffect(
+                do=make,
+                lease_private=(lambda: private | revocation) if config.binary else None,
+                destination=role.db_name,
+            ),
         )
 
     async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:

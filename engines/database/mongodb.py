@@ -43,7 +43,7 @@ class MongodbDriver:
     parameters = MONGODB
 
     def __init__(self) -> None:
-        self._threads = Threads("mongodb")
+        self._threads = Threads()
 
     def check(self, config: Config) -> None:
         _write_concern(config)

@@ -14,13 +14,20 @@ from typing import Any, NamedTuple
 from urllib.parse import unquote, unquote_plus
 
 import pymongo
-from pymongo.errors import ConfigurationError, ConnectionFailure, OperationFailure, PyMongoError
+from pymongo.errors import (
+    ConfigurationError,
+    ConnectionFailure,
+    OperationFailure,
+    PyMongoError,
+    ServerSelectionTimeoutError,
+)
 from pymongo.synchronous.pool import Pool
 from pymongo.uri_parser import parse_uri
 
 from holdfast.common.memory_file import memory_file
 from holdfast.common.tls import VERIFY_FLAGS
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
+from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
 from holdfast.engines.database.mongodb_statements import ADMIN, check_database
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
@@ -152,10 +159,11 @@ def connect(target: Target, until: Deadline) -> Iterator[Connection]:
     """Log in to the primary, trying each password. Raises NothingDone."""
     url = parse_url(target)
     with contextlib.ExitStack() as stack:
-        try:
-            connection = _log_in(url, target, until, stack)
-        except (PyMongoError, OSError, ValueError) as error:
-            raise NothingDone(_connection_error(error)) from None
+        with login_attempt(",".join(url.hosts), ServerSelectionTimeoutError):  # PyMongo selects the member
+            try:
+                connection = _log_in(url, target, until, stack)
+            except (PyMongoError, OSError, ValueError) as error:
+                raise NothingDone(_connection_error(error)) from None
         yield connection
 
 

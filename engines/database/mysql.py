@@ -40,7 +40,7 @@ class MysqlDriver:
 
     def __init__(self, username_template: str) -> None:
         self.username_template = username_template
-        self._threads = Threads("mysql")
+        self._threads = Threads()
 
     def check(self, target: Target) -> None:
         parse_dsn(target)

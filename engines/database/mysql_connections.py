@@ -12,7 +12,10 @@ import pymysql
 from pymysql.constants import CLIENT, CR
 
 from holdfast.common.tls import client_context, tls_reason
+from holdfast.core.outbound.destinations import join_address
+from holdfast.core.outbound.threads import shut_down_at_deadline
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone
+from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
 from holdfast.engines.database.tls import load_client_certificate
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
@@ -86,14 +89,15 @@ def connect(target: Target, until: Deadline) -> Any:
     """Open a connection, trying each password. Raises NothingDone."""
     dsn = parse_dsn(target)
     failure: HoldfastError = FailedPrecondition("the connection has no password: write it to config/<name>")
-    for password in _encode_passwords(dsn, target):
-        try:
-            return _log_in(dsn, target, password, max(1, int(until.remaining_s())))
-        except (pymysql.Error, OSError) as error:
-            failure = _connection_error(error)
-            if error_number(error) not in _LOGIN_ERRORS:
-                break
-    raise NothingDone(failure)
+    with login_attempt(join_address(dsn.host, dsn.port)):
+        for password in _encode_passwords(dsn, target):
+            try:
+                return _log_in(dsn, target, password, max(1, int(until.remaining_s())))
+            except (pymysql.Error, OSError) as error:
+                failure = _connection_error(error)
+                if error_number(error) not in _LOGIN_ERRORS:
+                    raise NothingDone(failure) from None
+        raise NothingDone(failure)
 
 
 def error_number(error: Exception) -> int:
@@ -128,6 +132,7 @@ def _log_in(dsn: Dsn, target: Target, password: bytes, timeout_s: int) -> Any:
     stream = socket.create_connection((dsn.host, dsn.port), timeout_s)
     stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     try:
+        shut_down_at_deadline(stream)
         connection.connect(stream)
     except BaseException:
         stream.close()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import itertools
 import os
 import re
 from collections.abc import AsyncIterator
@@ -16,7 +17,10 @@ import psycopg
 from psycopg import conninfo, errors, pq
 
 from holdfast.common.memory_file import memory_file
+from holdfast.core.outbound.attempts import prefer_working
+from holdfast.core.outbound.destinations import join_address
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
+from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
 
@@ -115,22 +119,52 @@ class ConnectionPool:
 
 
 async def connect(target: Target, until: Deadline, **overrides: str) -> Any:
-    """Open a connection, trying each password. overrides: libpq parameters. Raises NothingDone."""
+    """Open a connection, trying each server and password. overrides: libpq parameters. Raises NothingDone."""
     tls = target.tls
     with contextlib.ExitStack() as files:
         for option, pem in (("sslrootcert", tls.ca), ("sslcert", tls.certificate), ("sslkey", tls.private_key)):
             if pem:
                 overrides[option] = files.enter_context(memory_file(pem.encode()))
-        for number, password in enumerate(target.passwords, 1):
-            parameters = {**parse_url(target, password), **overrides}
-            remaining_s = max(1, int(until.remaining_s()))
-            parameters["connect_timeout"] = min(remaining_s, int(parameters.get("connect_timeout", 0)) or remaining_s)
+        servers = prefer_working(_split_servers(parse_url(target, "")), _address)
+        failures: list[HoldfastError] = []
+        for number, server in enumerate(servers):
             try:
-                return await psycopg.AsyncConnection.connect(**parameters, autocommit=True, prepare_threshold=None)
-            except errors.Error as error:
-                if number == len(target.passwords) or not _may_be_login_failure(error):
-                    raise NothingDone(_connection_error(error)) from None
+                with login_attempt(_address(server), errors.ConnectionTimeout):
+                    return await _log_in(target, server | overrides, until, len(servers) - number)
+            except NothingDone as nothing:
+                failures.append(nothing.error)
+    # A rejection says more than an unreachable server.
+    raise NothingDone(min(failures, key=lambda failure: isinstance(failure, Unavailable)))
+
+
+async def _log_in(target: Target, overrides: dict[str, str], until: Deadline, servers_left: int) -> Any:
+    for number, password in enumerate(target.passwords, 1):
+        parameters = {**parse_url(target, password), **overrides}
+        timeout_s = max(1, int(until.remaining_s() / servers_left))
+        parameters["connect_timeout"] = min(timeout_s, int(parameters.get("connect_timeout", 0)) or timeout_s)
+        try:
+            return await psycopg.AsyncConnection.connect(**parameters, autocommit=True, prepare_threshold=None)
+        except errors.Error as error:
+            if number == len(target.passwords) or not _may_be_login_failure(error):
+                raise NothingDone(_connection_error(error)) from None
     raise NothingDone(FailedPrecondition("the connection has no password: write it to config/<name>"))
+
+
+def _split_servers(parameters: dict[str, Any]) -> list[dict[str, str]]:
+    """Return the address parameters of each server, or of all at once if the library has to choose among them."""
+    combined = {name: parameters[name] for name in ("host", "hostaddr", "port") if parameters.get(name)}
+    if parameters.get("load_balance_hosts") == "random" or parameters.get("target_session_attrs") == "prefer-standby":
+        return [combined]
+    columns = {name: value.split(",") for name, value in combined.items() if name != "port" or "," in value}
+    if len({len(column) for column in columns.values()}) > 1:  # the library reports the mismatch
+        return [combined]
+    return [combined | dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
+
+
+def _address(server: dict[str, str]) -> str:
+    hosts = (server.get("hostaddr") or server.get("host", "")).split(",")
+    ports = itertools.cycle(server.get("port", "").split(","))
+    return ",".join(join_address(host, next(ports) or 5432) for host in hosts)
 
 
 def parse_url(target: Target, password: str) -> dict[str, Any]:

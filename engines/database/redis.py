@@ -15,7 +15,10 @@ import redis
 
 from holdfast.common.insecure import Risk
 from holdfast.common.tls import client_context, tls_reason
+from holdfast.core.outbound.destinations import join_address
+from holdfast.core.outbound.threads import shut_down_at_deadline
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, Threads
+from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import Revocation
 from holdfast.engines.database.driver_parameters import REDIS, parse_settings
 from holdfast.engines.database.records import Config
@@ -41,7 +44,7 @@ class RedisDriver:
     parameters = REDIS
 
     def __init__(self) -> None:
-        self._threads = Threads("redis")
+        self._threads = Threads()
 
     def check(self, config: Config) -> None:
         _tls_context(_parse_server(config), config)
@@ -108,6 +111,7 @@ class _Connection(redis.Connection):
     def _connect(self) -> socket.socket:
         stream = socket.create_connection((self.host, self.port), self.socket_timeout)
         stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        shut_down_at_deadline(stream)
         return self.context.wrap_socket(stream, server_hostname=self.host) if self.context else stream
 
 
@@ -217,7 +221,9 @@ def _connect(config: Config, until: Deadline) -> Iterator[_Connection]:
         connection: Any = _Connection(server.host, server.port, protocol=2, driver_info=None, **login)  # type: ignore[no-untyped-call]
         connection.context = _tls_context(server, config)
         try:
-            if _log_in(connection):
+            with login_attempt(join_address(server.host, server.port)):
+                is_accepted = _log_in(connection)
+            if is_accepted:
                 yield connection
                 return
         finally:

@@ -136,7 +136,7 @@ class GcpEngine:
     def __init__(self, google: GoogleClient | None = None, make_key: Callable[..., str] = new_key) -> None:
         self._google = google or GoogleClient()
         self._new_key = make_key
-        self._threads = Threads("gcp")
+        self._threads = Threads()
         self._secrets = CredentialIssuer(self._google, self._threads, make_key)
         self._cleanup = Cleanup(self._google, self._threads)
         self._accounts = [

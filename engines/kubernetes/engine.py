@@ -149,7 +149,7 @@ class KubernetesEngine:
 
     def __init__(self, cluster: KubernetesClient | None = None) -> None:
         self._cluster = cluster or KubernetesClient()
-        self._threads = Threads("kubernetes")
+        self._threads = Threads()
 
     def paths(self) -> Sequence[PathSpec]:
         return (

@@ -7,13 +7,13 @@ Errors include only the LDAP result name, because the server's message may quote
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from functools import partial
-from typing import Any, cast
+from typing import Any
 
 from holdfast.common.tls import describe_failure
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
-from holdfast.core.plugin.helpers.ldap import open_connection
+from holdfast.core.plugin.helpers.ldap import connected
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
 from holdfast.engines.ldap.ldif import Step
 from holdfast.engines.ldap.records import Config
@@ -171,7 +171,6 @@ def _find_first(connection: Any, config: Config, tests: Sequence[tuple[str, str]
 def _connected(config: Config, until: Deadline) -> Iterator[Any]:
     """Provide a connection that is bound as binddn, trying each URL and password. Raises NothingDone."""
     try:
-        import ldap3
         from ldap3.core import exceptions
     except ImportError:
         raise NothingDone(
@@ -181,48 +180,32 @@ def _connected(config: Config, until: Deadline) -> Iterator[Any]:
         ) from None
     enforce_before_connecting(config.risks())
     failure: HoldfastError = Unavailable("no directory URL is configured")
-    for url in config.urls():
+    for url in config.preferred_urls():
         for password in config.passwords:
-            timeout_s = max(1, int(min(config.request_timeout or _TIMEOUT_S, _TIMEOUT_S, until.remaining_s())))
-            server = ldap3.Server(url, get_info=ldap3.NONE, connect_timeout=config.connect_timeout_s(timeout_s))
-            connection = ldap3.Connection(
-                server,
-                config.bind_name,
-                cast("Any", password.encode()),  # ldap3 would normalize a string; its type stubs omit bytes
-                receive_timeout=timeout_s,
-                raise_exceptions=True,
-                auto_referrals=False,
-                auto_range=False,
-                check_names=False,
-            )
-            try:
-                open_connection(connection, config)
-                connection.bind()
-            except exceptions.LDAPInvalidCredentialsResult:
-                _close(connection)
-                failure = FailedPrecondition("the directory rejected binddn and bindpass: check config")
-                continue
-            except (exceptions.LDAPException, OSError) as error:
-                _close(connection)
-                failure = Unavailable(
-                    f"the directory cannot be reached ({describe_failure(error)}): check url and that the"
-                    " server is running"
-                )
-                break
-            try:
+            with ExitStack() as stack:
+                try:
+                    connection = stack.enter_context(_bound(config, url, password, until))
+                except exceptions.LDAPInvalidCredentialsResult:
+                    failure = FailedPrecondition("the directory rejected binddn and bindpass: check config")
+                    continue
+                except (exceptions.LDAPException, OSError) as error:
+                    failure = Unavailable(
+                        f"the directory cannot be reached ({describe_failure(error)}): check url and that the"
+                        " server is running"
+                    )
+                    break
                 yield connection
-            finally:
-                _close(connection)
-            return
+                return
     raise NothingDone(failure)
 
 
-def _close(connection: Any) -> None:
-    sock = connection.socket
-    with suppress(Exception):
-        connection.unbind()
-    if sock is not None:  # ldap3 leaves the socket open if connecting fails
-        sock.close()
+@contextmanager
+def _bound(config: Config, url: str, password: str, until: Deadline) -> Iterator[Any]:
+    timeout_s = max(1, int(min(config.request_timeout or _TIMEOUT_S, _TIMEOUT_S, until.remaining_s())))
+    # ldap3 would normalize a password that is a string.
+    with connected(config, url, timeout_s, user=config.bind_name, password=password.encode()) as connection:
+        connection.bind()
+        yield connection
 
 
 class _LdapRejected(NothingDone):

@@ -112,7 +112,7 @@ class LdapEngine:
 
     def __init__(self, directory: LdapClient | None = None) -> None:
         self._directory = directory or LdapClient()
-        self._threads = Threads("ldap")
+        self._threads = Threads()
         self._root = RootRotation(CONFIG, Config, self._set_root)
         self._roles = Folder(ROLES, Role, name=_NAME, tree=True)
         self._static = StaticRoles(self._directory, self._threads, _NAME)

@@ -132,7 +132,7 @@ class RabbitmqEngine:
 
     def __init__(self, broker: RabbitmqClient | None = None) -> None:
         self._broker = broker or RabbitmqClient()
-        self._threads = Threads("rabbitmq")
+        self._threads = Threads()
 
     def paths(self) -> Sequence[PathSpec]:
         return (

@@ -23,8 +23,10 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.registry import Collector
 
 from holdfast.cluster.raft.consensus import ConsensusStatus, Role
+from holdfast.core.outbound.resources import Resources
 from holdfast.core.shares.limit import LimitRegistry
 from holdfast.server.telemetry.limits import LimitCollector
+from holdfast.server.telemetry.outbound import OutboundCollector
 from holdfast.server.telemetry.vault_aliases import vault_aliases
 
 LATENCY_BUCKETS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 30.0)
@@ -118,11 +120,18 @@ class Metrics:
         self._registry.register(self.calls)
         self.limits = LimitRegistry(in_worker=in_worker)
         self._registry.register(LimitCollector(self.limits))
+        self._outbound = OutboundCollector()
+        self._registry.register(self._outbound)
         self._count_requests()
         self._measure_consensus()
         self._count_rejections()
         self._measure_snapshots()
         self._measure_leader_work()
+
+    def watch_outbound(self, resources: Resources) -> None:
+        """Export the limits and the destinations of outbound calls."""
+        self.limits.add(*resources.limits)
+        self._outbound.destinations = resources.destinations
 
     def _count_requests(self) -> None:
         self.forward_done = self._counter("forwards", "Requests forwarded to the leader, by outcome.", "outcome")

@@ -7,12 +7,13 @@ from typing import Any
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from holdfast.server.telemetry import limits
+from holdfast.server.telemetry import limits, outbound
 
 _SUMMED_GAUGES = (
     limits.CAPACITY,
     limits.IN_USE,
     limits.WAITING,
+    outbound.DESTINATIONS,
     "process_resident_memory_bytes",
     "process_virtual_memory_bytes",
 )

@@ -21,6 +21,7 @@ from holdfast.cluster.fail_stop import fail_stop
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.assembly import Settings
+from holdfast.core.outbound.resources import resources
 from holdfast.core.watch import Watches
 from holdfast.gateways.asgi import App, Receive, Scope, Send
 from holdfast.gateways.aws.gateway import TARGET
@@ -113,6 +114,7 @@ class Worker:
         self._runtime = runtime = clock.runtime
         config = assignment.config
         self._metrics = Metrics(version=holdfast.__version__, in_worker=True)
+        self._metrics.watch_outbound(resources())
         usage = Usage.shared(memoryview(mmap.mmap(assignment.usage, 0)), assignment.number)
         self._interceptor = build_interceptor(config, runtime, self._metrics, usage)
         self._core = WorkerCore(

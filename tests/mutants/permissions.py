@@ -246,7 +246,7 @@ MUTANTS = (
     Mutant(
         "permissions_refusals_take_no_use",
         "a token for one request is good for any number of guesses",
-        Edit("core/pipeline/write_path.py", "WritePath.commit", "await self._consume_use(write)", "pass"),
+        Edit("core/pipeline/write_path.py", "WritePath._commit", "await self._consume_use(write)", "pass"),
         _MODEL,
     ),
 )

@@ -16,6 +16,7 @@ from typing import Any
 from holdfast.common import http, insecure
 from holdfast.common.proxy import node_proxy
 from holdfast.common.tls import client_context
+from holdfast.core.outbound import http_calls
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
 
@@ -125,18 +126,25 @@ class Server:
         Raises NothingDone if the server is unreachable or rejects the request (4xx except 429), and Unavailable if the
         outcome is unknown."""
         sent = body if isinstance(body, str) else json.dumps(body)
-        headers = {"Accept": "application/json", **self.headers, "Connection": "close"}
+        headers = {"Accept": "application/json", **self.headers}
         if body is not None:
             headers["Content-Type"] = content_type
-        target = f"{urllib.parse.urlsplit(self.url).path.rstrip('/')}{path}"
-        with self._connect(until) as connection:
-            limits = http.Limits(until.remaining_s(), BYTES_MAX, STEP_S)  # raises, so a paused node sends nothing late
-            try:
-                response = connection.request(
-                    method, target, limits=limits, body=None if body is None else sent.encode(), headers=headers
-                )
-            except http.HttpError as error:
-                raise Unavailable(f"{self.name} did not respond ({error}): check that it is healthy") from None
+        enforce_before_connecting(insecure.url_risks(f"the URL of {self.name}", self.url))
+        parts = urllib.parse.urlsplit(self.url)
+        try:
+            response = http_calls.request(
+                method,
+                f"{parts.scheme}://{parts.netloc}{parts.path.rstrip('/')}{path}",
+                limits=http.Limits(until.remaining_s(), BYTES_MAX, STEP_S),
+                body=None if body is None else sent.encode(),
+                headers=headers,
+                tls=trust_of(self.ca_pem, "ca"),
+                proxy=node_proxy(),
+                is_repeatable=method == "GET",
+                before_send=until.remaining_s,  # raises, so a paused node sends nothing late
+            )
+        except http.HttpError as error:
+            raise self._failure(error) from None
         status, text = response.status, response.body
         if not 200 <= status < 300 and status not in taken:
             raise self._rejection(status)
@@ -147,19 +155,14 @@ class Server:
                 return JsonResponse(status, None)
             raise Unavailable(f"{self.name} returned a response that is not JSON: check its URL") from None
 
-    def _connect(self, until: Deadline) -> http.Connection:
-        enforce_before_connecting(insecure.url_risks(f"the URL of {self.name}", self.url))
-        timeout_s = min(STEP_S, until.remaining_s())
-        try:
-            connection = http.Connection(self.url, tls=trust_of(self.ca_pem, "ca"), proxy=node_proxy())
-            connection.connect(timeout_s)
-        except http.UntrustedCertificate as error:
+    def _failure(self, error: http.HttpError) -> Exception:
+        if error.was_sent:
+            return Unavailable(f"{self.name} did not respond ({error}): check that it is healthy")
+        if isinstance(error, http.UntrustedCertificate):
             problem = f"has a certificate that is not trusted ({error}): check the configured CA certificate"
-            raise NothingDone(Unavailable(f"{self.name} {problem}")) from None
-        except http.HttpError as error:
+        else:
             problem = f"cannot be reached ({error}): check its URL and that it is running"
-            raise NothingDone(Unavailable(f"{self.name} {problem}")) from None
-        return connection
+        return NothingDone(Unavailable(f"{self.name} {problem}"))
 
     def _rejection(self, status: int) -> Exception:
         if status in (401, 403):

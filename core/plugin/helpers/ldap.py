@@ -6,13 +6,17 @@ Connections use ldap3, from the `ldap` extra, which is imported on first use.
 from __future__ import annotations
 
 import ssl
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from typing import Annotated, Any, TypeVar
 
 import msgspec
 
 from holdfast.common.insecure import Risk, is_loopback
 from holdfast.common.tls import client_context, load_client_certificate
+from holdfast.core.outbound import attempts
+from holdfast.core.outbound.destinations import Outcome, url_address
+from holdfast.core.outbound.threads import shut_down_at_deadline
 from holdfast.core.plugin.contract import HandlerContext, StorageView
 from holdfast.core.plugin.declared import Written, no_effect, updated
 from holdfast.core.plugin.fields import Boolean, Duration, Text
@@ -175,6 +179,10 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
         """Return the individual URLs."""
         return [url.strip() for url in self.url.split(",") if url.strip()]
 
+    def preferred_urls(self) -> list[str]:
+        """Return the URLs in the order in which to try them."""
+        return attempts.prefer_working(self.urls(), url_address)
+
 
 async def updated_endpoint(ctx: HandlerContext, view: StorageView, before: E | type[E], gated: Iterable[str]) -> E:
     """Return a configuration with a request's parameters applied. Raises InvalidArgument or FailedPrecondition.
@@ -201,6 +209,53 @@ async def updated_endpoint(ctx: HandlerContext, view: StorageView, before: E | t
     return after
 
 
+@contextmanager
+def connected(
+    endpoint: LdapEndpoint, url: str, timeout_s: int, *, binds_user_first: bool = False, **options: Any
+) -> Iterator[Any]:
+    """Provide an open ldap3 connection to one server. Raises OSError, or whatever ldap3 raises.
+
+    The server's breaker observes the connection until the first response, so a slow search cannot open it.
+    binds_user_first: that response may wait for the user's second factor. options: for `ldap3.Connection`.
+    """
+    import ldap3
+    from ldap3.core.exceptions import LDAPCommunicationError, LDAPException
+
+    connect_s: float = endpoint.connect_timeout_s(timeout_s)
+    patience_s = min(endpoint.connect_timeout_s(endpoint.request_timeout or timeout_s), attempts.PATIENCE_S)
+    if url != endpoint.preferred_urls()[-1]:  # leave time for the other servers
+        connect_s = min(connect_s, patience_s)
+    connection = ldap3.Connection(
+        ldap3.Server(url, get_info=ldap3.NONE, connect_timeout=attempts.cap_timeout(connect_s)),
+        receive_timeout=timeout_s,
+        raise_exceptions=True,
+        auto_referrals=False,
+        auto_range=False,
+        check_names=False,
+        collect_usage=True,
+        **options,
+    )
+
+    def classify(error: Exception) -> Outcome:
+        if connection.usage.messages_received:
+            return Outcome.RESPONDED
+        is_transport = attempts.is_caused_by(error, LDAPCommunicationError) or isinstance(error, OSError)
+        return Outcome.FAILED if is_transport else Outcome.ABANDONED
+
+    try:
+        with attempts.Attempt(url_address(url), classify, patience_s) as attempt:
+            open_connection(connection, endpoint)
+            if binds_user_first:
+                attempt.patience_s = timeout_s
+            yield connection
+    finally:
+        stream = connection.socket
+        with suppress(LDAPException, OSError):
+            connection.unbind()
+        if stream is not None:  # ldap3 leaves the socket open after a failed connection attempt
+            stream.close()
+
+
 def open_connection(connection: Any, endpoint: LdapEndpoint) -> None:
     """Open an ldap3 connection, with TLS if the URL or `starttls` asks for it.
 
@@ -224,6 +279,7 @@ def open_connection(connection: Any, endpoint: LdapEndpoint) -> None:
     connection.server.tls = Tls()
     try:
         connection.open()
+        shut_down_at_deadline(connection.socket)
         if endpoint.starttls and not connection.server.ssl:
             connection.start_tls()
     except LDAPException:

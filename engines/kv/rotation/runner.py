@@ -14,6 +14,7 @@ import msgspec
 import structlog
 
 from holdfast.common.json_codec import encode
+from holdfast.core.outbound.caller import in_lane
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.helpers.due_index import due_at, first_due
 from holdfast.core.plugin.helpers.http_json import Server
@@ -42,7 +43,7 @@ PAUSE_S, PAUSE_S_MAX = 10, 600
 _KIND = re.compile(r"[A-Za-z_][A-Za-z0-9_.]{0,63}")
 
 log = structlog.stdlib.get_logger(__name__)
-_threads = Threads("rotators")
+_threads = Threads()
 
 
 async def rotate_due(context: PeriodicContext, view: StorageView, databases: Databases | None) -> bool:
@@ -101,7 +102,8 @@ class _RotationStep:
         if rotation.step == len(STEPS):
             return await self._confirmed()
         if rotator.type == HTTP:
-            await _threads(_call_http_rotator, rotator, self._event(), Deadline(STEP_S))
+            with in_lane(rotation.rotator):
+                await _threads(_call_http_rotator, rotator, self._event(), Deadline(STEP_S))
             return self._at(rotation.step + 1)
         if rotation.step == 0:
             return await self._created(rotator)
@@ -245,7 +247,7 @@ def _call_http_rotator(rotator: Rotator, event: dict[str, str], until: Deadline)
     """Send one step to an HTTP rotator, in the format of AWS Lambda. Blocks."""
     parts = urllib.parse.urlsplit(rotator.url)
     headers = {"Authorization": rotator.authorization} if rotator.authorization else {}
-    server = Server("the rotator", rotator.url, rotator.ca, headers)
+    server = Server("the rotator", f"{parts.scheme}://{parts.netloc}", rotator.ca, headers)
     path = urllib.parse.urlunsplit(("", "", parts.path or "/", parts.query, ""))
     response = server.ask("POST", path, event, until=until)
     if isinstance(response.data, dict) and ("errorMessage" in response.data or "errorType" in response.data):

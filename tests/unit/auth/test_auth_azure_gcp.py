@@ -17,6 +17,7 @@ from support.stub_http_server import ReceivedRequest, stub_http_server
 from holdfast.auth.azure import AzureMethod
 from holdfast.auth.gcp.engine import GcpMethod
 from holdfast.common import http
+from holdfast.core.outbound import http_calls
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
 
@@ -320,7 +321,7 @@ async def test_gcp_group_aliases_and_alias_metadata(cloud: Cloud) -> None:
 @pytest.fixture
 def outside(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
     """Replace the transport to all but the mock. Returns the host and the Authorization header of each request."""
-    requests, send = list[tuple[str, str]](), http.request
+    requests, send = list[tuple[str, str]](), http_calls.request
 
     def request(method: str, url: str, *, headers: Any, **options: Any) -> http.Response:
         if url.startswith(cloud.url):
@@ -333,7 +334,7 @@ def outside(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, st
         machine = {"id": "42", "labels": {"env": "prod"}, "location": "westeurope"}
         return http.Response(200, {}, json.dumps({"access_token": "node"} if is_metadata else machine).encode())
 
-    monkeypatch.setattr(http, "request", request)
+    monkeypatch.setattr(http_calls, "request", request)
     return requests
 
 

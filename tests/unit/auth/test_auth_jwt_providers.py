@@ -18,6 +18,7 @@ from holdfast.auth.common import jwt_keys
 from holdfast.auth.jwt import JwtMethod, providers
 from holdfast.auth.jwt.browser import COMMAND_URI
 from holdfast.common import http
+from holdfast.core.outbound import http_calls
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
 from holdfast.storage.feature_level import FeatureLevel
@@ -77,7 +78,7 @@ def test_key_fetch_follows_redirects_within_one_origin(monkeypatch: pytest.Monke
         is_keys = url.endswith("/keys")
         return http.Response(200 if is_keys else 302, {"Location": location}, Issuer().answer("/keys"))
 
-    monkeypatch.setattr(http, "request", transport)
+    monkeypatch.setattr(http_calls, "request", transport)
     if location == "/keys":
         assert jwt_keys.parse(jwt_keys.fetch_jwks("https://issuer.test/moved", "", ""))
     else:
@@ -97,7 +98,7 @@ async def test_azure_groups_are_fetched_only_from_microsoft_graph(monkeypatch: p
         is_allowed = (method, headers["Authorization"]) == ("POST", "Bearer access")
         return http.Response(200 if is_allowed else 401, {}, json.dumps({"value": [url]}).encode())
 
-    monkeypatch.setattr(http, "request", graph)
+    monkeypatch.setattr(http_calls, "request", graph)
     signer, access = Issuer(), {"distributed_claim_access_token": "access"}
     config = {"jwt_validation_pubkeys": [signer.pem()], "provider_config": {"provider": "azure"}}
     node = await node_with(config, groups_claim="groups")

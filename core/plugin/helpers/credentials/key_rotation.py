@@ -70,7 +70,7 @@ class KeyRotation(Generic[C]):
     create: Callable[[C, datetime, Deadline], C]
     delete: Callable[[C, str, datetime, Deadline], None]
     response_field: str = ""
-    _threads: Threads = field(default_factory=lambda: Threads("root-key"), init=False)
+    _threads: Threads = field(default_factory=Threads, init=False)
 
     def spec(self, pattern: str) -> PathSpec:
         """Return the API path."""

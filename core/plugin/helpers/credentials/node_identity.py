@@ -16,6 +16,7 @@ import jwt
 
 from holdfast.common import http
 from holdfast.common.proxy import Proxy, node_proxy
+from holdfast.core.outbound import http_calls
 from holdfast.proto.errors import Unavailable
 
 GOOGLE_URL = "http://metadata.google.internal/computeMetadata/v1/instance/service-accounts/default/token"
@@ -83,7 +84,9 @@ def _request_token(
     method: str, url: str, headers: Mapping[str, str], body: bytes | None = None, proxy: Proxy | None = None
 ) -> str | None:
     try:
-        response = http.request(method, url, limits=_LIMITS, headers=headers, body=body, proxy=proxy)
+        response = http_calls.request(
+            method, url, limits=_LIMITS, headers=headers, body=body, proxy=proxy, is_repeatable=True
+        )
         token = json.loads(response.body)["access_token"] if response.status == 200 else None
     except (http.HttpError, ValueError, KeyError, TypeError):
         return None

@@ -5,10 +5,19 @@ import json
 import threading
 from typing import Any
 
+import pytest
 from support.core_node import CoreNode
+from support.faulty_peers import faulty_peer
 from support.stub_http_server import ReceivedRequest, stub_http_server
 
+from holdfast.auth.common.http_client import fetch
 from holdfast.auth.kubernetes import KubernetesMethod
+from holdfast.core.outbound.caller import calling_for
+from holdfast.core.outbound.destinations import Outcome
+from holdfast.core.outbound.resources import resources
+from holdfast.core.outbound.threads import RequestThreads, run_in_thread
+from holdfast.core.shares.queue import Tenant
+from holdfast.proto.errors import PermissionDenied, Unavailable
 
 
 def review(_: ReceivedRequest) -> tuple[int, bytes]:
@@ -16,11 +25,11 @@ def review(_: ReceivedRequest) -> tuple[int, bytes]:
     return 201, json.dumps({"status": {"authenticated": True, "user": user}}).encode()
 
 
-async def mount(node: CoreNode, path: str, url: str) -> None:
+async def mount(node: CoreNode, path: str, url: str, **more: Any) -> None:
     role = {"bound_service_account_names": "web", "bound_service_account_namespaces": "shop"}
-    await node.ask("update", f"sys/auth/{path}", {"type": "kubernetes"})
-    await node.ask("update", f"auth/{path}/config", {"kubernetes_host": url, "disable_local_ca_jwt": True})
-    await node.ask("update", f"auth/{path}/role/web", role)
+    await node.ask("update", f"sys/auth/{path}", {"type": "kubernetes"}, **more)
+    await node.ask("update", f"auth/{path}/config", {"kubernetes_host": url, "disable_local_ca_jwt": True}, **more)
+    await node.ask("update", f"auth/{path}/role/web", role, **more)
 
 
 async def log_in(node: CoreNode, path: str, **more: Any) -> dict[str, Any]:
@@ -46,3 +55,62 @@ async def test_a_hung_kubernetes_api_does_not_fail_logins_at_another_mount() -> 
         finally:
             released.set()
             await waiting
+
+
+async def read_destinations(node: CoreNode, **more: Any) -> list[dict[str, Any]]:
+    return (await node.ask("read", "sys/destinations", **more))["destinations"]
+
+
+async def test_twenty_hung_mounts_leave_threads_for_another_mount_and_for_their_own_revocations() -> None:
+    released = threading.Event()
+
+    async def call(name: str, function: Any, **more: Any) -> None:
+        with calling_for(name, Tenant("", name), 60, **more):
+            await run_in_thread(function, 60)
+
+    hung = asyncio.gather(*(call(str(number % 20), released.wait) for number in range(600)))
+    try:
+        together = threading.Barrier(11)
+        healthy = [call("healthy", together.wait) for _ in range(10)]
+        await asyncio.gather(*healthy, call("0", together.wait, is_revocation=True))
+        assert resources().lanes.waiting()
+    finally:
+        released.set()
+        await hung
+
+
+async def test_a_short_deadline_ends_the_call_but_opens_no_breaker() -> None:
+    node = await CoreNode(methods=[KubernetesMethod()]).bootstrap()
+    with faulty_peer("silent") as port:
+        await mount(node, "east", f"http://127.0.0.1:{port}")
+        while resources().destinations.totals[Outcome.ABANDONED] < 4:
+            with pytest.raises(Unavailable):
+                await log_in(node, "east", timeout_s=0.2)
+            assert not any(row["failures"] for row in await read_destinations(node))
+
+
+async def test_a_short_deadline_does_not_look_like_an_outage_to_a_handler_that_fails_open() -> None:
+    with faulty_peer("silent") as port, pytest.raises(TimeoutError):
+        await RequestThreads("uuid").run(
+            fetch, "the responder", f"http://127.0.0.1:{port}", until=asyncio.get_running_loop().time() + 0.1
+        )
+
+
+async def test_a_namespace_sees_only_its_own_enabled_mounts() -> None:
+    node = await CoreNode(methods=[KubernetesMethod()]).bootstrap()
+
+    async def list_mounts(namespace: str) -> list[str]:
+        return [row["namespace"] + row["mount"] for row in await read_destinations(node, namespace=namespace)]
+
+    with stub_http_server(review) as url:
+        for namespace in ("", "a", "ab"):
+            if namespace:
+                await node.ask("update", f"sys/namespaces/{namespace}")
+            await mount(node, "east", url, namespace=namespace)
+            token = (await log_in(node, "east", namespace=namespace))["client_token"]
+    assert await list_mounts("") == ["auth/east/", "a/auth/east/", "ab/auth/east/"]
+    assert await list_mounts("a") == ["auth/east/"]
+    await node.ask("delete", "sys/auth/east", namespace="a")
+    assert await list_mounts("a") == []
+    with pytest.raises(PermissionDenied):
+        await read_destinations(node, namespace="ab", token=token)

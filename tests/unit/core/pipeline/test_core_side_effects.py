@@ -116,7 +116,8 @@ async def test_hanging_side_effect_times_out_without_blocking_event_loop() -> No
 
 
 def test_excess_side_effects_are_rejected_before_intent_is_stored(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(side_effects, "SIDE_EFFECTS_MAX_MOUNT", 0)
+    monkeypatch.setattr(side_effects, "SIDE_EFFECTS_MAX", 0)
+    monkeypatch.setattr(side_effects, "WAITING_MAX", 0)
 
     async def test(rig: CoreNode, outside: Outside) -> None:
         with pytest.raises(Overloaded):

@@ -1,0 +1,1 @@
+"""The one layer through which auth methods, secrets engines and rotators call other servers."""

@@ -1,0 +1,90 @@
+"""One attempt to reach a destination: asks its breaker first, and tells it the outcome."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from typing import Self, TypeVar
+
+from holdfast.common import http
+from holdfast.core.outbound.caller import current_caller
+from holdfast.core.outbound.destinations import Outcome
+
+T = TypeVar("T")
+
+PATIENCE_S = 5.0
+"""How long a server must have failed to accept a connection, before a timeout counts against it."""
+
+_TIMER_TOLERANCE = 0.9
+_TIMEOUT_S_MIN = 0.001
+
+
+class CircuitOpen(http.HttpError):
+    """The call was not attempted. It is a ConnectionError, so callers treat it like an unreachable server."""
+
+
+class Attempt:
+    """A context manager around one exchange with a server. Entering it raises CircuitOpen.
+
+    classify: returns what an exception says about the server.
+    patience_s: an earlier timeout is due to the caller's deadline or to our own queue, so it does not count.
+    """
+
+    def __init__(self, address: str, classify: Callable[[Exception], Outcome], patience_s: float) -> None:
+        self.patience_s = patience_s
+        self._address = address
+        self._classify = classify
+        self._caller = current_caller()
+
+    def __enter__(self) -> Self:
+        caller = self._caller
+        if caller.resources is not None:
+            path = caller.tenant.namespace + caller.tenant.mount
+            self._destination, began_s = caller.resources.destinations.begin(caller.mount_uuid, path, self._address)
+            if began_s is None:
+                raise CircuitOpen(f"{self._destination.last_error} repeatedly, so its circuit breaker is open")
+            self._began_s = began_s
+        return self
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
+        if self._caller.resources is None:
+            return
+        destinations = self._caller.resources.destinations
+        outcome = self._find_outcome(error)
+        if outcome is Outcome.TIMED_OUT and destinations.clock() - self._began_s < self.patience_s * _TIMER_TOLERANCE:
+            outcome = Outcome.ABANDONED
+        reason = "timed out" if outcome is Outcome.TIMED_OUT else "connection failed"
+        if outcome is Outcome.FAILED and isinstance(error, http.HttpError):
+            reason = str(error)
+        destinations.end(self._destination, self._began_s, outcome, reason)
+
+    def _find_outcome(self, error: BaseException | None) -> Outcome:
+        if error is None:
+            return Outcome.RESPONDED
+        if not isinstance(error, Exception):
+            return Outcome.TIMED_OUT if isinstance(error, asyncio.CancelledError) else Outcome.ABANDONED
+        outcome = self._classify(error)
+        if outcome is Outcome.FAILED and (self._caller.remaining_s() <= 0 or is_caused_by(error, TimeoutError)):
+            return Outcome.TIMED_OUT
+        return outcome
+
+
+def is_caused_by(error: BaseException | None, kind: type[BaseException]) -> bool:
+    """Return whether an error, or one that it has replaced, is of a class."""
+    while error is not None and not isinstance(error, kind):
+        error = error.__context__
+    return error is not None
+
+
+def cap_timeout(timeout_s: float) -> float:
+    """Return a timeout, shortened to the caller's deadline. It is always positive."""
+    return max(_TIMEOUT_S_MIN, min(timeout_s, current_caller().remaining_s()))
+
+
+def prefer_working(servers: Iterable[T], address_of: Callable[[T], str]) -> list[T]:
+    """Return alternative servers in their order, except that those that recently kept a caller waiting come last."""
+    caller = current_caller()
+    if caller.resources is None:
+        return list(servers)
+    destinations = caller.resources.destinations
+    return sorted(servers, key=lambda server: destinations.is_avoided(caller.mount_uuid, address_of(server)))

@@ -1,0 +1,83 @@
+"""`sys/destinations`: the state of the servers that the mounts of a namespace and its descendants call."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Any
+
+from holdfast.core.mounts.router import SystemMount
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import find_mount_table
+from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.outbound.breaker import State
+from holdfast.core.outbound.destinations import Outcome, Status
+from holdfast.core.outbound.resources import resources
+from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.storage.transaction import Transaction
+
+DESTINATIONS_MAX = 1000
+"""The maximum number of destinations in one response."""
+
+_WORST_FIRST = (State.OPEN, State.FAILING, State.HEALTHY)
+
+
+class DestinationsEngine:
+    """Reports what the main process of the receiving node has seen."""
+
+    type = "destinations"
+    help = "The servers that auth methods, secrets engines and rotators call."
+    sole_routes = ("",)
+
+    def __init__(self, node_id: str) -> None:
+        self._node_id = node_id
+
+    def mounts(self) -> Sequence[SystemMount]:
+        """Return the system mount."""
+        return [SystemMount("sys/destinations/", self, Scope.shared)]
+
+    def paths(self) -> Sequence[PathSpec]:
+        """Return the path. It requires sudo, because the token may be unable to read the mounts' configuration."""
+        read = OperationSpec(self._read, "Show each destination's state on this node, in this namespace and below.")
+        return (PathSpec("", {Operation.READ: read}, self.help, sudo=True, tree=True),)
+
+    async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
+        assert isinstance(view, Transaction)
+        rows = await view.unchecked(_find_rows(view, ctx.scope))
+        rows.sort(key=lambda row: (_WORST_FIRST.index(row["state"]), row["namespace"], row["mount"], row["address"]))
+        return Response(
+            data={
+                "node_id": self._node_id,
+                "destinations": rows[:DESTINATIONS_MAX],
+                "truncated": len(rows) > DESTINATIONS_MAX,
+            }
+        )
+
+
+async def _find_rows(txn: Transaction, within: Scope) -> list[dict[str, Any]]:
+    """Look each mount up in its namespace, so that one that was disabled or moved away is not shown."""
+    namespaces = await stored_namespaces(txn)
+    by_scope = defaultdict[Scope, list[Status]](list)
+    for status in resources().destinations.statuses():
+        by_scope[namespaces.locate("", status.mount_path).scope].append(status)
+    rows = []
+    for scope, statuses in by_scope.items():
+        if not within.contains(scope) or namespaces.locked(scope.path):
+            continue
+        if (table := await find_mount_table(txn, scope)) is not None:
+            rows += [
+                {
+                    "namespace": scope.path.removeprefix(within.path),
+                    "mount": table.path_by_uuid[status.mount_uuid],
+                    "address": status.address,
+                    "state": status.state.value,
+                    "in_flight": status.in_flight,
+                    "responses": status.outcomes[Outcome.RESPONDED],
+                    "failures": status.outcomes[Outcome.FAILED] + status.outcomes[Outcome.TIMED_OUT],
+                    "rejected": status.outcomes[Outcome.REJECTED],
+                    "last_error": status.last_error,
+                }
+                for status in statuses
+                if status.mount_uuid in table.by_uuid
+            ]
+    return rows

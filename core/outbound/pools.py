@@ -1,0 +1,127 @@
+"""Idle HTTP connections, in urllib3's pools. Thread-safe."""
+
+from __future__ import annotations
+
+import ssl
+import threading
+import time
+from typing import Any, NamedTuple
+
+from urllib3 import HTTPConnectionPool
+
+from holdfast.common import http
+from holdfast.common.proxy import Proxy
+
+IDLE_MAX = 256
+"""The number of idle connections in a process. The least recently used pool is closed first."""
+
+IDLE_PER_POOL_MAX = 24
+
+POOLS_PER_DESTINATION_MAX = 4
+"""Keeps a mount that presents each client's own token from displacing the connections of other mounts."""
+
+IDLE_S = 30.0
+"""How long an idle connection may be reused. Firewalls and load balancers drop older ones without notice."""
+
+
+class PoolKey(NamedTuple):
+    """What requests must have in common to share a connection."""
+
+    mount_uuid: str
+    origin: str
+    tls: ssl.SSLContext | None
+    proxy: Proxy | None
+    credentials: bytes
+    """A digest."""
+
+
+class PooledConnection(http.Connection):
+    """A connection that urllib3's pool treats as dropped once it has been idle for too long."""
+
+    idle_since_s = 0.0
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether the connection can be reused."""
+        return time.monotonic() - self.idle_since_s < IDLE_S and super().is_connected
+
+
+class _Pool(HTTPConnectionPool):
+    """Holds Holdfast's connections, because urllib3's own cannot limit the time of a whole response."""
+
+    def __init__(self) -> None:
+        super().__init__("unused", maxsize=IDLE_PER_POOL_MAX)
+        assert self.pool is not None
+        while not self.pool.empty():  # remove the placeholders, so that the size is the number of connections
+            self.pool.get()
+        self.used_s = 0.0
+
+    @property
+    def idle(self) -> int:
+        return 0 if self.pool is None else self.pool.qsize()
+
+    def take(self) -> Any:
+        return self._get_conn()
+
+    def put(self, connection: Any) -> None:
+        self._put_conn(connection)
+
+
+class Pools:
+    """The idle connections of a process. A connection that is in use belongs to no pool."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._pools: dict[PoolKey, _Pool] = {}
+        """The least recently used first."""
+        self.idle = 0
+
+    def take(self, key: PoolKey) -> PooledConnection:
+        """Return a connection, which may have to connect first. Raises HttpError for an invalid origin."""
+        with self._lock:
+            if (pool := self._pools.get(key)) is not None and pool.idle:
+                self.idle -= 1
+                connection: PooledConnection = pool.take()
+                return connection
+        return PooledConnection(key.origin, tls=key.tls, proxy=key.proxy)
+
+    def put(self, key: PoolKey, connection: PooledConnection) -> None:
+        """Keep a connection whose response was read completely, or close it."""
+        connection.idle_since_s = time.monotonic()
+        if not connection.is_open:
+            connection.close()
+            return
+        with self._lock:
+            if (pool := self._pools.pop(key, None)) is None:
+                pool = _Pool()
+                if len(siblings := self._find_siblings(key)) >= POOLS_PER_DESTINATION_MAX:
+                    self._close(siblings[0])
+            self._pools[key] = pool
+            pool.used_s = connection.idle_since_s
+            if pool.idle < IDLE_PER_POOL_MAX:
+                pool.put(connection)
+                self.idle += 1
+            else:
+                connection.close()
+            while max(self.idle, len(self._pools)) > IDLE_MAX:
+                self._close(next(iter(self._pools)))
+
+    def close_destination(self, key: PoolKey) -> None:
+        """Close a mount's idle connections to a server. After one connection has failed, the others are suspect."""
+        with self._lock:
+            for sibling in self._find_siblings(key):
+                self._close(sibling)
+
+    def close_unused(self, unused_s: float) -> None:
+        """Close the pools that have not been used for some time."""
+        with self._lock:
+            for key in [key for key, pool in self._pools.items() if time.monotonic() - pool.used_s >= unused_s]:
+                self._close(key)
+
+    def _find_siblings(self, key: PoolKey) -> list[PoolKey]:
+        return [other for other in self._pools if other.mount_uuid == key.mount_uuid and other.origin == key.origin]
+
+    def _close(self, key: PoolKey) -> None:
+        pool = self._pools.pop(key)
+        self.idle -= pool.idle
+        pool.close()

@@ -1,0 +1,117 @@
+"""Runs blocking outbound calls in threads, within the caller's limits and deadline."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import math
+import os
+import socket
+import threading
+from collections.abc import Callable
+from typing import Any, NamedTuple, TypeVar
+
+from holdfast.core.outbound.caller import calling_for, current_caller
+from holdfast.core.outbound.resources import resources
+from holdfast.core.shares.queue import NODE, Tenant
+from holdfast.proto.errors import Unavailable
+
+T = TypeVar("T")
+
+_WATCHDOG_DELAY_S = 0.01
+"""The event loop's timers may fire slightly early, and a call that ends before its deadline would count as failed."""
+
+
+class _Watchdog:
+    """Shuts down the sockets of one job at its deadline."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._sockets: list[socket.socket] = []
+        self._has_fired = False
+
+    def watch(self, stream: socket.socket) -> None:
+        with self._lock:
+            # A duplicate stays valid when the library wraps its socket in TLS, or closes it.
+            self._sockets.append(socket.socket(fileno=os.dup(stream.fileno())))
+        if self._has_fired:
+            self.fire()
+
+    def fire(self) -> None:
+        with self._lock:
+            self._has_fired = True
+            for stream in self._sockets:
+                with contextlib.suppress(OSError):
+                    stream.shutdown(socket.SHUT_RDWR)
+
+    def run(self, function: Callable[..., T], args: tuple[Any, ...]) -> T:
+        _WATCHDOG.set(self)
+        try:
+            return function(*args)
+        finally:
+            with self._lock:
+                while self._sockets:
+                    self._sockets.pop().close()
+
+
+_WATCHDOG: contextvars.ContextVar[_Watchdog | None] = contextvars.ContextVar("outbound_watchdog", default=None)
+
+
+def shut_down_at_deadline(stream: socket.socket) -> None:
+    """Enforce the caller's deadline on a library's socket, whose timeout restarts with every byte received."""
+    if (watchdog := _WATCHDOG.get()) is not None:
+        watchdog.watch(stream)
+
+
+async def run_in_thread(function: Callable[..., T], /, *args: Any) -> T:
+    """Run a function for the current caller. Raises Overloaded if it gets no thread before the deadline.
+
+    If the caller is cancelled, the function continues and holds its slots until it returns.
+    """
+    loop = asyncio.get_running_loop()
+    shared = resources()
+    caller = current_caller()
+    until = None if math.isinf(caller.expires_s) else loop.time() + caller.remaining_s()
+    lane = shared.lanes.lane((caller.mount_uuid, caller.lane, caller.is_revocation))
+    watchdog = _Watchdog()
+    with contextlib.ExitStack() as stack:
+        for share in (lane, shared.threads):
+            await share.acquire(caller.tenant, until)
+            stack.callback(share.release, caller.tenant)
+        if until is not None:
+            stack.callback(loop.call_at(until + _WATCHDOG_DELAY_S, watchdog.fire).cancel)
+        stack.callback(shared.schedule_expiry)
+        job = loop.run_in_executor(shared.executor, contextvars.copy_context().run, watchdog.run, function, args)
+        cleanup = stack.pop_all()
+    job.add_done_callback(lambda _: cleanup.close())
+    return await asyncio.shield(job)
+
+
+class RequestThreads(NamedTuple):
+    """Runs the `compute` calls of an operation that declares `calls_external`."""
+
+    mount_uuid: str
+    """Empty for a system mount, whose handler may name a mount with `calling_for`, as a token renewal does."""
+
+    async def run(self, function: Callable[..., T], *args: Any, tenant: Tenant = NODE, until: float | None = None) -> T:
+        """Run a function in a thread. until: the request's deadline, on the event loop's clock."""
+        mount_uuid = self.mount_uuid
+        if not mount_uuid and (named := current_caller()).mount_uuid:
+            mount_uuid = named.mount_uuid
+            tenant = named.tenant
+        timeout_s = math.inf if until is None else until - asyncio.get_running_loop().time()
+        with calling_for(mount_uuid or tenant.namespace + tenant.mount, tenant, timeout_s):
+            try:
+                result = await run_in_thread(function, *args)
+            except Unavailable:
+                _check_deadline()
+                raise
+            _check_deadline()
+            return result
+
+
+def _check_deadline() -> None:
+    """End a request after its deadline. Otherwise a client could trigger a fail-open setting with a short one."""
+    if current_caller().remaining_s() <= 0:
+        raise TimeoutError from None

@@ -1,0 +1,86 @@
+"""Failover between the servers of one mount, and bursts at a healthy database."""
+
+import asyncio
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+import pytest
+from support.core_node import CoreNode
+from support.faulty_peers import faulty_peer
+from support.integrations import directory
+from support.node.engines import database_node
+from support.postgres import Postgres, postgres
+from support.slapd import PASSWORDS, slapd
+
+from holdfast.auth.ldap import LdapMethod
+from holdfast.core.outbound import attempts
+from holdfast.core.pipeline import side_effects
+from holdfast.engines.database import attempts as database_attempts
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unauthenticated
+
+CREATION = """CREATE ROLE "{{name}}" PASSWORD '{{password}}';"""
+
+
+@pytest.fixture(scope="module")
+def database() -> Iterator[Postgres]:
+    with postgres() as server:
+        yield server
+
+
+async def count_failures(node: CoreNode) -> dict[int, int]:
+    rows = (await node.ask("read", "sys/destinations"))["destinations"]
+    return {int(row["address"].rpartition(":")[2]): row["failures"] for row in rows}
+
+
+async def test_ldap_waits_for_a_dead_first_server_only_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(attempts, "PATIENCE_S", 0.5)
+    node = await CoreNode(methods=[LdapMethod()]).bootstrap()
+    with slapd(tmp_path) as server, faulty_peer("drops") as dead:
+        healthy = urlsplit(server.plain).port
+        await node.ask("update", "sys/auth/ldap", {"type": "ldap"})
+        await node.ask("update", "auth/ldap/config", {**directory(dead, healthy), "request_timeout": 90})
+        await node.auth("auth/ldap/login/ada", {"password": PASSWORDS["ada"]}, token="")
+        with pytest.raises(Unauthenticated):
+            await node.auth("auth/ldap/login/ada", {"password": "wrong"}, token="")
+    assert await count_failures(node) == {dead: 1, healthy: 0}
+
+
+async def test_postgresql_waits_for_a_dead_first_host_only_once(
+    database: Postgres, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(database_attempts, "PATIENCE_S", 1)
+    with faulty_peer("drops") as dead:
+        url = database.url.replace("@", f"@127.0.0.1:{dead},") + "&connect_timeout=4"
+        node = await database_node(db={**database.config, "connection_url": url})
+        await node.ask("update", "database/reset/db")
+    assert await count_failures(node) == {dead: 1, database.port: 0}
+
+
+async def test_a_wrong_password_and_a_slow_statement_are_not_failures(
+    database: Postgres, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = await database_node(db=database.config)
+    with pytest.raises(FailedPrecondition):
+        await node.ask("update", "database/config/other", {**database.config, "password": "wrong"})
+    await node.ask(
+        "update", "database/roles/r", {"db_name": "db", "creation_statements": CREATION + "SELECT pg_sleep(2)"}
+    )
+    await node.ask("update", "database/reset/db")  # leaves an idle connection
+    monkeypatch.setattr(database_attempts, "PATIENCE_S", 0.2)
+    monkeypatch.setattr(side_effects, "SIDE_EFFECT_S", 0.5)
+    with pytest.raises(HoldfastError):
+        await node.ask("read", "database/creds/r")
+    assert await count_failures(node) == {database.port: 0}
+
+
+async def test_a_burst_of_credential_requests_waits(database: Postgres) -> None:
+    node = await database_node(db=database.config)
+    statements = "CREATE ROLE \"{{name}}\"; SELECT pg_sleep(0.02), '{{password}}'"
+    await node.ask("update", "database/roles/r", {"db_name": "db", "creation_statements": statements})
+    requests: list[asyncio.Task[Any]] = []
+    for _ in range(100):
+        requests.append(asyncio.create_task(node.ask("read", "database/creds/r", timeout_s=90)))
+        await asyncio.sleep(0)
+    assert len({user["username"] for user in await asyncio.gather(*requests)}) == 100
