@@ -5,6 +5,7 @@ BIN    := $(VENV)/bin
 NODES  ?= 3
 SEEDS  ?= 1000
 SEED   ?= 1
+RACE_S ?= 600
 LEASES ?= 1000
 LIVES  ?= 1000
 CASES  ?= 20000
@@ -28,7 +29,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate simulate-replication simulate-mistakes mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
+.PHONY: help run dev system-deps lint check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate simulate-replication simulate-mistakes simulate-races races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -120,6 +121,12 @@ simulate-replication: dev ## run SEEDS=1000 simulations of four replicating clus
 
 simulate-mistakes: dev ## run SEEDS=1000 simulations of an operator who sends any command at any time (SEEDS=17:17 replays seed 17)
 	@$(SIMULATE_REPLICATION) --scenario mistakes $(SEEDS)
+
+simulate-races: dev ## run SEEDS=1000 simulations in which a write commits between two reads of a handler (SEEDS=17:17 replays seed 17)
+	@$(SIMULATE_REPLICATION) --scenario races $(SEEDS)
+
+races: dev ## send racing requests to three nodes with workers for RACE_S=600 seconds
+	@HOLDFAST_RACE_S=$(RACE_S) $(PYTEST) -s -m slow tests/integration/server/test_racing_requests.py
 
 mutants-replication: dev ## inject known replication faults, and check that the simulation finds each from random seeds
 	@$(SIMULATE_REPLICATION) --mutants

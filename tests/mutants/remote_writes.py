@@ -12,6 +12,17 @@ _REMOTE, _SUBMISSION, _COMMITTER = (f"core/pipeline/{name}.py" for name in ("rem
 
 MUTANTS = (
     Mutant(
+        "remote_reads_are_not_validated",
+        "a follower or a worker takes a concurrent deletion for damaged data",
+        Edit(
+            _REMOTE,
+            "RemoteCommitter.evaluate_optimistically",
+            "self.checked(begun, evaluate(call, begun))",
+            "evaluate(call, begun)",
+        ),
+        ("tests/simulation/test_race_simulation.py::test_torn_reads_outside_the_leader_are_evaluated_again",),
+    ),
+    Mutant(
         "remote_omits_cached_preconditions",
         "a revoked token writes through a follower that has cached it",
         Edit(_REMOTE, "RemoteCommitter._stable_at", "return None", "return 0"),

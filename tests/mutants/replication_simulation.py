@@ -33,6 +33,7 @@ EXPECTED_VIOLATIONS = {
         "demotion_forgets_the_former_primary": ("announcement",),
         "no_safety_copy": ("loss",),
     },
+    "races": {"remote_reads_are_not_validated": ("exit", "internal error")},
 }
 """For each scenario and mutant, the invariants whose violation counts as finding it."""
 

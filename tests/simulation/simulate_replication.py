@@ -1,4 +1,4 @@
-"""Runs the replication simulation: `make simulate-replication`.
+"""Runs the simulations of whole nodes: `make simulate-replication`, `simulate-mistakes` and `simulate-races`.
 
     simulate_replication.py 200          seeds 0 to 199
     simulate_replication.py 500:599      seeds 500 to 599; a single seed also prints its steps
@@ -25,7 +25,7 @@ from mutants.replication_simulation import EXPECTED_VIOLATIONS, SEEDS_MAX, insta
 if TYPE_CHECKING:
     from support.replication_sim.runner import Result
 
-SCENARIOS = {"faults": "run", "mistakes": "mistakes.run"}
+SCENARIOS = {"faults": "replication_sim.run", "mistakes": "replication_sim.mistakes.run", "races": "races.run"}
 """The module of each scenario."""
 
 
@@ -36,7 +36,7 @@ def parse_seeds(text: str) -> range:
 
 def load_scenario(scenario: str) -> Callable[[int], Result]:
     """Import a scenario, and with it the product. A mutant must be installed before that."""
-    run_seed = importlib.import_module(f"support.replication_sim.{SCENARIOS[scenario]}").run_seed
+    run_seed = importlib.import_module(f"support.{SCENARIOS[scenario]}").run_seed
     gc.freeze()
     return run_seed
 

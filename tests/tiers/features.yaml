@@ -73,6 +73,7 @@ cluster:
   rebuilding a primary: integration/cluster/replication/test_rebuild_primary.py
   recovery drills: integration/cluster/replication/test_recovery_drills.py
   workers: integration/server/test_workers.py
+  racing requests: integration/server/test_racing_requests.py
   upgrade and downgrade: integration/server/test_feature_level.py
   released data: integration/project/test_released.py::test_released_primary_data_works
   released clients: integration/project/test_released.py::test_released_client_and_cli_work_with_current_nodes

@@ -30,6 +30,8 @@ PARTS = {
     "simulate": "make simulate",
     "simulate-replication": "make simulate-replication",
     "simulate-mistakes": "make simulate-mistakes",
+    "simulate-races": "make simulate-races",
+    "races": "make races",
     "mutants": "make mutants",
     "mutants-replication": "make mutants-replication",
     "chaos": "make chaos",

@@ -92,8 +92,7 @@ class SimulatedNode(Node):
     def __init__(self, cluster: Cluster, config: NodeConfig, runtime: Runtime) -> None:
         self._cluster = cluster
         self.endpoint = Endpoint(cluster.network, cluster.name, Path(config.cluster.tls.ca_file).read_text())
-        engines = (KvEngine, ApproleMethod, lambda: DatabaseEngine(Connections({PLUGIN: cluster.database})))
-        with mock.patch.object(plugins, "ENGINES", engines[:1] if cluster.only_kv else engines):
+        with mock.patch.object(plugins, "ENGINES", cluster.engines):
             super().__init__(config, runtime)
 
     def _open_data_folder(self) -> None:
@@ -140,7 +139,7 @@ class Cluster:
     """Starts and crashes a node, sends requests to it, and shows its replication state.
 
     members: the nodes of the cluster. If there are several, each is an instance of this class.
-    only_kv: whether the node loads no other engine, which makes it start faster.
+    engines: the plugins that the node loads. With fewer, it starts faster.
     node: None while the cluster is down.
     shares: the unseal keys that may be in force, newest first.
     """
@@ -150,7 +149,7 @@ class Cluster:
     ) -> None:
         self.name = name
         self.members: tuple[str, ...] = (name,)
-        self.only_kv = False
+        self.engines = (KvEngine, ApproleMethod, lambda: DatabaseEngine(Connections({PLUGIN: database})))
         self.network = network
         self.database = database
         self.folder = folder / name

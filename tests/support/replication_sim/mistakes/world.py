@@ -16,6 +16,7 @@ from support.replication_sim.world import BaseWorld, api_path, describe
 
 from holdfast.cluster.replication.records import Mode
 from holdfast.core.request import Response
+from holdfast.engines.kv import KvEngine
 from holdfast.gateways.common.snapshots import SNAPSHOT_PATH
 from holdfast.proto.errors import Fatal, HoldfastError, OutcomeUnknown
 
@@ -32,7 +33,7 @@ class MistakesWorld(BaseWorld):
         super().__init__(seed, folder, trace, ("london", "paris", "berlin"))
         self.london, self.paris, self.berlin = self.clusters
         for cluster in self.clusters:
-            cluster.only_kv = True
+            cluster.engines = (KvEngine,)
         self.console = Console()
         self.inventory = Inventory(self.clusters)
         self.ledger = Ledger()
