@@ -3,6 +3,7 @@
 import asyncio
 import re
 from collections.abc import AsyncIterator
+from functools import partial
 
 import pytest
 from support.simulated_sites import DR, PERFORMANCE, Site, run_sites
@@ -40,6 +41,8 @@ ACCEPTING_ROUTES = {
         )
     ),
     f"{DR}/primary/config",
+    "sys/inconsistencies",
+    *(f"sys/inconsistencies/{verb}/x" for verb in ("delete", "discard", "restore", "undo")),
     "sys/recovery/audit/x",
     "sys/recovery/revoke-token",
 }
@@ -227,7 +230,7 @@ def test_a_token_authorizes_only_the_recovery_routes_and_reads_no_secret() -> No
         await london.write("sys/auth/approle", type="approle")
         await london.write("sys/mounts/database", type="database")
         await paris.follow(london)
-        core, accepting, denied = london.cluster.running_node()._core, set(), 0
+        core, accepting, denied = london.cluster.running_node()._core, {}, 0
         mounts = core._router.mounted(await mount_table(core._committer.transaction(), ROOT), ROOT)
         specs = [(mount.path, spec) for mount in mounts if mount.kind != "system" for spec in mount.specs]
         specs += [(mount.path, spec) for mount, _ in core._router._system.values() for spec in mount.engine.paths()]
@@ -236,13 +239,13 @@ def test_a_token_authorizes_only_the_recovery_routes_and_reads_no_secret() -> No
             for operation, declared in spec.operations.items():
                 action = declared.action
                 if "dr_operation_token" in declared.fields:
-                    accepting.add(path)
+                    accepting[path] = operation.value
                 elif action is not None and action.guard is not Guard.TOKEN:
                     continue  # it needs no credential, and ignores this one
                 else:
                     assert action is None or action.recover is None
                     denied += await is_denied(london, operation.value, path, public=spec.unauthenticated)
-        assert accepting == ACCEPTING_ROUTES
+        assert accepting.keys() == ACCEPTING_ROUTES
         assert denied > 300
         for path in sorted(accepting):
             for site in (paris, london):
@@ -250,10 +253,13 @@ def test_a_token_authorizes_only_the_recovery_routes_and_reads_no_secret() -> No
                 data = {"update-primary": {"token": ""}, "revoke-secondary": {"id": "x"}}.get(
                     path.rpartition("/")[2], {}
                 )
+                if "/restore/" in path:
+                    data = {"snapshot": "x"}
+                send = partial(site.cluster.request, accepting[path], path, timeout_s=30)
                 with pytest.raises((PermissionDenied, Unauthenticated)):
-                    await site.recover(path, **data, dr_operation_token="hfo.wrong")
+                    await send({**data, "dr_operation_token": "hfo.wrong"})
                 try:
-                    shown = repr((await site.recover(path, **data)).data)
+                    shown = repr((await send({**data, "dr_operation_token": await site.operation_token()})).data)
                 except HoldfastError as error:
                     shown = error.message
                 assert SECRET not in shown
