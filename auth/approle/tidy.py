@@ -9,6 +9,7 @@ from datetime import datetime
 
 from holdfast.auth.approle.records import Role, load_secret_id, remove
 from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.bad_records import isolated
 from holdfast.core.plugin.local_storage import local_storage
 
 PAGE = 200
@@ -49,10 +50,11 @@ async def _tidy_page(view: StorageView, now: datetime, *, is_local: bool) -> tup
         gone = await view.get(f"owner/{uuid}") is None
         role = Role(uuid=uuid, role_id="", local_secret_ids=is_local)
         for hashed in names:
-            secret = await load_secret_id(view, role, hashed)
-            if secret is not None and (gone or secret.ended(now)):
-                await remove(view, role, hashed, secret)
-                removed += 1
+            async with isolated(view):
+                secret = await load_secret_id(view, role, hashed)
+                if secret is not None and (gone or secret.ended(now)):
+                    await remove(view, role, hashed, secret)
+                    removed += 1
         if len(names) >= left:
             after = names[-1]
         else:

@@ -37,7 +37,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.bad_records import BadRecord, MissingRecord
+from holdfast.core.plugin.bad_records import BadRecord, MissingRecord, isolated
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Format
@@ -145,26 +145,28 @@ async def fetch_next(
     """
     now, due = int(context.now.timestamp()), list[tuple[str, CrlMetadata]]()
     async for name in scan(view, "crls"):
-        listed = await view.parsed(f"crls/{name}", _decode_crl_metadata)
-        if listed is None or not listed.url:
-            continue
-        age_s, overdue = now - listed.fetched, 0 < listed.next_update <= now
-        if age_s >= FETCH_S or (overdue and age_s >= FETCH_S / 60):
-            due.append((name, listed))
+        async with isolated(view):
+            listed = await view.parsed(f"crls/{name}", _decode_crl_metadata)
+            if listed is None or not listed.url:
+                continue
+            age_s, overdue = now - listed.fetched, 0 < listed.next_update <= now
+            if age_s >= FETCH_S or (overdue and age_s >= FETCH_S / 60):
+                due.append((name, listed))
     problem: HoldfastError | None = None
     for name, listed in sorted(due, key=lambda one: -one[1].fetched):
-        try:
-            crl = parse_crl(await run_in_thread(fetch_crl, listed.url))
-            if not listed.serials_only:  # an imported CRL has no issuer or date to compare
-                existing = await _load_crl(view, name)
-                check_successor(
-                    crl, existing, [x509.load_pem_x509_certificate(pem.encode()) for pem in await authorities(view)]
-                )
-        except (Unavailable, InvalidArgument) as error:
-            problem = error
-            continue
-        _put(view, name, crl, build_crl_metadata(crl, listed.url, context.now, fail_open=listed.fail_open))
-        return True
+        async with isolated(view):
+            try:
+                crl = parse_crl(await run_in_thread(fetch_crl, listed.url))
+                if not listed.serials_only:  # an imported CRL has no issuer or date to compare
+                    existing = await _load_crl(view, name)
+                    check_successor(
+                        crl, existing, [x509.load_pem_x509_certificate(pem.encode()) for pem in await authorities(view)]
+                    )
+            except (Unavailable, InvalidArgument) as error:
+                problem = error
+                continue
+            _put(view, name, crl, build_crl_metadata(crl, listed.url, context.now, fail_open=listed.fail_open))
+            return True
     if problem is not None:
         raise problem
     return False

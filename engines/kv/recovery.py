@@ -11,6 +11,7 @@ from datetime import timedelta
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
+from holdfast.core.plugin.bad_records import isolated
 from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.kv import effects
@@ -120,12 +121,13 @@ async def purge_due(context: PeriodicContext, view: StorageView) -> bool:
     remaining = PURGE_BATCH_SIZE
     for hour in (hour for hour in hours if hour <= this_hour):
         for name in await view.list(f"{PURGE}/{hour}", limit=remaining):
-            path = (await view.get(f"{PURGE}/{hour}/{name}") or b"").decode()
-            secret = decode_secret(await view.get(f"meta/{path}")) if path else None
-            if secret is not None and secret.id == name and secret.gone(context.now):
-                await remove(view, path, secret, context.now)
-                context.audit(effects.PURGE, {"path": path})
-                remaining -= 1
+            async with isolated(view):
+                path = (await view.get(f"{PURGE}/{hour}/{name}") or b"").decode()
+                secret = decode_secret(await view.get(f"meta/{path}")) if path else None
+                if secret is not None and secret.id == name and secret.gone(context.now):
+                    await remove(view, path, secret, context.now)
+                    context.audit(effects.PURGE, {"path": path})
+                    remaining -= 1
         if remaining <= 0:
             return True
     return False

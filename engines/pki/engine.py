@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -19,6 +20,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.bad_records import isolated
 from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.effects import with_effects
@@ -172,12 +174,16 @@ class PkiEngine:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Run one step of background work: ACME validation, renewal, tidying or HSM key cleanup."""
-        return (
-            await challenges.run_acme_step(context, view)
-            or await renewal.run_renewal_step(self._hsm, self._planned, context, view)
-            or await tidying.run_tidy_step(context, view)
-            or await destroy_leftover(self._hsm, context, view)
-        )
+        for step in (
+            challenges.run_acme_step,
+            partial(renewal.run_renewal_step, self._hsm, self._planned),
+            tidying.run_tidy_step,
+            partial(destroy_leftover, self._hsm),
+        ):
+            async with isolated(view):
+                if await step(context, view):
+                    return True
+        return False
 
 
 def _path(

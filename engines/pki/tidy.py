@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Response, StorageView
-from holdfast.core.plugin.bad_records import MissingRecord
+from holdfast.core.plugin.bad_records import MissingRecord, isolated
 from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.times import rfc3339
@@ -194,10 +194,11 @@ async def _certificates(tidying: TidyOperation, context: PeriodicContext, view: 
     names = await view.list("certs", after=tidying.after, limit=PAGE)
     removed = 0
     for name in names:
-        record = await records.find(view, f"certs/{name}", Certificate)
-        if record is not None and record.expires < before:
-            view.delete(f"certs/{name}")
-            removed += 1
+        async with isolated(view):
+            record = await records.find(view, f"certs/{name}", Certificate)
+            if record is not None and record.expires < before:
+                view.delete(f"certs/{name}")
+                removed += 1
     after = names[-1] if len(names) >= PAGE else ""
     return msgspec.structs.replace(tidying, removed=tidying.removed + removed, after=after)
 

@@ -8,6 +8,7 @@ from datetime import timedelta
 import structlog
 
 from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.bad_records import isolated
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, destroy_leftover
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -47,21 +48,22 @@ async def rotate_due(module: Hsm, planned: dict[str, bytes], context: PeriodicCo
     rotated, in_hsm = 0, list[tuple[str, Key]]()
     for hour in (hour for hour in due if hour <= this_hour):
         async for name in scan(view, f"{store.DUE}/{hour}"):
-            key = await store.find(view, name)
-            if key is None or key.rotates_at is None or key.rotates_at > context.now:
-                continue
-            if key.in_hsm:
-                in_hsm.append((name, key))
-                continue
-            if rotated == ROTATIONS:
-                return True
-            try:
-                await rotate(context, view, name, key)
-            except FailedPrecondition as error:  # the key has reached its version limit
-                log.warning("transit_key_not_rotated", problem=error.reason)
-                continue
-            context.audit(ROTATE, {"name": name})
-            rotated += 1
+            async with isolated(view):
+                key = await store.find(view, name)
+                if key is None or key.rotates_at is None or key.rotates_at > context.now:
+                    continue
+                if key.in_hsm:
+                    in_hsm.append((name, key))
+                    continue
+                if rotated == ROTATIONS:
+                    return True
+                try:
+                    await rotate(context, view, name, key)
+                except FailedPrecondition as error:  # the key has reached its version limit
+                    log.warning("transit_key_not_rotated", problem=error.reason)
+                    continue
+                context.audit(ROTATE, {"name": name})
+                rotated += 1
     if rotated:
         return True
     for name, key in in_hsm:

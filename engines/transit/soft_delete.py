@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import MALFORMED, HandlerContext, Response, StorageView
-from holdfast.core.plugin.bad_records import undecodable
+from holdfast.core.plugin.bad_records import isolated, undecodable
 from holdfast.core.plugin.effects import Check, Effect
 from holdfast.core.plugin.helpers.crypto.key_attributes import unix_s
 from holdfast.core.plugin.helpers.soft_delete import rules
@@ -123,11 +123,11 @@ async def purge_overdue(context: PeriodicContext, view: StorageView) -> bool:
     """Purge keys whose recovery window has ended. Return whether more may be due."""
     hours = sorted(int(hour.rstrip("/")) for hour in await view.list(PURGE, limit=10_000))
     for hour in (hour for hour in hours if hour <= store.hour_of(context.now)):
-        names = await view.list(f"{PURGE}/{hour}", limit=PURGES_PER_RUN)
-        records = {name: await _find(view, name) for name in names}
-        overdue = {
-            name: record for name, record in records.items() if record is not None and record.purged <= context.now
-        }
+        overdue = {}
+        for name in await view.list(f"{PURGE}/{hour}", limit=PURGES_PER_RUN):
+            async with isolated(view):
+                if (record := await _find(view, name)) is not None and record.purged <= context.now:
+                    overdue[name] = record
         for name, deleted in overdue.items():
             _remove(view, name, deleted)
             context.audit(effects.DELETE, {"name": name})

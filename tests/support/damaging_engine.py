@@ -10,11 +10,16 @@ from holdfast.storage.view import transaction_of
 GARBAGE = b"\xc1\xffnot a record"
 
 
-async def damage(txn: Transaction, pattern: str, content: bytes | None = GARBAGE) -> tuple[str, bytes]:
-    """Replace or delete the one record that matches a pattern. Return its path and its earlier content."""
+async def find_paths(txn: Transaction, pattern: str) -> list[str]:
+    """Return the storage paths that match a pattern, in storage order."""
     key_class = pattern.partition("/")[0]
     paths = [f"{key_class}/{name}" for name in await txn.unchecked(walk(txn, key_class, limit=5000))]
-    [path] = [path for path in paths if fnmatch(path, pattern)] if "*" in pattern else [pattern]
+    return [path for path in paths if fnmatch(path, pattern)]
+
+
+async def damage(txn: Transaction, pattern: str, content: bytes | None = GARBAGE) -> tuple[str, bytes]:
+    """Replace or delete the one record that matches a pattern. Return its path and its earlier content."""
+    [path] = await find_paths(txn, pattern) if "*" in pattern else [pattern]
     earlier = await txn.get(path)
     if content is None:
         txn.delete(path)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 import urllib.parse
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -16,7 +17,7 @@ import structlog
 from holdfast.common.json_codec import encode
 from holdfast.core.outbound.caller import in_lane
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.helpers.due_index import due_at, first_due
+from holdfast.core.plugin.helpers.due_index import do_first_due, due_at
 from holdfast.core.plugin.helpers.http_json import Server
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
@@ -48,15 +49,17 @@ _threads = Threads()
 
 async def rotate_due(context: PeriodicContext, view: StorageView, databases: Databases | None) -> bool:
     """Advance the most overdue rotation. Return whether a rotation was due."""
+    return await do_first_due(context, view, {FOLDER: partial(_advance, databases)})
+
+
+async def _advance(databases: Databases | None, context: PeriodicContext, view: StorageView, secret_id: str) -> None:
     now = context.now.timestamp()
-    due = await first_due(view, now)
-    if due is None:
-        return False
-    entry, _, secret_id = due
     rotation = await find(view, f"{FOLDER}/{secret_id}", Rotation)
-    if rotation is None or due_at(rotation.due, FOLDER, secret_id) != entry:
-        view.delete(entry)  # the secret no longer exists
-        return True
+    if rotation is None or not rotation.due:
+        return
+    if rotation.due > now:  # the index entry was outdated, for example because the record was restored
+        view.put(due_at(rotation.due, FOLDER, secret_id), b"")
+        return
     try:
         after = await _RotationStep(context, view, databases, secret_id, rotation).taken()
     except (HoldfastError, NothingDone) as error:
@@ -68,7 +71,6 @@ async def rotate_due(context: PeriodicContext, view: StorageView, databases: Dat
         step = STEPS[min(rotation.step, len(STEPS) - 1)]
         log.warning("rotation_failed", step=step, problem=cause.reason, tries=after.tries, again_s=pause_s)
     save_rotation(view, secret_id, rotation, after)
-    return True
 
 
 class _RotationStep:

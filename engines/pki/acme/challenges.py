@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import SideEffect, StorageView
-from holdfast.core.plugin.bad_records import MissingRecord
+from holdfast.core.plugin.bad_records import MissingRecord, isolated
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, SideEffectContext
 from holdfast.core.plugin.times import rfc3339
@@ -164,17 +164,18 @@ async def run_acme_step(context: PeriodicContext, view: StorageView) -> bool:
     """Validate one abandoned challenge, or delete a page of expired records. Return whether work may remain."""
     now_s = context.now.timestamp()
     for name in await view.list("acme/checks", limit=_PAGE):
-        authorization = await records.find(view, store.storage_path("authz", name), Authorization)
-        if authorization is None or authorization.status != store.PROCESSING:
-            view.delete(f"acme/checks/{name}")
-            return True
-        if authorization.since < now_s - ABANDONED_AFTER_S:
-            account = await account_of(view, authorization.account)
-            if account is None:
-                raise MissingRecord("the account of an ACME authorization is missing")
-            challenge = _challenge(authorization, account.key, await store.config(view))
-            await _record_result(view, name, await _validate_with_retries(challenge, SIDE_EFFECT_S / 3))
-            return True
+        async with isolated(view):
+            authorization = await records.find(view, store.storage_path("authz", name), Authorization)
+            if authorization is None or authorization.status != store.PROCESSING:
+                view.delete(f"acme/checks/{name}")
+                return True
+            if authorization.since < now_s - ABANDONED_AFTER_S:
+                account = await account_of(view, authorization.account)
+                if account is None:
+                    raise MissingRecord("the account of an ACME authorization is missing")
+                challenge = _challenge(authorization, account.key, await store.config(view))
+                await _record_result(view, name, await _validate_with_retries(challenge, SIDE_EFFECT_S / 3))
+                return True
     return await _delete_expired(view, now_s)
 
 

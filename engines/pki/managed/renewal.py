@@ -6,6 +6,7 @@ import msgspec
 import structlog
 
 from holdfast.core.plugin import HandlerContext, Operation, StorageView
+from holdfast.core.plugin.bad_records import isolated
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -26,15 +27,16 @@ async def run_renewal_step(hsm: Hsm, planned: dict[str, bytes], context: Periodi
     hours = sorted(int(hour.rstrip("/")) for hour in await view.list(store.DUE, limit=10_000))
     for hour in (hour for hour in hours if hour <= store.hour_of(context.now)):
         async for name in scan(view, f"{store.DUE}/{hour}"):
-            managed = await store.find(view, name)
-            if managed is None or managed.due is None or managed.due > context.now:
-                continue
-            if managed.purged is not None:
-                store.remove(view, name, managed)
-                context.audit(effects.PURGE, {"name": name})
-            else:
-                await _renew(hsm, planned, context, view, name, managed)
-            return True
+            async with isolated(view):
+                managed = await store.find(view, name)
+                if managed is None or managed.due is None or managed.due > context.now:
+                    continue
+                if managed.purged is not None:
+                    store.remove(view, name, managed)
+                    context.audit(effects.PURGE, {"name": name})
+                else:
+                    await _renew(hsm, planned, context, view, name, managed)
+                return True
     return False
 
 
