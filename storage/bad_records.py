@@ -14,6 +14,9 @@ import msgspec
 
 from holdfast.proto.errors import Corruption, Inconsistent
 
+_KNOWN_FORMATS = (1, "plain-1")
+"""The values of `format` that this version writes. The second marks an unversioned secret."""
+
 
 class BadRecord(Corruption):
     """A stored record contradicts the others that were read. The message describes it without naming it.
@@ -51,10 +54,10 @@ def undecodable(what: str, record: bytes) -> UndecodableRecord:
 
 
 def has_newer_format(record: bytes) -> bool:
-    """Return whether a record has a `format` field other than 1. Its other fields may have changed in any way."""
+    """Return whether a record has an unknown `format` field. Its other fields may have changed in any way."""
     for decode in (msgspec.msgpack.decode, msgspec.json.decode):
         with suppress(ValueError, RecursionError, msgspec.MsgspecError):
             fields: Any = decode(record)
             if isinstance(fields, dict):
-                return bool(fields.get("format", 1) != 1)
+                return fields.get("format", 1) not in _KNOWN_FORMATS
     return False

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import hashlib
 import os.path
+import re
 import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
@@ -30,6 +31,8 @@ T = TypeVar("T")
 
 SUSPECT_ERRORS = (Corruption, LookupError, AssertionError, AttributeError, TypeError, ValueError)
 """What code may raise when it combines records from before and after another write."""
+
+_MOUNT_RECORD = re.compile(r"(shared|local)(/ns/[^/]+)?/mount/")
 
 _PART_BYTES_MIN = 16
 """A shorter part of a record could occur in another record by chance."""
@@ -134,11 +137,15 @@ async def _judge(error: Exception, txn: Transaction, report: Report) -> TornRead
             error = BadRecord("a record does not parse", content)
     if not isinstance(error, Corruption):
         return None if await txn.unchanged() else TornRead()
+    is_from_plugin = _is_from_plugin(error)
     if not isinstance(error, BadRecord):
-        if not _is_from_plugin(error):
+        if not is_from_plugin:
             return None
         error = BadRecord("a plugin cannot use the record that it read last")
-    found = _locate(error, await txn.recent_records())
+    records = await txn.recent_records()
+    if is_from_plugin:  # the core read the others, such as the caller's token and policies
+        records = {path: record for path, record in records.items() if _MOUNT_RECORD.match(path)}
+    found = _locate(error, records)
     is_certain = isinstance(error, UndecodableRecord) and found.path
     if not is_certain and not await txn.unchanged():
         return TornRead()
@@ -149,6 +156,8 @@ async def _judge(error: Exception, txn: Transaction, report: Report) -> TornRead
 def _is_from_plugin(error: Corruption) -> bool:
     """Return whether an external plugin raised the error, as the released contract asks for a record that it cannot
     parse. A plugin sees only records that were authenticated, so it cannot have found local damage."""
+    if error.__traceback__ is None:
+        return False
     *_, (frame, _) = traceback.walk_tb(error.__traceback__)
     return not str(frame.f_globals.get("__name__")).startswith("holdfast.")
 
@@ -169,6 +178,9 @@ def _locate(error: BadRecord, records: Mapping[str, bytes | None]) -> Inconsiste
         witnesses += _nearest(missing, existing)
     elif unusable and not isinstance(error, UndecodableRecord):
         witnesses.append(last)  # the record that it contradicts
+        if unusable == last and _MOUNT_RECORD.match(unusable):  # a secret's data has only an ID as its name
+            others = {path: record for path, record in existing.items() if path != last and _MOUNT_RECORD.match(path)}
+            witnesses += list(others)[:1]
     return Inconsistency(
         problem=error.message,
         unusable=unusable,

@@ -34,6 +34,7 @@ _NEXT_STEPS: tuple[tuple[type[HoldfastError], str], ...] = (
     (errors.NoSpace, "delete unneeded data, or free disk space on the nodes"),
     (errors.Overloaded, "retry later, at a lower rate"),
     (errors.OutcomeUnknown, "check the current state before retrying"),
+    (errors.Inconsistent, "run `holdfast operator inconsistency list`, with -dr-operation-token if no token works"),
     (errors.Fatal, "see the node's log; a node stops rather than serve data that may be corrupt"),
 )
 

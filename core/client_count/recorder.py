@@ -14,6 +14,7 @@ from holdfast.core.client_count.store import add_clients, delete_obsolete
 from holdfast.proto.errors import Conflict, InvalidArgument
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.decoding import MALFORMED
+from holdfast.storage.inconsistency import checked
 from holdfast.storage.transaction import Transaction
 
 IDLE_S, BUSY_S = 60.0, 0.05
@@ -42,7 +43,7 @@ class ClientRecorder:
         async with self._lock:  # all messages write the last page
             await self._consensus.read_barrier(timeout_s=TIMEOUT_S)
             txn = Transaction(self._consensus, self._barrier())
-            await add_clients(txn, message.clients, message.month)
+            await checked(txn, add_clients(txn, message.clients, message.month), self._runtime.on_inconsistent)
             await self._commit(txn)
 
     async def turn(self) -> float:
@@ -50,7 +51,7 @@ class ClientRecorder:
         if not self._consensus.leader_term():
             return IDLE_S
         txn = Transaction(self._consensus, self._barrier())
-        await delete_obsolete(txn, self._runtime.now())
+        await checked(txn, delete_obsolete(txn, self._runtime.now()), self._runtime.on_inconsistent)
         await self._commit(txn)
         return BUSY_S if txn.writes else IDLE_S
 

@@ -52,4 +52,9 @@ def remedy(id_: str, found: Inconsistency) -> str:
     if obstacle := obstacle_to_restore(found):
         return obstacle
     restore = f"run `{_COMMAND} restore -snapshot=FILE {id_}`"
-    return restore if obstacle_to_deletion(found) else f"{restore} or `{_COMMAND} delete {id_}`"
+    if obstacle_to_deletion(found):
+        return restore
+    delete = f"`{_COMMAND} delete {id_}`"
+    if found.missing:
+        return f"{restore} to restore the missing record, or {delete} to delete this intact one, which refers to it"
+    return f"{restore} or {delete}"

@@ -42,7 +42,7 @@ from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, NothingDone, SideEf
 from holdfast.core.request import NewLease, Response, SideEffect
 from holdfast.core.shares.queue import Tenant
 from holdfast.core.shares.share import FairShare
-from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, Unavailable
+from holdfast.proto.errors import Corruption, FailedPrecondition, Fatal, HoldfastError, Inconsistent, Unavailable
 from holdfast.storage.transaction import Transaction
 
 SIDE_EFFECTS_MAX = 1024
@@ -179,6 +179,9 @@ class SideEffectRunner:
             async with asyncio.timeout(timeout_s):
                 with calling_for(intent.admitted.context.mount_uuid, _tenant(intent.admitted), timeout_s):
                     return await intent.side_effect.do(intent.context)
+        except Corruption as error:  # a side effect has no storage, so this is not local damage
+            problem = Inconsistent.reason
+            raise Inconsistent(error.message) from None
         except (NothingDone, HoldfastError) as error:
             met = error.error if isinstance(error, NothingDone) else error
             problem = met.reason if isinstance(met, Unavailable) else ""

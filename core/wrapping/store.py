@@ -30,7 +30,7 @@ from holdfast.core.request import Response
 from holdfast.core.tokens import AuthenticatedToken, TokenEntry, by_token, tokens_prefix
 from holdfast.core.tokens.store import revoke
 from holdfast.proto.errors import InvalidArgument
-from holdfast.storage.bad_records import UndecodableRecord
+from holdfast.storage.bad_records import undecodable
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
 
@@ -128,7 +128,7 @@ async def decode_response(wrapped: Wrapped) -> Response:
     try:
         return await response_codec.decode_async(wrapped.answer)
     except response_codec.UnknownFormat:
-        raise UndecodableRecord("a wrapped response cannot be decoded", wrapped.answer) from None
+        raise undecodable("a wrapped response", wrapped.answer) from None
 
 
 async def store_under_new_token(

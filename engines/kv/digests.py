@@ -10,12 +10,13 @@ from typing import Any
 
 from holdfast.common import json_codec, json_worker
 from holdfast.core.plugin import HandlerContext, Response, StorageView
+from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.engines.kv.records import decode_secret, read_version
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.unversioned import decode_unversioned, is_unversioned
-from holdfast.proto.errors import Corruption, FailedPrecondition
+from holdfast.proto.errors import FailedPrecondition
 
 PAGE_VERSIONS = 1000
 _PAGE_BYTES = 1 << 20
@@ -59,7 +60,7 @@ async def _describe(ctx: HandlerContext, view: StorageView, secret: Secret) -> d
             continue
         try:
             digest = await _digest(await read_version(ctx, view, secret, number))
-        except (FailedPrecondition, Corruption):
+        except (FailedPrecondition, BadRecord):
             digest = "unreadable"
         properties[f"version {number}"] = [int(version.deletion.timestamp()) if version.deletion else 0, digest]
     return properties

@@ -22,7 +22,7 @@ import msgspec
 
 from holdfast.common import json_worker
 from holdfast.common.kv_paths import NO_SECRET
-from holdfast.core.plugin import HandlerContext, StorageView, StoredField, StoredJson
+from holdfast.core.plugin import MALFORMED, HandlerContext, StorageView, StoredField, StoredJson
 from holdfast.core.plugin.bad_records import BadRecord, MissingRecord, NewerRecord, undecodable
 from holdfast.engines.kv import last_access as accesses
 from holdfast.engines.kv.contents import Content, Form
@@ -33,6 +33,8 @@ from holdfast.engines.kv.transit_encryption import transit_decrypt
 from holdfast.engines.kv.unversioned import UnversionedSecret, decode_unversioned, is_unversioned
 from holdfast.engines.kv.versions import Version
 from holdfast.proto.errors import FailedPrecondition, NotFound
+
+_SKIP_JSON = msgspec.json.Decoder(msgspec.Raw).decode
 
 SECRET_ID_BYTES = 16
 
@@ -173,16 +175,15 @@ def _for_vault_mode(settings: MountSettings) -> MountSettings:
 
 
 async def _parse(content: Content) -> dict[str, Any]:
-    return await json_worker.parse(content.stored, content.as_object)
+    try:
+        return await json_worker.parse(content.stored, content.as_object)
+    except ValueError:
+        raise BadRecord("a version's data does not parse", content.stored) from None
 
 
 async def read_version(ctx: HandlerContext, view: StorageView, secret: Secret, number: int) -> dict[str, Any]:
     """Return a version's data as an object. Raise the same errors as `read_content`."""
-    content = await read_content(ctx, view, secret, number)
-    try:
-        return await _parse(content)
-    except ValueError:
-        raise BadRecord("a version's data does not parse", content.stored) from None
+    return await _parse(await read_content(ctx, view, secret, number))
 
 
 async def read_content(ctx: HandlerContext, view: StorageView, secret: Secret, number: int) -> Content:
@@ -196,9 +197,22 @@ async def read_content(ctx: HandlerContext, view: StorageView, secret: Secret, n
     if record is None:
         raise MissingRecord("a version's data is missing although its metadata exists")
     try:
-        return Content(Form(version.form), await transit_decrypt(ctx, version.key, record))
+        form = Form(version.form)
     except ValueError:
         raise NewerRecord("a version's data has an unsupported format: upgrade this node", record) from None
+    content = Content(form, await transit_decrypt(ctx, version.key, record))
+    if form is Form.OBJECT and not _is_plain_json(content.stored):
+        await _parse(content)
+    return content
+
+
+def _is_plain_json(stored: bytes) -> bool:
+    """Check JSON syntax without building values. If this fails, `_parse` decides, because it accepts more."""
+    try:
+        _SKIP_JSON(stored)
+    except MALFORMED:
+        return False
+    return True
 
 
 async def read_as_stored(
@@ -213,7 +227,7 @@ async def read_as_stored(
     if secret.id and not (version.form or version.key or version.attributes.disabled):
         path = version_data_key(secret, number)
         stored = await view.get(path)
-        if stored is not None:
+        if stored is not None and _is_plain_json(stored):
             return StoredJson(stored), None if secret.guarded else StoredField("data", path, version.deletion)
     content = await read_content(ctx, view, secret, number)
     return StoredJson(content.stored) if content.form is Form.OBJECT else await _parse(content), None

@@ -16,6 +16,7 @@ from holdfast.server.join.ca import JoinEnvironment
 from holdfast.server.join.engine import join_mounts
 from holdfast.server.join.records import NODES, PREFIX, StoredNode, decode, encode
 from holdfast.storage.barrier import Barrier
+from holdfast.storage.inconsistency import checked
 from holdfast.storage.transaction import Transaction
 
 ATTEMPTS_MAX = 16
@@ -73,8 +74,8 @@ class Joining:
 
         This requires an encrypted record, which a member without the keys could delete but cannot forge.
         """
-        stored = await Transaction(self._consensus, self._barrier()).get(_path(node_id))
-        return stored is not None and decode(stored, StoredNode).share_keys
+        txn = Transaction(self._consensus, self._barrier())
+        return await checked(txn, _shares_keys(txn, node_id), self._runtime.on_inconsistent)
 
     async def admitted(self, node_id: str) -> None:
         """On the leader, trust a manually added member with the root key, unless it already has a record.
@@ -96,6 +97,11 @@ class Joining:
     def _trusted(self) -> bytes:
         now = self._runtime.now()
         return encode(StoredNode(joined=now, share_keys=True))
+
+
+async def _shares_keys(txn: Transaction, node_id: str) -> bool:
+    stored = await txn.get(_path(node_id))
+    return stored is not None and decode(stored, StoredNode).share_keys
 
 
 def _path(node_id: str) -> str:

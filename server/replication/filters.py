@@ -15,8 +15,8 @@ from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.replication.state_writer import reevaluate
 from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.mounts.scope import ROOT
-from holdfast.core.mounts.table import MOUNTS_NAME
-from holdfast.core.namespaces.table import TABLE_PATH, stored_namespaces
+from holdfast.core.mounts.table import MOUNTS_NAME, MountTable
+from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, stored_namespaces
 from holdfast.engines.kv.confinement import MountLocation
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, InvalidArgument, NotFound
 from holdfast.server.replication.filter_rules import (
@@ -29,8 +29,10 @@ from holdfast.server.replication.filter_rules import (
     update_filter,
 )
 from holdfast.storage import compatibility
+from holdfast.storage.bad_records import BadRecord
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Batch, Precondition, Put, Record
+from holdfast.storage.inconsistency import to_client_error
 from holdfast.storage.transaction import Transaction
 
 EVERY_S = 2.0
@@ -166,7 +168,12 @@ class PathFilters:
         if replication_state is None or not tables:
             return batch, filters
         txn = Transaction(self._consensus, self._barrier())
-        before = await load_layout(txn)
+        try:
+            before = await load_layout(txn)
+        except BadRecord as error:
+            if secondary or any([await self._is_readable(key) for key in tables]):
+                raise to_client_error(error) from None
+            return batch, filters  # an operator restores the table, and `step` then updates the filters
         revisions = txn.revisions
         if any(
             precondition.key in tables and precondition.revision != revisions.get(precondition.key)
@@ -214,13 +221,27 @@ class PathFilters:
     async def _layout(self) -> Layout:
         return await load_layout(Transaction(self._consensus, self._barrier()), yielding=True)
 
+    async def _is_readable(self, key: bytes) -> bool:
+        """Return whether the namespace table or mount table with this physical key can be decoded."""
+        barrier = self._barrier()
+        record = await self._consensus.get(key)
+        decode = Namespaces.decode if key == barrier.physical(TABLE_PATH) else MountTable.decode
+        try:
+            decode(None if record is None else barrier.decrypt(key, record.value))
+        except BadRecord:
+            return False
+        return True
+
     async def _load_table_keys(self) -> frozenset[bytes]:
         """Return the physical keys of the namespace table and of all mount tables."""
         barrier = self._barrier()
         key = barrier.physical(TABLE_PATH)
         source = key, self._replication.receiver.state.revision(key)
         if self._table_keys is None or self._table_keys[0] != source:
-            namespaces = await stored_namespaces(Transaction(self._consensus, barrier))
+            try:
+                namespaces = await stored_namespaces(Transaction(self._consensus, barrier))
+            except BadRecord:  # no request reaches a namespace, but the report and the repair must be written
+                namespaces = Namespaces({})
             scopes = (namespaces.scope(path) or ROOT for path in ("", *namespaces.by_path))
             self._table_keys = (
                 source,

@@ -2,16 +2,20 @@
 
 import ast
 
+import msgspec
 import pytest
+from support.accounts import AccountsEngine, Outside
 from support.checkout import tracked
 from support.core_node import CoreNode, run_due_work
 from support.damaging_engine import GARBAGE, damage
 from support.node.leases import issue_lease, lease_node, live_credentials
 from support.stored_state import store
 
-from holdfast.core.plugin import records
+from holdfast.core.plugin import Response, SideEffect, records
+from holdfast.engines.transit.engine import TransitEngine
 from holdfast.proto import errors
 from holdfast.proto.errors import Corruption, Fatal, Inconsistent, StorageFailed
+from holdfast.storage.bad_records import has_newer_format
 from holdfast.storage.inconsistency import TornRead, checked
 from holdfast.storage.transaction import Transaction
 
@@ -57,19 +61,19 @@ def test_released_plugins_can_still_catch_corruption():
 )
 async def test_error_of_a_plugin_is_judged_by_its_reads(raised, is_torn, expected):
     node = CoreNode()
-    await store(node, "shared/a", b"1")
+    await store(node, "shared/mount/m/a", b"1")
     txn = begin(node)
     reported = []
 
     async def handler():
-        await txn.get("shared/a")
+        await txn.get("shared/mount/m/a")
         if is_torn:
-            await store(node, "shared/a", b"2")
+            await store(node, "shared/mount/m/a", b"2")
         raise raised("cannot use it")
 
     with pytest.raises(expected):
         await checked(txn, handler(), reported.append)
-    assert [found.path for found in reported] == (["shared/a"] if expected is Inconsistent else [])
+    assert [found.path for found in reported] == (["shared/mount/m/a"] if expected is Inconsistent else [])
 
 
 async def test_failed_authentication_tag_is_fatal_even_after_a_torn_read():
@@ -78,8 +82,8 @@ async def test_failed_authentication_tag_is_fatal_even_after_a_torn_read():
     key = node.barrier.physical("shared/b")
     node.consensus.corrupt(key, node.consensus.records[key].value[:-16] + bytes(16))
     txn = begin(node)
-    await txn.get("shared/a")
-    await store(node, "shared/a", b"2")
+    await txn.get("shared/mount/m/a")
+    await store(node, "shared/mount/m/a", b"2")
     with pytest.raises(Corruption):
         await checked(txn, txn.get("shared/b"), pytest.fail)
 
@@ -140,3 +144,65 @@ async def test_token_sweep_keeps_the_child_of_an_unreadable_parent_and_deletes_e
     assert len(await begin(node).list("local/token/id")) == 3
     await store(node, *original)
     assert await node.ask("read", "auth/token/lookup-self", token=child)
+
+
+async def test_error_of_a_plugin_never_names_a_record_of_the_core():
+    node = await CoreNode().bootstrap()
+    txn = begin(node)
+    assert await txn.get("local/token/salt")
+    reported = []
+
+    async def handler():
+        raise Corruption("cannot use it")
+
+    with pytest.raises(Inconsistent):
+        await checked(txn, handler(), reported.append)
+    assert [found.path for found in reported] == [""]
+
+
+async def test_corruption_in_a_side_effect_of_a_plugin_fails_only_its_request():
+    async def do(_context):
+        raise Corruption("cannot use the stored credential")
+
+    class Failing(AccountsEngine):
+        async def _issue(self, ctx, view):
+            return Response(data={}, act=SideEffect(do=do))
+
+    with pytest.raises(Inconsistent):
+        await issue_lease(await lease_node(Failing(Outside())))
+
+
+@pytest.mark.parametrize(("stored_format", "is_newer"), [(1, False), (2, True), ("plain-1", False), ("plain-2", True)])
+def test_only_an_unknown_format_counts_as_newer(stored_format, is_newer):
+    assert has_newer_format(msgspec.msgpack.encode({"format": stored_format})) == is_newer
+
+
+@pytest.mark.parametrize("content", [GARBAGE, b'{"a": }'])
+async def test_unreadable_data_is_not_forwarded_as_stored(content):
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "secret/data/x", {"data": {"a": "b"}})
+    await garble(node, "shared/mount/*/versions/*", content)
+    with pytest.raises(Inconsistent):
+        await node.ask("read", "secret/data/x", as_stored=True)
+
+
+async def test_local_damage_that_a_second_read_does_not_meet_is_fatal():
+    node = CoreNode()
+    key = node.barrier.physical("shared/b")
+
+    async def read():
+        node.barrier.decrypt(key, node.barrier.encrypt(key, b"1")[:-16] + bytes(16))
+
+    with pytest.raises(Corruption):
+        await checked(begin(node), read(), lambda _: None)
+
+
+async def test_unreadable_transit_ciphertext_of_a_secret_is_not_taken_for_a_newer_format():
+    node = await CoreNode(engines=[TransitEngine()]).bootstrap()
+    await node.ask("update", "sys/mounts/transit", {"type": "transit"})
+    await node.ask("update", "transit/keys/k")
+    await node.ask("update", "secret/metadata/x", {"key": "transit/k"})
+    await node.ask("update", "secret/data/x", {"data": {"a": "b"}})
+    await garble(node, "shared/mount/*/versions/*")
+    with pytest.raises(Inconsistent, match="a record does not parse"):
+        await node.ask("read", "secret/data/x")

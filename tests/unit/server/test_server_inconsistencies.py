@@ -124,6 +124,7 @@ def test_deleting_a_dangling_index_entry_frees_its_name():
         entity = await site.write("identity/entity", name="ann")
         await store(site, f"shared/*/entity/{entity['id']}", None)
         report = await report_of(site, read(site, "identity/entity/name/ann"))
+        assert "delete this intact one" in report["remedy"]
         await site.write(f"{PATH}/delete/{report['id']}")
         assert (await site.write("identity/entity", name="ann"))["id"] != entity["id"]
 
@@ -201,5 +202,42 @@ def test_bad_record_outside_any_evaluation_does_not_stop_the_node():
     async def test(site: Site):
         site.cluster.running_node()._runtime.on_fatal(BadRecord("a record does not parse"))
         assert "inconsistent_record" in site.cluster._trace.lines[-1]
+
+    run_sites(test, 1)
+
+
+@pytest.mark.parametrize("table", ["shared/core/namespaces", "shared/core/mounts", "shared/ns/*/core/mounts"])
+def test_primary_with_a_paths_filter_reports_a_table_and_accepts_its_repair(table):
+    async def test(site: Site):
+        await site.write("sys/namespaces/team")
+        await site.write(f"{PERFORMANCE}/primary/enable")
+        await site.write(f"{PERFORMANCE}/primary/secondary-token", id="paris")
+        await site.write(f"{PERFORMANCE}/primary/paths-filter/paris", mode="deny", paths=["secret/"])
+        node = site.cluster.running_node()
+        txn = Transaction(node._consensus, node._barrier())
+        path, original = await damage(txn, table)
+        await site.cluster.run(node._raft.propose(txn.batch(), timeout_s=5))  # the filters would reject it
+        credential = {"dr_operation_token": await site.operation_token()}
+        assert (await report_of(site, site.write("sys/mounts/new", type="kv"), **credential))["record"] == path
+        await store(site, path, original)
+        await site.write("sys/mounts/new", type="kv")
+        violations = site.cluster._trace.violations  # the jobs that need the table failed until its repair
+        violations[:] = [violation for violation in violations if "leader_work_failed" not in str(violation)]
+
+    run_sites(test, 1)
+
+
+def test_report_of_unreadable_data_names_its_secret():
+    async def test(site: Site):
+        assert (await damaged_secret(site, "shared/mount/*/versions/*"))["related"] == ["meta/x"]
+
+    run_sites(test, 1)
+
+
+def test_unreadable_record_of_a_member_is_reported():
+    async def test(site: Site):
+        path, _ = await store(site, "cluster/join/nodes/other")
+        trusting = site.cluster.run(site.cluster.running_node()._joining.trusts("other"))
+        assert (await report_of(site, trusting))["record"] == path
 
     run_sites(test, 1)
