@@ -111,3 +111,4 @@ deployment:
   fault drills: integration/chaos/test_operator_drill.py::test_rehearsal_follows_runbook
   chaos harness: integration/chaos/test_chaos_smoke.py::test_smoke
   benchmarks: integration/benchmarks/test_benchmarks_run.py
+  inconsistent records: integration/server/test_inconsistent_records.py
