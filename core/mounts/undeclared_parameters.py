@@ -46,6 +46,7 @@ def declared_only(
             elif not repeats_path(path, value):
                 ignored.append(within + name)
             continue
+        field = field.unwrapped()
         if isinstance(field, Object) and field.members is not None and isinstance(value, dict):
             value, nested = declared_only(value, field.members, endpoint, path=path, within=f"{within}{name}.")
             ignored += nested

@@ -123,6 +123,10 @@ class Field(ABC):
         """Return the value that applies, for a type whose `read` keeps the client's spelling (`declared.py`)."""
         return value
 
+    def unwrapped(self) -> Field:
+        """Return the declaration of the value's structure. A type that wraps another declaration returns that one."""
+        return self
+
 
 @dataclass(frozen=True, kw_only=True)
 class Text(Field):

@@ -30,6 +30,9 @@ class _Deferred(Field):
     def schema(self) -> dict[str, Any]:
         return self.field.schema()
 
+    def unwrapped(self) -> Field:
+        return self.field
+
 
 def deferred(fields: Mapping[str, Field], *names: str) -> dict[str, Field]:
     """Return the parameters with the validation of those named deferred. A handler must read them through `used`."""
