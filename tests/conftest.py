@@ -18,7 +18,7 @@ from support.examples import USUALLY, depend_on_the_test_alone
 from holdfast.client import local_node
 from holdfast.core.audit.broker import AuditBroker
 
-pytest_plugins = ["support.prerequisites", "support.no_clouds", "tiers.durations"]
+pytest_plugins = ["support.prerequisites", "support.no_clouds", "support.modes", "tiers.durations"]
 
 # Examples are deterministic, so a new failure is caused by the change under test. `make test-all` runs more examples,
 # and --hypothesis-profile=explore draws random ones.

@@ -217,11 +217,6 @@ CHANGES: Sequence[Change] = (
         "It sets `last_updated_by`.",
     ),
     Change(
-        "KV paths in policies",
-        "Writing a rule that omits `data/` or `metadata/` for a version 2 mount returns 200 with a warning.",
-        "It returns 204.",
-    ),
-    Change(
         "KV settings",
         "A secret's own `max_versions` and `delete_version_after` override the mount's.",
         "The higher `max_versions` and the shorter `delete_version_after` apply.",

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from support import modes
 from support.command import Holdfast
 from support.differential import Servers, start_servers
 from support.fork_server import ForkServer, extend_election_timeouts
@@ -57,6 +58,7 @@ def shared_cluster() -> Iterator[Running]:
 def running(shared_cluster: Running) -> Iterator[Running]:
     """The shared cluster, reset for each module."""
     processes = [node.pid for node in shared_cluster.cluster.nodes]
+    shared_cluster.set_vault_mode(enabled=modes.is_vault_mode())
     yield shared_cluster
     assert [node.pid for node in shared_cluster.cluster.nodes] == processes, (
         "who kills nodes needs a cluster of its own"

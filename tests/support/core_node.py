@@ -8,6 +8,7 @@ import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Self
 
+from support import modes
 from support.audit_lines import entry_of
 from support.local_consensus import LocalConsensus
 from support.node.jobs import LeaderJobs
@@ -34,6 +35,7 @@ from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Operation, Request, RequestId, Response
 from holdfast.core.shares.limit import LimitRegistry
+from holdfast.core.vault_mode.state import store_vault_mode
 from holdfast.engines.kv import KvEngine
 from holdfast.proto.errors import Sealed, Unavailable
 from holdfast.storage.barrier import Barrier
@@ -165,9 +167,11 @@ class CoreNode:
         return self.barrier
 
     async def bootstrap(self) -> Self:
-        """Initialize the cluster, and set `token` to the root token."""
+        """Initialize the cluster in the test's mode (`modes.py`), and set `token` to the root token."""
         txn = Transaction(self.consensus, self.barrier)
         self.token = await self.core.bootstrap(txn, replaceable=False)
+        if modes.is_vault_mode():
+            store_vault_mode(txn, enabled=True)
         await self.consensus.propose(txn.batch(), timeout_s=1)
         self.consensus.proposed.clear()
         return self
@@ -175,6 +179,7 @@ class CoreNode:
     def request(self, operation: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Request:
         """Build a request, by default with the root token."""
         more.setdefault("token", self.token)
+        more.setdefault("lenient", modes.is_vault_mode())
         return Request(operation=Operation(operation), path=path, data=data or {}, **more)
 
     async def respond(self, operation: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Response:

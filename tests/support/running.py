@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 import yaml
+from support import modes
 
 from holdfast.client import Client, ClientConfig, errors
 from holdfast.client.local import LocalCluster
@@ -70,6 +71,10 @@ class Running:
 
     def unseal(self, node: LocalNode) -> None:
         self.cluster.unseal(node, self.shares)
+
+    def set_vault_mode(self, *, enabled: bool) -> None:
+        with self.client() as client:
+            client.logical.write(modes.SETTING, {"enabled": enabled})
 
     def seal_status(self, node: LocalNode) -> SealStatus:
         with self.client(node.api_address, timeout_s=5) as client:
@@ -141,6 +146,8 @@ def running_cluster(count: int = 3, prepare=lambda _cluster: None) -> Iterator[R
         cluster.wait_serving()
         cluster.wait_for_workers()
         try:
+            if modes.is_vault_mode():
+                running.set_vault_mode(enabled=True)
             yield running
         finally:
             for node in cluster.nodes:

@@ -68,6 +68,7 @@ async def test_service_account_token_is_verified_with_public_keys(kubernetes: Ku
     assert known["display_name"] == "jwt-system:serviceaccount:default:web"
 
 
+@pytest.mark.vault_mode(False)
 async def test_in_cluster_config_requires_only_kubernetes_host(
     kubernetes: KubeServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

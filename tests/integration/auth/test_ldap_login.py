@@ -176,6 +176,7 @@ async def test_alias_entries_are_followed_only_on_request(directory: Slapd) -> N
     await login(node, "ada")
 
 
+@pytest.mark.vault_mode(False)
 async def test_tls_versions_and_the_server_name_reach_the_server(tmp_path: Path) -> None:
     certificate, key = self_signed(tmp_path, "DNS:localhost")
     context, names = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), list[str | None]()
@@ -232,6 +233,7 @@ async def test_settings_that_cannot_be_enforced_are_rejected(directory: Slapd, s
         await node_with(searching(directory, **settings))
 
 
+@pytest.mark.vault_mode(False)
 async def test_settings_that_older_nodes_would_ignore_need_the_feature_level(directory: Slapd) -> None:
     node = await CoreNode(methods=[LdapMethod()]).bootstrap()
     await set_level(node, FeatureLevel.V0_2)

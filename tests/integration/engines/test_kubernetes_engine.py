@@ -118,6 +118,7 @@ async def test_interrupted_creation_leaves_no_objects(kubernetes: KubeServer, mo
     )
 
 
+@pytest.mark.vault_mode(False)
 async def test_the_pods_token_is_used_only_for_its_own_api_server(
     kubernetes: KubeServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -57,7 +57,7 @@ def generate_history(client: hvac.Client, name: str) -> list[Any]:
     return history
 
 
-def test_authors_equal_vaults_and_survive_migration(running: Running, holdfast: Holdfast) -> None:
+def test_authors_equal_vaults_and_survive_migration(running: Running, holdfast: Holdfast, vault_mode: bool) -> None:
     client = hvac_client(running, running.cluster.nodes[-1])
     with vault_server() as vault:
         token = vault.client.auth.token.create(display_name="ann")["auth"]["client_token"]
@@ -66,7 +66,7 @@ def test_authors_equal_vaults_and_survive_migration(running: Running, holdfast: 
         assert authors(client, "copied") == authors(vault.client, "copied")
         holdfast("write sys/config/vault-mode enabled=true")
         history = generate_history(client, "a")
-        holdfast("write sys/config/vault-mode enabled=false")
+        running.set_vault_mode(enabled=vault_mode)
         for ours, theirs in zip(history, generate_history(vault.client, "a"), strict=True):
             assert ours == theirs
 

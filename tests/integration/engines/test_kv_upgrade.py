@@ -12,7 +12,7 @@ from support.running import Running, eventually, running_cluster
 from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LocalNode
 
-pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.vault_mode(False)]
 
 
 @pytest.fixture(scope="module")

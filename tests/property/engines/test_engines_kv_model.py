@@ -9,6 +9,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from support.core_node import CoreNode, request_id
 from support.examples import examples
 from support.local_consensus import Fault
+from support.modes import is_vault_mode
 
 from holdfast.proto.errors import Conflict, InvalidArgument, NotFound, OutcomeUnknown
 
@@ -263,7 +264,7 @@ class KvMachine(RuleBasedStateMachine):
     @invariant()
     def nothing_is_left_behind_in_storage(self) -> None:
         bodies = sum(not version[2] for model in self.secrets.values() for version in model.versions.values())
-        bootstrap = 5  # mounts, salt, token, accessor, audit key
+        bootstrap = 5 + is_vault_mode()  # mounts, salt, token, accessor, audit key, the mode
         mount = self.ask("read", "sys/mounts/secret")["uuid"]
         erasure_log = self.node.barrier.physical(f"shared/mount/{mount}/retained/erased")
         records = [key for key in self.node.consensus.records if not key.startswith(erasure_log)]

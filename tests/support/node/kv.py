@@ -90,7 +90,7 @@ class KvNode(CoreNode):
 
     async def bootstrap(self) -> Self:
         await super().bootstrap()
-        await self.write("sys/mounts/other", {"type": "kv"})
+        await self.write("sys/mounts/other", {"type": "kv", "options": {"version": "2"}})
         await self.write("sys/mounts/plain", {"type": "kv", "options": {"version": "1"}})
         await self.write("sys/mounts/transit")
         return self

@@ -1,6 +1,7 @@
 """AppRole: roles, secret IDs, bindings and use counts."""
 
 import asyncio
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -416,7 +417,7 @@ async def test_invalid_role_is_rejected_by_field_and_changes_nothing(data: Any, 
     before = await node.ask("read", "auth/approle/role/web")
     for name in ("web", "new"):
         with pytest.raises(InvalidArgument) as refusal:
-            await node.ask("update", f"auth/approle/role/{name}", data)
+            await node.ask("update", f"auth/approle/role/{name}", data, lenient=False)
         assert refusal.value.field == field
     assert await node.ask("read", "auth/approle/role/web") == before
     assert (await node.ask("list", "auth/approle/role"))["keys"] == ["web"]
@@ -432,9 +433,11 @@ async def test_corrupt_record_is_not_a_login_failure() -> None:
         await node.ask("read", "auth/approle/role/web")
 
 
-async def test_only_a_new_role_can_set_local_secret_ids() -> None:
+@pytest.mark.mode_difference("`local_secret_ids`")
+async def test_only_a_new_role_can_set_local_secret_ids(vault_mode: bool) -> None:
     node = await started(local_secret_ids=True)
-    await node.ask("update", "auth/approle/role/web", {"local_secret_ids": True, "token_ttl": 60})
+    with pytest.raises(InvalidArgument, match="during role creation") if vault_mode else nullcontext():
+        await node.ask("update", "auth/approle/role/web", {"local_secret_ids": True, "token_ttl": 60})
     with pytest.raises(InvalidArgument, match="during role creation"):
         await node.ask("update", "auth/approle/role/web", {"local_secret_ids": False})
     assert (await node.ask("read", "auth/approle/role/web"))["local_secret_ids"] is True
@@ -452,10 +455,9 @@ async def test_login_uses_effective_policies_and_sets_custom_metadata_once() -> 
         await node.ask("update", "auth/approle/role/new", {"alias_metadata": {"team": "b"}})
 
 
-@pytest.mark.parametrize("vault_mode", [False, True])
+@pytest.mark.mode_difference("Alias metadata")
 async def test_secret_id_metadata_reaches_the_alias_only_in_vault_mode(vault_mode: bool) -> None:
     node = await started()
-    await node.ask("update", "sys/config/vault-mode", {"enabled": vault_mode})
     auth = await login(node, (await secret_id(node, {"metadata": {"host": "a"}}))["secret_id"])
     (alias,) = (await node.ask("read", f"identity/entity/id/{auth['entity_id']}"))["aliases"]
     assert alias["metadata"] == {"role_name": "web"} | ({"host": "a"} if vault_mode else {})

@@ -138,6 +138,7 @@ async def test_azure_role_binds_principals_groups_and_scale_sets(cloud: Cloud) -
         await azure(cloud)
 
 
+@pytest.mark.vault_mode(False)
 async def test_azure_vm_location_is_looked_up(cloud: Cloud) -> None:
     node = await azure(cloud, bound_locations="West Europe")
     assert "write client_id" in await refused(node, "azure", identity(node))
@@ -194,6 +195,7 @@ async def test_gce_instance_login(cloud: Cloud) -> None:
     assert cloud.asked == ["/oauth2/v3/certs"]
 
 
+@pytest.mark.vault_mode(False)
 async def test_gce_labels_and_instance_groups_are_looked_up(cloud: Cloud) -> None:
     node = await gcp(cloud, type="gce", bound_projects="shop", bound_labels="env:prod,team:web")
     assert "write credentials" in await refused(node, "gcp", instance(node))
@@ -260,6 +262,7 @@ async def test_invalid_gcp_role_is_rejected(cloud: Cloud, role: dict[str, Any]) 
         await gcp(cloud, **role)
 
 
+@pytest.mark.vault_mode(False)
 @pytest.mark.parametrize(
     ("old", "new"),
     [
@@ -284,6 +287,7 @@ async def write_credentials(node: CoreNode, cloud: Cloud, **more: Any) -> None:
     await node.ask("update", "auth/gcp/config", {"credentials": key, "custom_endpoint": endpoints, **more})
 
 
+@pytest.mark.vault_mode(False)
 @pytest.mark.parametrize(
     ("role", "resource"),
     [
@@ -338,6 +342,7 @@ def outside(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, st
     return requests
 
 
+@pytest.mark.vault_mode(False)
 async def test_only_vault_mode_uses_the_nodes_google_identity(cloud: Cloud, outside: list[tuple[str, str]]) -> None:
     node = await gcp(cloud, type="gce", bound_projects="shop", bound_labels="env:prod")
     assert "write credentials" in await refused(node, "gcp", instance(node))
@@ -348,6 +353,7 @@ async def test_only_vault_mode_uses_the_nodes_google_identity(cloud: Cloud, outs
     assert outside == [("metadata.google.internal", ""), ("compute.googleapis.com", "Bearer node")]
 
 
+@pytest.mark.vault_mode(False)
 async def test_only_vault_mode_uses_the_nodes_azure_identity(cloud: Cloud, outside: list[tuple[str, str]]) -> None:
     node = await azure(cloud, bound_locations="westeurope")
     assert "write client_id" in await refused(node, "azure", identity(node))
@@ -362,6 +368,7 @@ def bearer_grant(authorization: str) -> Any:
     return json.loads(authorization.removeprefix("Bearer "))
 
 
+@pytest.mark.vault_mode(False)
 async def test_google_credentials_file_precedes_the_metadata_service(
     cloud: Cloud, outside: list[tuple[str, str]], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -413,6 +420,7 @@ def test_unusable_google_credentials_file_has_no_fallback(
     assert outside == []
 
 
+@pytest.mark.vault_mode(False)
 async def test_azure_variables_override_credentials_only_for_default_endpoints(
     cloud: Cloud, outside: list[tuple[str, str]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -435,6 +443,7 @@ async def test_azure_variables_override_credentials_only_for_default_endpoints(
     assert await credentials(token_url="", resource_manager_url="https://other.test") == ("mount", "mount-secret")
 
 
+@pytest.mark.vault_mode(False)
 async def test_azure_variables_override_the_tenant_in_vault_mode(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("AZURE_TENANT_ID", "t-2")
     monkeypatch.setenv("AZURE_AD_RESOURCE", "other")

@@ -59,7 +59,7 @@ async def mounted(method: Any, writes: dict[str, dict[str, Any]]) -> CoreNode:
 
 async def fails_to_connect(node: CoreNode, **login: str) -> None:
     with pytest.raises(Unavailable):
-        await node.ask("update", "auth/cloud/login", login, token="")
+        await node.ask("update", "auth/cloud/login", login, token="", lenient=False)
 
 
 async def test_github_default_endpoint(hosts: list[str]) -> None:
@@ -125,12 +125,14 @@ async def test_a_client_can_choose_only_a_region_of_sts(hosts: list[str], region
     assert hosts == []
 
 
-async def test_aws_uses_the_nodes_credentials_only_in_vault_mode(hosts: list[str]) -> None:
+@pytest.mark.mode_difference("AWS logins")
+async def test_aws_uses_the_nodes_credentials_only_in_vault_mode(hosts: list[str], vault_mode: bool) -> None:
     os.environ.update(AWS_ACCESS_KEY_ID="node", AWS_SECRET_ACCESS_KEY="node")
     node, role = await mounted(AwsMethod(), {}), {"bound_iam_principal_arn": ROLE_ARN}
-    with pytest.raises(InvalidArgument, match="write access_key and secret_key"):
+    with (
+        pytest.raises(Unavailable)
+        if vault_mode
+        else pytest.raises(InvalidArgument, match="write access_key and secret_key")
+    ):
         await node.ask("update", "auth/cloud/role/web", role)
-    await node.ask("update", "sys/config/vault-mode", {"enabled": True})
-    with pytest.raises(Unavailable):
-        await node.ask("update", "auth/cloud/role/web", role)
-    assert hosts == ["iam.amazonaws.com"]
+    assert hosts == (["iam.amazonaws.com"] if vault_mode else [])

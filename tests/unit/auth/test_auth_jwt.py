@@ -284,6 +284,7 @@ async def test_renewal_fails_after_role_deletion(signer: Issuer) -> None:
         await node.core.handle(node.request("update", "auth/token/renew-self", token=found["client_token"]))
 
 
+@pytest.mark.vault_mode(False)
 async def test_a_role_without_a_type_accepts_a_jwt_even_if_it_has_redirect_uris(signer: Issuer) -> None:
     node = await node_with(signer, CI | {"allowed_redirect_uris": "http://localhost:8250/oidc/callback"})
     assert (await node.ask("read", "auth/jwt/role/ci"))["role_type"] == "jwt"

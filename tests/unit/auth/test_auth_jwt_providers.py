@@ -154,6 +154,7 @@ async def test_google_groups_and_custom_schemas(provider: Issuer, monkeypatch: p
         )
 
 
+@pytest.mark.vault_mode(False)
 @pytest.mark.parametrize(("principal", "group"), [("", "Bearer node"), ("robot", "Bearer robot as admin")])
 async def test_only_vault_mode_asks_google_with_the_nodes_identity(
     provider: Issuer, monkeypatch: pytest.MonkeyPatch, principal: str, group: str

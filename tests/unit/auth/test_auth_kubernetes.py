@@ -199,11 +199,10 @@ async def test_a_token_reviews_itself_if_the_pod_may_not_review_tokens(monkeypat
     assert len(rejected) == 1
 
 
-@pytest.mark.parametrize(("vault_mode", "error"), [(False, Unavailable), (True, Unauthenticated)])
-async def test_invalid_host_url_is_reported_and_fails_logins(vault_mode: bool, error: type[Exception]) -> None:
+@pytest.mark.mode_difference("Kubernetes API server")
+async def test_invalid_host_url_is_reported_and_fails_logins(vault_mode: bool) -> None:
     node = await node_with("kubernetes.invalid")
-    await node.ask("update", "sys/config/vault-mode", {"enabled": vault_mode})
     await write_role(node, {NAMES: "web", NAMESPACES: "shop"})
     assert await findings(node) == [("auth/kubernetes/config", "warn")]
-    with pytest.raises(error):
+    with pytest.raises(Unauthenticated if vault_mode else Unavailable):
         await node.auth("auth/kubernetes/login", {"role": "web", "jwt": "a.b.c"}, token="", lenient=True)

@@ -149,6 +149,7 @@ async def test_a_token_is_not_renewed_after_the_mount_changes_its_provider(provi
         await node.auth("auth/token/renew-self", token=token)
 
 
+@pytest.mark.vault_mode(False)
 async def test_a_role_without_a_type_accepts_both_kinds_of_login(provider: Issuer) -> None:
     node = await node_with(provider, role_type=None, bound_claims={"team": "ops"})
     claims = {"sub": "ada", "team": "ops", "iat": int(node.time), "exp": int(node.time) + 60}

@@ -169,6 +169,7 @@ async def test_stopped_instance_cannot_renew_token(monkeypatch: pytest.MonkeyPat
         await renewed(node, found)
 
 
+@pytest.mark.vault_mode(False)
 async def test_renewal_applies_current_bound_cidrs() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/auth/userpass", {"type": "userpass"})

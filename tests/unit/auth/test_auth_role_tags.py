@@ -1,5 +1,6 @@
 """AWS role tags narrow an instance's role, and only the mount can create them."""
 
+from contextlib import nullcontext
 from typing import Any
 
 import msgspec
@@ -60,7 +61,8 @@ async def made(node: CoreNode, **tag: Any) -> str:
     return str(answer["tag_value"])
 
 
-async def test_role_tag_narrows_role(machine: Machine) -> None:
+@pytest.mark.both_modes
+async def test_role_tag_narrows_role(machine: Machine, vault_mode: bool) -> None:
     node = await node_with(token_max_ttl="2h")
     assert "not created for this role" in await refused(node), "it has none"
     machine.tagged(value := await made(node, policies="web", max_ttl="1h", instance_id="i-1"))
@@ -75,7 +77,9 @@ async def test_role_tag_narrows_role(machine: Machine) -> None:
     assert "policies that the role does not have" in await refused(node)
     machine.tagged(await made(node))
     assert (await login(node))["policies"] == ["db", "default", "web"]
-    with pytest.raises(FailedPrecondition, match="log in again"):  # its tag has changed
+    with (
+        nullcontext() if vault_mode else pytest.raises(FailedPrecondition, match="log in again")
+    ):  # its tag has changed
         await node.core.handle(node.request("update", "auth/token/renew-self", token=found["client_token"]))
 
 

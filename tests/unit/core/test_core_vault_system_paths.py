@@ -31,11 +31,9 @@ async def test_mounts_are_listed_without_a_token_only_in_vault_mode() -> None:
             await node.ask("read", f"sys/internal/ui/{path}", token=token)
 
 
-@pytest.mark.parametrize("vault_mode", [False, True])
+@pytest.mark.mode_difference("quota settings", "reported settings")
 async def test_settings_read_back_as_in_vault_only_in_vault_mode(vault_mode: bool) -> None:
     node = await CoreNode().bootstrap()
-    if vault_mode:
-        await turn_on_vault_mode(node)
 
     async def configure(path: str, /, **data: Any) -> Any:
         await node.ask("update", path, data, lenient=True)

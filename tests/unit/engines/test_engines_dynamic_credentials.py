@@ -284,7 +284,7 @@ async def test_write_during_gcp_key_creation_is_preserved() -> None:
     meanwhile(google, "add_key", lambda: rig.ask("update", "gcp/config", {"credentials": other}))
     with pytest.raises(FailedPrecondition, match="changed during the rotation"):
         await rig.ask("update", "gcp/config/rotate-root")
-    assert (await rig.ask("read", "gcp/config"))["service_account_email"].startswith("other@")
+    assert (await rig.ask("read", "gcp/config", lenient=False))["service_account_email"].startswith("other@")
     meanwhile(google, "add_key", lambda: rig.ask("update", "gcp/static-account/app", {"token_scopes": "a"}))
     with pytest.raises(FailedPrecondition, match="changed concurrently"):
         await rig.ask("update", "gcp/static-account/app/rotate-key")
@@ -412,7 +412,7 @@ async def test_a_kubernetes_token_does_not_outlive_a_maximum_ttl(path: str, para
 
 async def test_gcp_settings_that_are_written_before_the_credentials_are_retained() -> None:
     rig = await mounted_node(GcpEngine(FakeGoogle(), one_key), {"config": {"ttl": "1h"}})
-    assert (await rig.ask("read", "gcp/config"))["service_account_email"] == ""
+    assert (await rig.ask("read", "gcp/config", lenient=False))["service_account_email"] == ""
     await rig.ask("update", "gcp/config", {"credentials": credentials()})
-    config = await rig.ask("read", "gcp/config")
+    config = await rig.ask("read", "gcp/config", lenient=False)
     assert (config["ttl"], bool(config["service_account_email"])) == (3600, True)

@@ -17,7 +17,7 @@ from holdfast.engines.pki import PkiEngine
 from holdfast.engines.ssh import SshEngine, keys
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
-pytestmark = pytest.mark.parametrize("mode", [False, True], ids=["off", "on"])
+pytestmark = pytest.mark.both_modes
 
 
 class VaultClient:
@@ -36,74 +36,81 @@ class VaultClient:
         return (await self.send("read", path)).data
 
 
-async def mount(kind: str, *, mode: bool) -> VaultClient:
+async def mount(kind: str) -> VaultClient:
     api = VaultClient(await CoreNode(engines=[PkiEngine(), SshEngine(), LdapEngine(), GcpEngine()]).bootstrap())
-    if mode:
-        await api.write("sys/config/vault-mode", enabled=True)
     await api.write("sys/mounts/m", type=kind)
     if kind == "pki":
         await api.write("m/root/generate/internal", common_name="Root", key_type="ec", issuer_name="root")
     return api
 
 
-async def test_vault_mode_certificate_contents(mode: bool) -> None:
-    api = await mount("pki", mode=mode)
+@pytest.mark.mode_difference("PKI certificates")
+async def test_vault_mode_certificate_contents(vault_mode: bool) -> None:
+    api = await mount("pki")
     verbatim = parsed(await api.write("m/sign-verbatim", csr=request("a.test"), ttl="1h", signature_bits=512))
-    assert (b"\x13\x06a.test" in verbatim.subject.public_bytes()) == mode
-    assert getattr(verbatim.signature_hash_algorithm, "name", "") == ("sha256" if mode else "sha512")
+    assert (b"\x13\x06a.test" in verbatim.subject.public_bytes()) == vault_mode
+    assert getattr(verbatim.signature_hash_algorithm, "name", "") == ("sha256" if vault_mode else "sha512")
     await api.write("m/roles/r", allow_any_name=True, key_type="ec", allowed_other_sans="*", not_before_duration=0)
     signed = parsed(await api.write("m/sign/r", csr=request("a.test"), ttl="1h", other_sans="1.2.3;UTF8:other"))
-    assert (b"other" in signed.tbs_certificate_bytes) == mode
-    assert (signed.not_valid_after_utc - signed.not_valid_before_utc).total_seconds() == (3630 if mode else 3600)
+    assert (b"other" in signed.tbs_certificate_bytes) == vault_mode
+    assert (signed.not_valid_after_utc - signed.not_valid_before_utc).total_seconds() == (3630 if vault_mode else 3600)
 
 
-async def test_vault_mode_role_defaults(mode: bool) -> None:
-    api = await mount("pki", mode=mode)
+@pytest.mark.mode_difference("PKI roles")
+async def test_vault_mode_role_defaults(vault_mode: bool) -> None:
+    api = await mount("pki")
     await api.write("m/roles/r", serial_number_source="json")
     role = await api.write("m/roles/r", cn_validations=[], issuer_ref="later")
-    expected = (["email", "hostname"], 256, "json-csr") if mode else ([], 0, "json")
+    expected = (["email", "hostname"], 256, "json-csr") if vault_mode else ([], 0, "json")
     assert (role["cn_validations"], role["signature_bits"], role["serial_number_source"]) == expected
 
 
-async def test_vault_mode_issuer_responses(mode: bool) -> None:
-    api = await mount("pki", mode=mode)
-    assert (await api.read("m/issuer/root"))["revocation_signature_algorithm"] == ("ECDSAWithSHA256" if mode else "")
-    assert ((await api.send("read", "m/issuer/root/crl/delta")).raw is None) == mode
-    assert ((await api.read("m/tidy-status"))["last_auto_tidy_finished"] is not None) == mode
-    assert bool((await api.send("delete", f"m/eab/{(await api.write('m/acme/new-eab'))['id']}")).warnings) == mode
+@pytest.mark.mode_difference("PKI issuers", "PKI responses")
+async def test_vault_mode_issuer_responses(vault_mode: bool) -> None:
+    api = await mount("pki")
+    assert (await api.read("m/issuer/root"))["revocation_signature_algorithm"] == (
+        "ECDSAWithSHA256" if vault_mode else ""
+    )
+    assert ((await api.send("read", "m/issuer/root/crl/delta")).raw is None) == vault_mode
+    assert ((await api.read("m/tidy-status"))["last_auto_tidy_finished"] is not None) == vault_mode
+    assert bool((await api.send("delete", f"m/eab/{(await api.write('m/acme/new-eab'))['id']}")).warnings) == vault_mode
     for path in ("issuer/absent/pem", "key/absent"):
-        with pytest.raises(InvalidArgument if mode else NotFound, match="unable to find PKI"):
+        with pytest.raises(InvalidArgument if vault_mode else NotFound, match="unable to find PKI"):
             await api.read(f"m/{path}")
     assert (await api.send("patch", "m/issuer/root", usage="crl-signing")).data["issuer_name"] == "root"
-    assert (await api.write("m/issuer/root", usage="crl-signing"))["issuer_name"] == ("" if mode else "root")
+    assert (await api.write("m/issuer/root", usage="crl-signing"))["issuer_name"] == ("" if vault_mode else "root")
 
 
-async def test_vault_mode_ssh_public_key(mode: bool) -> None:
-    api, private = await mount("ssh", mode=mode), keys.new_key("ed25519", 0)
+@pytest.mark.mode_difference("SSH CA")
+async def test_vault_mode_ssh_public_key(vault_mode: bool) -> None:
+    api, private = await mount("ssh"), keys.new_key("ed25519", 0)
     written = f"{keys.public_of(private)} ca@example.test\n"
-    assert bool(await api.write("m/config/ca", private_key=keys.pem_of(private), public_key=written)) == mode
+    assert bool(await api.write("m/config/ca", private_key=keys.pem_of(private), public_key=written)) == vault_mode
     assert (await api.read("m/config/ca"))["public_key"] == written
-    assert (b"ca@example.test" in (await api.send("read", "m/public_key")).raw.body) == mode
+    assert (b"ca@example.test" in (await api.send("read", "m/public_key")).raw.body) == vault_mode
     await api.send("delete", "m/config/ca")
-    assert (await api.write("m/config/ca", key_type="ed25519"))["public_key"].endswith("\n") == mode
+    assert (await api.write("m/config/ca", key_type="ed25519"))["public_key"].endswith("\n") == vault_mode
 
 
-async def test_ssh_default_signature(mode: bool) -> None:
-    api = await mount("ssh", mode=mode)
+@pytest.mark.mode_difference("SSH certificates")
+async def test_ssh_default_signature(vault_mode: bool) -> None:
+    api = await mount("ssh")
     await api.write("m/config/ca", key_bits=2048)
     await api.write("m/roles/r", key_type="ca", allow_user_certificates=True, allow_empty_principals=True)
     signed = base64.b64decode((await api.write("m/issue/r", key_type="ed25519"))["signed_key"].split()[1])
-    assert (b"rsa-sha2-256" if mode else b"rsa-sha2-512") in signed
+    assert (b"rsa-sha2-256" if vault_mode else b"rsa-sha2-512") in signed
 
 
-async def test_kv_refresh_interval(mode: bool) -> None:
-    api = await mount("kv", mode=mode)
+@pytest.mark.mode_difference("KV version 1")
+async def test_kv_refresh_interval(vault_mode: bool) -> None:
+    api = await mount("kv")
     await api.write("m/a", key="value")
-    assert (await api.send("read", "m/a")).lease_duration_s == (32 * 86_400 if mode else 0)
+    assert (await api.send("read", "m/a")).lease_duration_s == (32 * 86_400 if vault_mode else 0)
 
 
-async def test_kv_settings_and_authors(mode: bool) -> None:
-    api = await mount("kv-v2", mode=mode)
+@pytest.mark.mode_difference("KV settings")
+async def test_kv_settings_and_authors(vault_mode: bool) -> None:
+    api = await mount("kv-v2")
     await api.write("m/config", max_versions=3, delete_version_after="1h")
     await api.write("m/metadata/a", max_versions=1, delete_version_after="48h")
     for number in range(20):
@@ -111,13 +118,13 @@ async def test_kv_settings_and_authors(mode: bool) -> None:
         await api.node.ask("update", "m/data/a", {"data": {"key": number}}, token=token)
     versions = (await api.read("m/metadata/a"))["versions"]
     authors = [version.get("created_by", {}).get("actor") for version in versions.values()]
-    assert authors == (["token-n17", "token-n18", "token-n19"] if mode else ["token-n19"])
+    assert authors == (["token-n17", "token-n18", "token-n19"] if vault_mode else ["token-n19"])
     api.node.time += 7200
-    assert ((await api.read("m/data/a"))["data"] is None) == mode
+    assert ((await api.read("m/data/a"))["data"] is None) == vault_mode
 
 
-async def test_kv_retains_no_more_than_the_limit(mode: bool, monkeypatch: pytest.MonkeyPatch) -> None:
-    api = await mount("kv-v2", mode=mode)
+async def test_kv_retains_no_more_than_the_limit(vault_mode: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    api = await mount("kv-v2")
     assert "at most 10,000" in (await api.send("update", "m/config", max_versions=50_000)).warnings[0]
     assert (await api.read("m/config"))["max_versions"] == 50_000
     monkeypatch.setattr(secret, "MAX_VERSIONS_LIMIT", 2)
@@ -126,26 +133,29 @@ async def test_kv_retains_no_more_than_the_limit(mode: bool, monkeypatch: pytest
     assert list((await api.read("m/metadata/a"))["versions"]) == ["2", "3"]
 
 
-async def test_deleting_a_missing_ldap_static_role(mode: bool) -> None:
-    api = await mount("ldap", mode=mode)
-    with pytest.raises(FailedPrecondition, match="queue is empty") if mode else nullcontext():
+@pytest.mark.mode_difference("internal errors")
+async def test_deleting_a_missing_ldap_static_role(vault_mode: bool) -> None:
+    api = await mount("ldap")
+    with pytest.raises(FailedPrecondition, match="queue is empty") if vault_mode else nullcontext():
         await api.send("delete", "m/static-role/absent")
 
 
+@pytest.mark.mode_difference("LDAP libraries")
 @pytest.mark.parametrize(
     ("operation", "path"),
     [("update", "a/b"), ("read", "a/b/status"), ("update", "a/b/check-out"), ("update", "manage/a/b/check-in")],
 )
-async def test_ldap_library_names_with_slashes(mode: bool, operation: str, path: str) -> None:
-    api = await mount("ldap", mode=mode)
+async def test_ldap_library_names_with_slashes(vault_mode: bool, operation: str, path: str) -> None:
+    api = await mount("ldap")
     with pytest.raises(
-        InvalidArgument if mode else NotFound, match="unknown library|is missing" if mode else "Vault mode"
+        InvalidArgument if vault_mode else NotFound, match="unknown library|is missing" if vault_mode else "Vault mode"
     ):
         await api.send(operation, f"m/library/{path}")
 
 
+@pytest.mark.mode_difference("Google Cloud and Azure credentials")
 async def test_gcp_uses_the_nodes_identity_only_for_googles_endpoint(
-    mode: bool, monkeypatch: pytest.MonkeyPatch
+    vault_mode: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sent = []
 
@@ -156,11 +166,11 @@ async def test_gcp_uses_the_nodes_identity_only_for_googles_endpoint(
 
     monkeypatch.setattr(http.Connection, "connect", lambda *_: None)
     monkeypatch.setattr(http.Connection, "request", request)
-    api = await mount("gcp", mode=mode)
+    api = await mount("gcp")
     await api.write("m/impersonated-account/app", service_account_email="app@shop.iam.gserviceaccount.com")
-    with nullcontext() if mode else pytest.raises(FailedPrecondition, match="no credentials"):
+    with nullcontext() if vault_mode else pytest.raises(FailedPrecondition, match="no credentials"):
         assert (await api.read("m/impersonated-account/app/token"))["token"] == "app"
     await api.write("m/config", endpoint="https://{service}.other.test")
     with pytest.raises(FailedPrecondition, match="no credentials"):
         await api.read("m/impersonated-account/app/token")
-    assert sent == (["Google", "Bearer node"] if mode else [])
+    assert sent == (["Google", "Bearer node"] if vault_mode else [])

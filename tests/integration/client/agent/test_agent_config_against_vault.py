@@ -243,6 +243,28 @@ def test_settings_behave_as_in_vault_agent(
     assert scenario(Agent(command, cluster, tmp_path)) == EXPECTED[scenario]
 
 
+@pytest.mark.mode_difference("agent's address", "agent's templates")
+def test_mode_selects_the_address_and_the_effect_of_a_failed_command(
+    cluster: Running, tmp_path: Path, vault_mode: bool
+) -> None:
+    agent = Agent(HOLDFAST, cluster, tmp_path)
+    agent.holdfast("kv put secret/modes a=old")
+    config = template(SECRET.replace("/app", "/modes"), 'command = "exit 3"') + EXITS
+    cluster.set_vault_mode(enabled=vault_mode)
+    try:
+        with stub_http_server(lambda _: (200, b"{}")) as other:
+            in_file, in_variable = (other, agent.address) if vault_mode else (agent.address, other)
+            with agent.start(config, address=in_file, VAULT_ADDR=in_variable) as process:
+                eventually(lambda: agent.read() == "old", "the first rendering")
+                if vault_mode:
+                    assert process.wait(60) == 1
+                else:
+                    agent.holdfast("kv put secret/modes a=new")
+                    eventually(lambda: agent.read() == "new", "the agent continues")
+    finally:
+        cluster.set_vault_mode(enabled=True)
+
+
 def test_without_vault_mode_the_file_wins_and_wait_and_a_failed_command_have_no_effect(
     cluster: Running, tmp_path: Path
 ) -> None:

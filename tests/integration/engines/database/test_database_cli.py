@@ -27,6 +27,7 @@ ROLE = r"""write database/roles/readonly \
 """
 
 
+@pytest.mark.vault_mode(False)
 def test_cli_configures_database_and_issues_credentials(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     address = f"127.77.{os.getpid() % 250}.{os.getpid() // 250 % 250 + 1}"  # unique to this run, so the port is free
     monkeypatch.setenv("PGHOSTADDR", address)  # the host name is never resolved

@@ -261,7 +261,7 @@ async def test_the_definer_of_a_view_cannot_log_in_after_revocation(server: Mysq
     await limit_administrator(rig, server)
     _, login = await issue(rig, creation_statements=CREATION + "GRANT CREATE VIEW ON shop.* TO '{{name}}'")
     server.sql("CREATE VIEW shop.own AS SELECT 1", **login)
-    await rig.ask("update", "sys/leases/revoke-prefix/database")
+    await rig.ask("update", "sys/leases/revoke-prefix/database", {"sync": False})
     await rig.jobs.expire_leases()
     with pytest.raises(pymysql.OperationalError):
         server.connect(**login)

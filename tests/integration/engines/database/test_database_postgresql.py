@@ -148,7 +148,7 @@ async def test_a_revocation_waits_for_a_database_that_is_down(server: Postgres) 
     given = await rig.respond("read", "database/creds/readonly")
     server.stop()
     try:
-        await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})
+        await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id, "sync": False})
         await rig.jobs.expire_leases()
         assert rig.jobs.observer.revocations["failed"] == 1
         with pytest.raises(Unavailable, match="cannot be reached"):
@@ -199,7 +199,7 @@ async def test_table_owner_is_disabled_and_other_expiring_users_are_dropped(
     await rig.ask("update", "database/roles/torn", {**ROLE, "revocation_statements": "DROP {{name}} nonsense"})
     for role in ("readonly", "own", "readonly", "torn", "own"):
         await rig.ask("read", f"database/creds/{role}")
-    await rig.ask("update", "sys/leases/revoke-prefix/database")
+    await rig.ask("update", "sys/leases/revoke-prefix/database", {"sync": False})
     await rig.jobs.expire_leases()
     assert rig.jobs.observer.revocations == {"revoked": 4, "failed": 2}
     assert {name.split("-")[2] for name in server.users()} == {"maker", "torn"}
@@ -221,7 +221,7 @@ async def test_user_with_truncated_name_keeps_its_tables(server: Postgres) -> No
     await rig.ask("update", "database/roles/maker", {**ROLE, "creation_statements": creation})
     given, _ = [await rig.respond("read", "database/creds/maker") for _ in range(2)]
     server.sql("CREATE TABLE kept (n int)", user=given.data["username"], password=given.data["password"])
-    await rig.ask("update", "sys/leases/revoke-prefix/database")
+    await rig.ask("update", "sys/leases/revoke-prefix/database", {"sync": False})
     await rig.jobs.expire_leases()
     assert server.sql("SELECT count(*) FROM kept") == [(0,)]
     assert rig.jobs.observer.revocations == {"revoked": 1, "failed": 1}

@@ -30,11 +30,12 @@ def responses(path: Path) -> list[dict[str, Any]]:
     return [entry for entry in map(json.loads, path.read_text().splitlines()) if entry["type"] == "response"]
 
 
-async def test_mode_selects_the_form_of_cached_requests_and_search_reads_both(tmp_path: Path) -> None:
-    node = await audited_node(tmp_path, vault_mode=False)
+@pytest.mark.mode_difference("audit entries")
+async def test_mode_selects_the_form_of_cached_requests_and_search_reads_both(tmp_path: Path, vault_mode: bool) -> None:
+    node = await audited_node(tmp_path, vault_mode=vault_mode)
     auth = await node.create_token("reader", meta={"job": "deploy"})
     token, start = auth["client_token"], node.now
-    for enabled in (False, True, False):
+    for version, enabled in enumerate((vault_mode, not vault_mode, vault_mode), 1):
         await node.ask("update", "sys/config/vault-mode", {"enabled": enabled})
         await node.ask("update", f"secret/data/new-{node.time}", {"data": {}})
         await node.ask("update", "secret/data/a", {"data": {}})
@@ -47,7 +48,7 @@ async def test_mode_selects_the_form_of_cached_requests_and_search_reads_both(tm
         assert (
             created["request"]["operation"],
             read["auth"].get("metadata"),
-            read["response"]["data"]["metadata"]["version"] == 2,
+            read["response"]["data"]["metadata"]["version"] == version,
             listed["request"]["path"],
             absent.get("error"),
             denied["error"],
@@ -119,7 +120,7 @@ async def test_line_options_apply_to_their_device_only(tmp_path: Path, vault_mod
     assert auth["client_token"] not in (tmp_path / "clear").read_text()
 
 
-@pytest.mark.parametrize("vault_mode", [False, True])
+@pytest.mark.mode_difference("audit devices")
 async def test_device_reads_back_as_written_in_vault_mode(tmp_path: Path, vault_mode: bool) -> None:
     node = await audited_node(tmp_path, vault_mode=vault_mode)
     await node.ask("update", "sys/audit/old", {"type": "file", "options": {"path": str(tmp_path / "old")}})

@@ -146,19 +146,20 @@ async def test_an_identity_token_is_active_from_its_nbf(offset: str, active: boo
     assert (b'"active":true' in response.raw.body) is active
 
 
-@pytest.mark.parametrize("enabled", [False, True])
-async def test_a_provider_uses_the_configured_issuer_only_without_vault_mode(enabled: bool) -> None:
+@pytest.mark.mode_difference("OIDC providers")
+async def test_a_provider_uses_the_configured_issuer_only_without_vault_mode(vault_mode: bool) -> None:
     node = await CoreNode(api_url="https://node.example.test").bootstrap()
-    await node.ask("update", "sys/config/vault-mode", {"enabled": enabled})
     await node.ask("update", "identity/oidc/config", {"issuer": "https://id.example.test"})
     issuer = (await node.ask("read", "identity/oidc/provider/default"))["issuer"]
-    assert issuer == f"https://{'node' if enabled else 'id'}.example.test/v1/identity/oidc/provider/default"
+    assert issuer == f"https://{'node' if vault_mode else 'id'}.example.test/v1/identity/oidc/provider/default"
 
 
-@pytest.mark.parametrize(("enabled", "lenient"), [(False, True), (True, False), (True, True)])
-async def test_responses_change_only_on_vaults_api_in_vault_mode(enabled: bool, lenient: bool) -> None:
-    node, like_vault = await CoreNode().bootstrap(), enabled and lenient
-    await node.ask("update", "sys/config/vault-mode", {"enabled": enabled})
+@pytest.mark.mode_difference(
+    "omitted token", "renewal without an increment", "token responses", "entities, groups and aliases", "OIDC issuers"
+)
+@pytest.mark.parametrize("lenient", [False, True])
+async def test_responses_change_only_on_vaults_api_in_vault_mode(vault_mode: bool, lenient: bool) -> None:
+    node, like_vault = await CoreNode().bootstrap(), vault_mode and lenient
 
     async def send(path: str, operation: str = "update", /, **data: Any) -> Response:
         return await node.core.handle(node.request(operation, path, data, lenient=lenient))

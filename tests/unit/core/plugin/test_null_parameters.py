@@ -35,12 +35,12 @@ async def test_null_clears_only_on_vaults_api_in_vault_mode(
     assert not stored if vault_mode and vault_api else stored == value
 
 
-@pytest.mark.parametrize(("vault_mode", "vault_api"), [(False, False), (False, True), (True, False), (True, True)])
+@pytest.mark.mode_difference("null")
+@pytest.mark.parametrize("vault_api", [False, True])
 async def test_null_in_an_action_counts_as_omitted_except_on_vaults_api_in_vault_mode(
     vault_mode: bool, vault_api: bool
 ) -> None:
     node = await CoreNode().bootstrap()
-    await node.ask("update", "sys/config/vault-mode", {"enabled": vault_mode})
     like_vault = vault_mode and vault_api
     auth = await node.auth("auth/token/create", {"policies": ["app"], "renewable": None}, lenient=vault_api)
     assert auth["renewable"] is not like_vault

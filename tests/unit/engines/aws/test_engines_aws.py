@@ -114,6 +114,7 @@ async def test_the_previous_root_key_is_used_while_the_new_key_propagates(aws: S
     assert [(call.key_id, call.AccessKeyId) for call in aws.calls["delete_access_key"]] == [("second", "first")]
 
 
+@pytest.mark.vault_mode(False)
 @pytest.mark.usefixtures("aws")
 async def test_a_renewal_checks_the_role_and_the_lease_configuration_again() -> None:
     rig = await started()
@@ -127,15 +128,14 @@ async def test_a_renewal_checks_the_role_and_the_lease_configuration_again() -> 
     assert (await rig.respond("update", "sys/leases/renew", renewal)).lease_duration_s > 0
 
 
-@pytest.mark.parametrize("enabled", [False, True])
-async def test_a_role_written_with_arn_has_one_path_only_in_vault_mode(aws: ScriptedAws, enabled: bool) -> None:
+@pytest.mark.mode_difference("AWS roles written with `arn`")
+async def test_a_role_written_with_arn_has_one_path_only_in_vault_mode(aws: ScriptedAws, vault_mode: bool) -> None:
     rig = await started()
-    await rig.ask("update", "sys/config/vault-mode", {"enabled": enabled})
     await rig.ask("update", "aws/roles/old", {"arn": "arn:aws:iam::123456789012:role/a"})
     await rig.respond("read", "aws/sts/old")
-    with pytest.raises(InvalidArgument, match="only at sts/") if enabled else contextlib.nullcontext():
+    with pytest.raises(InvalidArgument, match="only at sts/") if vault_mode else contextlib.nullcontext():
         await rig.respond("read", "aws/creds/old")
-    assert len(aws.calls["assume_role"]) == (1 if enabled else 2)
+    assert len(aws.calls["assume_role"]) == (1 if vault_mode else 2)
 
 
 async def retrying(max_retries: int = -1, *, vault_mode: bool = True) -> CoreNode:
@@ -145,12 +145,12 @@ async def retrying(max_retries: int = -1, *, vault_mode: bool = True) -> CoreNod
     return rig
 
 
-@pytest.mark.parametrize(
-    ("max_retries", "vault_mode", "retries"), [(-1, True, 3), (0, True, 0), (5, True, 5), (5, False, 0)]
-)
+@pytest.mark.mode_difference("AWS calls")
+@pytest.mark.parametrize(("max_retries", "limit"), [(-1, 3), (0, 0), (5, 5)])
 async def test_max_retries_limits_the_retries_in_vault_mode(
-    aws: ScriptedAws, max_retries: int, vault_mode: bool, retries: int
+    aws: ScriptedAws, max_retries: int, vault_mode: bool, limit: int
 ) -> None:
+    retries = limit if vault_mode else 0
     rig = await retrying(max_retries, vault_mode=vault_mode)
     for path, operation in (("aws/creds/user", "create_user"), ("aws/sts/guest", "get_federation_token")):
         for code, error in (("Throttling", Overloaded), ("ServiceFailure", Unavailable)):

@@ -42,7 +42,7 @@ async def test_unknown_parameters_are_merged_into_the_connection_details() -> No
     await configure(node, region=None, zone=2)
     assert await details(node) == before | {"region": None, "ports": [1], "empty": "", "zone": 2, "sslmode": "disable"}
     with pytest.raises(InvalidArgument):
-        await node.ask("update", "db/config/main", {"region": "eu"})
+        await node.ask("update", "db/config/main", {"region": "eu"}, lenient=False)
 
 
 @pytest.mark.parametrize(

@@ -351,7 +351,7 @@ async def test_value_is_treated_as_destroyed_if_log_is_inconclusive(
 async def test_a_snapshot_gives_no_access_to_a_moved_mount_or_an_earlier_namespace() -> None:
     rig = await KvNode().bootstrap()
     await rig.write("sys/namespaces/team")
-    await rig.write("sys/mounts/secret", {"type": "kv"}, namespace="team")
+    await rig.write("sys/mounts/secret", {"type": "kv", "options": {"version": "2"}}, namespace="team")
     for namespace in ("", "team"):
         await rig.put("secret/a", namespace, namespace=namespace)
     at = rig.now()
@@ -364,13 +364,14 @@ async def test_a_snapshot_gives_no_access_to_a_moved_mount_or_an_earlier_namespa
     await rig.write("sys/namespaces/team")
     await rig.write("sys/remount", {"from": "secret", "to": "restricted"})
     for namespace in ("", "team"):
-        await rig.write("sys/mounts/secret", {"type": "kv"}, namespace=namespace)
+        await rig.write("sys/mounts/secret", {"type": "kv", "options": {"version": "2"}}, namespace=namespace)
         assert await outcomes(rig, "secret/", at, namespace=namespace, recover_destroyed=True) == {}
     await rig.ask("delete", "restricted/metadata/a")
     assert await outcomes(rig, "restricted/", at, recover_destroyed=True) == {"a": "write"}
 
 
-async def test_snapshot_reveals_nothing_that_current_policies_deny() -> None:
+@pytest.mark.both_modes
+async def test_snapshot_reveals_nothing_that_current_policies_deny(vault_mode: bool) -> None:
     rig = await KvNode().bootstrap()
     for name in ("closed/hidden", "denied", "guarded"):
         await rig.put(f"secret/{name}", "1")
@@ -379,9 +380,8 @@ async def test_snapshot_reveals_nothing_that_current_policies_deny() -> None:
     at = rig.now()
     rig.snapshot()
     await rig.ask("delete", "sys/mounts/secret")
-    token = await rig.create_token(
-        SUDO, rule("secret/metadata/closed/*", '"deny"'), rule("secret/data/denied", '"create"')
-    )
+    closed = "secret/metadata/closed" + ("/" if vault_mode else "/*")  # the modes match lists differently
+    token = await rig.create_token(SUDO, rule(closed, '"deny"'), rule("secret/data/denied", '"create"'))
     assert await outcomes(rig, "secret/", at, token) == dict.fromkeys(
         ("closed/", "denied", "guarded"), "PERMISSION_DENIED"
     )

@@ -70,13 +70,17 @@ async def test_common_metadata_is_found_before_all_names_are_scanned(monkeypatch
     assert sorted(int(match["path"]) for page in pages for match in page["matches"]) == list(range(30))
 
 
-async def test_neither_matches_nor_cursors_reveal_names_in_unlistable_folders(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.both_modes
+async def test_neither_matches_nor_cursors_reveal_names_in_unlistable_folders(
+    monkeypatch: pytest.MonkeyPatch, vault_mode: bool
+) -> None:
     monkeypatch.setattr(search, "WORK_MAX", 1)
     rig = await KvNode().bootstrap()
     for name in ("open/db", "closed", "closed/db-hidden", "closed/deeper/db-hidden", "open/closed/db-hidden"):
         await rig.put(f"secret/{name}", "v")
+    unlistable = "secret/metadata/open/closed" + ("*" if vault_mode else "/*")  # the modes match lists differently
     token = await rig.create_token(
-        rule("secret/*"), rule("secret/metadata/closed/", '"deny"'), rule("secret/metadata/open/closed/*", '"read"')
+        rule("secret/*"), rule("secret/metadata/closed/", '"deny"'), rule(unlistable, '"read"')
     )
     pages = await search_pages(rig, "secret/metadata", "db", token)
     assert "hidden" not in json.dumps(pages)

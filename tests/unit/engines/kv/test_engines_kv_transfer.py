@@ -204,7 +204,7 @@ async def test_secrets_do_not_leave_a_local_or_filtered_mount() -> None:
         raise FailedPrecondition("a replication filter")
 
     rig = await KvNode(reject).bootstrap()
-    await rig.write("sys/mounts/here", {"type": "kv", "local": True})
+    await rig.write("sys/mounts/here", {"type": "kv", "options": {"version": "2"}, "local": True})
     for mount, reason in (("here", "local mount"), ("secret", "replication filter")):
         await rig.put(f"{mount}/a", "1")
         with pytest.raises(FailedPrecondition, match=reason):
@@ -216,7 +216,7 @@ async def test_mounts_that_the_token_cannot_use_look_like_missing_ones() -> None
     rig = await KvNode().bootstrap()
     await rig.put("secret/a", "1")
     await rig.write("sys/namespaces/team")
-    await rig.write("sys/mounts/kv", {"type": "kv"}, namespace="team")
+    await rig.write("sys/mounts/kv", {"type": "kv", "options": {"version": "2"}}, namespace="team")
     token, messages = await rig.create_token(rule("secret/*"), rule("team/*"), rule("transit/*")), set()
     for destination in ("other/a", "missing/a", "team/kv/a", "transit/keys/a"):
         with pytest.raises(NotFound) as raised:
@@ -235,7 +235,7 @@ async def test_folder_transfer_reports_failures_and_resumes(verb: str) -> None:
         await rig.put(f"secret/app/{name}", name)
     await rig.put("other/new/taken", "first")
     token = await rig.create_token(
-        EVERYTHING, rule("secret/data/app/denied", '"deny"'), rule("secret/metadata/app/closed/*", '"read"')
+        EVERYTHING, rule("secret/data/app/denied", '"deny"'), rule("secret/metadata/app/closed*", '"read"')
     )
     request = {"source": "secret/app/", "destination": "other/new/", "limit": 2}
     records = dict(rig.consensus.records)
@@ -344,6 +344,7 @@ async def test_a_backup_from_before_a_move_shares_no_data_with_the_moved_secret(
     assert await rig.value("secret/b") == "1"
 
 
+@pytest.mark.vault_mode(False)
 async def test_the_audit_log_has_both_paths_and_the_denials_but_no_previewed_writes() -> None:
     rig = await KvNode().bootstrap()
     for name in ("a", "denied"):

@@ -469,22 +469,20 @@ async def test_tidy_removes_only_expired_certificates() -> None:
     await node.ask("read", f"pki/cert/{long.serial_number.to_bytes(20).hex()}")
 
 
+@pytest.mark.mode_difference("PKI tidy")
 @pytest.mark.parametrize("path", ["tidy", "config/auto-tidy"])
-@pytest.mark.parametrize("mode", [False, True], ids=["off", "on"])
-async def test_tidy_removes_expired_issuers_except_the_default_only_in_vault_mode(path: str, mode: bool) -> None:
+async def test_tidy_removes_expired_issuers_except_the_default_only_in_vault_mode(path: str, vault_mode: bool) -> None:
     node = await pki()
     await node.ask("delete", "pki/root")
     for name, ttl in (("first", "1h"), ("expired", "1h"), ("recent", "40h"), ("valid", "700h")):
         root = {"common_name": name, "issuer_name": name, "key_type": "ec", "ttl": ttl}
         await node.ask("update", "pki/root/generate/internal", root)
-    if mode:
-        await node.ask("update", "sys/config/vault-mode", {"enabled": True})
     node.time += 48 * 3600
     settings = {"tidy_expired_issuers": True, "issuer_safety_buffer": "24h"}
     await node.ask("update", f"pki/{path}", settings if path == "tidy" else {**settings, "enabled": True})
     await work(node)
     remaining = {info["issuer_name"] for info in (await node.ask("list", "pki/issuers"))["key_info"].values()}
-    assert remaining == {"first", "recent", "valid"} | (set() if mode else {"expired"})
+    assert remaining == {"first", "recent", "valid"} | (set() if vault_mode else {"expired"})
     assert len((await node.ask("list", "pki/keys"))["keys"]) == 4
 
 

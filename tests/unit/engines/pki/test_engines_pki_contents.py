@@ -167,6 +167,7 @@ async def test_a_url_template_needs_only_the_variable_that_it_uses() -> None:
         await issued(node)
 
 
+@pytest.mark.vault_mode(False)
 async def test_a_new_role_orders_the_subject_as_vault_does_and_an_existing_role_keeps_its_dn() -> None:
     assert msgspec.msgpack.decode(msgspec.msgpack.encode({"format": 1}), type=Role).subject_order == "legacy"
     node = await pki({**WEB, **PLACE})

@@ -38,6 +38,7 @@ async def sign(node: CoreNode, csr: str, **data: Any) -> x509.Certificate:
     return parsed(await node.ask("update", "pki/root/sign-intermediate", {"csr": csr, **named, **data}))
 
 
+@pytest.mark.vault_mode(False)
 @pytest.mark.parametrize("old", [False, True], ids=["vault", "0.3"])
 async def test_a_reissued_or_cross_signed_root_keeps_its_subject(old: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     node = await with_second_mount()

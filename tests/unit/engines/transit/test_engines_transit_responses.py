@@ -7,6 +7,7 @@ import asyncio
 import json
 from typing import Any
 
+import pytest
 from support.core_node import CoreNode
 from support.gateway import vault_json_response
 from support.vault_transit import GOLDEN, answers
@@ -24,16 +25,18 @@ async def ask(node: CoreNode, method: str, path: str, data: dict[str, Any] | Non
     return await vault_json_response(node.core.handle, method, f"transit/{path}", body, token=node.token)
 
 
-def test_responses_match_vault() -> None:
+@pytest.mark.mode_difference("transit")
+def test_responses_match_vault(vault_mode: bool) -> None:
     with asyncio.Runner() as runner:
         node = runner.run(CoreNode(engines=[TransitEngine()]).bootstrap())
         runner.run(node.ask("update", "sys/mounts/transit", {"type": "transit"}))
         ours = answers(lambda *request: runner.run(ask(node, *request)))
     theirs = json.loads(GOLDEN.read_text())["answers"]
     different = {our[0] for our, their in zip(ours, theirs, strict=True) if our != as_ours(their)}
-    assert different == DIFFERENT
+    assert different == DIFFERENT - ({"POST encrypt/s"} if vault_mode else set())
 
 
+@pytest.mark.vault_mode(False)
 async def test_without_vault_mode_vaults_special_cases_do_not_apply() -> None:
     node = await CoreNode(engines=[TransitEngine()]).bootstrap()
     await node.ask("update", "sys/mounts/transit", {"type": "transit"})
@@ -57,3 +60,20 @@ def as_ours(answer: list[Any]) -> list[Any]:
     """Vault returns 500 for some invalid requests."""
     path, status, data = answer
     return [path, 400 if status == 500 else status, data]
+
+
+async def test_undeclared_fields_of_batch_items_are_ignored() -> None:
+    node = await CoreNode(engines=[TransitEngine()]).bootstrap()
+    await node.ask("update", "sys/mounts/transit", {"type": "transit"})
+    await node.ask("update", "transit/keys/signer", {"type": "ed25519"})
+
+    async def result(path: str, **item: Any) -> Any:
+        _, response = await ask(node, "POST", path, {"batch_input": [{**item, "row": 7}]})
+        return response["data"]["batch_results"][0]
+
+    signature = (await result("sign/signer", input="aGk=", key_version=1))["signature"]
+    assert (await result("verify/signer", input="aGk=", signature=signature))["valid"]
+    assert (await result("hmac/signer", input="aGk="))["hmac"]
+    ciphertext = (await result("encrypt/cipher", plaintext="aGk="))["ciphertext"]
+    ciphertext = (await result("rewrap/cipher", ciphertext=ciphertext))["ciphertext"]
+    assert (await result("decrypt/cipher", ciphertext=ciphertext))["plaintext"] == "aGk="

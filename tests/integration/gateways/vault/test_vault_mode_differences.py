@@ -1,0 +1,203 @@
+"""The differences of Vault mode that a client sees on a real node, in both modes."""
+
+import base64
+import itertools
+from collections.abc import Iterator
+from contextlib import closing
+from typing import Any
+
+import pysequoia
+import pytest
+from support.modes import SETTING
+from support.running import Running, eventually, own_cluster
+from support.vault_snapshots import Api
+
+running = own_cluster(1)
+
+NUMBERS = itertools.count()
+SPLIT = {"secret_shares": 1, "secret_threshold": 1}
+
+
+@pytest.fixture
+def api(running: Running, vault_mode: bool) -> Iterator[Api]:
+    with closing(Api.of_cluster(running)) as api:
+        api.write(SETTING, enabled=vault_mode)
+        yield api
+
+
+def enable(api: Api, kind: str, **settings: Any) -> str:
+    """Enable a secrets engine or an `auth/` method at a new path, and return that path."""
+    path = f"{kind}-{next(NUMBERS)}"
+    table = "sys" if kind.startswith("auth/") else "sys/mounts"
+    api.write(f"{table}/{path}", type=kind.removeprefix("auth/"), **settings)
+    return path
+
+
+def status(api: Api, method: str, path: str, /, **body: Any) -> int:
+    return api.request(method, path, body or None).status_code
+
+
+def submit_shares(api: Api, running: Running, path: str, nonce: str) -> Any:
+    responses = (api.write(path, key=share, nonce=nonce) for share in running.shares)
+    return next(response for response in responses if response.get("complete"))
+
+
+@pytest.mark.mode_difference("default TTL")
+def test_lease_without_a_ttl_in_a_mount_with_a_high_maximum(api: Api, vault_mode: bool) -> None:
+    mount = enable(api, "ssh", config={"max_lease_ttl": "8760h"})
+    api.write(f"{mount}/roles/otp", key_type="otp", default_user="ops", cidr_list="10.0.0.0/8")
+    assert api.write(f"{mount}/creds/otp", ip="10.0.0.1")["lease_duration"] == (768 if vault_mode else 8760) * 3600
+
+
+@pytest.mark.mode_difference("token renewal")
+def test_renewal_after_the_roles_policies_changed(api: Api, vault_mode: bool) -> None:
+    mount = enable(api, "auth/approle")
+    api.write(f"{mount}/role/app", role_id="app", token_policies="first")
+    secret_id = api.write(f"{mount}/role/app/secret-id")["data"]["secret_id"]
+    token = api.write(f"{mount}/login", role_id="app", secret_id=secret_id)["auth"]["client_token"]
+    api.write(f"{mount}/role/app", token_policies="second")
+    assert status(api, "POST", "auth/token/renew", token=token) == (200 if vault_mode else 400)
+    assert api.read("auth/token/lookup-self", token=token)["policies"] == ["default", "first"]
+
+
+@pytest.mark.mode_difference("results in sys/")
+def test_status_of_system_operations(api: Api, vault_mode: bool) -> None:
+    for path in ("sys/rotate", "sys/leases/revoke-prefix/auth/token/create/absent"):
+        assert status(api, "POST", path) == (204 if vault_mode else 200)
+    assert status(api, "GET", "sys/rekey/verify") == (400 if vault_mode else 200)
+
+
+@pytest.mark.mode_difference("unset lists and maps")
+def test_list_that_a_role_never_had(api: Api, vault_mode: bool) -> None:
+    role = f"{enable(api, 'auth/approle')}/role/app"
+    api.write(role)
+    assert api.read(role)["secret_id_bound_cidrs"] == (None if vault_mode else [])
+
+
+@pytest.mark.mode_difference("cancelling a rekey")
+def test_cancelling_a_rekey_without_its_nonce(api: Api, vault_mode: bool) -> None:
+    nonce = api.write("sys/rekey/init", **SPLIT)["nonce"]
+    api.request("DELETE", "sys/rekey/init")
+    assert api.call("GET", "sys/rekey/init")["started"] is vault_mode
+    api.request("DELETE", "sys/rekey/init", {"nonce": nonce})
+
+
+@pytest.mark.mode_difference("key shares")
+def test_encoding_of_new_unseal_keys(api: Api, running: Running, vault_mode: bool) -> None:
+    rekeyed = submit_shares(api, running, "sys/rekey/update", api.write("sys/rekey/init", **SPLIT)["nonce"])
+    running.shares = rekeyed["keys"]
+    (encoded,) = rekeyed["keys_base64"]
+    assert encoded.startswith("hfs1.") is not vault_mode
+    assert rekeyed["keys"] == [base64.b64decode(encoded).hex() if vault_mode else encoded]
+
+
+@pytest.mark.mode_difference("OpenPGP messages")
+def test_encoding_of_an_encrypted_root_token(api: Api, running: Running, vault_mode: bool) -> None:
+    certificate = pysequoia.Tsk.generate(user_ids=["Holder <holder@example.test>"]).extract_certificate()
+    nonce = api.write("sys/generate-root/attempt", pgp_key=base64.b64encode(bytes(certificate)).decode())["nonce"]
+    message = submit_shares(api, running, "sys/generate-root/update", nonce)["encoded_token"]
+    assert base64.b64decode(message, validate=True) if vault_mode else message.startswith("-----BEGIN PGP MESSAGE")
+
+
+@pytest.mark.mode_difference("mounts without a token")
+def test_listing_mounts_without_a_token(api: Api, vault_mode: bool) -> None:
+    assert api.request("GET", "sys/internal/ui/mounts", token="").status_code == (200 if vault_mode else 403)
+
+
+@pytest.mark.mode_difference("empty path segments")
+def test_path_with_an_empty_segment(api: Api, vault_mode: bool) -> None:
+    api.write("secret/data/app", data={"a": "b"})
+    response = api.request("GET", "secret/data//app")
+    assert [step.status_code for step in (*response.history, response)] == ([307, 200] if vault_mode else [400])
+
+
+@pytest.mark.mode_difference("loggers")
+def test_unknown_logger(api: Api, vault_mode: bool) -> None:
+    assert status(api, "GET", "sys/loggers/absent") == (200 if vault_mode else 404)
+    assert status(api, "POST", "sys/loggers/absent", level="debug") == (400 if vault_mode else 404)
+
+
+@pytest.mark.mode_difference("`sys/metrics` in JSON")
+def test_counters_have_a_rate_only_for_an_interval(api: Api, vault_mode: bool) -> None:
+    counters = eventually(lambda: api.call("GET", "sys/metrics")["Counters"], "requests are counted")
+    assert {"Rate" in counter for counter in counters} == {vault_mode}
+
+
+@pytest.mark.mode_difference("`sys/step-down`")
+def test_step_down_of_the_only_node(api: Api, vault_mode: bool) -> None:
+    assert status(api, "POST", "sys/step-down") == (204 if vault_mode else 400)
+    assert api.call("GET", "sys/leader")["is_self"]
+
+
+@pytest.mark.mode_difference("KV mounts")
+def test_implied_kv_version(api: Api, vault_mode: bool) -> None:
+    assert api.read(f"sys/mounts/{enable(api, 'kv')}")["options"] == ({} if vault_mode else {"version": "1"})
+
+
+@pytest.mark.mode_difference("KV metadata")
+def test_author_of_an_undelete_that_changes_nothing(api: Api, vault_mode: bool) -> None:
+    mount = enable(api, "kv-v2")
+    api.write(f"{mount}/data/app", data={"a": "b"})
+    before = api.read(f"{mount}/metadata/app")["last_updated_by"]
+    token = api.write("auth/token/create", display_name="other")["auth"]["client_token"]
+    api.call("POST", f"{mount}/undelete/app", {"versions": [2]}, token=token)
+    assert (api.read(f"{mount}/metadata/app")["last_updated_by"] != before) is vault_mode
+
+
+@pytest.mark.mode_difference("Defaults of auth methods")
+def test_defaults_of_approle_radius_and_jwt(api: Api, vault_mode: bool) -> None:
+    role = f"{enable(api, 'auth/approle')}/role/app"
+    api.write(role)
+    secret_id = api.write(f"{role}/secret-id")["data"]["secret_id"]
+    expiration = api.write(f"{role}/secret-id/lookup", secret_id=secret_id)["data"]["expiration_time"]
+    assert expiration == ("0001-01-01T00:00:00Z" if vault_mode else None)
+    radius = f"{enable(api, 'auth/radius')}/config"
+    api.write(radius, host="127.0.0.1", secret="shared")
+    assert api.read(radius)["read_timeout"] == (10 if vault_mode else 5)
+    assert status(api, "GET", f"{enable(api, 'auth/jwt')}/config") == (404 if vault_mode else 200)
+
+
+@pytest.mark.mode_difference("Omitted role parameters")
+def test_write_that_omits_bound_claims_type(api: Api, vault_mode: bool) -> None:
+    role = f"{enable(api, 'auth/jwt')}/role/app"
+    required = {"role_type": "jwt", "user_claim": "sub", "bound_audiences": "app"}
+    api.write(role, **required, bound_claims_type="glob")
+    api.write(role, **required)
+    assert api.read(role)["bound_claims_type"] == ("string" if vault_mode else "glob")
+
+
+@pytest.mark.mode_difference("LDAP defaults")
+def test_defaults_of_an_ldap_configuration(api: Api, vault_mode: bool) -> None:
+    path = f"{enable(api, 'auth/ldap')}/config"
+    api.write(path, url="ldaps://127.0.0.1:1", userdn="dc=example")
+    config = api.read(path)
+    assert (config["request_timeout"], config["tls_max_version"]) == ((90, "tls12") if vault_mode else (10, "tls13"))
+    assert bool(config["groupfilter"]) is vault_mode
+
+
+@pytest.mark.mode_difference("Omitted configuration parameters")
+def test_write_that_omits_the_username_template(api: Api, vault_mode: bool) -> None:
+    path = f"{enable(api, 'aws')}/config/root"
+    api.write(path, access_key="a", secret_key="b", username_template="app-{{random 20}}")
+    api.write(path, access_key="a", secret_key="b")
+    assert (api.read(path)["username_template"] == "app-{{random 20}}") is not vault_mode
+
+
+@pytest.mark.mode_difference("Responses of cloud and directory plug-ins")
+@pytest.mark.parametrize(("method", "path"), [("gcp", "config"), ("ldap", "config"), ("github", "map/teams/ops")])
+def test_read_of_an_unwritten_object(api: Api, method: str, path: str, vault_mode: bool) -> None:
+    assert status(api, "GET", f"{enable(api, f'auth/{method}')}/{path}") == (200 if vault_mode else 404)
+
+
+@pytest.mark.mode_difference("Kubernetes engine")
+def test_kubernetes_configuration_without_a_token(api: Api, vault_mode: bool) -> None:
+    response = api.request("POST", f"{enable(api, 'kubernetes')}/config", {"kubernetes_host": "https://127.0.0.1:1"})
+    assert response.ok if vault_mode else "Vault mode" in response.text
+
+
+@pytest.mark.mode_difference("transit")
+def test_hmac_key_without_a_size_and_a_missing_certificate_chain(api: Api, vault_mode: bool) -> None:
+    mount = enable(api, "transit")
+    api.write(f"{mount}/keys/ec", type="ecdsa-p256")
+    assert api.request("POST", f"{mount}/keys/mac", {"type": "hmac"}).ok is not vault_mode
+    assert api.request("GET", f"{mount}/export/certificate-chain/ec").ok is not vault_mode
