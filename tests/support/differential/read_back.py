@@ -181,6 +181,11 @@ def sample_writes(own: ObjectCases, name: str, schema: Json) -> tuple[Json, Json
     return base | {name: value}, base, base | {name: _EMPTY.get(schema.get("type", ""), "")}
 
 
+def is_action(path: str) -> bool:
+    """Return whether a path accepts GET and POST, but stores no object."""
+    return any(fnmatchcase(path, glob) for glob in _ACTIONS)
+
+
 def stored_objects(api: Session) -> set[str]:
     """Enable every mount type, and return the paths whose parameters can be written and read in both products."""
     writes, readable = served_everywhere(api)
@@ -216,7 +221,7 @@ def _served(api: Session) -> tuple[dict[str, Operation], set[str], set[str]]:
         path: operation
         for path, operation in by_verb["post"].items()
         if operation.parameters
-        and not any(fnmatchcase(path, glob) for glob in _ACTIONS)
+        and not is_action(path)
         and any(own.serves(operation) for own in ours if own.path.split("/")[0] == path.split("/")[0])
     }
     return writes, set(by_verb["get"]), set(by_verb["delete"])

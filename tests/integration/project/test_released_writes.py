@@ -1,0 +1,92 @@
+"""A write that the last release accepts has the same result today, and a new stored parameter needs a feature level."""
+
+import re
+import zlib
+from collections.abc import Callable, Iterator
+
+import pytest
+import requests
+from support.modes import SETTING
+from support.released import LAST_RELEASE
+from support.released_writes import NodePair, Parameter, node_pair
+
+pytestmark = pytest.mark.slow
+
+EXEMPT: dict[Parameter, str] = {}
+"""The new parameters that are not rejected below a feature level, each with the reason why that is safe.
+
+A node of the last release ignores such a parameter, and drops it when it writes the record.
+"""
+
+CORRECTED: dict[Parameter, str] = {}
+"""The parameters whose result differs from the last release's, each with the correction that the change log names."""
+
+_UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+
+
+@pytest.fixture(scope="module")
+def nodes() -> Iterator[NodePair]:
+    with node_pair(LAST_RELEASE) as pair:
+        yield pair
+
+
+def find_ungated(nodes: NodePair) -> set[Parameter]:
+    """Return the new parameters, except those whose write is rejected for the cluster's feature level."""
+    new = nodes.new_parameters()
+    gated = set()
+    for write in nodes.writes(new.__contains__):
+        _, response = nodes.send("POST", write.path, write.bodies[0])
+        if not response.ok and "feature level" in response.text:
+            gated.add(write.parameter)
+    return new - gated
+
+
+def stored_value(response: requests.Response, name: str) -> str | None:
+    data = (response.json().get("data") or {}) if response.status_code == 200 else {}
+    return _UUID.sub("UUID", repr(data[name])) if name in data else None
+
+
+def compare_writes(nodes: NodePair, is_selected: Callable[[Parameter], bool]) -> dict[Parameter, str]:
+    """Return, for each parameter whose write the release accepts, how the result differs today, or ""."""
+    new = nodes.new_parameters()
+    results = {}
+    for write in nodes.writes(lambda parameter: parameter in new or is_selected(parameter)):
+        for body in write.bodies:
+            before, now = nodes.send("POST", write.path, body)
+            if not before.ok:
+                break
+            if write.parameter in new:  # the release ignored it, with a warning
+                problem = "" if now.ok or "feature level" in now.text else f"rejected: {now.text}"
+            elif now.status_code != before.status_code:
+                problem = f"status {now.status_code} instead of {before.status_code}: {now.text}"
+            else:
+                was, value = (stored_value(read, write.parameter.name) for read in nodes.send("GET", write.read_path))
+                problem = "" if was in (None, value) else f"reads {value} instead of {was}"
+            results[write.parameter] = problem and f"{body}: {problem}"
+            if problem:
+                break
+    return results
+
+
+def test_new_stored_parameter_has_a_feature_level_or_an_exemption(nodes: NodePair) -> None:
+    assert find_ungated(nodes) == set(EXEMPT), "use Stored(level=) with require_levels, or give the reason in EXEMPT"
+
+
+@pytest.mark.parametrize("one_in", [10, pytest.param(1, marks=pytest.mark.exhaustive)])
+@pytest.mark.parametrize("enabled", [False, True], ids=["off", "on"])
+def test_writes_have_the_results_of_the_last_release(nodes: NodePair, enabled: bool, one_in: int) -> None:
+    assert all(response.ok for response in nodes.send("POST", SETTING, {"enabled": enabled}))
+    results = compare_writes(nodes, lambda parameter: zlib.crc32(f"{parameter} {enabled}".encode()) % one_in == 0)
+    print(len(results), "parameters were compared")
+    assert {key: problem for key, problem in results.items() if problem and key not in CORRECTED} == {}
+    assert len(results) > 700 / one_in
+
+
+@pytest.mark.exhaustive
+def test_checks_find_the_known_changes_since_0_3_0() -> None:
+    with node_pair("0.3.0") as nodes:
+        ungated = find_ungated(nodes)
+        assert Parameter("auth/token/roles/sample", "allowed_entity_aliases") in nodes.new_parameters() - ungated
+        assert Parameter("sys/config/ui/headers/sample", "values") in nodes.new_parameters()
+        assert Parameter("sys/mounts/sample", "force_no_cache") in ungated
+        assert "rejected" in compare_writes(nodes, lambda _: False)[Parameter("sys/mounts/sample", "force_no_cache")]
