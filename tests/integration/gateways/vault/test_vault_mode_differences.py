@@ -69,9 +69,9 @@ def test_status_of_system_operations(api: Api, vault_mode: bool) -> None:
 
 @pytest.mark.mode_difference("unset lists and maps")
 def test_list_that_a_role_never_had(api: Api, vault_mode: bool) -> None:
-    role = f"{enable(api, 'auth/approle')}/role/app"
+    role = f"auth/token/roles/app-{next(NUMBERS)}"
     api.write(role)
-    assert api.read(role)["secret_id_bound_cidrs"] == (None if vault_mode else [])
+    assert api.read(role)["allowed_entity_aliases"] == (None if vault_mode else [])
 
 
 @pytest.mark.mode_difference("cancelling a rekey")
