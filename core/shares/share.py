@@ -11,8 +11,10 @@ from holdfast.proto.errors import Overloaded
 
 RETRY_AFTER_MS = 1000
 
-RESPONSE_MARGIN_S = 0.05
-"""A wait ends this long before its deadline, so that the caller gets Overloaded instead of a timeout."""
+MARGIN_SHARE = 0.1
+MARGIN_S_MIN = 0.05
+MARGIN_S_MAX = 1.0
+"""A wait ends this much before its deadline, so that even a busy node's 429 arrives before the client's timeout."""
 
 
 class FairShare(Limit):
@@ -60,7 +62,10 @@ class FairShare(Limit):
         if waiter.done():
             return False
         self._tenants[waiter] = tenant
-        timer = None if until is None else loop.call_at(until - RESPONSE_MARGIN_S, self._abandon, waiter)
+        timer = None
+        if until is not None:
+            margin_s = min(max(MARGIN_S_MIN, (until - loop.time()) * MARGIN_SHARE), MARGIN_S_MAX)
+            timer = loop.call_at(until - margin_s, self._abandon, waiter)
         try:
             return await waiter
         except asyncio.CancelledError:
