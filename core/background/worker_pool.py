@@ -45,12 +45,19 @@ class WorkerPool:
         self._threads = ThreadPoolExecutor(running_max, name, begin)
         self.share = FairShare(name, capacity=running_max, waiting_max=waiting_max)
 
-    async def run(self, function: Callable[..., T], *args: Any, tenant: Tenant = NODE, until: float | None = None) -> T:
+    async def run(
+        self,
+        function: Callable[..., T],
+        *args: Any,
+        tenant: Tenant = NODE,
+        until: float | None = None,
+        continues: bool = False,
+    ) -> T:
         """Run a function in the pool. Waits and raises like `FairShare.acquire`.
 
         If the caller is cancelled, the job continues and holds its slot until it finishes.
         """
-        await self.share.acquire(tenant, until)
+        await self.share.acquire(tenant, until, continues=continues)
         loop = asyncio.get_running_loop()
         try:
             work = loop.run_in_executor(self._threads, functools.partial(function, *args))
@@ -75,7 +82,14 @@ def _lower_priority(nice: int) -> None:
 class Runner(Protocol):
     """Runs functions in threads."""
 
-    async def run(self, function: Callable[..., T], *args: Any, tenant: Tenant = NODE, until: float | None = None) -> T:
+    async def run(
+        self,
+        function: Callable[..., T],
+        *args: Any,
+        tenant: Tenant = NODE,
+        until: float | None = None,
+        continues: bool = False,
+    ) -> T:
         """See `WorkerPool.run`."""
         ...
 
@@ -83,11 +97,12 @@ class Runner(Protocol):
 class Memo:
     """Memoizes one request's expensive calls, so that re-evaluating the request does not repeat them."""
 
-    __slots__ = ("_results", "_tenant", "_until", "_workers")
+    __slots__ = ("_has_run", "_results", "_tenant", "_until", "_workers")
 
     def __init__(self, workers: Runner, tenant: Tenant = NODE, until: float | None = None) -> None:
         self._tenant = tenant
         self._until = until
+        self._has_run = False
         self._workers = workers
         self._results: dict[tuple[Any, ...], Any] = {}
 
@@ -98,7 +113,10 @@ class Memo:
             if function is run_without_thread:
                 self._results[key] = function(*args)
             else:
-                self._results[key] = await self._workers.run(function, *args, tenant=self._tenant, until=self._until)
+                self._results[key] = await self._workers.run(
+                    function, *args, tenant=self._tenant, until=self._until, continues=self._has_run
+                )
+                self._has_run = True
         result: T = self._results[key]
         return result
 

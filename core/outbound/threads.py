@@ -64,10 +64,11 @@ def shut_down_at_deadline(stream: socket.socket) -> None:
         watchdog.watch(stream)
 
 
-async def run_in_thread(function: Callable[..., T], /, *args: Any) -> T:
+async def run_in_thread(function: Callable[..., T], /, *args: Any, continues: bool = False) -> T:
     """Run a function for the current caller. Raises Overloaded if it gets no thread before the deadline.
 
     If the caller is cancelled, the function continues and holds its slots until it returns.
+    continues: see `FairQueue.push`.
     """
     loop = asyncio.get_running_loop()
     shared = resources()
@@ -77,7 +78,7 @@ async def run_in_thread(function: Callable[..., T], /, *args: Any) -> T:
     watchdog = _Watchdog()
     with contextlib.ExitStack() as stack:
         for share in (lane, shared.threads):
-            await share.acquire(caller.tenant, until)
+            await share.acquire(caller.tenant, until, continues=continues)
             stack.callback(share.release, caller.tenant)
         if until is not None:
             stack.callback(loop.call_at(until + _WATCHDOG_DELAY_S, watchdog.fire).cancel)
@@ -94,7 +95,14 @@ class RequestThreads(NamedTuple):
     mount_uuid: str
     """Empty for a system mount, whose handler may name a mount with `calling_for`, as a token renewal does."""
 
-    async def run(self, function: Callable[..., T], *args: Any, tenant: Tenant = NODE, until: float | None = None) -> T:
+    async def run(
+        self,
+        function: Callable[..., T],
+        *args: Any,
+        tenant: Tenant = NODE,
+        until: float | None = None,
+        continues: bool = False,
+    ) -> T:
         """Run a function in a thread. until: the request's deadline, on the event loop's clock."""
         mount_uuid = self.mount_uuid
         if not mount_uuid and (named := current_caller()).mount_uuid:
@@ -103,7 +111,7 @@ class RequestThreads(NamedTuple):
         timeout_s = math.inf if until is None else until - asyncio.get_running_loop().time()
         with calling_for(mount_uuid or tenant.namespace + tenant.mount, tenant, timeout_s):
             try:
-                result = await run_in_thread(function, *args)
+                result = await run_in_thread(function, *args, continues=continues)
             except Unavailable:
                 _check_deadline()
                 raise

@@ -60,7 +60,8 @@ class _Group(Generic[T]):
 
         # Only a client uses the rest.
         self.tenant = tenant
-        self.items: OrderedDict[T, None] = OrderedDict()
+        self.items: OrderedDict[T, bool] = OrderedDict()
+        """Whether each item continues earlier work. Those are at the front."""
         self.newest_first = 0
         self.rejected = 0
 
@@ -107,22 +108,25 @@ class FairQueue(Generic[T]):
             group.in_use -= 1
         _prune(groups)
 
-    def push(self, tenant: Tenant, item: T) -> None:
-        """Let an item wait for a slot."""
+    def push(self, tenant: Tenant, item: T, *, continues: bool = False) -> None:
+        """Let an item wait for a slot. continues: it goes before its client's new work, so that begun work finishes."""
         self._tenants[item] = tenant
         parent, *groups = self._groups(tenant)
         for group in groups:
             group.waiting += 1
             parent.backlogged[group] = None
             parent = group
-        parent.items[item] = None
+        parent.items[item] = continues
+        parent.items.move_to_end(item, last=not continues)
 
     def pop(self) -> T | None:
         """Grant a slot to the lightest waiting tenant that has room, and return its item. Equal tenants take turns."""
         if (client := self._find_lightest()) is None:
             return None
-        item = next(reversed(client.items) if client.newest_first else iter(client.items))
-        client.newest_first = max(0, client.newest_first - 1)
+        item, continues = next(iter(client.items.items()))
+        if client.newest_first and not continues:
+            item = next(reversed(client.items))
+            client.newest_first -= 1
         parent, *groups = self._groups(client.tenant)
         parent.in_use += 1
         for group in groups:
@@ -147,9 +151,12 @@ class FairQueue(Generic[T]):
 
         The next oldest items of that client are likely to be abandoned while they run, so the newest go first.
         """
-        client = self._groups(self._tenants[item])[-1]
-        client.newest_first += NEWEST_FIRST_TURNS
+        self.prefer_newest(self._tenants[item], NEWEST_FIRST_TURNS)
         self.remove(item)
+
+    def prefer_newest(self, tenant: Tenant, turns: int) -> None:
+        """Serve a waiting tenant's newest items in its next turns."""
+        self._groups(tenant)[-1].newest_first += turns
 
     def remove(self, item: T) -> None:
         """Remove a waiting item."""

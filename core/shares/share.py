@@ -30,9 +30,12 @@ class FairShare(Limit):
         """Take a slot, unless the tenant would have to wait."""
         return self._queue.take(tenant)
 
-    async def acquire(self, tenant: Tenant, until: float | None = None) -> None:
-        """Wait for a slot, or raise Overloaded. until: the deadline, on the event loop's clock."""
-        if not (self._queue.take(tenant) or await self._wait(tenant, until)):
+    async def acquire(self, tenant: Tenant, until: float | None = None, *, continues: bool = False) -> None:
+        """Wait for a slot, or raise Overloaded.
+
+        until: the deadline, on the event loop's clock. continues: see `FairQueue.push`.
+        """
+        if not (self._queue.take(tenant) or await self._wait(tenant, until, continues=continues)):
             self.reject()
 
     def reject(self) -> NoReturn:
@@ -53,10 +56,10 @@ class FairShare(Limit):
             else:
                 waiter.set_result(True)
 
-    async def _wait(self, tenant: Tenant, until: float | None) -> bool:
+    async def _wait(self, tenant: Tenant, until: float | None, *, continues: bool) -> bool:
         loop = asyncio.get_running_loop()
         waiter: asyncio.Future[bool] = loop.create_future()
-        self._queue.push(tenant, waiter)
+        self._queue.push(tenant, waiter, continues=continues)
         if len(self._queue) > self._waiting_max and not (evicted := self._queue.evict()).done():
             evicted.set_result(False)
         if waiter.done():

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -36,6 +36,15 @@ WAITING_BYTES_MAX = 64 * 1024 * 1024
 
 WAIT_S_MAX = 15.0
 """How long an unauthenticated request may wait for admission: half of the default timeout."""
+
+BACKLOG_S = 1.0
+"""Once a request has waited this long, its mount's newest go first, because their clients will wait the longest."""
+
+DEPARTURES_MAX = 32
+SHORT_WAIT_S = 2.0
+"""Once this many of a mount's clients have given up after a longer wait, its requests wait only this long, until the
+queue is empty. A rejection keeps the connection, whereas a client's timeout costs another TLS handshake.
+"""
 
 POLL_S = 0.01
 REST_S_MAX = 0.05
@@ -98,6 +107,7 @@ class Lane:
         """The requests in the queue, the oldest first."""
         self.limit = Limit(f"{name}_queue", waiting_max, self._queue.__len__, consumers=self._queue.consumers)
         self._waiting_bytes = 0
+        self._departures = Counter[Tenant]()
         self._budget = ITERATION_BYTES
         self._scheduled = False
 
@@ -127,6 +137,7 @@ class Lane:
             return await waiter.admitted
         finally:
             if waiter in self._queue:  # the client has left
+                self._departures[tenant] += self._clock() - waiter.since_s > SHORT_WAIT_S
                 self._abandon(waiter)
 
     def _release(self) -> None:
@@ -154,13 +165,21 @@ class Lane:
             self._release()
 
     def _decide(self, *, has_capacity: bool) -> None:
-        expired_s = self._clock() - WAIT_S_MAX
-        while self._waiting and (oldest := next(iter(self._waiting))).since_s < expired_s:
-            self._abandon(oldest)
+        self._expire()
         while has_capacity and self._budget > 0 and (waiter := self._queue.pop()) is not None:
             self._queue.release(waiter.tenant)  # a lane shares turns, not slots
             self._budget -= REQUEST_BYTES + waiter.size
             self._end_wait(waiter, admitted=True)
+
+    def _expire(self) -> None:
+        while self._waiting:
+            oldest = next(iter(self._waiting))
+            waited_s = self._clock() - oldest.since_s
+            if waited_s <= (WAIT_S_MAX if self._departures[oldest.tenant] < DEPARTURES_MAX else SHORT_WAIT_S):
+                if waited_s > BACKLOG_S:
+                    self._queue.prefer_newest(oldest.tenant, ITERATION_BYTES // REQUEST_BYTES)
+                return
+            self._abandon(oldest)
 
     def _abandon(self, waiter: _Waiter) -> None:
         self._queue.abandon(waiter)
@@ -169,6 +188,8 @@ class Lane:
     def _end_wait(self, waiter: _Waiter, *, admitted: bool) -> None:
         del self._waiting[waiter]
         self._waiting_bytes -= waiter.size
+        if not self._waiting:
+            self._departures.clear()
         if not waiter.admitted.cancelled():
             waiter.admitted.set_result(admitted)
             if not admitted:

@@ -60,6 +60,7 @@ class Connection(asyncio.Protocol):
         self._write_deadline = math.inf
         self._silent_at = server.loop.time() + SILENT_S
         self._sent_hello = False
+        self._had_priority = False
         self._tls: TlsSession | None = None
         self._http: Http1 | Http2 | None = None
         self._process: Callable[[bytes], None] = self._read_preamble
@@ -184,7 +185,12 @@ class Connection(asyncio.Protocol):
     def _queue_handshake_step(self, data: bytes) -> None:
         self.hold("handshake")
         self.server.limit.idle.pop(self, None)
-        self.server.handshakes.run_soon(partial(self._run_handshake_step, data))
+        step = partial(self._run_handshake_step, data)
+        if self._sent_hello and not self._had_priority:  # finish a handshake before beginning others
+            self._had_priority = True
+            self.server.handshakes.run_next(step)
+        else:
+            self.server.handshakes.run_soon(step)
 
     def _run_handshake_step(self, data: bytes) -> None:
         """Process the cheap part of the data now, and the rest in a thread, where it cannot block the event loop."""

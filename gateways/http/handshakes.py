@@ -35,6 +35,11 @@ class Handshakes:
             self._loop.call_soon(self._run_steps, time.thread_time())
         self._steps.append(step)
 
+    def run_next(self, step: Callable[[], None]) -> None:
+        """Run a step before those that are waiting."""
+        self.run_soon(step)
+        self._steps.rotate()
+
     def stop(self) -> None:
         """Discard the waiting steps."""
         self._steps.clear()

@@ -188,6 +188,23 @@ async def test_login_overtakes_a_flood_on_another_mount(protocol: str, monkeypat
     await asyncio.gather(*flood)
 
 
+@pytest.mark.parametrize(("departures", "shed"), [(0, 0), (1, 0), (shedding.DEPARTURES_MAX, 50)])
+async def test_backlog_is_served_newest_first_and_shed_once_many_clients_give_up(departures: int, shed: int) -> None:
+    rig = Rig(await CoreNode().bootstrap())
+    rig.has_capacity = False
+    leaving = [rig.send(LOGIN) for _ in range(departures)]
+    staying = [rig.send(LOGIN) for _ in range(50)]
+    await iterations(20)
+    rig.now_s += shedding.SHORT_WAIT_S + 1
+    for request in leaving:
+        request.cancel()
+    newest = rig.send(f"{LOGIN}/newest")
+    await iterations(20)
+    rig.has_capacity = True
+    await asyncio.gather(*staying, newest)
+    assert (rig.served[0], len(rig.shed)) == (f"{LOGIN}/newest", shed)
+
+
 async def test_no_request_starts_while_a_heartbeat_is_overdue() -> None:
     node = await CoreNode().bootstrap()
     rig = Rig(node)

@@ -8,6 +8,7 @@ from collections import Counter
 import pytest
 from structlog.testing import capture_logs
 
+from holdfast.core.background.worker_pool import Memo, WorkerPool
 from holdfast.core.shares.queue import FairQueue, Tenant
 from holdfast.core.shares.share import FairShare
 from holdfast.proto.errors import Overloaded
@@ -94,6 +95,19 @@ async def test_full_queue_rejects_the_heaviest_tenant(neighbor: Tenant) -> None:
         await task
     share.release(neighbor)
     assert not list(share.consumers())
+
+
+async def test_second_job_of_a_request_does_not_queue_again() -> None:
+    pool = WorkerPool(running_max=1)
+    jobs: list[str] = []
+
+    async def issue() -> None:
+        compute = Memo(pool, NOISY)
+        for job in ("generate", "sign"):
+            await compute(jobs.append, job)
+
+    await asyncio.gather(*(issue() for _ in range(50)))
+    assert jobs.index("sign") < 5
 
 
 async def test_deadline_ends_the_wait_and_is_logged_at_a_limited_rate() -> None:
