@@ -1,17 +1,38 @@
-"""Overload scenarios: load from unauthenticated clients."""
+"""Overload scenarios: load from unauthenticated clients, and from one tenant."""
 
 from __future__ import annotations
 
-from holdfast.chaos.checkers.availability import ServesThrough
+from holdfast.chaos.checkers.availability import NoFailedRequest, ServesThrough
 from holdfast.chaos.checkers.final_state import EverythingAudited
 from holdfast.chaos.checkers.stability import NoElection, NoSeal
 from holdfast.chaos.checkers.standard import safe
+from holdfast.chaos.hosts.contract import Capability
+from holdfast.chaos.load_balancer import LoadBalancer
 from holdfast.chaos.nemesis.flood import enable_logins, flood
+from holdfast.chaos.nemesis.noisy_tenant import enable_certificates, noisy_tenant
 from holdfast.chaos.scenario import Scenario, at, do
+from holdfast.chaos.workload.applications import Applications
 from holdfast.chaos.workload.audit import Audited
 from holdfast.chaos.workload.registers import Registers
 
 FLOOD = flood("all")
+NOISE = noisy_tenant("all")
+
+
+def _noisy_tenant(name: str, summary: str, workers: int) -> Scenario:
+    balancer = LoadBalancer("tcp")  # its clients do not retry
+    return Scenario(
+        name=name,
+        summary=summary,
+        workload=[Applications(balancer, rate=5.0)],
+        timeline=[at(0, do("a PKI mount is enabled", enable_certificates)), at(3, NOISE, until=28)],
+        duration_s=34,
+        reseal=False,
+        needs=frozenset({Capability.HAPROXY, Capability.NETNS}),
+        node_config={"workers": workers},
+        invariants=safe(NoElection(NOISE.name), NoSeal(NOISE.name), NoFailedRequest()),
+    )
+
 
 SCENARIOS = [
     # Timeouts and limits are the defaults.
@@ -29,4 +50,6 @@ SCENARIOS = [
             EverythingAudited(),
         ),
     ),
+    _noisy_tenant("noisy-tenant", "One token overloads every node; no request of another tenant fails.", workers=0),
+    _noisy_tenant("noisy-tenant-workers", "Like noisy-tenant, with two workers on each node.", workers=2),
 ]
