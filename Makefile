@@ -29,7 +29,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate simulate-replication simulate-mistakes simulate-races races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
+.PHONY: help run dev system-deps lint check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate simulate-replication simulate-mistakes simulate-races races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -160,6 +160,9 @@ bench-stalls: dev ## measure how long the most expensive requests block the even
 # The tests' build is not optimized, which would add the same cost to both servers and so flatter the slower one.
 $(VENV)/bench-plugin: $(wildcard tests/plugins/*) | dev
 	@PATH="$(abspath $(VENV))/go/bin:$$PATH" CGO_ENABLED=0 go build -C tests/plugins -buildvcs=false -o "$(abspath $@)" .
+
+bench-isolation: dev ## outages, a noisy tenant, a rollout and overload, beside Vault (ISOLATION=more options)
+	@PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks isolation $(ISOLATION)
 
 bench-fleet: dev $(VENV)/bench-plugin ## compare a fleet with Vault, and write benchmarks/RESULTS.md: about 30 minutes (FLEET=more options)
 	@PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks fleet --workers 2 --plugin $(VENV)/bench-plugin $(FLEET) --write benchmarks/RESULTS.md

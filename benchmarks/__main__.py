@@ -11,6 +11,7 @@ from holdfast.benchmarks.audit_search import audit_search
 from holdfast.benchmarks.browsing import browse
 from holdfast.benchmarks.consensus import consensus
 from holdfast.benchmarks.fleet.command import fleet
+from holdfast.benchmarks.isolation.command import isolation
 from holdfast.benchmarks.overload import overload
 from holdfast.benchmarks.replay.command import replay
 from holdfast.benchmarks.replication import replication
@@ -35,6 +36,7 @@ def main() -> None:
       holdfast-bench browse
       holdfast-bench requests
       holdfast-bench stalls
+      holdfast-bench isolation
       holdfast-bench audit-search
       holdfast-bench consensus --format=json
       holdfast-bench replication --secrets 100000
@@ -53,6 +55,7 @@ main.add_command(consensus)
 main.add_command(overload)
 main.add_command(replication)
 main.add_command(stalls)
+main.add_command(isolation)
 main.add_command(audit_search)
 main.add_command(vault_snapshot)
 main.add_command(replay)
