@@ -29,7 +29,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate simulate-replication simulate-mistakes simulate-races races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
+.PHONY: help run dev system-deps lint check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate simulate-rebuilds simulate-replication simulate-mistakes simulate-races races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -115,6 +115,9 @@ h2spec: dev $(VENV)/h2spec/h2spec ## run the HTTP/2 conformance tests against a 
 
 simulate: dev ## run SEEDS=1000 cluster simulations (SEEDS=17:17 replays seed 17) in two processes
 	@$(SIMULATE) $(SEEDS)
+
+simulate-rebuilds: dev ## run SEEDS=1000 simulations of an operator who wipes, rebuilds and revives machines
+	@$(SIMULATE) --scenario rebuilds $(SEEDS)
 
 simulate-replication: dev ## run SEEDS=1000 simulations of four replicating clusters (SEEDS=17:17 replays seed 17)
 	@$(SIMULATE_REPLICATION) $(SEEDS)

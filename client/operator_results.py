@@ -27,6 +27,7 @@ class SealStatus:
     import_state: "importing", "inactive" or "active" if the cluster imported a Vault snapshot; "deactivated" after
         `holdfast migrate deactivate`; otherwise empty.
     drill: whether the cluster is in a drill, in which it does not act as production.
+    foreign_peers: the peers that the node rejects, because they hold the data of a separately founded cluster.
     """
 
     type: str
@@ -49,6 +50,7 @@ class SealStatus:
     next_step: str = ""
     import_state: str = ""
     drill: bool = False
+    foreign_peers: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -98,6 +100,7 @@ class ReplicaState:
     compared_index: the latest index at which the state matched a majority's; 0 before the first comparison.
     scrubbed_index: the index of the last completed scrub, which re-reads every record; 0 before the first.
     differing: on the leader, the members whose state differed from the leader's.
+    history_id: the ID of this founding of the cluster; empty if it has none yet.
     """
 
     node_id: str
@@ -107,6 +110,7 @@ class ReplicaState:
     compared_index: int
     scrubbed_index: int
     differing: tuple[str, ...]
+    history_id: str = ""
 
 
 @dataclass(frozen=True)

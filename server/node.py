@@ -21,6 +21,7 @@ from holdfast.cluster.drill import rejected_in_drill
 from holdfast.cluster.fail_stop import fail_stop
 from holdfast.cluster.hsm.processes import Hsm
 from holdfast.cluster.leader_loop import LeaderLoop
+from holdfast.cluster.peer.history_check import HistoryCheck
 from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.peer.tls import Kind, PeerTls
 from holdfast.cluster.raft.consensus import Consensus, Member, Role
@@ -222,8 +223,11 @@ class Node:
             bind=config.cluster.bind,
             tls=_peer_tls(config.cluster.tls),
             allow=self._accepts,
-            lineage=lambda: self._raft.lineage,
-            judge=lambda peer, lineage: self._raft.judge(peer, lineage),
+            lineage=lambda: self._raft.opening(),
+            judge=lambda peer, opening: self._raft.judge(peer, opening),
+            history=HistoryCheck(
+                own=lambda: self._raft.history_header(), admits=lambda header: self._raft.admits_history(header)
+            ),
         )
         self._certificates.on_reload(self._network.reload_certificates)
 

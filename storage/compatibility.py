@@ -96,3 +96,8 @@ knows_vault_mode = _from(FeatureLevel.V0_4)
 
 encodes_any_country = _from(FeatureLevel.V0_4)
 """The PKI engine can encode a country that is not a printable two-letter code."""
+
+# False while a member may run 0.4.0. Remove these with feature level 3.
+
+compares_histories = _from(FeatureLevel.V0_5)
+"""Members read the history ID that precedes a Raft message."""

@@ -70,6 +70,7 @@ def status_facts(status: SealStatus) -> dict[str, Any]:
         "next_step": status.next_step or None,
         **({"import_state": status.import_state} if status.import_state else {}),
         **({"drill": True} if status.drill else {}),
+        **({"foreign_peers": list(status.foreign_peers)} if status.foreign_peers else {}),
     }
 
 

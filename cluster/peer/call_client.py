@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from holdfast.cluster.peer.backoff import Backoff
 from holdfast.cluster.peer.dialer import Dialer, DialFailed
 from holdfast.cluster.peer.frames import CALL_FRAME_BYTES_MAX
+from holdfast.cluster.peer.history_check import ANY_HISTORY, HistoryCheck
 from holdfast.cluster.peer.session import ANY_NODE, Session
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters, RateLimitedLog
@@ -31,7 +32,8 @@ class _Pending:
 class _Channel:
     """One connection for remote calls to a peer, and the calls that await a response on it."""
 
-    def __init__(self, limits: PeerLimits) -> None:
+    def __init__(self, limits: PeerLimits, history: HistoryCheck = ANY_HISTORY) -> None:
+        self._history = history
         self._limits = limits
         self._session: Session | None = None
         self._pending: dict[int, _Pending] = {}
@@ -62,7 +64,7 @@ class _Channel:
         timeout_ms = min(int((deadline - loop.time()) * 1000), int(self._limits.call_timeout_max_s * 1000))
         if timeout_ms < 1:
             raise Unavailable(f"The deadline passed before the call to node {session.peer} was sent.")
-        frame = encode_message(Call(call_id, name, timeout_ms, payload))
+        frame = encode_message(Call(call_id, name, timeout_ms, payload, self._history.own()))
         if len(frame) > CALL_FRAME_BYTES_MAX:
             raise InvalidArgument(
                 f"The request is {len(frame)} bytes long; the limit between nodes is {CALL_FRAME_BYTES_MAX}."
@@ -85,17 +87,21 @@ class _Channel:
     def session_made(self, session: Session) -> None:
         """Do nothing: a dialled session has already verified the peer's identity."""
 
-    def session_frame(self, session: Session, payload: bytes) -> None:  # noqa: ARG002
+    def session_frame(self, session: Session, payload: bytes) -> None:
         response = decode_reply(payload)
         if response.id > self._last_id:
             raise ValueError("the peer sent a response to a call that this node never made")
         pending = self._pending.pop(response.id, None)
         if pending is None or pending.answer.done():
             return  # the caller has stopped waiting
-        if isinstance(response, Reply):
+        if not isinstance(response, Reply):
+            pending.answer.set_exception(response.error())
+        elif self._history.admits(response.history):
             pending.answer.set_result(response.payload)
         else:
-            pending.answer.set_exception(response.error())
+            pending.answer.set_exception(
+                OutcomeUnknown(f"Node {session.peer} has another history, so its response was discarded.")
+            )
 
     def session_closed(self, session: Session) -> None:
         pending, self._pending = self._pending, {}
@@ -145,7 +151,9 @@ class CallLink:
         counters: Counters,
         log: RateLimitedLog,
         kind: Kind = Kind.CALL,
+        history: HistoryCheck = ANY_HISTORY,
     ) -> None:
+        self._history = history
         self.peer = peer
         self._kind = kind
         self._address = address
@@ -230,7 +238,7 @@ class CallLink:
         loop = asyncio.get_running_loop()
         try:
             await asyncio.sleep(max(0.0, self._not_before - loop.time()))
-            channel = _Channel(self._limits)
+            channel = _Channel(self._limits, self._history)
             channel.opened(await self._dialer.dial(self.peer, self._address, self._kind, channel))
             self._backoff.reset()
             self._channel = channel

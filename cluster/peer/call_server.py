@@ -10,6 +10,7 @@ import structlog.typing
 
 from holdfast.cluster.peer.calls import Handler
 from holdfast.cluster.peer.frames import CALL_FRAME_BYTES_MAX
+from holdfast.cluster.peer.history_check import ANY_HISTORY, HistoryCheck
 from holdfast.cluster.peer.session import Session
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters
@@ -31,8 +32,15 @@ class CallServer:
     """Handler of accepted call sessions."""
 
     def __init__(
-        self, node_id: str, *, limits: PeerLimits, counters: Counters, log: structlog.typing.FilteringBoundLogger
+        self,
+        node_id: str,
+        *,
+        limits: PeerLimits,
+        counters: Counters,
+        log: structlog.typing.FilteringBoundLogger,
+        history: HistoryCheck = ANY_HISTORY,
     ) -> None:
+        self._history = history
         self._node_id = node_id
         self._limits = limits
         self._counters = counters
@@ -98,6 +106,11 @@ class CallServer:
     def _admit(self, call: Call, serving: _Serving) -> Handler:
         if self._draining:
             raise Unavailable(f"Node {self._node_id} is stopping. Try another node.")
+        if not self._history.admits(call.history):
+            raise Unavailable(
+                f"Node {self._node_id} rejects the call, because the two nodes have different histories, or one has"
+                " not heard from the leader yet. Try again, and check `holdfast status` on both."
+            )
         if len(serving.tasks) >= self._limits.calls_max or (
             serving.tasks and serving.request_bytes + len(call.payload) > self._limits.call_bytes_max
         ):
@@ -117,7 +130,7 @@ class CallServer:
         response: Reply | Failure
         try:
             async with deadline:
-                response = Reply(call.id, await handler(session.peer, call.payload))
+                response = Reply(call.id, await handler(session.peer, call.payload), self._history.own())
         except HoldfastError as error:
             drop_traceback(error)
             response = Failure.of(call.id, error)

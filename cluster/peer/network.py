@@ -20,6 +20,7 @@ from holdfast.cluster.peer.call_server import CallServer
 from holdfast.cluster.peer.calls import Handler
 from holdfast.cluster.peer.dialer import Dialer, RaftLink, split_address
 from holdfast.cluster.peer.frames import RAFT_FRAME_BYTES_MAX, FrameTooLarge
+from holdfast.cluster.peer.history_check import ANY_HISTORY, HistoryCheck
 from holdfast.cluster.peer.incoming import Incoming, RaftInbox
 from holdfast.cluster.peer.links import OnMessage, OnSession
 from holdfast.cluster.peer.listener import Listener
@@ -56,6 +57,7 @@ class PeerNetwork:
     allow: returns whether a node that is not a peer may open an incoming session of a kind.
     lineage: returns this node's history of recoveries from quorum loss, which is sent to every peer that connects.
     judge: returns whether this node may talk to a peer with a given lineage.
+    history: rejects the calls and responses of members that have another history ID.
     jitter: returns numbers in [0, 1) for the backoff; system randomness by default.
 
     The constructor reads the TLS files. It raises FailedPrecondition if they are unusable, and InvalidArgument for an
@@ -71,6 +73,7 @@ class PeerNetwork:
         allow: Callable[[str, Kind], bool] = _deny_all,
         lineage: Callable[[], bytes] = bytes,
         judge: Judge = accept_any_lineage,
+        history: HistoryCheck = ANY_HISTORY,
         limits: PeerLimits | None = None,
         jitter: Callable[[], float] | None = None,
     ) -> None:
@@ -81,6 +84,7 @@ class PeerNetwork:
         self._node_id = node_id
         self._tls = tls
         self._allow = allow
+        self._history = history
         self._limits = limits or PeerLimits()
         self._jitter = jitter or secrets.SystemRandom().random
         self._contexts = load_contexts(tls, node_id)
@@ -97,7 +101,7 @@ class PeerNetwork:
         self._on_connected: OnSession | None = None
         self._on_disconnected: OnSession | None = None
         self._inbox: RaftInbox | None = None
-        self._calls = CallServer(node_id, limits=self._limits, counters=self._counters, log=self._log)
+        self._calls = CallServer(node_id, limits=self._limits, counters=self._counters, log=self._log, history=history)
         self._remote_calls = CallServer(node_id, limits=self._limits, counters=self._counters, log=self._log)
         self._join_calls = CallServer(node_id, limits=self._limits, counters=self._counters, log=self._log)
         self._authorities = ""
@@ -378,6 +382,7 @@ class PeerNetwork:
             counters=self._counters,
             log=self._quiet,
             kind=kind,
+            history=self._history if kind is Kind.CALL else ANY_HISTORY,
         )
 
     def _make_raft_link(self, peer: str, address: str, on_disconnected: OnSession) -> RaftLink:

@@ -20,6 +20,7 @@ class Call(msgspec.Struct, frozen=True, array_like=True, tag=1):
     name: Annotated[str, msgspec.Meta(min_length=1, max_length=NAME_LENGTH_MAX)]
     timeout_ms: Milliseconds
     payload: bytes
+    history: bytes = b""
 
 
 class Cancel(msgspec.Struct, frozen=True, array_like=True, tag=2):
@@ -33,6 +34,7 @@ class Reply(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
     id: CallId
     payload: bytes
+    history: bytes = b""
 
 
 class Failure(msgspec.Struct, frozen=True, array_like=True, tag=4):

@@ -83,6 +83,8 @@ class ConsensusStatus(msgspec.Struct, frozen=True, kw_only=True):
     state_compared_index: the latest index at which the state matched a majority's.
     state_scrubbed_index: the index of the state that the last complete scrub verified.
     state_differing: the members whose state differed from this leader's.
+    history_id: the committed ID of this founding of the cluster, in hexadecimal; empty if there is none yet.
+    foreign_peers: the peers that this node rejects because they have another history.
     """
 
     node_id: str
@@ -104,6 +106,8 @@ class ConsensusStatus(msgspec.Struct, frozen=True, kw_only=True):
     state_compared_index: int = 0
     state_scrubbed_index: int = 0
     state_differing: tuple[str, ...] = ()
+    history_id: str = ""
+    foreign_peers: tuple[str, ...] = ()
 
 
 SCAN_BYTES_MAX = 1024 * 1024

@@ -45,8 +45,8 @@ class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """One log entry.
 
     cluster_time_ms: the cluster time (total time with a leader) at which the leader appended the entry.
-    payload: the encoded batches (BATCHES), the encoded configuration (MEMBERSHIP), a `Restoration` (RESTORE), or empty
-        (NOOP).
+    payload: the encoded batches (BATCHES), the encoded configuration (MEMBERSHIP), a `Restoration` (RESTORE), or a
+        history ID or nothing (NOOP).
     digest: BLAKE2b-128 of the previous entry's digest and this entry.
     """
 

@@ -1,7 +1,7 @@
 """The persistent log: pysyncobj's journal interface over a `Store`, with one atomic write per sync.
 
     "l" index (8 bytes, big-endian) -> Entry
-    "m"                             -> format, term, vote, base, last index, and the voting flags
+    "m"                             -> format, term, vote, base, last index, the voting flags, the history ID
     "c"                             -> the configuration at the base (`membership.Step`)
     "i"                             -> during a snapshot installation: the new start of the log (`Restart`)
     "w"                             -> present if the state was found corrupt; the node then refuses to start
@@ -23,6 +23,7 @@ from pysyncobj.journal import Journal as JournalInterface
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.divergence import REPLACE_NODE_ADVICE
 from holdfast.cluster.raft.entries import Entry, Kind, Position, decode_entry, encode_entry, follow, follows
+from holdfast.cluster.raft.history import NO_HISTORY, History
 from holdfast.cluster.raft.log_entries import LogEntries
 from holdfast.cluster.raft.membership import Configuration, ConfigurationHistory, Step
 from holdfast.proto.errors import Corruption, Diverged
@@ -48,6 +49,7 @@ class _Meta(msgspec.Struct, frozen=True, array_like=True):
     founded: bool = True
     owed_term: int = 0
     owed_index: int = 0
+    history: History = NO_HISTORY
 
 
 class Restart(msgspec.Struct, frozen=True, array_like=True):
@@ -90,6 +92,8 @@ class Journal(LogEntries, JournalInterface):
         self._vote: str | None = None
         self._log_complete = self._founded = False
         self._owed = (0, 0)
+        self.history = NO_HISTORY
+        """The committed history ID, or else the one that an entry of the log proposes."""
         self._puts: dict[bytes, bytes] = {}
         self._deletes: dict[bytes, None] = {}
         self._meta_changed = False
@@ -143,6 +147,7 @@ class Journal(LogEntries, JournalInterface):
         self._term, self._vote = meta.term, meta.vote
         self._log_complete, self._founded = meta.log_complete, meta.founded
         self._owed = (meta.owed_term, meta.owed_index)
+        self.history = meta.history
         self.configurations = ConfigurationHistory(step)
         for key, value in self._store.scan(_LOG, _LOG_END):
             self._load_entry(key, value)
@@ -160,6 +165,7 @@ class Journal(LogEntries, JournalInterface):
         entry = _decode_after(self.last, value)
         self._hold(entry)
         self._note_configuration(entry)
+        self._note_history(entry)
 
     def _reload(self, at: Position) -> Entry:
         previous, stored = self.at(at.index - 1), self._store.get(_key(at.index))
@@ -190,6 +196,7 @@ class Journal(LogEntries, JournalInterface):
         self._deletes.pop(key, None)
         self._puts[key] = encode_entry(entry)
         self._note_configuration(entry)
+        self._note_history(entry)
 
     def truncate(self, from_index: int) -> None:
         """Remove the entries from `from_index` on."""
@@ -200,6 +207,7 @@ class Journal(LogEntries, JournalInterface):
         self.synced = min(self.synced, self.last_index)
         if self._in_flight is not None:
             self._in_flight = min(self._in_flight, self.last_index)
+        self._drop_proposed_history(from_index)
         self.configurations.truncate(from_index)
 
     def compact(self, to_index: int) -> None:
@@ -217,6 +225,22 @@ class Journal(LogEntries, JournalInterface):
         self._puts.pop(key, None)
         self._deletes[key] = None
 
+    # The history ID (DESIGN.md, "Histories")
+
+    def bind_history(self, history: History) -> None:
+        """Record that a history ID is committed. Durable with the next sync."""
+        assert not self.history.committed, "a log belongs to one history"
+        self.history = msgspec.structs.replace(history, committed=True)
+        self._founded = self._meta_changed = True
+
+    def _note_history(self, entry: Entry) -> None:
+        if entry.kind is Kind.NOOP and entry.payload and not self.history.id:
+            self.history = History(entry.payload, entry.index)
+
+    def _drop_proposed_history(self, from_index: int) -> None:
+        if not self.history.committed and self.history.index >= from_index:
+            self.history = NO_HISTORY
+
     # Voting flags (DESIGN.md, "Replaced disks")
 
     @property
@@ -229,6 +253,11 @@ class Journal(LogEntries, JournalInterface):
         if not self._log_complete:
             self._log_complete = self._meta_changed = True
             self._owed = (0, 0)
+
+    def mark_log_incomplete(self) -> None:
+        """Record that an earlier disk of this member may have sent votes and acknowledgements."""
+        self._log_complete = False
+        self._meta_changed = True
 
     def record_lost_acknowledged(self, term: int, index: int) -> None:
         """Record that the disk lost entries which this member acknowledged, up to `index`, to the leader of `term`."""
@@ -298,6 +327,7 @@ class Journal(LogEntries, JournalInterface):
         self._puts[_CONFIGURATION] = msgspec.msgpack.encode(restart.members)
         self._meta_changed = True
         self.give_up_restart()
+        self._drop_proposed_history(0)
         self.configurations.reset(restart.members)
 
     # Durability
@@ -324,6 +354,7 @@ class Journal(LogEntries, JournalInterface):
             self._log_complete,
             self._founded,
             *self._owed,
+            self.history,
         )
         self._puts[_META] = msgspec.msgpack.encode(meta)
         self._store.write(list(self._puts.items()), list(self._deletes))

@@ -14,7 +14,8 @@ A node checks the lineage of a peer that it dials before it sends a byte:
 - If neither lineage is a prefix of the other, two survivors were recovered separately. The session is rejected, and the
   node logs `cluster_recovered_apart`.
 
-In two cases, a node does not stop for a longer lineage:
+In three cases, a node does not stop for a longer lineage:
+- The peer has another history ID, so its recoveries are those of another cluster. `history_guard.py` rejects it.
 - A node whose log is not complete proceeds, because it is catching up and does not vote. It also sets founded, so that
   emptied nodes do not bootstrap a second cluster next to the recovered one.
 - A node that has been leader since it started, or has heard from a leader other than this peer, keeps running, rejects
@@ -27,11 +28,29 @@ from __future__ import annotations
 
 import enum
 
+from holdfast.cluster.raft.history import HEADER_BYTES, NO_HISTORY, History, encode_header, split_header
+
 ID_BYTES = 8
 """The length of a recovery id. Ids are random, so that two recoveries of the same cluster differ."""
 
 RECOVERIES_MAX = 128
 """The maximum number of recoveries from quorum loss that a cluster's recovery history (its lineage) can hold."""
+
+
+def encode_opening(lineage: bytes, history: History) -> bytes:
+    """Return what a node sends to a peer that connects: its lineage, and the history to which that belongs.
+
+    An empty lineage stays empty, because a release without history IDs would take the ID for a recovery, and stop.
+    """
+    return lineage + encode_header(history) if lineage else b""
+
+
+def decode_opening(opening: bytes) -> tuple[bytes, History]:
+    """Reverse `encode_opening`. The length shows whether there is a history: HEADER_BYTES is no multiple of an id's."""
+    if len(opening) % ID_BYTES == 0:
+        return opening, NO_HISTORY
+    history, _ = split_header(opening[-HEADER_BYTES:])
+    return opening[:-HEADER_BYTES], history
 
 
 class LineageRelation(enum.Enum):

@@ -55,9 +55,10 @@ from holdfast.cluster.raft.consensus import (
 )
 from holdfast.cluster.raft.entries import Position
 from holdfast.cluster.raft.exclusive import Exclusion
+from holdfast.cluster.raft.history import NO_HISTORY, History, encode_header, split_header
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.leader import Leadership
-from holdfast.cluster.raft.lineage import PeerDecision, judge
+from holdfast.cluster.raft.lineage import PeerDecision, decode_opening, encode_opening, judge
 from holdfast.cluster.raft.membership import Configuration
 from holdfast.cluster.raft.messages import MalformedMessage
 from holdfast.cluster.raft.outbox import Job, OnJobDone
@@ -541,10 +542,27 @@ class RaftNode:
 
     @property
     def lineage(self) -> bytes:
-        """The ids of this cluster's past recoveries from quorum loss; sent to every peer that connects."""
+        """The ids of this cluster's past recoveries from quorum loss."""
         return b"" if self._machine is None else self._machine.log.configurations.current.lineage
 
-    def judge(self, peer: str, lineage: bytes) -> bool:
+    @property
+    def _history(self) -> History:
+        return NO_HISTORY if self._machine is None else self._machine.log.history
+
+    def history_header(self) -> bytes:
+        """Return the history ID that is sent with every call to a member, and with every response."""
+        return encode_header(self._history)
+
+    def admits_history(self, header: bytes) -> bool:
+        """Return whether to accept a call or a response from a member with this `history_header`."""
+        history, _ = split_header(header)
+        return self._machine is not None and self._machine.history_guard.admits_call(history)
+
+    def opening(self) -> bytes:
+        """Return what every peer that connects is sent for its `judge`."""
+        return encode_opening(self.lineage, self._history)
+
+    def judge(self, peer: str, opening: bytes) -> bool:
         """Return whether this node may talk to a dialled peer.
 
         Stop the node if the peer shows that the cluster was recovered from quorum loss without this node.
@@ -552,6 +570,9 @@ class RaftNode:
         machine = self._machine
         if machine is None or self._ended:
             return False
+        lineage, history = decode_opening(opening)
+        if lineage and machine.history_guard.is_foreign(history, peer_has_data=True):
+            return True  # both sides reject, and report, each other's messages
         verdict = judge(
             self.lineage,
             lineage,

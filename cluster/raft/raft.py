@@ -26,6 +26,8 @@ from holdfast.cluster.raft.consensus import Outcome, Role
 from holdfast.cluster.raft.contacts import Contacts
 from holdfast.cluster.raft.divergence import FollowerComparison, StateMark
 from holdfast.cluster.raft.entries import Entry, Kind, Position, follow, join_batches
+from holdfast.cluster.raft.history import FOUNDING_INDEX, ID_BYTES, History
+from holdfast.cluster.raft.history_guard import HistoryGuard
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.leader import Leadership
 from holdfast.cluster.raft.log_compaction import LogCompactor
@@ -71,6 +73,8 @@ from holdfast.cluster.raft.vote_rules import (
     may_vote,
 )
 from holdfast.proto.errors import Conflict, Corruption, Diverged, Fatal, HoldfastError, NoLeader, StorageFailed
+from holdfast.storage.compatibility import compares_histories
+from holdfast.storage.feature_level import SEAL_KEY
 from holdfast.storage.home import Reception, StateHome
 
 OnApplied = Callable[[int, Sequence[bytes]], None]
@@ -106,7 +110,7 @@ class Raft(Chassis):
     """One Raft node. Any method may call `wake`. Raises Corruption if the journal and the state disagree.
 
     clock: returns monotonic seconds.
-    rng: the source of election timeouts and of request and snapshot ids.
+    rng: the source of election timeouts and of request, snapshot and history ids.
     run_job: runs syncs and other blocking jobs in the worker.
     wake: requests a tick.
     """
@@ -200,6 +204,9 @@ class Raft(Chassis):
             on_failure=self._sync_failed,
         )
         self.commit = self.applied = reconcile(journal, machine)
+        self.history_guard = HistoryGuard(journal, commit=lambda: self.commit, clock=clock, on_reset=self._start_over)
+        self.history_guard.bind_if_committed()
+        transport.history = lambda: journal.history
         self._reporting = FollowerComparison()
         self.scrub = Scrub(machine, timing, clock())
         self._changes = MemberChanges(journal, timing, self._append_members)
@@ -380,6 +387,7 @@ class Raft(Chassis):
             self._advance_commit(self.leadership)
         if self.commit > 1:
             self.log.note_founded()
+        self.history_guard.bind_if_committed()
         self._apply()
         if self.leadership is not None:
             self._drive_leadership(self.leadership, now_s, committed, maintenance=maintenance)
@@ -441,17 +449,27 @@ class Raft(Chassis):
             return True
         return isinstance(message, Append | PreVote | Vote) and self.has_no_leader
 
+    def _start_over(self) -> None:
+        """End whatever this node, which has no data, began with the nodes of another history."""
+        self._become_follower(self.term, "")
+        self._campaign.end()
+        self._receiver.drop()
+
     # Sessions and messages: the callbacks of pysyncobj's transport
 
-    def _SyncObj__onMessageReceived(self, node: Node, message: Message) -> None:  # noqa: N802
+    def _SyncObj__onMessageReceived(self, node: Node, received: tuple[History, Message]) -> None:  # noqa: N802
         if self.failed is not None:
             return
+        history, message = received
         now_s = self._clock()
         self._note_step(now_s)
         if type(message) is not AppendReply:  # a reply may restore quorum contact; the next tick checks
             self._check_quorum(now_s)
-        if self._accepts_message(node.id, message):
-            self._handlers[type(message)](node.id, message)
+        if not self._accepts_message(node.id, message):
+            return
+        admitted = self.history_guard.admit(node.id, history, message)
+        if admitted is not None:
+            self._handlers[type(admitted)](node.id, admitted)
             if type(message) not in _FREQUENT:
                 self._request_maintenance()
             elif self._has_work:
@@ -987,6 +1005,7 @@ class Raft(Chassis):
         self._campaign.end()
         self.scrub.abandon()
         self.commit = self.applied = at.index
+        self.history_guard.bind_for_snapshot(at.index)
         changed = install(ready, journal=self.log, machine=self.machine, home=self._home)
         self._receiver.installed()
         _log.info("snapshot_installed", index=at.index, term=at.term)
@@ -1092,9 +1111,14 @@ class Raft(Chassis):
         """Replace pysyncobj's transition, omitting its next and match tables and its wall clock."""
         self.leader_id = self.node_id
         self.set_role(Role.LEADER)
-        self.log.add(bytes([Kind.NOOP]), self.log.last_index + 1, self.term)
+        self.log.add(bytes([Kind.NOOP]) + self._founding_id(), self.log.last_index + 1, self.term)
         self._appended = True
         self._wake()
+
+    def _founding_id(self) -> bytes:
+        """Return a new history ID if the next entry is the cluster's first no-op, otherwise nothing."""
+        is_first = self.log.last_index + 1 == FOUNDING_INDEX and not self.log.history.id
+        return self._rng.randbytes(ID_BYTES) if is_first else b""
 
     def _leadership_ended(self, ended: Leadership) -> None:
         self._changes.fail(outcome_unknown)
@@ -1110,7 +1134,9 @@ class Raft(Chassis):
 
     def _drive_leadership(self, leadership: Leadership, now_s: float, committed: int, *, maintenance: bool) -> None:
         removed = self._removed()
-        if self.proposals.queued and not removed:
+        if maintenance and not removed:
+            self._assign_history(leadership)
+        if self.proposals.queued and not removed and not self._is_founding:
             self._append_proposals(leadership)
         if maintenance:
             self.autopilot.step(leadership, now_s)
@@ -1136,6 +1162,19 @@ class Raft(Chassis):
             _log.info("leader_left_the_cluster", term=self.term)
             leadership.broadcast(now_s)
             self._become_follower(self.term, "")
+
+    @property
+    def _is_founding(self) -> bool:
+        """Whether a new cluster's history ID is not committed yet. No data is appended until it is."""
+        history = self.log.history
+        return not history.committed and history.since_founding
+
+    def _assign_history(self, leadership: Leadership) -> None:
+        """Append a history ID in an upgraded cluster, once its feature level shows that every member supports it."""
+        if self.log.history.id or not self.ready or leadership.transferring:
+            return
+        if self.machine.get(SEAL_KEY) is not None and compares_histories(self.machine.feature_level):
+            self._append_own(leadership, Kind.NOOP, self._rng.randbytes(ID_BYTES))
 
     def _removed(self) -> bool:
         """Return whether a committed configuration excludes this node from the voters."""

@@ -22,12 +22,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from itertools import permutations
 
 import msgspec
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.consensus import Member
 from holdfast.cluster.raft.entries import Entry, Kind, Position, follow
+from holdfast.cluster.raft.history import NO_HISTORY
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.lineage import ID_BYTES, RECOVERIES_MAX, LineageRelation, compare_lineages
 from holdfast.cluster.raft.membership import Configuration
@@ -70,6 +72,7 @@ class Survivor(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     digests: (index, digest) of entries after the base, in order; see DIGESTS_DENSE.
     restores: (index, SHA-256 of the snapshot file) of each unapplied RESTORE entry. Applying one requires its file.
     files: the SHA-256 of each complete, verified snapshot file on this disk.
+    history_id, history_index: the committed history ID in hexadecimal and the index of its entry, if there is one.
     """
 
     cluster_name: str
@@ -89,6 +92,8 @@ class Survivor(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     digests: tuple[tuple[int, str], ...]
     restores: tuple[tuple[int, str], ...] = ()
     files: tuple[str, ...] = ()
+    history_id: str = ""
+    history_index: int = 0
 
     @property
     def committed(self) -> int:
@@ -114,6 +119,7 @@ def survey(
     configurations = journal.configurations
     current = configurations.current
     entries = [journal.entry(index) for index in range(journal.base.index + 1, journal.last_index + 1)]
+    history = journal.history if journal.history.committed else NO_HISTORY
     dense_from = journal.last_index - DIGESTS_DENSE
     return Survivor(
         cluster_name=cluster_name,
@@ -141,6 +147,8 @@ def survey(
             if entry.kind is Kind.RESTORE and entry.index > machine.applied.index
         ),
         files=tuple(files),
+        history_id=history.id.hex(),
+        history_index=history.index,
     )
 
 
@@ -234,6 +242,7 @@ def plan(survivors: Sequence[Survivor], *, give_up_restore: bool = False) -> Pla
     exist or was applied by a survivor.
     """
     _check_same_cluster(survivors)
+    _check_history_ids(survivors)
     best = max(survivors, key=lambda survivor: (*survivor.rank, survivor.committed, survivor.node_id))
     _check_lineage(best, survivors)
     _check_histories(best, survivors)
@@ -310,6 +319,17 @@ def _check_same_cluster(survivors: Sequence[Survivor]) -> None:
             raise FailedPrecondition(
                 f"{survivor.node_id} is not a member according to its own log: it never joined, or was"
                 " removed. Leave it out"
+            )
+
+
+def _check_history_ids(survivors: Sequence[Survivor]) -> None:
+    """Verify that the survivors are of one founding. One without an ID must not have committed past its assignment."""
+    for one, other in permutations(survivors, 2):
+        differs = one.history_id not in ("", other.history_id)
+        if differs and (other.history_id or other.committed > one.history_index):
+            raise FailedPrecondition(
+                f"{one.node_id} and {other.node_id} hold the data of separately founded clusters. Keep both data"
+                " directories, and specify only the nodes of the cluster to recover"
             )
 
 

@@ -9,6 +9,7 @@ from holdfast.cluster.raft.raft import Raft
 def status_of(machine: Raft, now_s: float) -> ConsensusStatus:
     """Return the consensus status at the monotonic time `now_s`."""
     applied = machine.machine.applied
+    history = machine.log.history
     comparison = None if machine.leadership is None else machine.leadership.comparison
     return ConsensusStatus(
         node_id=machine.node_id,
@@ -29,6 +30,8 @@ def status_of(machine: Raft, now_s: float) -> ConsensusStatus:
         state_compared_index=machine.compared_index,
         state_scrubbed_index=machine.scrub.scrubbed_index,
         state_differing=() if comparison is None else tuple(comparison.differing(machine.log.configurations.peers)),
+        history_id=history.id.hex() if history.committed else "",
+        foreign_peers=machine.history_guard.foreign_peers,
         peers=tuple(_peer(machine, member, now_s) for member in machine.log.configurations.current.members),
     )
 

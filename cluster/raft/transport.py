@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 
 from holdfast.cluster.peer.links import Links
 from holdfast.cluster.raft import messages
+from holdfast.cluster.raft.history import NO_HISTORY, History, encode_header, split_header
 from holdfast.cluster.raft.messages import Message
 
 
@@ -21,7 +22,9 @@ class LinksTransport(Transport):
         super().__init__(None, None, [])  # type: ignore[no-untyped-call]
         self._links = links
         self._nodes: dict[str, Node] = {}
-        self._encoded: tuple[Message, bytes] | None = None
+        self._encoded: tuple[Message, History, bytes] | None = None
+        self.history: Callable[[], History] = lambda: NO_HISTORY
+        """Returns this node's history, which is sent with every message."""
 
     @property
     def ready(self) -> bool:
@@ -48,13 +51,15 @@ class LinksTransport(Transport):
 
     def send_to(self, node_id: str, message: Message) -> bool:
         """Queue a message for a node id. Return False if it was dropped."""
-        if self._encoded is None or self._encoded[0] is not message:
-            self._encoded = (message, messages.encode(message))
-        return self._links.send(node_id, self._encoded[1])
+        history = self.history()
+        if self._encoded is None or self._encoded[0] is not message or self._encoded[1] is not history:
+            self._encoded = (message, history, encode_header(history) + messages.encode(message))
+        return self._links.send(node_id, self._encoded[2])
 
     def receive(self, node_id: str, payload: bytes) -> None:
         """Decode and dispatch a payload from the links."""
-        self._onMessageReceived(self.node(node_id), messages.decode(payload))  # type: ignore[no-untyped-call]
+        history, body = split_header(payload)
+        self._onMessageReceived(self.node(node_id), (history, messages.decode(body)))  # type: ignore[no-untyped-call]
 
     def connected(self, node_id: str) -> None:
         """Report that a session opened."""

@@ -26,4 +26,5 @@ class ReplicaService:
             compared_index=status.state_compared_index,
             scrubbed_index=status.state_scrubbed_index,
             differing=status.state_differing,
+            history_id=status.history_id,
         )

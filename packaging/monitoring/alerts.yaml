@@ -128,7 +128,12 @@ groups:
         expr: max by (job) (holdfast_state_differing) > 0
         labels: {severity: critical}
         annotations:
-          summary: "The state of a member of {{ $labels.job }} differs from the leader's. Replace that member's data."
+          summary: "The state of a member of {{ $labels.job }} differs from the leader's. Keep its data until a majority has decided."
+      - alert: HoldfastHistoriesDiffer
+        expr: max by (job) (holdfast_foreign_peers) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Nodes of {{ $labels.job }} hold the data of separately founded clusters. Keep every data directory."
       - alert: HoldfastSnapshotsFailing
         expr: sum by (job) (increase(holdfast_snapshot_failures_total[1h])) > 0
         labels: {severity: warning}

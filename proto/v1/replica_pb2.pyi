@@ -44,6 +44,7 @@ class ReplicaStateResponse(_message.Message):
     COMPARED_INDEX_FIELD_NUMBER: _builtins.int
     SCRUBBED_INDEX_FIELD_NUMBER: _builtins.int
     DIFFERING_FIELD_NUMBER: _builtins.int
+    HISTORY_ID_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     applied_index: _builtins.int
     state_digest: _builtins.bytes
@@ -54,6 +55,8 @@ class ReplicaStateResponse(_message.Message):
     """The latest index at which the state matched a majority's; 0 before the first comparison."""
     scrubbed_index: _builtins.int
     """The index of the last completed scrub, which re-reads every record; 0 before the first."""
+    history_id: _builtins.str
+    """The ID of this founding of the cluster, in hexadecimal; empty if it has none yet."""
     @_builtins.property
     def differing(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """On the leader: the members whose last reported digest differed from the leader's."""
@@ -68,10 +71,11 @@ class ReplicaStateResponse(_message.Message):
         compared_index: _builtins.int = ...,
         scrubbed_index: _builtins.int = ...,
         differing: _abc.Iterable[_builtins.str] | None = ...,
+        history_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "compared_index", b"compared_index", "differing", b"differing", "log_digest", b"log_digest", "node_id", b"node_id", "scrubbed_index", b"scrubbed_index", "state_digest", b"state_digest"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "compared_index", b"compared_index", "differing", b"differing", "history_id", b"history_id", "log_digest", b"log_digest", "node_id", b"node_id", "scrubbed_index", b"scrubbed_index", "state_digest", b"state_digest"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

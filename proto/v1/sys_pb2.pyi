@@ -109,6 +109,7 @@ class SealStatusResponse(_message.Message):
     NEXT_STEP_FIELD_NUMBER: _builtins.int
     IMPORT_STATE_FIELD_NUMBER: _builtins.int
     DRILL_FIELD_NUMBER: _builtins.int
+    FOREIGN_PEERS_FIELD_NUMBER: _builtins.int
     type: _builtins.str
     """"shamir"."""
     initialized: _builtins.bool
@@ -145,6 +146,10 @@ class SealStatusResponse(_message.Message):
     def seal_providers(self) -> _containers.RepeatedCompositeFieldContainer[_seal_provider_pb2.SealProviderHealth]:
         """The health of each auto-unseal provider as seen by this node, in the order in which they are tried."""
 
+    @_builtins.property
+    def foreign_peers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The peers that this node rejects, because they hold the data of a separately founded cluster."""
+
     def __init__(
         self,
         *,
@@ -168,10 +173,11 @@ class SealStatusResponse(_message.Message):
         next_step: _builtins.str = ...,
         import_state: _builtins.str = ...,
         drill: _builtins.bool = ...,
+        foreign_peers: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["last_seal_time", b"last_seal_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "drill", b"drill", "import_state", b"import_state", "initialized", b"initialized", "last_seal_reason", b"last_seal_reason", "last_seal_time", b"last_seal_time", "leader_id", b"leader_id", "next_step", b"next_step", "node_id", b"node_id", "nonce", b"nonce", "progress", b"progress", "quorum_contact_age_ms", b"quorum_contact_age_ms", "role", b"role", "seal_providers", b"seal_providers", "sealed", b"sealed", "shares", b"shares", "threshold", b"threshold", "type", b"type", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "drill", b"drill", "foreign_peers", b"foreign_peers", "import_state", b"import_state", "initialized", b"initialized", "last_seal_reason", b"last_seal_reason", "last_seal_time", b"last_seal_time", "leader_id", b"leader_id", "next_step", b"next_step", "node_id", b"node_id", "nonce", b"nonce", "progress", b"progress", "quorum_contact_age_ms", b"quorum_contact_age_ms", "role", b"role", "seal_providers", b"seal_providers", "sealed", b"sealed", "shares", b"shares", "threshold", b"threshold", "type", b"type", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -33,6 +33,10 @@ def judge_seal(node_id: str, response: NodeStatus) -> Finding:
     check = f"seal.{node_id}"
     if response.problem:
         return warned(check, f"unknown: {response.problem}", "see the findings on peers and ports")
+    if response.foreign_peers:
+        detail = f"rejects {', '.join(response.foreign_peers)}: they hold the data of separately founded clusters"
+        remedy = "keep every data directory, and see docs/operations/damaged-node.md#nodes-with-different-histories"
+        return failed(check, detail, remedy)
     if not response.initialized:
         return warned(check, "the cluster is not initialized", "holdfast operator init, once, at one node")
     if response.sealed:

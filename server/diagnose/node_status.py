@@ -27,6 +27,7 @@ class NodeStatus:
     providers: the unhealthy auto-unseal providers, with the reasons.
     replication: the response of `sys/replication/status`; empty without a leader.
     import_state: the phase of a snapshot import, or "deactivated"; otherwise empty.
+    foreign_peers: the peers that the node rejects because they have another history.
     """
 
     problem: str = ""
@@ -40,6 +41,7 @@ class NodeStatus:
     replication: Mapping[str, Any] = field(default_factory=dict)
     import_state: str = ""
     drill: bool = False
+    foreign_peers: tuple[str, ...] = ()
 
 
 def ask(address: str, *, ca_file: Path | None, now_s: Callable[[], float], timeout_s: float) -> NodeStatus:
@@ -71,6 +73,7 @@ def ask(address: str, *, ca_file: Path | None, now_s: Callable[[], float], timeo
         replication=replication,
         import_state=seal.import_state,
         drill=seal.drill,
+        foreign_peers=tuple(seal.foreign_peers),
         providers=tuple(f"{p.name} ({p.health})" for p in seal.seal_providers if p.health not in _WELL),
     )
 

@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any
 
 from holdfast.cluster.raft.consensus import Consensus
+from holdfast.cluster.raft.history_guard import describe_foreign_peers
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.key_sender import UnsealResult as MemberResult
 from holdfast.cluster.seal.providers.contract import Health
@@ -49,6 +50,7 @@ def next_step(
     on_quorum_return: str,
     unhealthy: Sequence[tuple[str, str]] = (),
     join_problem: str = "",
+    foreign_peers: Sequence[str] = (),
 ) -> str:
     """Return the most urgent advice for the operator, or an empty string if no action is needed.
 
@@ -56,11 +58,14 @@ def next_step(
     on_quorum_return: the value of `seal.on_quorum_return`.
     unhealthy: (name, health) of each auto-unseal provider whose last check failed.
     join_problem: why the last attempt of `cluster.retry_join` failed.
+    foreign_peers: the peers that have another history.
     """
+    if foreign_peers:
+        return f"{describe_foreign_peers(foreign_peers)}."
     if part == "removed":
         return (
-            "This node was removed from the cluster. Stop it and delete its data folder; the machine can join"
-            " again under a node id that was never used."
+            "This node was removed from the cluster. Stop it and move its data directory aside; the machine can"
+            " join again under a node id that was never used."
         )
     if part == "joining" and join_problem:
         return f"This node is waiting to join a cluster: {join_problem}."
@@ -292,12 +297,14 @@ class SealPaths:
             for provider_status in providers
             if provider_status.health not in _WORKING
         ]
+        foreign_peers = self._consensus.status().foreign_peers
         step = next_step(
             status,
             part=part,
             on_quorum_return=self._on_quorum_return,
             unhealthy=unhealthy,
             join_problem=self._join_problem(),
+            foreign_peers=foreign_peers,
         )
         remaining_s, drill = self._seconds_until_seal(), self._in_drill()
         return {
@@ -330,6 +337,7 @@ class SealPaths:
             "next_step": step or f"{DRILL_ADVICE if drill else advise(state)} {self._reminder()}".strip(),
             **({"drill": True} if drill else {}),
             **({} if state == Phase.NONE else {"import_state": state}),
+            **({"foreign_peers": list(foreign_peers)} if foreign_peers else {}),
         }
 
     def _part(self) -> str:

@@ -330,6 +330,7 @@ class _StateCollector:
                 consensus.state_scrubbed_index,
             ),
             ("state_differing", "Members whose state differs from this leader's.", len(consensus.state_differing)),
+            ("foreign_peers", "Peers that are rejected for having another history.", len(consensus.foreign_peers)),
             ("leader_known", "1 when a leader is known.", bool(consensus.leader_id)),
             ("quorum_contact_age_seconds", "Time since contact with a quorum.", consensus.quorum_contact_age_s),
             ("initialized", "1 when the cluster is initialized.", state.initialized),

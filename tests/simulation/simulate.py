@@ -13,10 +13,14 @@ from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 
-from support.sim_runs import chosen, live, missing, quiet, summary
+from support import rebuild_simulation
+from support.sim_runs import EXPECTED, chosen, live, quiet, summary
 
 SEEDS_IN_A_TASK = 10
 REPORT_EVERY_S = 5.0
+
+SCENARIOS = {"faults": (live, EXPECTED), "rebuilds": (rebuild_simulation.run_seeds, rebuild_simulation.EXPECTED)}
+"""For each scenario, the function that runs seeds and the events that must occur."""
 
 
 def _prepare() -> None:
@@ -24,10 +28,11 @@ def _prepare() -> None:
     quiet()
 
 
-def _task(first: int, last: int) -> tuple[Counter[str], str]:
+def _task(scenario: str, first: int, last: int) -> tuple[Counter[str], str]:
     """Return the event counts of some seeds, or the trace of the first failure."""
+    run_seeds, _ = SCENARIOS[scenario]
     try:
-        return live(range(first, last)), ""
+        return run_seeds(range(first, last)), ""
     except AssertionError as error:
         return Counter(), str(error)
 
@@ -35,7 +40,8 @@ def _task(first: int, last: int) -> tuple[Counter[str], str]:
 class Run:
     """One run over many seeds."""
 
-    def __init__(self, seeds: range, processes: int) -> None:
+    def __init__(self, scenario: str, seeds: range, processes: int) -> None:
+        self._scenario = scenario
         self._seeds = seeds
         self._processes = processes
         self._began_s = self._reported_s = time.monotonic()
@@ -50,7 +56,7 @@ class Run:
             try:
                 while not self.failure:
                     while len(running) < 2 * self._processes and (task := next(tasks, None)) is not None:
-                        running.add(pool.submit(_task, *task))
+                        running.add(pool.submit(_task, self._scenario, *task))
                     if not running:
                         return
                     done, running = wait(running, return_when=FIRST_COMPLETED)
@@ -85,8 +91,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("seeds", nargs="?", default="1000", help="how many, or first:last")
     parser.add_argument("--processes", type=int, default=2)
+    parser.add_argument("--scenario", choices=SCENARIOS, default="faults")
     arguments = parser.parse_args()
-    run = Run(chosen(arguments.seeds), arguments.processes)
+    run = Run(arguments.scenario, chosen(arguments.seeds), arguments.processes)
     stopped = False
     try:
         run.go()
@@ -96,7 +103,8 @@ def main() -> int:
         print(run.failure)
         return 1
     print(*summary(run.total), sep="\n")
-    if run.total["schedules"] >= 300 and (absent := missing(run.total)):
+    _, expected = SCENARIOS[arguments.scenario]
+    if run.total["schedules"] >= 300 and (absent := [event for event in expected if not run.total[event]]):
         print(f"did not occur: {', '.join(absent)}")
         return 1
     return 130 if stopped else 0

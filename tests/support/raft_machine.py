@@ -14,6 +14,7 @@ from holdfast.cluster.raft import membership, messages
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Member, Outcome
 from holdfast.cluster.raft.entries import Entry, Kind, Position, follow, join_batches
+from holdfast.cluster.raft.history import FOUNDING_INDEX, History, encode_header, split_header
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.messages import (
     Append,
@@ -33,6 +34,13 @@ from holdfast.proto.errors import HoldfastError
 from holdfast.storage.batch import Batch, Precondition, Put, RequestRecord
 
 M = TypeVar("M")
+
+HISTORY = History(b"h" * 16, FOUNDING_INDEX, committed=True)
+
+
+def message_of(payload: bytes) -> Message:
+    """Decode what a transport has sent, without the history ID."""
+    return messages.decode(split_header(payload)[1])
 
 
 def member(node_id: str, *, voter: bool = True) -> Member:
@@ -91,7 +99,7 @@ class RecordingLinks:
     def send(self, node_id: str, payload: bytes) -> bool:
         if node_id not in self.up:
             return False
-        self.sent.append((node_id, messages.decode(payload)))
+        self.sent.append((node_id, message_of(payload)))
         return True
 
 
@@ -100,6 +108,7 @@ class SingleMachine:
 
     auto_sync: sync without waiting for `sync()`.
     fresh: the disk is new.
+    history: the history ID of a disk that is not new.
     just_started: the node still withholds its votes, as after every start.
     """
 
@@ -116,6 +125,7 @@ class SingleMachine:
         now_s: float = 1000.0,
         fresh: bool = False,
         just_started: bool = False,
+        history: History = HISTORY,
     ) -> None:
         self.now_s = now_s
         self.auto_sync = auto_sync
@@ -132,6 +142,8 @@ class SingleMachine:
         if not fresh and not journal.log_complete:
             journal.mark_log_complete()
             journal.note_founded()
+            if history.id and not journal.history.id:
+                journal.bind_history(history)
             journal.sync()
         self.machine = Raft(
             node_id,
@@ -182,9 +194,13 @@ class SingleMachine:
         self.now_s += seconds
         self.tick()
 
-    def hear(self, peer: str, message: Message) -> None:
+    def receive(self, peer: str, message: Message, history: History | None = None) -> None:
+        """Deliver a message from a peer, which has this node's history unless another is given."""
+        self.transport.receive(peer, encode_header(history or self.machine.log.history) + messages.encode(message))
+
+    def hear(self, peer: str, message: Message, history: History | None = None) -> None:
         """Deliver a message from a peer, then tick."""
-        self.transport.receive(peer, messages.encode(message))
+        self.receive(peer, message, history)
         self.tick()
 
     def take(self, kind: type[M], peer: str | None = None) -> list[M]:

@@ -110,6 +110,8 @@ class World:
     tolerances_s: each start of a node draws its `Timing.silence_tolerance_s` from these.
     """
 
+    checks_type = Checks
+
     def __init__(
         self,
         seed: int,
@@ -141,7 +143,7 @@ class World:
         self.tolerances_s = tolerances_s
         self.on_start = on_start
         self.trace = Trace(lambda: self.now_s, hashed=hashed)
-        self.checks = Checks(self)
+        self.checks = self.checks_type(self)
         self.bounds = Bounds(self)
         self.network = Network(self)
         self.may_stop = False

@@ -17,6 +17,7 @@ from support.raft_machine import members
 from holdfast.cluster.raft import membership, messages
 from holdfast.cluster.raft.consensus import Outcome, Role
 from holdfast.cluster.raft.entries import Entry, Kind, Position
+from holdfast.cluster.raft.history import split_header
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.membership import Configuration
 from holdfast.cluster.raft.messages import AppendReply, VoteReply
@@ -296,6 +297,7 @@ class Checks:
         """Check that votes and acknowledgements are durable when sent, and that a node with a failed disk is silent."""
         if process.worker.told:
             raise Violation(f"{process.node_id} speaks after its disk has failed")
+        _, payload = split_header(payload)
         if payload[1] == _APPEND_REPLY:
             reply = messages.decode(payload)
             assert isinstance(reply, AppendReply)

@@ -6,7 +6,8 @@ import hashlib
 from collections import Counter, deque
 from collections.abc import Callable
 
-from holdfast.cluster.raft import messages
+from support.raft_machine import message_of
+
 from holdfast.cluster.raft.messages import Append
 
 KEPT_MAX = 20_000
@@ -54,7 +55,7 @@ class Trace:
 def _told(payload: bytes | None) -> str:
     if payload is None:
         return ""
-    message = messages.decode(payload)
+    message = message_of(payload)
     if isinstance(message, Append):
         entries = message.entries
         told = f"{entries[0].index}..{entries[-1].index}" if entries else "-"

@@ -209,6 +209,8 @@ def _replica_text(state: ReplicaState) -> str:
         "Compared Up To": state.compared_index or "not yet",
         "Scrubbed Up To": state.scrubbed_index or "not yet",
     }
+    if state.history_id:
+        rows["History ID"] = state.history_id
     if state.differing:
         rows["Differs From"] = ", ".join(state.differing)
     return pairs(rows)

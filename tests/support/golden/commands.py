@@ -12,7 +12,7 @@ from support.golden.facts import fact, record, summary, terms
 from support.golden.link_commands import LinkCommands
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
-from support.raft_machine import members, put
+from support.raft_machine import HISTORY, members, put
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.admission import admit
@@ -67,7 +67,7 @@ class Scene(LinkCommands, ClientCommands):
         self.stage.promises.broken |= "other" in given
         journal.setCurrentTerm(int(given.get("term", journal.last.term)), given.get("vote"))
         journal.mark_log_complete()
-        journal.note_founded()
+        journal.bind_history(HISTORY)
         journal.sync()
 
     def start(self, words: list[str]) -> None:

@@ -6,8 +6,10 @@ from typing import Any
 
 from support.golden import trace
 from support.golden.base import Commands, ScriptError, options
+from support.raft_machine import message_of
 
 from holdfast.cluster.raft import messages
+from holdfast.cluster.raft.history import encode_header, split_header
 from holdfast.cluster.raft.messages import Message, SnapshotChunk
 from holdfast.cluster.raft.snapshot_sender import chunk_checksum
 
@@ -35,7 +37,7 @@ class LinkCommands(Commands):
             elif word.isdigit():
                 chosen = chosen[: int(word)]
             else:
-                chosen = [payload for payload in chosen if type(messages.decode(payload)).__name__ == word]
+                chosen = [payload for payload in chosen if type(message_of(payload)).__name__ == word]
         if not chosen:
             raise ScriptError(f"nothing of that kind is on its way on {words[0]}")
         return [(link, payload) for payload in chosen]
@@ -55,7 +57,7 @@ class LinkCommands(Commands):
     def drop(self, words: list[str]) -> None:
         for link, payload in self._choose(words):
             self.stage.in_flight[link].remove(payload)
-            self.stage.say(f"{link[0]} x> {link[1]}  {trace.message(messages.decode(payload))}")
+            self.stage.say(f"{link[0]} x> {link[1]}  {trace.message(message_of(payload))}")
 
     def duplicate(self, words: list[str]) -> None:
         """Append a copy of each selected message to its link's queue."""
@@ -65,13 +67,13 @@ class LinkCommands(Commands):
     def damage(self, words: list[str]) -> None:
         """Flip a bit in a snapshot chunk. `secretly`: keep the chunk's checksum valid."""
         for link, payload in self._choose([word for word in words if word != "secretly"]):
-            chunk = messages.decode(payload)
+            chunk = message_of(payload)
             if not isinstance(chunk, SnapshotChunk):
                 raise ScriptError("only chunks of snapshots are damaged")
             data = bytes([chunk.data[0] ^ 1]) + chunk.data[1:]
             check = chunk_checksum(chunk.offset, data) if "secretly" in words else chunk.check
             waiting = self.stage.in_flight[link]
-            waiting[waiting.index(payload)] = messages.encode(
+            waiting[waiting.index(payload)] = encode_header(split_header(payload)[0]) + messages.encode(
                 SnapshotChunk(chunk.term, chunk.id, chunk.offset, data, check, chunk.digest)
             )
 
@@ -81,7 +83,8 @@ class LinkCommands(Commands):
         _, fields = options(words[2:])
         values = {key: self._value(value) for key, value in fields.items()}
         message: Message = kind(**values)
-        self.stage.in_flight.setdefault(link, []).append(messages.encode(message))
+        header = encode_header(self.stage.actors[link[1]].machine.log.history)
+        self.stage.in_flight.setdefault(link, []).append(header + messages.encode(message))
 
     def _value(self, word: str) -> Any:
         """A field of a forged message: a number, yes or no, a name, or `@a:5`, the digest of entry 5 in a's log."""
@@ -97,7 +100,7 @@ class LinkCommands(Commands):
     def in_flight(self, words: list[str]) -> None:
         for (sender, receiver), waiting in sorted(self.stage.in_flight.items()):
             for payload in waiting:
-                self.stage.say(f"{sender} -> {receiver}  {trace.message(messages.decode(payload))}")
+                self.stage.say(f"{sender} -> {receiver}  {trace.message(message_of(payload))}")
 
     def hold(self, words: list[str]) -> None:
         self.stage.held |= {self._link(word) for word in words}

@@ -17,9 +17,9 @@ from support.golden import trace
 from support.golden.promises import Promises, Violation
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
-from support.raft_machine import members
+from support.raft_machine import HISTORY, members, message_of
 
-from holdfast.cluster.raft import membership, messages
+from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.raft.entries import Entry
 from holdfast.cluster.raft.journal import Journal
@@ -242,7 +242,7 @@ class Stage:
                 if not fresh:
                     journal = Journal(self.disks[node_id], initial=membership.initial(members("".join(node_ids))))
                     journal.mark_log_complete()
-                    journal.note_founded()
+                    journal.bind_history(HISTORY)
                     journal.sync()
         for node_id in node_ids:
             self.start(node_id)
@@ -340,7 +340,7 @@ class Stage:
         link = (sender.node_id, receiver)
         if link not in self.sessions:
             return False
-        message = messages.decode(payload)
+        message = message_of(payload)
         self.promises.sends(*link, message)
         if not self.quiet:
             self.say(f"{link[0]} -> {link[1]}  {trace.message(message)}")
@@ -351,7 +351,7 @@ class Stage:
         """Deliver a message. A malformed one closes the session."""
         receiver = self.actors[link[1]]
         if not self.quiet:
-            self.say(f"{link[0]} => {link[1]}  {trace.message(messages.decode(payload))}")
+            self.say(f"{link[0]} => {link[1]}  {trace.message(message_of(payload))}")
         self._depth += not self.quiet
         try:
             self.act(receiver, lambda: receiver.transport.receive(link[0], payload))

@@ -40,7 +40,7 @@ def test_serving_node_has_no_next_step() -> None:
 @pytest.mark.parametrize(
     ("facts", "words"),
     [
-        ({"part": "removed", "sealed": True}, "delete its data folder"),
+        ({"part": "removed", "sealed": True}, "move its data directory aside"),
         ({"part": "joining", "initialized": False, "leader_id": ""}, "operator raft join node-1"),
         ({"leader_id": ""}, "no contact with a majority"),
         ({"quorum_contact_age_s": 30.0, "sealed": True}, "Unseal it after that"),

@@ -5,7 +5,7 @@ from support.raft_machine import SingleMachine, put
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Applied
-from holdfast.cluster.raft.messages import Append, AppendReply, Commit, ReadIndex, ReadIndexReply, encode
+from holdfast.cluster.raft.messages import Append, AppendReply, Commit, ReadIndex, ReadIndexReply
 from holdfast.cluster.raft.timing import Timing
 
 
@@ -52,7 +52,7 @@ def test_idle_heartbeats_need_no_tick() -> None:
         node.now_s += 0.04
         last = node.machine.log.last
         heartbeat = Append(1, last.index, last.term, last.digest, commit=0, round=1, trim=0, quorum_age_ms=0)
-        node.transport.receive("b", encode(heartbeat))
+        node.receive("b", heartbeat)
     assert woken == []
 
 
@@ -93,7 +93,7 @@ def test_idle_leader_runs_housekeeping_every_second_heartbeat(monkeypatch: pytes
             for peer in "bc":
                 last, stamp = node.machine.log.last_index, node.take(Append, peer)[-1].round
                 reply = AppendReply(node.machine.term, True, last, 0, stamp, True, votes_held_ms=300)
-                node.transport.receive(peer, encode(reply))
+                node.receive(peer, reply)
         return len(cared)
 
     heartbeats(4)

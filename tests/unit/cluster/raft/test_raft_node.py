@@ -399,7 +399,7 @@ async def test_follower_keeps_running_after_separate_recovery_of_another_member(
         one, other = await followers_of(cluster)
         await one.read_barrier(timeout_s=WAIT_S)
         for node in (leader, one):
-            assert not node.judge(other.status().node_id, b"recovery")
+            assert not node.judge(other.status().node_id, b"recovery" + leader.history_header())
             assert node.judge(other.status().node_id, b"")
         assert cluster.fatal == {}
         await leader.propose(put(b"k", b"2"), timeout_s=WAIT_S)
@@ -413,7 +413,7 @@ async def test_node_excluded_by_recovery_stops_permanently() -> None:
         await one.read_barrier(timeout_s=WAIT_S)
         told: list[bytes] = []
         one._on_left_behind = told.append
-        assert not one.judge(leader.status().node_id, b"recovery")
+        assert not one.judge(leader.status().node_id, b"recovery" + leader.history_header())
         assert told == [b"recovery"]
         assert isinstance(cluster.fatal[one.status().node_id], Diverged)
         assert not one.judge(leader.status().node_id, b"")

@@ -20,7 +20,6 @@ from holdfast.cluster.raft.messages import (
     TimeoutNow,
     Vote,
     VoteReply,
-    encode,
 )
 from holdfast.proto.errors import Conflict, Corruption, Diverged, FailedPrecondition, NotLeader, OutcomeUnknown
 
@@ -485,7 +484,7 @@ def test_non_members_are_ignored_while_leader_is_in_contact() -> None:
             TimeoutNow(9),
             ReadIndex(9, 1),
         ):
-            node.transport.receive("d", encode(message))
+            node.receive("d", message)
         assert (node.machine.term, node.machine.role, node.machine.leader_id) == before
         assert "d" not in node.links.dialled
         assert not [to for to, _ in node.links.sent if to == "d"]
