@@ -248,7 +248,7 @@ class Corruption(Fatal):
 
 
 class Diverged(Fatal):
-    """This replica's history differs from the leader's. Rebuild it from its peers."""
+    """This replica's history differs from the leader's. Keep its data, which may be the only copy."""
 
     reason = "DIVERGED"
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import msgspec
 
+from holdfast.cluster.raft.divergence import REBUILD_ADVICE
 from holdfast.proto.errors import Corruption, FailedPrecondition, StorageFailed
 from holdfast.server.config import ConfigError
 from holdfast.storage.decoding import MALFORMED
@@ -46,7 +47,7 @@ def read(data_dir: Path) -> Identity | None:
     try:
         identity = msgspec.json.decode(text, type=Identity)
     except MALFORMED as error:
-        raise Corruption(f"{data_dir / FILE} does not decode; rebuild this node from its peers") from error
+        raise Corruption(f"{data_dir / FILE} does not decode; {REBUILD_ADVICE}") from error
     if identity.format != FORMAT:
         raise FailedPrecondition(f"{data_dir / FILE} has format {identity.format}; run the version that wrote it")
     return identity

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from holdfast.cluster.raft.divergence import REBUILD_ADVICE
 from holdfast.cluster.raft.entries import Entry, Position, follows
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.messages import Append, MalformedMessage
@@ -102,10 +103,9 @@ def _diverged(index: int) -> Diverged:
         return Diverged(
             "this node's log begins differently from the leader's: the nodes were configured with different"
             " initial_members. If this node never joined the cluster, set the same initial_members on all"
-            " nodes, empty this node's data directory and restart it. Otherwise remove it from the cluster"
-            " and join it under a new node id"
+            " nodes, move this node's data directory aside and restart it. Otherwise remove it from the"
+            " cluster and join it under a new node id"
         )
     return Diverged(
-        f"this node's log differs from the leader's at index {index}, where both must match; rebuild this node"
-        " from its peers: remove it from the cluster, empty its data directory and join it again"
+        f"this node's log differs from the leader's at index {index}, where both must match; {REBUILD_ADVICE}"
     )

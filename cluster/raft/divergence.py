@@ -137,9 +137,16 @@ class FollowerComparison:
         return self._agreed.index
 
 
+REBUILD_ADVICE = (
+    "keep the data directory, which may be the only copy. If the other nodes serve all data, move it aside and"
+    " rebuild this node from its peers: docs/operations/damaged-node.md"
+)
+"""Advice for the operator of a node whose log or state cannot be used."""
+
 REPLACE_NODE_ADVICE = (
     "Leave this node down and check its disk and memory. Then remove it with `holdfast operator raft"
-    " remove-peer` and join the machine under a new node id with an empty data directory"
+    " remove-peer`, move its data directory aside, and join the machine under a new node id. Keep that directory"
+    " until the other nodes are known to have all data"
 )
 """Advice for the operator of a replica with corrupt records."""
 

@@ -21,7 +21,7 @@ import msgspec
 from pysyncobj.journal import Journal as JournalInterface
 
 from holdfast.cluster.raft import membership
-from holdfast.cluster.raft.divergence import REPLACE_NODE_ADVICE
+from holdfast.cluster.raft.divergence import REBUILD_ADVICE, REPLACE_NODE_ADVICE
 from holdfast.cluster.raft.entries import Entry, Kind, Position, decode_entry, encode_entry, follow, follows
 from holdfast.cluster.raft.history import NO_HISTORY, History
 from holdfast.cluster.raft.log_entries import LogEntries
@@ -69,9 +69,9 @@ def _decode_after(previous: Entry | Position, stored: bytes) -> Entry:
     try:
         entry = decode_entry(stored)
     except MALFORMED as error:
-        raise Corruption(f"log entry {index} cannot be decoded; rebuild this node from its peers") from error
+        raise Corruption(f"log entry {index} cannot be decoded; {REBUILD_ADVICE}") from error
     if not follows(previous, entry):
-        raise Corruption(f"log entry {index} has a wrong digest; rebuild this node from its peers")
+        raise Corruption(f"log entry {index} has a wrong digest; {REBUILD_ADVICE}")
     return entry
 
 
@@ -116,7 +116,7 @@ class Journal(LogEntries, JournalInterface):
 
     def _create(self, initial: Configuration | None) -> None:
         if self._store.seek(_LOG, _LOG_END) is not None:
-            raise Corruption("the log has entries but no header; restore the data directory or rebuild this node")
+            raise Corruption(f"the log has entries but no header; {REBUILD_ADVICE}")
         self.configurations = ConfigurationHistory(Step())
         self._meta_changed = True
         if initial is not None and initial.members:
@@ -137,7 +137,7 @@ class Journal(LogEntries, JournalInterface):
             configuration = self._store.get(_CONFIGURATION)
             step = Step() if configuration is None else msgspec.msgpack.decode(configuration, type=Step)
         except MALFORMED as error:
-            raise Corruption("the log's header cannot be decoded; rebuild this node from its peers") from error
+            raise Corruption(f"the log's header cannot be decoded; {REBUILD_ADVICE}") from error
         if meta.format != FORMAT:
             raise Corruption(
                 f"the log was written by another version, in format {meta.format}, but this version reads"
@@ -161,7 +161,7 @@ class Journal(LogEntries, JournalInterface):
     def _load_entry(self, key: bytes, value: bytes) -> None:
         expected = self.last_index + 1
         if key != _key(expected):
-            raise Corruption(f"the log has a gap at index {expected}; rebuild this node from its peers")
+            raise Corruption(f"the log has a gap at index {expected}; {REBUILD_ADVICE}")
         entry = _decode_after(self.last, value)
         self._hold(entry)
         self._note_configuration(entry)
@@ -171,7 +171,7 @@ class Journal(LogEntries, JournalInterface):
         previous, stored = self.at(at.index - 1), self._store.get(_key(at.index))
         assert previous is not None, "an entry follows another entry or the base"
         if stored is None or (entry := _decode_after(previous, stored)).digest != at.digest:
-            raise Corruption(f"log entry {at.index} was removed or replaced on disk; rebuild this node from its peers")
+            raise Corruption(f"log entry {at.index} was removed or replaced on disk; {REBUILD_ADVICE}")
         return entry
 
     def unload(self, applied: int, *, retained_bytes: int) -> None:

@@ -17,6 +17,7 @@ old and the new state, so the seal reloads its records as after any other change
 
 from __future__ import annotations
 
+from holdfast.cluster.raft.divergence import REBUILD_ADVICE
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.snapshot_receiver import IncomingSnapshot
 from holdfast.cluster.raft.state_machine import StateMachine
@@ -43,7 +44,7 @@ def reconcile(journal: Journal, machine: StateMachine) -> int:
         raise Corruption(
             f"the state is at index {applied.index} (term {applied.term}), which is not in the log"
             f" ({journal.base.index} to {journal.last_index}): files from different nodes or times were mixed;"
-            " rebuild this node from its peers"
+            f" {REBUILD_ADVICE}"
         )
     return applied.index
 

@@ -24,6 +24,7 @@ from typing import Annotated
 import msgspec
 
 from holdfast.cluster.raft.consensus import SCAN_BYTES_MAX, Applied, Conflicted, Duplicate, Outcome
+from holdfast.cluster.raft.divergence import REBUILD_ADVICE
 from holdfast.cluster.raft.entries import ORIGIN_DIGEST, Digest, Entry, Kind, Position, split_batches
 from holdfast.cluster.raft.state_digest import CONTENT_BYTES, ContentHash, combine_digests, roll, roll_restore
 from holdfast.proto.errors import Corruption, Fatal
@@ -99,14 +100,14 @@ class StateMachine:
         try:
             self._meta = AppliedMeta() if stored is None else msgspec.msgpack.decode(stored, type=AppliedMeta)
         except MALFORMED as error:
-            raise Corruption("the state's header cannot be decoded; rebuild this node from its peers") from error
+            raise Corruption(f"the state's header cannot be decoded; {REBUILD_ADVICE}") from error
         if self._meta.format != FORMAT:
             raise Corruption(
                 f"the state was written by another version, in format {self._meta.format}, but this version"
                 f" reads format {FORMAT}: start that version again; nothing was changed"
             )
         if stored is None and store.seek(b"") is not None:
-            raise Corruption("the state has records but no header; rebuild this node from its peers")
+            raise Corruption(f"the state has records but no header; {REBUILD_ADVICE}")
         self._digests = {self.applied.index: self.state_digest}
         self._pruned_to = _REQUEST_TIME
 

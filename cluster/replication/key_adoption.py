@@ -58,8 +58,8 @@ async def key_adoption_batch(
     if key_id and seal.with_root_key(lambda root_key: key_wrapping.is_first_root_key(root_key, keys)):
         raise FailedPrecondition(
             "this cluster was the first primary, and its former secondaries know its root key, so it must not store the"
-            " current primary's rotated keys: revoke this cluster at the current primary, empty its data folders,"
-            " initialize it, and enable it as a secondary"
+            " current primary's rotated keys: revoke this cluster at the current primary, move its data directories"
+            " aside, initialize it, and enable it as a secondary"
         )
     if key_id:
         link = seal.with_root_key(lambda root_key: key_wrapping.link_secrets(root_key, keys, key_id, random_bytes))

@@ -657,7 +657,7 @@ def _not_usable() -> FailedPrecondition:
     return FailedPrecondition(
         "this secondary never had a complete copy of its primary's data: see `holdfast operator replication"
         " status`. If the primary is lost, this cluster has no data to serve: give it another primary with"
-        " `update-primary`, or empty the nodes' data directories and restore a snapshot"
+        " `update-primary`, or move the nodes' data directories aside and restore a snapshot"
     )
 
 

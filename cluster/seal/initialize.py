@@ -10,7 +10,7 @@ that another initialization won.
 
 If an attempt that timed out or was cancelled did commit the keys, `status` reports that in `last_seal_reason` on the
 node that generated them (until it restarts), and so does the AlreadyInitialized error of the next attempt. The remedy
-is to empty the data directories. No data can have been stored, because the cluster was never unsealed.
+is to move the data directories aside. No data can have been stored, because the cluster was never unsealed.
 
 A response that is lost on the network after `initialize` returns cannot be distinguished from one that arrived.
 """
@@ -145,7 +145,7 @@ def _shares_lost() -> OutcomeUnknown:
     return OutcomeUnknown(
         "it is unknown whether the cluster was initialized, and its new shares are lost. Check the"
         " status once a leader is elected. If the cluster is initialized, its keys cannot be recovered, but"
-        " it holds no data yet: stop all nodes, empty their data directories and initialize again. Otherwise"
+        " it holds no data yet: stop all nodes, move their data directories aside and initialize again. Otherwise"
         " just initialize again",
         details={"shares": "lost"},
     )

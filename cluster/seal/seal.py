@@ -42,7 +42,7 @@ SEAL_TYPE = "shamir"
 
 _LOST_SHARES = (
     "this cluster was initialized by a request whose response was lost, so nobody holds its shares: stop all"
-    " nodes, empty their data directories and initialize again; no data was stored yet"
+    " nodes, move their data directories aside and initialize again; no data was stored yet"
 )
 
 _UNDELIVERED_MAX = 64

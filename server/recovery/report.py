@@ -152,8 +152,8 @@ def question(plan: Plan) -> str:
     restore = f"Permanently discarded: {_restore_given_up(plan)}. " if plan.given_up_from else ""
     return (
         f"{restore}{plan.best.node_id} becomes the only member of {plan.best.cluster_name}. This cannot be"
-        " undone. The abandoned members must never run again with their data: destroy their data folders, or"
-        " keep them switched off."
+        " undone. The abandoned members must never run again with their data: move their data directories"
+        " aside, or keep them switched off."
     )
 
 
@@ -171,7 +171,10 @@ def recovered_text(done: Recovered) -> str:
             for node in others
         ),
         ("Replace the abandoned members with new machines in the same way. Unseal each node once it has caught up."),
-        "Destroy the data folders of the abandoned members, or keep those machines switched off.",
+        (
+            "Move the data directories of the abandoned members aside, or keep those machines switched off. They may"
+            " hold writes that no survivor has."
+        ),
     ]
     numbered = "\n".join(f"{number}. {step}" for number, step in enumerate(steps, 1))
     return f"{best} is the only member now (index {done.index}, term {done.plan.term}).\n\n{numbered}"

@@ -98,17 +98,17 @@ class Operator:
 
     def run(self) -> None:
         if self._upgraded:
-            self._found_without_id()
+            self.found_without_id()
         self.world.chance = self.random.choice([Chance(), Chance(drop=0.05, duplicate=0.05, reorder=0.2)])
         steps: list[Callable[[], None]] = [self._switch_off, self._wipe, self._partition, self._interrupt_founding]
-        steps += [self._revive, self._revive, self._rebuild_beside_survivors, self._raise_level, self._restart_leader]
-        self._use()
+        steps += [self._revive, self._revive, self._rebuild_beside_survivors, self.raise_level, self._restart_leader]
+        self.start_clients()
         for _ in range(STEPS):
             self.random.choice(steps)()
             self.world.run(self.random.choice([0.01, 0.7, 1.5]))
         self._reunite()
 
-    def _found_without_id(self) -> None:
+    def found_without_id(self) -> None:
         machines = [process.machine for process in self.world.processes.values()]
         for machine in machines:
             machine._founding_id = bytes
@@ -116,13 +116,13 @@ class Operator:
 
     # Clients
 
-    def _use(self) -> None:
+    def start_clients(self) -> None:
         """Write at every leader and read at one node, for the whole run."""
         self._writes += 1
         self._write(b"key-%d" % self._writes, b"value")
         if self.world.processes:
             self._read(self.random.choice(list(self.world.processes.values())))
-        self.world.after(0.3 * self.random.random(), self._use)
+        self.world.after(0.3 * self.random.random(), self.start_clients)
 
     def _write(self, key: bytes, value: bytes) -> None:
         for process in self.world.processes.values():
@@ -211,7 +211,7 @@ class Operator:
         self.world.network.separate(self._some())
         self.world.after(3.0 * self.random.random(), self.world.network.heal)
 
-    def _raise_level(self) -> None:
+    def raise_level(self) -> None:
         self.world.trace.count("fault: level raised")
         self._write(SEAL_KEY, bytes([FeatureLevel.V0_5]))
 

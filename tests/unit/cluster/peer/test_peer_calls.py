@@ -22,6 +22,7 @@ from support.peers import (
 from support.suspension import Suspension
 
 from holdfast.cluster.peer.frames import CALL_FRAME_BYTES_MAX
+from holdfast.cluster.peer.history_check import HistoryCheck
 from holdfast.cluster.peer.session import Opening
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.tls import Kind
@@ -410,3 +411,22 @@ async def test_stop_releases_waiting_callers(certs: Certs) -> None:
             await call
         with pytest.raises(Unavailable):
             await one.network.call("node-2", "echo", b"x", timeout_s=LONG_S)
+
+
+async def test_history_is_checked_for_each_call_and_each_response(certs: Certs) -> None:
+    admitted = {b"one", b"two"}
+    async with (
+        node(certs, "node-1", history=HistoryCheck(lambda: b"one", admitted.__contains__)) as one,
+        node(certs, "node-2", history=HistoryCheck(lambda: b"two", admitted.__contains__)) as two,
+    ):
+        one.network.set_peers({"node-2": two.network.address})
+        two.network.set_peers({"node-1": one.network.address})
+        two.network.serve("echo", echo)
+        assert await one.network.call("node-2", "echo", b"key", timeout_s=LONG_S) == b"key"
+        admitted.remove(b"two")
+        with pytest.raises(OutcomeUnknown, match="another history"):
+            await one.network.call("node-2", "echo", b"key", timeout_s=LONG_S)
+        admitted.remove(b"one")
+        with pytest.raises(Unavailable, match="different histories"):
+            await one.network.call("node-2", "echo", b"key", timeout_s=LONG_S)
+        assert two.network.stats().calls_served == 2

@@ -12,9 +12,11 @@ import uvloop
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
 from support.raft_cluster import LoopCluster, LoopLinks, LoopNetwork, running, until
-from support.raft_machine import SingleMachine, member, members, put
+from support.raft_machine import HISTORY, SingleMachine, member, members, put
 
 from holdfast.cluster.raft.consensus import LARGE_RECORD_BYTES, Applied, Conflicted, Duplicate, Role
+from holdfast.cluster.raft.history import NO_HISTORY
+from holdfast.cluster.raft.lineage import encode_opening
 from holdfast.cluster.raft.messages import TimeoutNow
 from holdfast.cluster.raft.node import RaftNode, _transfer_timeout_error
 from holdfast.cluster.raft.raft import Raft
@@ -403,6 +405,17 @@ async def test_follower_keeps_running_after_separate_recovery_of_another_member(
             assert node.judge(other.status().node_id, b"")
         assert cluster.fatal == {}
         await leader.propose(put(b"k", b"2"), timeout_s=WAIT_S)
+
+
+async def test_recovery_of_another_history_stops_no_node() -> None:
+    async with running("abc") as cluster:
+        leader = await cluster.leader()
+        await leader.propose(put(b"k", b"1"), timeout_s=WAIT_S)
+        one = (await followers_of(cluster))[0]
+        await one.read_barrier(timeout_s=WAIT_S)
+        for history in (HISTORY, NO_HISTORY):
+            assert one.judge(leader.status().node_id, encode_opening(b"recovery", history))
+        assert cluster.fatal == {}
 
 
 async def test_node_excluded_by_recovery_stops_permanently() -> None:

@@ -272,7 +272,7 @@ async def test_earlier_competing_init_invalidates_shares() -> None:
 async def test_unknown_outcome_and_its_resolution_are_reported() -> None:
     consensus, manager = await new_node(outcome_wait_s=0.05)
     consensus.fail_next(Fault.LATE, *[Fault.NOT_LEADER] * 50)
-    with pytest.raises(OutcomeUnknown, match=r"shares are lost.*empty their data directories") as caught:
+    with pytest.raises(OutcomeUnknown, match=r"shares are lost.*move their data directories aside") as caught:
         await initialized(manager)
     assert caught.value.details == {"shares": "lost"}
     assert manager.status().last_seal_reason == ""

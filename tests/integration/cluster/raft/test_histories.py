@@ -1,0 +1,149 @@
+"""Real nodes with the same node IDs and certificates, and the data of different foundings."""
+
+import shutil
+import subprocess
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+import pytest
+from support.released import install
+from support.running import (
+    Running,
+    assert_nothing_lost,
+    await_serving,
+    eventually,
+    running_cluster,
+    write_probe_secret,
+)
+
+from holdfast.client.local import LocalCluster
+from holdfast.client.local_node import LocalNode
+from holdfast.server.diagnose.cluster import judge_seal
+from holdfast.server.diagnose.node_status import ask
+
+pytestmark = pytest.mark.slow
+
+
+def history_id(running: Running, node: LocalNode) -> str:
+    with running.client(node.api_address) as client:
+        return client.raft.replica_state().history_id
+
+
+def install_0_4_0(cluster: LocalCluster) -> None:
+    for node in cluster.nodes:
+        install(node, "0.4.0")
+
+
+def start(running: Running, nodes: Sequence[LocalNode]) -> LocalCluster:
+    part = LocalCluster(running.cluster.directory, nodes)
+    part.start()
+    part.wait_listening(120)
+    return part
+
+
+def rebuild(running: Running, nodes: Sequence[LocalNode]) -> LocalCluster:
+    for node in nodes:
+        node.kill()
+        shutil.rmtree(node.data_dir)
+        install(node, None)
+    return start(running, nodes)
+
+
+def replace_disk(running: Running, node: LocalNode) -> None:
+    rebuild(running, [node])
+    eventually(lambda: running.seal_status(node).initialized, "the new disk catches up")
+    running.unseal(node)
+    await_serving(running, [node])
+
+
+def await_rejection(running: Running, old: LocalNode, rebuilt: Sequence[LocalNode]) -> None:
+    eventually(lambda: running.seal_status(old).foreign_peers, "the old member reports the new leader")
+    for node in rebuilt:
+        eventually(lambda node=node: running.seal_status(node).foreign_peers == (old.node_id,), "it is reported")
+
+
+def test_restored_cluster_rejects_an_old_member_until_its_disk_is_replaced(tmp_path: Path) -> None:
+    with running_cluster() as running:
+        old, *others = running.cluster.nodes
+        with running.client() as client:
+            client.snapshots.save(tmp_path / "night.hfsnap")
+        first_id = history_id(running, old)
+        old.kill()
+        rebuilt = rebuild(running, others)
+        keys = rebuilt.initialize()
+        for node in others:
+            rebuilt.unseal(node, keys.shares)
+        second_id = history_id(running, rebuilt.wait_serving())
+        with rebuilt.client(token=keys.root_token) as client:
+            client.snapshots.restore(tmp_path / "night.hfsnap", force=True)
+        for node in others:
+            eventually(lambda node=node: running.seal_status(node).sealed, "the restore seals the node")
+            running.unseal(node)
+        write_probe_secret(running)
+
+        start(running, [old])
+        await_rejection(running, old, others)
+        assert "Keep every data directory" in running.seal_status(old).next_step
+        assert running.metric(others[0], "holdfast_foreign_peers") == 1
+        status = ask(old.api_address, ca_file=running.cluster.ca_file, now_s=float, timeout_s=30)
+        assert "separately founded" in judge_seal("self", status).detail
+        with running.client(others[0].api_address) as client:
+            for share in running.shares[:3]:
+                client.sys.unseal_cluster(share)
+        assert running.seal_status(old).sealed, "it has the same keys, but is not sent the root key"
+        await_serving(running, others)
+        assert history_id(running, old) == first_id != second_id
+
+        replace_disk(running, old)
+        assert {history_id(running, node) for node in running.cluster.nodes} == {second_id}
+
+
+@pytest.mark.exhaustive
+def test_only_copy_from_0_4_0_survives_an_empty_cluster_and_is_recovered() -> None:
+    with running_cluster(prepare=install_0_4_0) as running:
+        old, *others = running.cluster.nodes
+        write_probe_secret(running)
+        await_serving(running, [old])
+        old.kill()
+        rebuild(running, others)
+        empty_id = eventually(lambda: history_id(running, others[0]), "the empty majority founds a cluster")
+        start(running, [old])
+        eventually(lambda: "malformed" in old.log_tail(100), "the release cannot read the new leader's messages")
+        assert not running.seal_status(old).leader_id
+        old.stop()
+        install(old, None)
+        start(running, [old])
+        await_rejection(running, old, others)
+
+        name = running.seal_status(old).cluster_name
+        running.cluster.stop()
+        recover = [Path(sys.executable).with_name("holdfast"), "operator", "raft", "recover", "apply"]
+        subprocess.run([*recover, f"-data-dir={old.data_dir}", f"-confirm={name}"], check=True, timeout=120)
+        running.restart([old])
+        await_serving(running, [old])
+        start(running, others)
+        eventually(lambda: running.seal_status(others[0]).leader_id, "another history's recovery stops no node")
+        assert {history_id(running, node) for node in others} == {empty_id}
+
+
+def test_cluster_of_0_4_0_gets_an_id_after_a_rolling_upgrade(tmp_path: Path) -> None:
+    with running_cluster(prepare=install_0_4_0) as running, running.client() as client:
+        nodes = running.cluster.nodes
+        write_probe_secret(running)
+        client.snapshots.save(tmp_path / "before.hfsnap")
+        writers = running.writers("upgrade")
+        for node in nodes:
+            node.stop()
+            install(node, None)
+            running.restart([node])
+            await_serving(running, [node])
+        assert {history_id(running, node) for node in nodes} == {""}
+        eventually(lambda: client.logical.write("sys/feature-level", {}), "the level is raised")
+        (assigned,) = {eventually(lambda node=node: history_id(running, node), "it has an ID") for node in nodes}
+        assert assert_nothing_lost(running, writers)
+
+        replace_disk(running, nodes[0])
+        client.snapshots.restore(tmp_path / "before.hfsnap")
+        await_serving(running, nodes)
+        assert {history_id(running, node) for node in nodes} == {assigned}
