@@ -28,6 +28,7 @@ PARTS = {
     "h2spec": "make h2spec",
     "permissions": "make permissions",
     "simulate": "make simulate",
+    "simulate-rebuilds": "make simulate-rebuilds",
     "simulate-replication": "make simulate-replication",
     "simulate-mistakes": "make simulate-mistakes",
     "simulate-races": "make simulate-races",

@@ -39,7 +39,13 @@ def released_cluster(release: str, count: int = 1):
     return running_cluster(count, prepare=prepare)
 
 
-@pytest.fixture(params=[release for release in RELEASES if SUPPORTED_LEVELS[release] < NEWEST_LEVEL])
+def releases(*, without: str = "", in_ci: str = "") -> list:
+    """Return the releases below the newest level. CI runs only the last of them, and `in_ci`."""
+    names = sorted(name for name in RELEASES if SUPPORTED_LEVELS[name] < NEWEST_LEVEL and name != without)
+    return [name if name in (names[-1], in_ci) else pytest.param(name, marks=pytest.mark.exhaustive) for name in names]
+
+
+@pytest.fixture(params=releases())
 def release(request: pytest.FixtureRequest) -> str:
     return request.param
 
@@ -79,6 +85,7 @@ def save_snapshot(running: Running, file: Path) -> Path:
     return file
 
 
+@pytest.mark.parametrize("release", releases(in_ci="0.1.0"))
 def test_downgrade_works_until_feature_level_is_raised(old: Running, release: str, tmp_path: Path) -> None:
     node = old.cluster.nodes[0]
     if SUPPORTED_LEVELS[release] == 1:
@@ -143,7 +150,7 @@ def test_release_rejects_the_snapshot_and_the_log_of_a_new_cluster(
     write(current, "secret/data/app", data={"the cluster": "still serves"})
 
 
-@pytest.mark.parametrize("release", ["0.2.0", "0.3.0"])
+@pytest.mark.parametrize("release", releases(without="0.1.0"))
 def test_the_level_is_raised_only_when_every_member_supports_it(release: str) -> None:
     with released_cluster(release, 3) as running:
         first, second, third = running.cluster.nodes
@@ -172,7 +179,7 @@ def follow(secondary: Running, primary: Running, name: str) -> None:
     write(secondary, f"{REPLICATION}/secondary/enable", token=token)
 
 
-@pytest.mark.parametrize("release", ["0.2.0", "0.3.0"])
+@pytest.mark.parametrize("release", releases(without="0.1.0"))
 def test_secondaries_block_raising_the_level_and_follow_it(current: Running, release: str) -> None:
     level = SUPPORTED_LEVELS[release]
     with released_cluster(release) as london, released_cluster(release) as paris:
