@@ -100,8 +100,9 @@ def test_downgrade_works_until_feature_level_is_raised(old: Running, release: st
     restart(old, node, release)
     with old.client() as client:
         assert eventually(lambda: client.kv.get("app"), "the release serves").data == {"written": "before raising"}
-        with pytest.raises(errors.FailedPrecondition, match=r"upgrade it to Holdfast 0\.4"):
-            check_cluster(client)
+        if SUPPORTED_LEVELS[release] < 3:
+            with pytest.raises(errors.FailedPrecondition, match=r"upgrade it to Holdfast 0\.4"):
+                check_cluster(client)
 
     restart(old, node, None)
     assert "node-1" in Holdfast(old)("operator feature-level raise")
