@@ -67,7 +67,7 @@ class HistoryGuard:
     def is_foreign(self, peer: History, *, peer_has_data: bool) -> bool:
         """Return whether this node and a peer are known to hold the data of different clusters."""
         own = self._journal.history
-        if own.id == peer.id or self._is_blank:
+        if own.id == peer.id or self.is_blank:
             return False
         if own.committed:
             return peer.committed or (own.since_founding and peer_has_data and not peer.since_founding)
@@ -83,7 +83,7 @@ class HistoryGuard:
     def admit(self, node_id: str, peer: History, message: Message) -> Message | None:
         """Return the Raft message to handle, or None to drop it. May bind this node to the sender's history."""
         own = self._journal.history
-        if own.id == peer.id:
+        if own.id == peer.id and (own.id or not self.is_blank):
             self._rejected_s.pop(node_id, None)
             if peer.committed and not own.committed:
                 self._journal.bind_history(peer)
@@ -93,7 +93,7 @@ class HistoryGuard:
             return None
         if own.committed:
             return _admit_without_id(own, peer, message)
-        if self._is_blank:
+        if self.is_blank:
             return self._admit_while_blank(peer, message)
         if peer.committed and isinstance(message, _FROM_LEADER):
             self._missed = peer
@@ -111,7 +111,7 @@ class HistoryGuard:
             self._journal.bind_history(self._missed)
 
     @property
-    def _is_blank(self) -> bool:
+    def is_blank(self) -> bool:
         """Whether this node has nothing to lose: at most the initial entry and the no-ops of a founding attempt."""
         own = self._journal.history
         return not own.committed and (own.since_founding or self._journal.last_index < FOUNDING_INDEX)
@@ -124,8 +124,9 @@ class HistoryGuard:
             self._on_reset()
             if journal.last_index >= FOUNDING_INDEX:
                 journal.truncate(FOUNDING_INDEX)
-        if peer.committed:
+        if peer.committed or not peer.since_founding:
             journal.mark_log_incomplete()  # a founding vote says nothing about what an earlier disk acknowledged
+        if peer.committed:
             journal.bind_history(peer)
         return message
 

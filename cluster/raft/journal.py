@@ -256,8 +256,9 @@ class Journal(LogEntries, JournalInterface):
 
     def mark_log_incomplete(self) -> None:
         """Record that an earlier disk of this member may have sent votes and acknowledgements."""
-        self._log_complete = False
-        self._meta_changed = True
+        if self._log_complete:
+            self._log_complete = False
+            self._meta_changed = True
 
     def record_lost_acknowledged(self, term: int, index: int) -> None:
         """Record that the disk lost entries which this member acknowledged, up to `index`, to the leader of `term`."""

@@ -725,6 +725,8 @@ class Raft(Chassis):
         allowed = may_vote(
             log_complete=log.log_complete, founded=log.founded, last_index=log.last_index, founding=message.founding
         )
+        if self.history_guard.is_blank and not message.founding:
+            allowed = False  # a vote in an abandoned founding does not make it a voter of an existing cluster
         if not allowed:
             self._announce_new_disk()
         return allowed

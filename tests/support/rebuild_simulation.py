@@ -225,7 +225,8 @@ class Operator:
         machines = [process.machine for process in world.processes.values()]
         if any(machine.history_guard.foreign_peers for machine in machines):
             world.trace.count("foreign peer reported")
-        voters = Counter(self._founding(machine.log) for machine in machines if machine.log.log_complete)
+        logs = [machine.log for machine in machines if not machine.history_guard.is_blank]
+        voters = Counter(self._founding(log) for log in logs if log.log_complete)
         working = next((one for one, count in voters.items() if is_majority(count, len(self.names))), b"")
         if not working:
             return

@@ -89,6 +89,16 @@ def test_uncommitted_id_yields_to_another_founding_in_the_same_term() -> None:
     assert (node.machine.log.history, node.machine.applied, node.machine.leader_id) == (OTHER, 2, "b")
 
 
+def test_vote_in_an_abandoned_founding_gives_no_vote_in_an_older_cluster() -> None:
+    node = SingleMachine(fresh=True)
+    node.hear("b", messages.Vote(1, 1, 0, transfer=False, founding=True))
+    assert node.only(messages.VoteReply, "b").granted
+    node.hear("c", messages.Vote(9, 99, 8, transfer=False))
+    assert not node.only(messages.VoteReply, "c").granted
+    node.hear("c", append(node.machine.log.last, commit=99))
+    assert not node.machine.log.log_complete
+
+
 def test_replaced_disk_binds_only_to_a_leader() -> None:
     node = SingleMachine(fresh=True)
     node.hear("c", messages.PreVote(9, 99, 8), OTHER)
