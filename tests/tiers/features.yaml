@@ -66,6 +66,7 @@ cluster:
   autopilot: integration/cluster/raft/test_autopilot.py
   catching up by snapshot: integration/cluster/raft/test_snapshot_install.py
   quorum recovery: integration/cluster/raft/test_quorum_recovery.py
+  different histories: integration/cluster/raft/test_histories.py
   restore: integration/cluster/snapshot/test_snapshot_restore.py
   scheduled snapshots: integration/cluster/snapshot/test_snapshot_schedule.py
   replication: integration/cluster/replication/test_replication.py
