@@ -2,7 +2,7 @@
 
 from msgspec import structs
 from structlog.testing import capture_logs
-from support.raft_machine import SingleMachine, entries_of, member, members, noop, put
+from support.raft_machine import HISTORY, SingleMachine, entries_of, member, members, noop, put
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.consensus import Role
@@ -48,6 +48,7 @@ def test_bootstrapping_nodes_vote_for_each_other_durably() -> None:
     assert again.machine.log.log_complete
     again.advance(2.0)
     again.links.sent.clear()
+    again.machine.log.bind_history(HISTORY)  # the founding has succeeded
     again.hear("c", Vote(9, 2, 8, False, "c.test:8201", founding=False))
     assert again.only(VoteReply, "c").granted
 
