@@ -47,7 +47,7 @@ MUTANTS = (
             "all(_allowed(role, name, caller) for name in (*dns, *emails))",
             "True",
         ),
-        _test("pki/test_engines_pki", "request_outside_role_is_rejected"),
+        _test("pki/test_engines_pki", "role_restricts_allowed_names"),
     ),
     Mutant(
         "engines_pki_allows_ip_sans",

@@ -1,5 +1,6 @@
 """Policies, approvals, tokens and identity."""
 
+import pytest
 from playwright.sync_api import expect
 from support.browser import Api, Ui
 
@@ -39,6 +40,7 @@ def test_policy_editor_marks_syntax_error_and_detects_concurrent_change(ui: Ui, 
     expect(page.get_by_label("Policy", exact=True)).to_have_value(RULES + "# theirs\n")
 
 
+@pytest.mark.exhaustive
 def test_policy_editor_marks_error_on_save_without_validate_capability(ui: Ui, api: Api) -> None:
     api.write("sys/policies/acl/owned", {"policy": RULES})
     token = api.create_token("owner", 'path "sys/policies/acl/owned" { capabilities = ["read", "update"] }')
@@ -52,6 +54,7 @@ def test_policy_editor_marks_error_on_save_without_validate_capability(ui: Ui, a
     assert api.read("sys/policies/acl/owned")["policy"] == RULES
 
 
+@pytest.mark.exhaustive
 def test_why_denied_links_to_the_deciding_line(ui: Ui, api: Api) -> None:
     api.write("sys/policies/acl/explained", {"policy": RULES})
     page = ui.open("/policies/why-denied?policies=explained&path=secret/data/billing/db")
@@ -120,6 +123,7 @@ def test_token_create_search_and_revoke(ui: Ui, api: Api) -> None:
     assert auth["accessor"] not in page.url
 
 
+@pytest.mark.exhaustive
 def test_entity_alias_and_group_membership_keep_existing_members(ui: Ui, api: Api) -> None:
     api.write("sys/auth/accounts", {"type": "userpass"})
     page = ui.open("/identity")

@@ -45,6 +45,7 @@ def test_audit_search_without_sudo_is_denied(ui: Ui, api: Api) -> None:
     ui.expect_text("You do not have access")
 
 
+@pytest.mark.exhaustive
 @pytest.mark.usefixtures("leaked")
 def test_audit_filters_chart_and_entry_link_to_denying_policy(ui: Ui) -> None:
     page = ui.open("/audit?start=15m")
@@ -81,6 +82,7 @@ def test_audit_entries_are_escaped_on_screen_and_in_export(ui: Ui) -> None:
     assert [row["path"] for row in rows] == [f"'{FORMULA}", "ledger/data/db"]
 
 
+@pytest.mark.exhaustive
 def test_audit_search_reports_unavailable_node(ui: Ui, running: Running, leaked: str) -> None:
     leader = running.cluster.wait_serving()
     # Api sends to the first node, which therefore has the token's reads in its log and must stay unsealed.
@@ -104,6 +106,7 @@ def test_audit_search_reports_unavailable_node(ui: Ui, running: Running, leaked:
         running.unseal(follower)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.usefixtures("leaked")
 def test_policy_impact_preview_lists_denied_requests(ui: Ui, api: Api) -> None:
     page = ui.open("/policies/view/ledger-reader")

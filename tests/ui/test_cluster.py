@@ -68,6 +68,7 @@ def test_cluster_polling_skips_limited_use_token_and_idle_timer(ui: Ui, api: Api
     assert not tokens_sent
 
 
+@pytest.mark.exhaustive
 @pytest.mark.usefixtures("running")  # for its fork server
 def test_partitioned_node_shows_auto_seal_countdown(ui: Ui) -> None:
     with running_cluster(2, configured(seal={"quorum_loss_grace": "1h"})) as pair:
@@ -83,6 +84,7 @@ def test_partitioned_node_shows_auto_seal_countdown(ui: Ui) -> None:
         ui.expect_text("This is the last known state")
 
 
+@pytest.mark.exhaustive
 def test_replication_shows_primary_lag_and_secondary_readiness(ui: Ui, api: Api) -> None:
     page = ui.open("/cluster/replication")
     expect(page.get_by_text("Not enabled")).to_have_count(2)
@@ -129,6 +131,7 @@ def test_snapshot_download_and_confirmed_restore(ui: Ui, tmp_path: Path) -> None
         assert "later" not in (client.logical.list("sys/policies/acl").data or {})["keys"]
 
 
+@pytest.mark.exhaustive
 @pytest.mark.usefixtures("running")
 def test_cluster_page_shows_drill_and_clock_skew(ui: Ui, tmp_path: Path) -> None:
     def skew_clocks(route: Route) -> None:

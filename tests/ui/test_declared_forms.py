@@ -11,6 +11,7 @@ from support.browser import Api, Ui
 from support.running import configured, eventually, running_cluster
 
 
+@pytest.mark.exhaustive
 def test_policy_picker_completes_names_and_warns_about_unknown_ones(ui: Ui, api: Api) -> None:
     api.write("sys/auth/picked", {"type": "userpass"})
     api.write("sys/policies/acl/payments-dev", {"policy": 'path "a" { capabilities = ["read"] }'})
@@ -37,6 +38,7 @@ def test_policy_picker_completes_names_and_warns_about_unknown_ones(ui: Ui, api:
     ui.expect_text("Saved auth/picked/users/ann")
 
 
+@pytest.mark.exhaustive
 def test_database_forms_pick_the_plugin_and_connection_and_keep_each_statement(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/picked-db", {"type": "database"})
     connection = {"connection_url": "postgresql://u@127.0.0.1:1/x", "verify_connection": False}
@@ -61,6 +63,7 @@ def test_database_forms_pick_the_plugin_and_connection_and_keep_each_statement(u
     assert (role["db_name"], role["creation_statements"]) == ("shop", statements)
 
 
+@pytest.mark.exhaustive
 def test_pki_forms_follow_list_and_time_formats(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/formats", {"type": "pki", "config": {"max_lease_ttl": "24h"}})
     page = ui.open("/engines/formats?view=operations&endpoint=root/generate/{kind}&verb=write")
@@ -83,6 +86,7 @@ def test_pki_forms_follow_list_and_time_formats(ui: Ui, api: Api) -> None:
     assert role["not_after"] == "2099-01-31T12:30:00Z"
 
 
+@pytest.mark.exhaustive
 def test_mfa_method_is_created_and_picked_by_name(ui: Ui, api: Api) -> None:
     api.write("sys/auth/guarded", {"type": "userpass"})
     ui.open("/engines/identity?view=mfa/method/totp")
@@ -105,6 +109,7 @@ def test_mfa_method_is_created_and_picked_by_name(ui: Ui, api: Api) -> None:
     assert enforcement["auth_method_accessors"] == [api.read("sys/auth")["guarded/"]["accessor"]]
 
 
+@pytest.mark.exhaustive
 def test_actions_are_offered_by_capability(ui: Ui, api: Api) -> None:
     api.write("sys/auth/offered", {"type": "approle"})
     api.write("auth/offered/role/web")
@@ -164,6 +169,7 @@ def test_name_cannot_be_blank_or_address_another_endpoint(ui: Ui, api: Api) -> N
     ui.expect_text("A name cannot be blank")
 
 
+@pytest.mark.exhaustive
 def test_response_that_is_not_json_can_be_downloaded(ui: Ui) -> None:
     page = ui.open("/system?endpoint=metrics&verb=read")
     page.get_by_label("Format", exact=True).select_option("prometheus")
@@ -173,6 +179,7 @@ def test_response_that_is_not_json_can_be_downloaded(ui: Ui) -> None:
     assert "# TYPE" in Path(download.value.path()).read_text()
 
 
+@pytest.mark.exhaustive
 def test_mount_without_declared_paths_has_a_generic_form(ui: Ui, api: Api) -> None:
     """A plugin binary need not describe its paths."""
     api.write("sys/mounts/opaque", {"type": "kv"})

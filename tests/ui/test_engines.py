@@ -133,6 +133,7 @@ def test_write_only_field_is_masked_and_clearing_needs_confirmation(ui: Ui, api:
     ui.expect_text("https://127.0.0.1:2")
 
 
+@pytest.mark.exhaustive
 def test_create_form_follows_declared_requirements_and_defaults(ui: Ui, api: Api) -> None:
     api.write("sys/auth/dialup", {"type": "radius"})
     page = ui.open("/auth-methods/dialup?view=settings&setting=config")
@@ -168,6 +169,7 @@ def test_item_link_cannot_read_another_endpoint(ui: Ui, api: Api) -> None:
     assert "GET google/roleset/web/key" not in ui.requests
 
 
+@pytest.mark.exhaustive
 def test_stored_secrets_are_masked_and_missing_ssh_ca_is_configurable(ui: Ui, api: Api) -> None:
     api.write("identity/oidc/client/wiki")
     page = ui.open("/engines/identity?view=oidc/client&item=wiki")
@@ -187,6 +189,7 @@ def test_stored_secrets_are_masked_and_missing_ssh_ca_is_configurable(ui: Ui, ap
     ui.expect_text("ssh-ed25519 AAAA")
 
 
+@pytest.mark.exhaustive
 def test_commas_separate_policy_names(ui: Ui, api: Api) -> None:
     ui.open("/auth-methods/token?view=roles&action=create")
     ui.fill("Name", "commas")
@@ -196,6 +199,7 @@ def test_commas_separate_policy_names(ui: Ui, api: Api) -> None:
     assert sorted(api.read("auth/token/roles/commas")["disallowed_policies"]) == ["admin", "audit", "ops"]
 
 
+@pytest.mark.exhaustive
 def test_sql_statement_may_span_lines(ui: Ui, api: Api) -> None:
     sql = 'CREATE ROLE "{{name}}"\n  WITH LOGIN PASSWORD \'{{password}}\';\nGRANT a, b TO "{{name}}";'
     api.write("sys/mounts/sql-lines", {"type": "database"})
@@ -208,6 +212,7 @@ def test_sql_statement_may_span_lines(ui: Ui, api: Api) -> None:
     assert api.read("sql-lines/roles/reader")["creation_statements"] == [sql]
 
 
+@pytest.mark.exhaustive
 def test_user_is_editable_without_list_capability(ui: Ui, api: Api) -> None:
     api.write("sys/auth/staff", {"type": "userpass"})
     api.write("auth/staff/users/ann", {"password": "first", "token_policies": "a"})
@@ -234,6 +239,7 @@ def vault_mode(api: Api) -> Iterator[None]:
     api.write("sys/config/vault-mode", {"enabled": False})
 
 
+@pytest.mark.exhaustive
 @pytest.mark.usefixtures("vault_mode")
 def test_github_team_mapping_can_be_created_in_vault_mode(ui: Ui, api: Api) -> None:
     """Reading a missing mapping succeeds there."""
@@ -245,6 +251,7 @@ def test_github_team_mapping_can_be_created_in_vault_mode(ui: Ui, api: Api) -> N
     ui.expect_text("Saved auth/mapped/map/teams/web")
 
 
+@pytest.mark.exhaustive
 @pytest.mark.usefixtures("vault_mode")
 def test_issuer_edit_keeps_other_settings_in_vault_mode(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/retired", {"type": "pki"})
@@ -257,6 +264,7 @@ def test_issuer_edit_keeps_other_settings_in_vault_mode(ui: Ui, api: Api) -> Non
     assert api.read("retired/issuer/default") == before | {"issuer_name": "old"}
 
 
+@pytest.mark.exhaustive
 @pytest.mark.usefixtures("vault_mode")
 def test_quota_configuration_edit_keeps_exempt_paths_in_vault_mode(ui: Ui, api: Api) -> None:
     api.write("sys/namespaces/exempting")

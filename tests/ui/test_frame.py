@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.sync_api import Response, expect
 from support.browser import PHONE, Api, Ui
 
@@ -28,6 +29,7 @@ def test_first_load_is_small_and_same_origin(ui: Ui) -> None:
     assert all(url.startswith(origin) for url in sizes)
 
 
+@pytest.mark.exhaustive
 def test_keyboard_navigation_opens_secret_with_narrow_list_policy(ui: Ui, api: Api) -> None:
     api.write("secret/data/keyboard/needle", {"data": {"pin": "4711"}})
     policy = 'path "secret/+/keyboard/*" { capabilities = ["read", "list"] }'
@@ -54,6 +56,7 @@ def test_keyboard_navigation_opens_secret_with_narrow_list_policy(ui: Ui, api: A
     expect(page.get_by_role("button", name="Share")).to_be_focused()
 
 
+@pytest.mark.exhaustive
 def test_vault_ui_bookmark_redirects_on_phone_and_keeps_theme(ui: Ui, api: Api) -> None:
     api.write("secret/data/bookmarks/a b", {"data": {"key": "value"}})
     ui.page.set_viewport_size(PHONE)

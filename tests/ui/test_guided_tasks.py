@@ -80,6 +80,7 @@ def test_task_keeps_object_created_after_preview(ui: Ui, guided: Guided) -> None
     ui.expect_text("may overwrite existing objects")
 
 
+@pytest.mark.exhaustive
 def test_preview_rejects_unavailable_mount_path(guided: Guided) -> None:
     guided.write("sys/mounts/apps/web", {"type": "kv"})
     guided.write("sys/namespaces/eu")
@@ -91,6 +92,7 @@ def test_preview_rejects_unavailable_mount_path(guided: Guided) -> None:
         guided.ui.expect_text(f"The path {path}/ overlaps")
 
 
+@pytest.mark.exhaustive
 def test_workload_task_admits_one_branch_to_one_folder(ui: Ui, guided: Guided) -> None:
     guided.write("sys/mounts/apps", {"type": "kv-v2"})
     for folder in ("web", "webshop"):
@@ -115,6 +117,7 @@ def test_workload_task_admits_one_branch_to_one_folder(ui: Ui, guided: Guided) -
     ui.check("guided-workload-inputs")
 
 
+@pytest.mark.exhaustive
 @pytest.mark.requires("initdb")
 def test_database_task_resumes_after_wrong_password_and_issues_users(ui: Ui, guided: Guided) -> None:
     with postgres(tls=True) as server:
@@ -147,6 +150,7 @@ def test_database_task_resumes_after_wrong_password_and_issues_users(ui: Ui, gui
         guided.write("sys/leases/revoke-prefix/database", {"sync": True})
 
 
+@pytest.mark.exhaustive
 def test_ca_task_creates_ten_year_root_from_empty_engine(ui: Ui, guided: Guided) -> None:
     guided.write("sys/mounts/tls", {"type": "pki"})
     guided.open("/certificates")
@@ -177,6 +181,7 @@ def test_ca_task_creates_ten_year_root_from_empty_engine(ui: Ui, guided: Guided)
     guided.expect_blocked()
 
 
+@pytest.mark.exhaustive
 def test_mfa_task_enforces_only_after_operator_enters_valid_code(ui: Ui, guided: Guided) -> None:
     guided.add_users("ann", "bob", token_policies="operator")
     token = guided.log_in("ann")["client_token"]

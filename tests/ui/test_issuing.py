@@ -44,6 +44,7 @@ def test_certificate_list_by_expiry_issue_and_revoke(ui: Ui, api: Api) -> None:
     assert [one["common_name"] for one in listed if one["revocation_time"]] == ["api.example.com"]
 
 
+@pytest.mark.exhaustive
 def test_transit_key_create_rotate_configure_and_encrypt(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/crypto", {"type": "transit"})
     page = ui.open("/transit?mount=crypto")
@@ -77,6 +78,7 @@ def test_transit_key_create_rotate_configure_and_encrypt(ui: Ui, api: Api) -> No
     ui.expect_text("héllo ✓")
 
 
+@pytest.mark.exhaustive
 @pytest.mark.requires("initdb")
 def test_database_credentials_are_generated_on_request_and_revoked_with_lease(ui: Ui, api: Api) -> None:
     with postgres() as database:

@@ -53,6 +53,7 @@ def advance_clock(ui: Ui, minutes: float) -> None:
     ui.page.evaluate("(ms) => { const now = Date.now; Date.now = () => now() + ms }", minutes * 60_000)
 
 
+@pytest.mark.exhaustive
 def test_import_is_previewed_and_export_matches_the_cli(ui: Ui, api: Api, tmp_path: Path) -> None:
     put(api, "imported", name="old", stale="x")
     (tmp_path / "app.yml").write_text('name: no\r\nvalue: "it\'s $5\\e[0m "\r\nzip: 007\r\n', encoding="utf-16")
@@ -96,6 +97,7 @@ def test_import_is_previewed_and_export_matches_the_cli(ui: Ui, api: Api, tmp_pa
     assert run_kv("get", "-field=value", "edit/imported").decode() == expected["value"]
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("knows_capabilities", [True, False])
 def test_patch_policy_edits_and_keeps_crlf(ui: Ui, api: Api, *, knows_capabilities: bool) -> None:
     put(api, "patched", file="a=1\r\n", removed="x", untouched=None)
@@ -144,6 +146,7 @@ def test_draft_survives_token_expiry_for_the_same_user_only(ui: Ui, api: Api) ->
     assert get(api, "team/draft") == {"password": "typed-by-ada", "added": "meanwhile"}
 
 
+@pytest.mark.exhaustive
 def test_draft_survives_an_oidc_login_in_another_tab(ui: Ui, api: Api) -> None:
     callback = f"https://{ui.running.cluster.nodes[0].api_address}/ui/vault/auth/edit-sso/oidc/callback"
     with issuer() as provider:
@@ -200,6 +203,7 @@ def test_folder_comparison_reads_values_only_on_request(ui: Ui, api: Api) -> Non
     ui.check("compare")
 
 
+@pytest.mark.exhaustive
 def test_narrow_policy_searches_by_path_and_is_offered_only_copy(ui: Ui, api: Api) -> None:
     for path in ("team/pay/stripe", "team/pay/old/stripe"):
         put(api, path, key="value")
@@ -222,6 +226,7 @@ def test_narrow_policy_searches_by_path_and_is_offered_only_copy(ui: Ui, api: Ap
     ui.expect_text("1 secret copied")
 
 
+@pytest.mark.exhaustive
 def test_history_shows_who_wrote_and_deleted_a_version(ui: Ui, api: Api) -> None:
     ada, bob = (api.create_token("editors", TEAM, display_name=name) for name in ("ada", "bob"))
     api.write("edit/data/team/authored", {"data": {"key": "value"}}, token=ada)
@@ -232,6 +237,7 @@ def test_history_shows_who_wrote_and_deleted_a_version(ui: Ui, api: Api) -> None
     ui.check("history-authors")
 
 
+@pytest.mark.exhaustive
 def test_folder_comparison_reports_nested_keys_disabled_secrets_and_an_empty_side(ui: Ui, api: Api) -> None:
     put(api, "left/app", db={"host": "a", "password": "b"})
     put(api, "right/app", db={"host": "c"})
@@ -246,6 +252,7 @@ def test_folder_comparison_reports_nested_keys_disabled_secrets_and_an_empty_sid
     ui.check("compare-problems")
 
 
+@pytest.mark.exhaustive
 def test_folder_actions_follow_the_capabilities(ui: Ui, api: Api) -> None:
     put(api, "team/rights/one", key="value")
     deleting = TEAM + '\npath "edit/%s" { capabilities = ["read", "delete"] }'
@@ -265,6 +272,7 @@ def test_folder_actions_follow_the_capabilities(ui: Ui, api: Api) -> None:
     ui.expect_text("1 secret will be copied")
 
 
+@pytest.mark.exhaustive
 def test_api_path_leads_to_the_secret(ui: Ui, api: Api) -> None:
     put(api, "team/spelled", key="value")
     for token in (None, api.create_token("editors", TEAM)):
@@ -276,6 +284,7 @@ def test_api_path_leads_to_the_secret(ui: Ui, api: Api) -> None:
         expect(page.get_by_role("option", name="edit/team/spelled")).to_be_visible()
 
 
+@pytest.mark.exhaustive
 def test_corrected_file_is_read_again_and_its_draft_survives_in_a_namespace(ui: Ui, api: Api, tmp_path: Path) -> None:
     api.write("sys/namespaces/drafts")
     api.write("drafts/sys/mounts/apps/kv", {"type": "kv", "options": {"version": "2"}})

@@ -176,6 +176,7 @@ def test_editor_merges_concurrent_write(ui: Ui, api: Api) -> None:
     assert get(api, "contested") == {"mine": "me", "theirs": "them", "both": "me", "yielded": "them", "added": 1}
 
 
+@pytest.mark.exhaustive
 def test_editor_saves_after_leader_failover(ui: Ui, api: Api) -> None:
     running = ui.running
     leader = running.cluster.wait_serving()
@@ -244,6 +245,7 @@ def test_history_compare_delete_undelete_rollback_and_destroy(ui: Ui, api: Api) 
     assert api.read("apps/metadata/history")["versions"]["1"]["destroyed"]
 
 
+@pytest.mark.exhaustive
 def test_secret_settings_rotation_deletion_and_recovery(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/tuned", {"type": "kv", "options": {"version": "2"}})
     api.write("tuned/data/db", {"data": {"password": "first"}})
@@ -311,6 +313,7 @@ def test_rotate_now_shows_version_completed_between_polls(ui: Ui, api: Api) -> N
     assert api.read("rotated/rotation/db")["after_days"] == 14
 
 
+@pytest.mark.exhaustive
 def test_editor_on_kv_version_1_mount(ui: Ui, api: Api) -> None:
     api.write("old/kv/app", {"a": "1", "b": 2})
     ui.open("/secrets/old/kv/app")
@@ -358,6 +361,7 @@ def test_namespace_switch_cancels_pending_save(ui: Ui, api: Api) -> None:
     assert "POST old/kv/twin" not in ui.requests
 
 
+@pytest.mark.exhaustive
 def test_custom_metadata_edit_preserves_concurrent_change(ui: Ui, api: Api) -> None:
     put(api, "tagged", key="value")
     api.write("apps/metadata/tagged", {"custom_metadata": {"owner": "a", "tier": "1"}})
@@ -369,6 +373,7 @@ def test_custom_metadata_edit_preserves_concurrent_change(ui: Ui, api: Api) -> N
     assert api.read("apps/metadata/tagged")["custom_metadata"] == {"owner": "b", "tier": "2", "region": "eu"}
 
 
+@pytest.mark.exhaustive
 def test_single_path_policy_opens_secret(ui: Ui, api: Api) -> None:
     put(api, "narrow/team/db", pin="1357")
     put(api, "narrow/dropbox", key="unseen")
@@ -426,6 +431,7 @@ def test_share_link_opens_once_without_login(ui: Ui, api: Api) -> None:
     assert api.send("POST", "sys/wrapping/lookup", {"token": tokens[0]}).status == 400
 
 
+@pytest.mark.exhaustive
 def test_large_folder_pagination_and_search(ui: Ui, api: Api) -> None:
     for start in range(0, 10_001, 500):
         numbers = range(start, min(start + 500, 10_001))
@@ -443,6 +449,7 @@ def test_large_folder_pagination_and_search(ui: Ui, api: Api) -> None:
     ui.check("search")
 
 
+@pytest.mark.exhaustive
 def test_copy_secret_and_move_folder_with_preview(ui: Ui, api: Api) -> None:
     for path in ("from/a", "from/deep/b", "from/blocked", "to/blocked"):
         put(api, path, origin=path)
@@ -468,6 +475,7 @@ def test_copy_secret_and_move_folder_with_preview(ui: Ui, api: Api) -> None:
     expect(table(ui, "Secrets and folders").get_by_role("link")).to_have_text(["blocked"])
 
 
+@pytest.mark.exhaustive
 def test_folder_restore_matches_preview(ui: Ui, api: Api) -> None:
     then = datetime.now().astimezone() - timedelta(hours=2)
 

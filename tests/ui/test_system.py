@@ -10,6 +10,7 @@ from support.browser import Api, Ui
 from support.running import Running, running_cluster
 
 
+@pytest.mark.exhaustive
 def test_audit_device_is_enabled_records_requests_and_is_disabled(ui: Ui, api: Api, tmp_path: Path) -> None:
     ui.open("/audit-devices")
     ui.click("Enable audit device")
@@ -35,6 +36,7 @@ def test_audit_device_is_enabled_records_requests_and_is_disabled(ui: Ui, api: A
     assert "from-ui/" not in api.read("sys/audit")
 
 
+@pytest.mark.exhaustive
 def test_audit_devices_are_not_offered_in_a_namespace(ui: Ui, api: Api) -> None:
     api.write("sys/namespaces/unaudited")
     page = ui.open("/audit-devices?namespace=unaudited")
@@ -43,6 +45,7 @@ def test_audit_devices_are_not_offered_in_a_namespace(ui: Ui, api: Api) -> None:
     ui.check("audit-devices-namespace")
 
 
+@pytest.mark.exhaustive
 def test_rate_limit_is_created_enforced_and_edited(ui: Ui, api: Api) -> None:
     api.write("sys/mounts/limited", {"type": "kv"})
     ui.open("/quotas")
@@ -73,6 +76,7 @@ def test_rate_limit_is_created_enforced_and_edited(ui: Ui, api: Api) -> None:
     assert api.read("sys/quotas/lease-count/few")["max_leases"] == 7
 
 
+@pytest.mark.exhaustive
 def test_example_password_policy_generates_a_password(ui: Ui) -> None:
     page = ui.open("/password-policies")
     ui.click("Create")

@@ -15,7 +15,12 @@ def compare(servers: Servers, name: str, draw: random.Random | None) -> None:
         assert compare_read_back(api, cases, draw=draw) > 0
 
 
-@pytest.mark.parametrize("name", MOUNTS)
+COMMON_MOUNTS = ("auth-approle", "auth-jwt", "auth-kubernetes", "auth-token", "database", "kv-v2", "pki", "transit")
+
+
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=() if name in COMMON_MOUNTS else pytest.mark.exhaustive) for name in MOUNTS]
+)
 def test_some_parameters_read_back_as_in_vault(servers: Servers, name: str) -> None:
     compare(servers, name, random.Random(name))
 
@@ -27,6 +32,7 @@ def test_all_parameters_read_back_as_in_vault(servers: Servers, name: str) -> No
     compare(servers, name, None)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
 def test_some_parameters_survive_a_snapshot_import(servers: Servers) -> None:
     compare_imported(servers, MOUNTS, draw=random.Random(1))

@@ -570,6 +570,7 @@ def test_missing_source_settings_are_reported(moving: Holdfast, environment: dic
     assert told in moving("migrate vault", code=1, **environment)
 
 
+@pytest.mark.exhaustive
 def test_documented_commands_work(moving: Holdfast, vault: VaultServer) -> None:
     vault.client.secrets.kv.v2.create_or_update_secret("team/db", {"n": 1})
     lines = "".join(re.findall(r"<!-- try: vault -->\n```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)).splitlines()

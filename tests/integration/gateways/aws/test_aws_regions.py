@@ -75,6 +75,7 @@ def test_secret_replicates_to_region_and_is_standalone_after_promotion(both) -> 
     aws.delete_secret(SecretId="app")
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
 def test_a_performance_secondary_can_serve_only_its_replicas() -> None:
     separate = configured(aws={"region": REGION, "replicas_only": True}, workers=1)

@@ -279,6 +279,7 @@ def test_a_snapshot_of_a_secondary_is_rejected(returned: Returned) -> None:
         returned.saved.run(returned.vault)
 
 
+@pytest.mark.exhaustive
 def test_a_complete_rollback_is_not_repeated(returned: Returned) -> None:
     with raft_vault() as empty:
         assert returned.saved.command(empty, "-empty", *returned.saved.accept_flags(empty, is_empty=True)).code == 4
@@ -287,6 +288,7 @@ def test_a_complete_rollback_is_not_repeated(returned: Returned) -> None:
         assert (again.code, "already complete" in again.out, empty.read("new-name/a")) == (0, True, {"v": "newer"})
 
 
+@pytest.mark.exhaustive
 def test_parameters_that_vault_writes_and_reads_in_different_forms_are_carried(tmp_path: Path) -> None:
     inferred = {"inferred_entity_type": "ec2_instance", "inferred_aws_region": "us-east-1", "bound_ami_id": "ami-1"}
     objects: dict[str, dict[str, Any]] = {
