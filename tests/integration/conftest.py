@@ -3,7 +3,8 @@
 A module that kills or pauses nodes, changes keys, restores a snapshot or needs other settings overrides the `running`
 fixture. Tests may seal and unseal a node of the shared cluster, and transfer its leadership.
 
-The cluster uses CPU even when idle, so the modules that share it run last, and it stops with the package.
+The cluster uses CPU even when idle, so the modules that share it run last, and it stops with the package. The
+same applies to the servers of the differential tests.
 """
 
 from collections.abc import Iterator
@@ -21,7 +22,7 @@ from holdfast.client.local import LocalCluster
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     here = [place for place, item in enumerate(items) if item.path.is_relative_to(Path(__file__).parent)]
-    sharing = {item.path for item in items if "shared_cluster" in getattr(item, "fixturenames", ())}
+    sharing = {item.path for item in items if {"shared_cluster", "servers"} & {*getattr(item, "fixturenames", ())}}
     ordered = sorted((items[place] for place in here), key=lambda item: item.path in sharing)
     for place, item in zip(here, ordered, strict=True):
         items[place] = item
