@@ -17,6 +17,7 @@ PAGES = (
 BLOCK = re.compile(r"<!-- try: demo -->\n```sh\n(.*?)```", re.DOTALL)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
 def test_operator_page_examples_succeed(tmp_path: Path) -> None:
     marked = {page.stem for page in DOCS.rglob("*.md") if BLOCK.search(page.read_text())}
