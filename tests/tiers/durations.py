@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 RECORDED = Path(__file__).with_name("durations.tsv")
-"""The durations of an earlier CI run."""
+"""The durations of an earlier run. A file that it lacks counts as short."""
 
 BUDGET_CPU_S = 2200
 """What CI's tests may use. With the setup and collection, that fills two cores for 25 minutes."""
