@@ -34,7 +34,6 @@ _NEXT_STEPS: tuple[tuple[type[HoldfastError], str], ...] = (
     (errors.NoSpace, "delete unneeded data, or free disk space on the nodes"),
     (errors.Overloaded, "retry later, at a lower rate"),
     (errors.OutcomeUnknown, "check the current state before retrying"),
-    (errors.Inconsistent, "run `holdfast operator inconsistency list`, with -dr-operation-token if no token works"),
     (errors.Fatal, "see the node's log; a node stops rather than serve data that may be corrupt"),
 )
 
@@ -62,6 +61,8 @@ def exit_code(error: HoldfastError) -> int:
 
 def next_step(error: HoldfastError) -> str:
     """Return the suggested next step, or an empty string if the message already includes one."""
+    if isinstance(error, errors.Inconsistent):  # the message suggests `diagnose`, which may need the same record
+        return "if every request fails, run `holdfast operator inconsistency list` with -dr-operation-token"
     for cls, words in _REQUIRED_TEXT.items():
         if isinstance(error, cls) and words not in error.message:
             return ""

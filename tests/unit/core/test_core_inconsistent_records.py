@@ -11,6 +11,7 @@ from support.damaging_engine import GARBAGE, damage
 from support.node.leases import issue_lease, lease_node, live_credentials
 from support.stored_state import store
 
+from holdfast.client.cli.errors import next_step
 from holdfast.core.plugin import Response, SideEffect, records
 from holdfast.engines.transit.engine import TransitEngine
 from holdfast.proto import errors
@@ -206,3 +207,11 @@ async def test_unreadable_transit_ciphertext_of_a_secret_is_not_taken_for_a_newe
     await garble(node, "shared/mount/*/versions/*")
     with pytest.raises(Inconsistent, match="a record does not parse"):
         await node.ask("read", "secret/data/x")
+
+
+async def test_cli_suggests_the_operation_token_when_diagnose_fails_too():
+    node = await CoreNode().bootstrap()
+    await garble(node, "shared/core/mounts")
+    with pytest.raises(Inconsistent) as failure:
+        await node.ask("read", "sys/diagnostics")
+    assert "-dr-operation-token" in next_step(failure.value)
