@@ -1,8 +1,8 @@
 """External services that the harness runs and can make stop, hang or fail.
 
-There are two: an unseal provider (the encrypt and decrypt endpoints of Vault's transit engine) and an audit receiver.
-Both serve HTTPS with certificates from the cluster's CA. A scenario creates the service, lists its `setup`, and uses
-its methods as faults:
+There are an unseal provider (the encrypt and decrypt endpoints of Vault's transit engine), an audit receiver and a
+Kubernetes API. All serve HTTPS with certificates from the cluster's CA. A scenario creates the service, lists its
+`setup`, and uses its methods as faults:
 
     PROVIDER = UnsealProvider()
     Scenario(..., setup=[PROVIDER.setup], timeline=[at(1, do("add", PROVIDER.add)), at(5, PROVIDER.gone())])
@@ -128,6 +128,7 @@ class Service:
         assert self._context is not None, "setup comes first"
         server = ThreadingHTTPServer((self._host, self._port), self._handler())
         server.daemon_threads = True
+        server.socket.listen(socket.SOMAXCONN)
         server.socket = self._context.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
         self._server = server
         threading.Thread(target=server.serve_forever, name=self.what, daemon=True).start()
@@ -261,6 +262,18 @@ class AuditReceiver(Service):
         with self._lock, self._file.open("ab") as file:
             file.write(body)
         return 200, {}
+
+
+class KubernetesApi(Service):
+    """Reviews every token as that of the service account shop/web. what: names its certificate and its faults."""
+
+    def __init__(self, what: str) -> None:
+        super().__init__()
+        self.what = what
+
+    def answer(self, path: str, body: bytes) -> tuple[int, object]:  # noqa: ARG002
+        user = {"username": "system:serviceaccount:shop:web", "uid": "1"}
+        return 201, {"status": {"authenticated": True, "audiences": ["holdfast"], "user": user}}
 
 
 def certs_dir(world: World) -> Path:
