@@ -7,7 +7,9 @@ import asyncio
 import inspect
 import math
 import re
+import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 from types import SimpleNamespace
@@ -23,6 +25,7 @@ from support.kdc import kerberos
 from support.mysql import mysql_server
 from support.nosql import mongodb_server, valkey_server
 from support.postgres import postgres
+from support.running import Running, configured, eventually, running_cluster
 from support.slapd import slapd
 from support.stub_http_server import stub_http_server
 
@@ -31,7 +34,7 @@ from holdfast.core.pipeline import side_effects
 from holdfast.engines.database.drivers import DRIVERS, USER_DRIVERS
 from holdfast.engines.pki.acme import validation
 from holdfast.engines.pki.acme.problems import Problem
-from holdfast.proto.errors import InvalidArgument, Unauthenticated, Unavailable
+from holdfast.proto.errors import HoldfastError, InvalidArgument, Overloaded, Unauthenticated, Unavailable
 from holdfast.server.plugins import load
 
 PLUGINS = {f"{plugin.kind}/{plugin.type}": plugin for plugin in load(())}
@@ -82,6 +85,11 @@ def stack(monkeypatch: pytest.MonkeyPatch) -> Iterator[ExitStack]:
         yield opened
 
 
+def start_peer(case: Case, fault: str, stack: ExitStack) -> int:
+    peer = faulty_udp_peer(fault) if case.server == "radius" else faulty_peer(fault, PREAMBLES[case.server])
+    return stack.enter_context(peer)
+
+
 async def enable(case: Case, port: int, servers: dict[str, Any]) -> Mount:
     plugin = PLUGINS[case.plugin]
     if plugin.kind == "auth":
@@ -123,8 +131,7 @@ async def check_cases(cases: list[Case], servers: dict[str, Any], stack: ExitSta
     async with asyncio.TaskGroup() as outages:
         for case in cases:
             for fault in FAULTS:
-                peer = faulty_udp_peer(fault) if case.server == "radius" else faulty_peer(fault, PREAMBLES[case.server])
-                broken = await enable(case, stack.enter_context(peer), servers)
+                broken = await enable(case, start_peer(case, fault, stack), servers)
                 outages.create_task(check_outage(case, fault, broken))
                 await wait_for_destination(broken, is_idle=False)
             healthy = await enable(case, servers[case.server].port, servers)
@@ -141,12 +148,13 @@ async def test_http_integrations(stack: ExitStack) -> None:
     await check_cases([case for case in CASES if case.server == "http"], servers, stack)
 
 
-@pytest.mark.slow
-async def test_other_integrations(
+@pytest.fixture
+def servers(
     stack: ExitStack, tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
-) -> None:
+) -> dict[str, Any]:
     start = stack.enter_context
     servers = {
+        "http": urlsplit(start(stub_http_server(answer_http))),
         "kdc": start(kerberos(tmp_path_factory.mktemp("kdc"))),
         "ldap": urlsplit(start(slapd(tmp_path_factory.mktemp("ldap"))).plain),
         "mongodb": start(mongodb_server()),
@@ -158,7 +166,58 @@ async def test_other_integrations(
     for name, value in servers["kdc"].environment.items():
         monkeypatch.setenv(name, value)
     servers["kdc"].kinit()
+    return servers
+
+
+@pytest.mark.slow
+async def test_other_integrations(servers: dict[str, Any], stack: ExitStack) -> None:
     await check_cases([case for case in CASES if case.server != "http"], servers, stack)
+
+
+class RealNode:
+    """What a case uses of `CoreNode`, on a node process. It blocks, so each case needs its own thread."""
+
+    def __init__(self, running: Running) -> None:
+        self._running = running
+        self.time = time.time()
+
+    async def ask(self, operation: str, path: str, data: dict[str, Any] | None = None, **_: Any) -> Any:
+        with self._running.client(timeout_s=30, max_retries=0) as client:
+            if operation == "update":
+                return client.logical.write(path, data)
+            return client.logical.read(path) if operation == "read" else client.logical.delete(path)
+
+    async def auth(self, path: str, data: dict[str, Any], **_: Any) -> None:
+        assert (await self.ask("update", path, data)).auth
+
+
+@pytest.mark.slow
+@pytest.mark.exhaustive
+def test_integrations_on_a_node_with_workers(servers: dict[str, Any], stack: ExitStack) -> None:
+    running = stack.enter_context(running_cluster(1, configured(workers=2)))
+    client = stack.enter_context(running.client())
+    cases = [case for case in CASES if case.plugin != "secret/kv"]  # its case steps the periodic work itself
+
+    def call(case: Case, port: int) -> None:
+        kind, _, name = case.plugin.partition("/")
+        path = f"auth/{name}-{port}" if kind == "auth" else f"{name}-{port}"
+        client.logical.write(f"sys/{path}" if kind == "auth" else f"sys/mounts/{path}", {"type": name})
+        asyncio.run(case.call(Mount(RealNode(running), path, port, servers)))
+
+    def are_threads_free() -> bool:
+        limits = client.logical.read("sys/capacity").data["limits"]
+        return {limit["name"]: limit["in_use"] for limit in limits}["outbound_threads"] == 0
+
+    outages = []
+    with ThreadPoolExecutor(len(cases) * len(FAULTS)) as threads:
+        for case in cases:
+            outages += [threads.submit(call, case, start_peer(case, fault, stack)) for fault in FAULTS]
+            call(case, servers[case.server].port)
+    for outage in outages:
+        assert isinstance(outage.exception(), HoldfastError)
+        assert not isinstance(outage.exception(), Overloaded)
+    assert len(client.logical.read("sys/destinations").data["destinations"]) >= len(outages)
+    eventually(are_threads_free, "no peer holds a thread")
 
 
 @pytest.mark.parametrize("fault", FAULTS)
