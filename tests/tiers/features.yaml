@@ -16,6 +16,7 @@ engines:
   ACME: integration/engines/test_acme_client.py
   HSM keys: integration/gateways/azure/test_azure_hsm.py
   secret rotation: integration/gateways/aws/test_aws_rotation_leader_kill.py
+  outbound calls: integration/core/outbound/test_capacity_command.py
   binary plugins: integration/core/plugin/test_plugin_mounts.py
   Python plugins: integration/core/plugin/test_plugins.py
 auth:

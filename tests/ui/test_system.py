@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 from support.browser import Api, Ui
-from support.running import Running, running_cluster
+from support.faulty_peers import faulty_peer
+from support.running import Running, eventually, running_cluster
 
 
 @pytest.mark.exhaustive
@@ -43,6 +44,29 @@ def test_audit_devices_are_not_offered_in_a_namespace(ui: Ui, api: Api) -> None:
     ui.expect_text("Audit devices belong to the root namespace")
     expect(page.get_by_role("main").get_by_role("button")).to_have_count(0)
     ui.check("audit-devices-namespace")
+
+
+def test_capacity_shows_a_failing_destination_only_in_its_namespace(ui: Ui, api: Api) -> None:
+    api.write("sys/namespaces/independent")
+    api.write("sys/auth/unreachable", {"type": "kubernetes"})
+    role = {"bound_service_account_names": "web", "bound_service_account_namespaces": "shop"}
+    api.write("auth/unreachable/role/web", role)
+    with faulty_peer("refuses") as port:
+        api.write("auth/unreachable/config", {"kubernetes_host": f"http://127.0.0.1:{port}"})
+
+        def has_called() -> bool:
+            api.send("POST", "auth/unreachable/login", {"role": "web", "jwt": "pod"})
+            return f":{port}" in str(api.read("sys/destinations"))
+
+        eventually(has_called, "this node has called the server")  # a follower that lags only forwards the login
+    ui.open("/capacity")
+    ui.expect_text(f"127.0.0.1:{port}")
+    ui.expect_text("Connection refused")
+    ui.expect_text("outbound_threads")
+    ui.check("capacity")
+    ui.open("/capacity?namespace=independent")
+    ui.expect_text("No mount has called another server recently")
+    api.send("DELETE", "sys/auth/unreachable")
 
 
 @pytest.mark.exhaustive

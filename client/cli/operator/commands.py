@@ -32,6 +32,7 @@ def operator() -> None:
 
 operator.add_later(
     {
+        "capacity": "holdfast.client.cli.operator.capacity:capacity",
         "diagnose": "holdfast.client.cli.operator.diagnose:diagnose",
         "drill": "holdfast.client.cli.operator.drill:drill",
         "inconsistency": "holdfast.client.cli.operator.inconsistency:inconsistency",

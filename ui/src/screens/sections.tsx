@@ -7,6 +7,7 @@ import {
   Blocks,
   FileBadge,
   Fingerprint,
+  Gauge,
   KeyRound,
   KeySquare,
   Network,
@@ -22,6 +23,7 @@ import type { Section } from "../app/section";
 import { AuditLog } from "./audit/AuditLog";
 import { TokenInvestigation } from "./audit/TokenInvestigation";
 import { Certificates } from "./certificates/Certificates";
+import { Capacity } from "./cluster/Capacity";
 import { Overview } from "./cluster/Overview";
 import { Replication } from "./cluster/Replication";
 import { Snapshots } from "./cluster/Snapshots";
@@ -129,5 +131,12 @@ export const adminSections: Section[] = [
       { pattern: "/cluster/replication", component: Replication, public: true },
       { pattern: "/cluster/snapshots", component: Snapshots },
     ],
+  },
+  {
+    title: "Capacity",
+    icon: Gauge,
+    group: "Operations",
+    needs: ["sys/capacity", "sys/destinations"],
+    ...single("/capacity", Capacity),
   },
 ];

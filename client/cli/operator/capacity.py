@@ -1,0 +1,58 @@
+"""`holdfast operator capacity`: a node's destinations, heaviest consumers and limits."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import click
+
+from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.output import table
+
+_SECTIONS = {
+    "destinations": (
+        "Destinations",
+        ("mount", "address", "state", "in_flight", "responses", "failures", "rejected", "last_error"),
+    ),
+    "consumers": ("Heaviest consumers", ("limit", "mount", "client", "in_use", "waiting", "rejected")),
+    "limits": ("Limits", ("name", "capacity", "in_use", "waiting", "reached")),
+}
+"""The title and the columns of each list in the report."""
+
+
+@click.command(cls=Command, context_settings=SETTINGS)
+@pass_app
+def capacity(app: App) -> None:
+    """Show a node's dependencies and heaviest consumers.
+
+    Lists the state of each server that a mount calls, and who uses most of each limit, in this namespace and below.
+    Each node has its own report. Secrets engines call their servers from the leader.
+
+    \b
+    Examples:
+      holdfast operator capacity
+      holdfast operator capacity -namespace team -format json
+    """
+    report: dict[str, Any] = {}
+    with app.client() as client:
+        for path in ("sys/destinations", "sys/capacity"):
+            report |= client.logical.read(path).data or {}
+    if report["truncated"]:
+        app.warn("some destinations are omitted, the healthy ones first: select a namespace to see them")
+    app.show(report, lambda: _format(report))
+
+
+def _format(report: Mapping[str, Any]) -> str:
+    parts = [f"Node: {report['node_id']}"]
+    for key, (title, columns) in _SECTIONS.items():
+        rows = [[_cell(row, column) for column in columns] for row in report[key]]
+        if rows:
+            parts.append(f"{title}:\n{table([column.replace('_', ' ').title() for column in columns], rows)}")
+        elif key != "limits":  # only the root namespace sees those
+            parts.append(f"{title}: none")
+    return "\n\n".join(parts)
+
+
+def _cell(row: Mapping[str, Any], column: str) -> object:
+    return row["namespace"] + row["mount"] if column == "mount" else row[column]
