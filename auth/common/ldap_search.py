@@ -223,15 +223,16 @@ def _query_with_failover(
     """Query the servers in order until one responds. password: None to skip the user's bind."""
     ldap3 = _import_ldap3()
     insecure.enforce(directory.risks())
-    reason = "url is empty"
-    for url in directory.preferred_urls():
+    urls = directory.preferred_urls()
+    for number, url in enumerate(urls, 1):
         try:
             return _query_server(ldap3, directory, url, name, password, alias_only=alias_only)
         except _Rejected:
             raise Unavailable("the LDAP server rejected binddn and bindpass: update the configuration") from None
         except (ldap3.core.exceptions.LDAPException, OSError) as error:
-            reason = describe_failure(error)
-    raise Unavailable(f"the LDAP server cannot be reached: {reason}")
+            if number == len(urls):
+                raise Unavailable(f"the LDAP server cannot be reached: {describe_failure(error)}") from None
+    raise Unavailable("the LDAP server cannot be reached: url is empty")
 
 
 def _query_server(

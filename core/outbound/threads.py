@@ -12,12 +12,16 @@ import threading
 from collections.abc import Callable
 from typing import Any, NamedTuple, TypeVar
 
+from holdfast.core.outbound.attempts import CircuitOpen, is_caused_by
 from holdfast.core.outbound.caller import calling_for, current_caller
 from holdfast.core.outbound.resources import resources
 from holdfast.core.shares.queue import NODE, Tenant
 from holdfast.proto.errors import Unavailable
 
 T = TypeVar("T")
+
+REJECTED_LOGIN_DELAY_S = 1.0
+"""Without it, an open breaker would turn clients that retry without a pause into a flood."""
 
 _WATCHDOG_DELAY_S = 0.01
 """The event loop's timers may fire slightly early, and a call that ends before its deadline would count as failed."""
@@ -112,7 +116,9 @@ class RequestThreads(NamedTuple):
         with calling_for(mount_uuid or tenant.namespace + tenant.mount, tenant, timeout_s):
             try:
                 result = await run_in_thread(function, *args, continues=continues)
-            except Unavailable:
+            except Unavailable as error:
+                if self.mount_uuid and not tenant.client and is_caused_by(error, CircuitOpen):
+                    await asyncio.sleep(min(REJECTED_LOGIN_DELAY_S, current_caller().remaining_s() / 2))
                 _check_deadline()
                 raise
             _check_deadline()

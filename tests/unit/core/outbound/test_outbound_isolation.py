@@ -12,6 +12,8 @@ from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.common.http_client import fetch
 from holdfast.auth.kubernetes import KubernetesMethod
+from holdfast.core.outbound import threads
+from holdfast.core.outbound.attempts import CircuitOpen
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.outbound.destinations import Outcome
 from holdfast.core.outbound.resources import resources
@@ -94,6 +96,23 @@ async def test_a_short_deadline_does_not_look_like_an_outage_to_a_handler_that_f
         await RequestThreads("uuid").run(
             fetch, "the responder", f"http://127.0.0.1:{port}", until=asyncio.get_running_loop().time() + 0.1
         )
+
+
+async def test_a_login_that_a_breaker_rejects_is_delayed_without_a_thread(monkeypatch: pytest.MonkeyPatch) -> None:
+    def call() -> None:
+        try:
+            raise CircuitOpen("open")
+        except CircuitOpen:
+            raise Unavailable("the server cannot be reached") from None
+
+    monkeypatch.setattr(threads, "REJECTED_LOGIN_DELAY_S", 3600)
+    login = asyncio.create_task(RequestThreads("uuid").run(call))
+    with pytest.raises(Unavailable):
+        await RequestThreads("uuid").run(call, tenant=Tenant(client="entity:1"))
+    while resources().threads.in_use():
+        await asyncio.wait([login], timeout=0.01)
+    await asyncio.wait([login], timeout=0.01)
+    assert login.cancel()
 
 
 async def test_a_namespace_sees_only_its_own_enabled_mounts() -> None:
