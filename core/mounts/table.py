@@ -225,7 +225,7 @@ async def mount_table(txn: Transaction, scope: Scope) -> MountTable:
 
     If the table is missing, raises BadRecord for the root namespace and NotFound for any other.
     """
-    table = await txn.parsed(scope.shared(MOUNTS_NAME), _decode_if_present)
+    table = await txn.parsed(scope.shared(MOUNTS_NAME), decode_if_present)
     if table is not None:
         return table
     if scope.is_root:
@@ -239,7 +239,7 @@ async def mount_table(txn: Transaction, scope: Scope) -> MountTable:
 
 async def find_mount_table(txn: Transaction, scope: Scope) -> MountTable | None:
     """Read a namespace's mount table like `mount_table`, but return None if it is missing."""
-    return await txn.parsed(scope.shared(MOUNTS_NAME), _decode_if_present)
+    return await txn.parsed(scope.shared(MOUNTS_NAME), decode_if_present)
 
 
 async def mark_used(txn: Transaction, scope: Scope, path: str) -> None:
@@ -258,10 +258,11 @@ async def mount_table_in(view: _ParsingView) -> MountTable:
 
     Raises BadRecord if the table is missing.
     """
-    return await view.parsed(MOUNTS_NAME, _decode_if_present) or MountTable.decode(None)
+    return await view.parsed(MOUNTS_NAME, decode_if_present) or MountTable.decode(None)
 
 
-def _decode_if_present(record: bytes | None) -> MountTable | None:
+def decode_if_present(record: bytes | None) -> MountTable | None:
+    """Decode a mount table, or return None if its record is missing."""
     return None if record is None else MountTable.decode(record)
 
 

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from holdfast.core import tokens
 from holdfast.core.http_settings import DEFAULT_SETTINGS, SETTINGS_PATH, HttpSettings, decode_settings
 from holdfast.core.mounts.scope import ROOT
-from holdfast.core.mounts.table import mount_table
-from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.mounts.table import MOUNTS_NAME, decode_if_present, mount_table
+from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, stored_namespaces
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contexts import tenant_of
@@ -35,10 +35,11 @@ class Inspector:
         scope = ROOT
         mount_path = ""
         with suppress(HoldfastError):
-            txn = self.committer.transaction()
-            place = (await stored_namespaces(txn)).locate(namespace, path)
+            place = (await self.committer.read_parsed(TABLE_PATH, Namespaces.decode)).locate(namespace, path)
             scope = place.scope
-            mount_path = self.admission.router.mount_path(await mount_table(txn, scope), place.path)
+            table = await self.committer.read_parsed(scope.shared(MOUNTS_NAME), decode_if_present)
+            if table is not None:
+                mount_path = self.admission.router.mount_path(table, place.path)
         return tenant_of(scope, mount_path, await self._find_token(token, remote_address) if token else tokens.NOBODY)
 
     async def _find_token(self, token: str, remote_address: str) -> tokens.AuthenticatedToken:
