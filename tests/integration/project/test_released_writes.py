@@ -43,7 +43,8 @@ def find_ungated(nodes: NodePair) -> set[Parameter]:
 
 def stored_value(response: requests.Response, name: str) -> str | None:
     data = (response.json().get("data") or {}) if response.status_code == 200 else {}
-    return _UUID.sub("UUID", repr(data[name])) if name in data else None
+    node_url = response.url.partition("/v1/")[0]
+    return _UUID.sub("UUID", repr(data[name]).replace(node_url, "NODE")) if name in data else None
 
 
 def compare_writes(nodes: NodePair, is_selected: Callable[[Parameter], bool]) -> dict[Parameter, str]:
