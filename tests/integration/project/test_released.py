@@ -161,6 +161,11 @@ def test_released_dr_secondary_works_after_promotion_at_the_newest_level(release
     with Node(tmp_path / "promoted", folder / "secondary/data") as node:
         released_level_2.promote(node, folder / "secondary/keys.json")
         node.token = json.loads((folder / "keys.json").read_text())["root_token"]
+        for former_primary in node.read(f"{released_level_2.DR}/status")["known_secondaries"]:  # blocks a new level
+            batch_token = facts["tokens"].pop("batch")
+            assert released_level_3.is_valid(node, batch_token) or time.time() > released_state.FIRST_EXPIRY_S
+            node.write(f"{released_level_2.DR}/primary/revoke-secondary", id=former_primary)
+            assert not released_level_3.is_valid(node, batch_token)
         assert node.write("sys/feature-level")["level"] == NEWEST_LEVEL
         CHECKS[release].check(node, facts)
 
