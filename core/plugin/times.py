@@ -11,8 +11,8 @@ LONGEST_TTL_S = 768 * 3600
 
 
 def system_default_ttl_s(configured_s: int, longest_s: int, *, vault_mode: bool) -> int:
-    """Return the system's default TTL, or 0 for none. In Vault, a higher maximum does not raise the default."""
-    return configured_s or (LONGEST_TTL_S if vault_mode and longest_s >= LONGEST_TTL_S else 0)
+    """Return the system's default TTL, or 0 for none. In Vault, a mount's maximum does not raise the default."""
+    return configured_s or (longest_s if vault_mode else 0)
 
 
 def rfc3339(moment: datetime) -> str:

@@ -57,8 +57,8 @@ CHANGES: Sequence[Change] = (
     ),
     Change(
         "default TTL",
-        "Without a `default_lease_ttl`, a `max_lease_ttl` above 32 days also lengthens leases and certificates.",
-        "The default stays 32 days.",
+        "Without a `default_lease_ttl`, a mount's `max_lease_ttl` also lengthens leases and SSH certificates.",
+        "The default stays the system's `max_lease_ttl`.",
     ),
     Change(
         "audit entries",

@@ -41,8 +41,8 @@ def lifetimes_in_days(api: Api) -> dict[str, int]:
 @pytest.mark.parametrize(
     ("settings", "differing"),
     [
-        ({"max_lease_ttl": "8760h"}, []),
-        ({"max_lease_ttl": "9000h", "default_lease_ttl": "9000h"}, ["default_lease_ttl", "max_lease_ttl"]),
+        ({"max_lease_ttl": "8760h", "default_lease_ttl": "768h"}, []),
+        ({"max_lease_ttl": "9000h"}, ["default_lease_ttl", "max_lease_ttl"]),
     ],
 )
 def test_verification_fails_if_lifetimes_change(settings: dict[str, str], differing: list[str], tmp_path: Path) -> None:
