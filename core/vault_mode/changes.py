@@ -268,7 +268,7 @@ CHANGES: Sequence[Change] = (
     Change(
         "AWS calls",
         "The `aws` engine does not retry them.",
-        "It retries them `max_retries` times after throttling, a server error or a network error.",
+        "It retries them `max_retries` times, except a change to IAM that may have taken effect.",
     ),
     Change(
         "Responses of cloud and directory plug-ins",

@@ -25,7 +25,7 @@ from holdfast.common import http
 from holdfast.common.aws_regions import iam_region
 from holdfast.common.insecure import url_risks
 from holdfast.common.tls import describe_failure
-from holdfast.core.outbound.attempts import is_caused_by, prefer_working
+from holdfast.core.outbound.attempts import prefer_working
 from holdfast.core.outbound.destinations import url_address
 from holdfast.core.plugin.helpers import aws_transport
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
@@ -41,6 +41,9 @@ _CLOCK_TOLERANCE_S = 3
 _THROTTLED = frozenset({"Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequestsException"})
 _FAILED = frozenset({"ServiceUnavailable", "ServiceFailure", "InternalFailure", "InternalError"})
 _NOT_FOUND = "NoSuchEntity"
+
+_REPEATABLE = ("assume_role", "get_", "list_")
+"""The prefixes of the operations that change nothing in the account."""
 
 _ATTEMPTS, _PAUSE_S = 5, 0.5
 """How often a request about a new user is sent, and the delay in seconds between the attempts."""
@@ -97,15 +100,13 @@ class _Service:
     client: Any
     until: Deadline
     retries: int
-    retries_unknown_outcome: bool = True
-    """Whether to repeat a call that may have taken effect."""
     retries_connection: bool = True
     """Whether to repeat a call that could not connect."""
 
-    def may_retry(self, error: Exception) -> bool:
+    def may_retry(self, operation: str, error: Exception) -> bool:
         """Return whether a call that failed with this error may be sent again."""
         if not isinstance(error, NothingDone):
-            return self.retries_unknown_outcome
+            return operation.startswith(_REPEATABLE)
         return isinstance(error.error, Overloaded) or (isinstance(error.error, Unavailable) and self.retries_connection)
 
 
@@ -201,8 +202,7 @@ class AwsClient:
         """Create a new access key for the user `name`, or for the calling identity if `name` is empty.
 
         IAM allows two keys per user, so if a named user has two, the oldest key other than `current` is deleted first.
-        The calling identity's keys are never deleted. A creation with an unknown outcome is not repeated, because
-        only a rotation that fails looks for an orphaned key.
+        The calling identity's keys are never deleted.
         """
         iam = _client("iam", root, until)
         if name:
@@ -212,7 +212,7 @@ class AwsClient:
                 _delete_if_exists(
                     iam, "delete_access_key", UserName=name, AccessKeyId=min(others, key=_created_at)["AccessKeyId"]
                 )
-        return _new_key(replace(iam, retries_unknown_outcome=False), name)
+        return _new_key(iam, name)
 
     def delete_unknown_keys(
         self, root: RootConfig, name: str, known: Collection[str], since: float, now: datetime, until: Deadline
@@ -338,9 +338,8 @@ def _client(service: str, root: RootConfig, until: Deadline) -> _Service:
 def _call(service: _Service, operation: str, **arguments: Any) -> Any:
     """Send a request, and retry after throttling, server errors and failures to connect while the deadline allows.
 
-    A retry has the same user name, and revocation deletes all keys of a user, so a repeated creation leaves nothing
-    behind. After an attempt that may have taken effect, a rejection such as EntityAlreadyExists does not prove that
-    nothing was changed, so that attempt's error is raised instead.
+    A change is not repeated after a server error or a lost response, because it may have taken effect. If the retry
+    of another call is rejected, for example because its MFA code is now used up, the earlier error is raised.
     """
     unknown_outcome: Unavailable | None = None
     attempts = 0
@@ -352,13 +351,12 @@ def _call(service: _Service, operation: str, **arguments: Any) -> Any:
             if isinstance(error, _AwsRejected) and error.code == _NOT_FOUND:
                 raise
             if isinstance(error, Unavailable):
-                if is_caused_by(error, http.HttpError) and not operation.startswith(("get_", "list_")):
-                    raise  # AWS may still be processing the change
                 unknown_outcome = error
             pause_s = _backoff_s(error, attempts)
             attempts += 1
             needed_s = pause_s + time.monotonic() - began_s + _SPARE_S
-            if attempts > service.retries or not service.may_retry(error) or not _has_time(service.until, needed_s):
+            may_retry = attempts <= service.retries and service.may_retry(operation, error)
+            if not may_retry or not _has_time(service.until, needed_s):
                 raise unknown_outcome or error from None
         time.sleep(pause_s)
 

@@ -152,18 +152,23 @@ async def test_max_retries_limits_the_retries_in_vault_mode(
 ) -> None:
     retries = limit if vault_mode else 0
     rig = await retrying(max_retries, vault_mode=vault_mode)
-    for path, operation in (("aws/creds/user", "create_user"), ("aws/sts/guest", "get_federation_token")):
-        for code, error in (("Throttling", Overloaded), ("ServiceFailure", Unavailable)):
-            aws.errors[operation] = [code] * retries
+    for path, operation, code, error in (
+        ("aws/creds/user", "create_user", "Throttling", Overloaded),
+        ("aws/sts/guest", "get_federation_token", "Throttling", Overloaded),
+        ("aws/sts/guest", "get_federation_token", "ServiceFailure", Unavailable),
+    ):
+        aws.errors[operation] = [code] * retries
+        await rig.ask("read", path)
+        aws.errors[operation] = [code] * (retries + 1)
+        with pytest.raises(error):
             await rig.ask("read", path)
-            aws.errors[operation] = [code] * (retries + 1)
-            with pytest.raises(error):
-                await rig.ask("read", path)
-            assert not aws.errors[operation]
+        assert not aws.errors[operation]
 
 
-async def test_a_user_that_a_failed_attempt_created_is_revoked(aws: ScriptedAws) -> None:
-    rig, aws.errors["create_user"] = await retrying(), ["EntityAlreadyExists", "ServiceFailure"]
+@pytest.mark.parametrize("operation", ["create_user", "create_access_key"])
+async def test_a_creation_is_revoked_and_not_repeated_after_a_server_error(aws: ScriptedAws, operation: str) -> None:
+    rig = await retrying()
+    aws.errors[operation] = ["ServiceFailure"]
     with pytest.raises(Unavailable):
         await rig.ask("read", "aws/creds/user")
     aws.errors["delete_user"] = ["Throttling"]
