@@ -30,6 +30,8 @@ from holdfast.auth.aws.role import Role, check_role, exact_arns
 from holdfast.auth.common.rejections import LoginRejected, LoginUnverifiable, login_path
 from holdfast.auth.common.roles import Roles
 from holdfast.common import insecure
+from holdfast.core.outbound.caller import in_lane
+from holdfast.core.outbound.destinations import url_address
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
@@ -253,7 +255,8 @@ async def _principal(ctx: HandlerContext, view: StorageView) -> Login:
     request = signed_request.read(ctx.data, config.sts_url, config.iam_server_id_header_value, allowed, ctx.now)
     url = signed_request.regional_endpoint(request) if config.use_sts_region_from_client else config.sts_url
     try:
-        principal: signed_request.Principal | None = await ctx.compute(signed_request.caller_identity, url, request)
+        with in_lane(url_address(url)):
+            principal: signed_request.Principal | None = await ctx.compute(signed_request.caller_identity, url, request)
     except Unavailable as error:
         raise (FailedPrecondition(error.message) if ctx.like_vault else error) from None
     if principal is None:
@@ -373,7 +376,8 @@ async def _fetch_running_instance(
     if not instance_id.startswith("i-"):
         raise LoginRejected("the identity is not an EC2 instance")
     ec2 = await configuration.access(ctx, view, "ec2", account, region)
-    instance: api.Instance = await ctx.compute(api.instance, ec2, instance_id)
+    with in_lane(ec2.endpoint or ec2.region):
+        instance: api.Instance = await ctx.compute(api.instance, ec2, instance_id)
     if instance.account != account:  # the caller chooses the session name when it assumes a role
         raise LoginRejected(f"the instance belongs to account {instance.account}, but the caller to account {account}")
     attributes = {

@@ -27,6 +27,7 @@ from holdfast.auth.common.rejections import LoginRejected, check_network, login_
 from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
 from holdfast.common import insecure
+from holdfast.core.outbound.caller import in_lane
 from holdfast.core.plugin import (
     Boolean,
     FeatureLevel,
@@ -233,16 +234,17 @@ async def _check(ctx: HandlerContext, view: StorageView, role: Role, presented: 
             raise LoginRejected("OCSP needs the certificate's CA: add it to the role's certificate")
         trusted = tuple(_responders(role))
         servers, fail_open = role.ocsp_servers_override, role.ocsp_fail_open
-        problem = await ctx.compute(
-            check_ocsp,
-            chain,
-            servers,
-            trusted,
-            fail_open,
-            role.ocsp_query_all_servers,
-            ctx.now,
-            role.ocsp_this_update_max_age,
-        )
+        with in_lane(" ".join(servers) or chain[0].issuer.rfc4514_string()):  # each CA has its own responders
+            problem = await ctx.compute(
+                check_ocsp,
+                chain,
+                servers,
+                trusted,
+                fail_open,
+                role.ocsp_query_all_servers,
+                ctx.now,
+                role.ocsp_this_update_max_age,
+            )
         if problem:
             raise Revoked(problem)
 

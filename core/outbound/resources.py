@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from holdfast.core.outbound.destinations import Destinations
 from holdfast.core.outbound.lanes import Lanes
 from holdfast.core.outbound.pools import IDLE_MAX, IDLE_S, Pools
+from holdfast.core.outbound.slow_steps import SlowSteps
 from holdfast.core.shares.limit import Limit
 from holdfast.core.shares.share import FairShare
 
@@ -32,6 +33,7 @@ class Resources:
         self.threads = FairShare("outbound_threads", capacity=THREADS_MAX, waiting_max=WAITING_MAX)
         self.lanes = Lanes("destination_calls", CALLS_PER_DESTINATION_MAX)
         self.destinations = Destinations(time.monotonic)
+        self.slow_steps = SlowSteps()
         pools = self.pools = Pools()
         self.limits = (self.threads, self.lanes, Limit("outbound_idle_connections", IDLE_MAX, lambda: pools.idle))
         self._expiry: asyncio.Task[None] | None = None

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple, TypeVar
 
 from holdfast.core.outbound.attempts import CircuitOpen, is_caused_by
-from holdfast.core.outbound.caller import calling_for, current_caller
+from holdfast.core.outbound.caller import calling_for, current_caller, in_lane
 from holdfast.core.outbound.resources import resources
 from holdfast.core.shares.queue import NODE, Tenant
 from holdfast.proto.errors import Unavailable
@@ -113,7 +113,8 @@ class RequestThreads(NamedTuple):
             mount_uuid = named.mount_uuid
             tenant = named.tenant
         timeout_s = math.inf if until is None else until - asyncio.get_running_loop().time()
-        with calling_for(mount_uuid or tenant.namespace + tenant.mount, tenant, timeout_s):
+        lane = current_caller().lane
+        with calling_for(mount_uuid or tenant.namespace + tenant.mount, tenant, timeout_s), in_lane(lane):
             try:
                 result = await run_in_thread(function, *args, continues=continues)
             except Unavailable as error:

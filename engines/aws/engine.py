@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 
 from holdfast.common import insecure
+from holdfast.core.outbound.caller import in_lane
 from holdfast.core.plugin import (
     Duration,
     Field,
@@ -314,7 +315,8 @@ class AwsEngine:
         request = StsRequest(kind, ttl_s, session[: 32 if kind == FEDERATED else 64], arn, ctx.data["mfa_code"])
 
         async def make(context: SideEffectContext) -> Mapping[str, Any]:
-            response = await self._threads(self._cloud.token, root, role, request, context.until)
+            with in_lane("sts"):
+                response = await self._threads(self._cloud.token, root, role, request, context.until)
             keys = response["Credentials"]
             extra = {"arn": response["AssumedRoleUser"]["Arn"]} if kind == ASSUMED else {}
             extra |= {"security_token": keys["SessionToken"]} if kind != SESSION else {}
@@ -327,7 +329,9 @@ class AwsEngine:
             }
 
         return Response(
-            data={}, lease=NewLease(ttl_s=ttl_s, max_ttl_s=ttl_s, renewable=False, private={}), act=SideEffect(do=make)
+            data={},
+            lease=NewLease(ttl_s=ttl_s, max_ttl_s=ttl_s, renewable=False, private={}),
+            act=SideEffect(do=make, destination="sts"),
         )
 
     async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:  # noqa: ARG002

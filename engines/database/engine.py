@@ -37,7 +37,8 @@ from holdfast.core.plugin.fields import INTEGER_MAX, OtherParameters
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION
-from holdfast.core.plugin.helpers.due_index import DUE, do_first_due
+from holdfast.core.plugin.helpers.destination_turns import do_next_due
+from holdfast.core.plugin.helpers.due_index import DUE
 from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.names import all_names, paced
@@ -77,6 +78,7 @@ from holdfast.engines.database.records import (
     Config,
     Role,
     Statements,
+    StaticRole,
     connection,
     credential_config,
     find,
@@ -416,7 +418,8 @@ class DatabaseEngine:
                 raise Conflict("the connection was changed concurrently: read it, then retry")
             save(view, CONFIG, name, after)
 
-        return Response(act=SideEffect(do=verify, record=record), used_undeclared=after.binary is not None)
+        side_effect = SideEffect(do=verify, record=record, destination=ctx.fields["name"])
+        return Response(act=side_effect, used_undeclared=after.binary is not None)
 
     async def import_config(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Store a connection from a Vault snapshot without connecting, even if `verify_connection` is true."""
@@ -500,7 +503,7 @@ class DatabaseEngine:
             self._connections.close(config)
             await self._connections.verify(config, context.until)
 
-        return Response(act=SideEffect(do=verify))
+        return Response(act=SideEffect(do=verify, destination=ctx.fields["name"]))
 
     async def reload(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Reset each connection of a plugin, and return the connections' names."""
@@ -696,7 +699,15 @@ class DatabaseEngine:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Perform the next due rotation of a static role's password or a root password."""
-        return await do_first_due(context, view, {STATIC: self._static.rotate_if_due, CONFIG: self._root.run_step})
+        steps = {STATIC: self._static.rotate_if_due, CONFIG: self._root.run_step}
+        return await do_next_due(context, view, steps, _find_connection_name)
+
+
+async def _find_connection_name(view: StorageView, folder: str, name: str) -> str:
+    if folder == CONFIG:
+        return name
+    role = await find(view, STATIC, name, StaticRole)
+    return "" if role is None else role.db_name
 
 
 def _lease_statements(statements: Sequence[str]) -> dict[str, Any]:

@@ -213,6 +213,9 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, _System]):
             return config.skip_static_role_import_rotation
         return after.skip_import_rotation
 
+    def _destination(self, role: StaticRole) -> str:
+        return role.db_name
+
     def _account(self, role: StaticRole) -> str:
         return f"{role.db_name}/{role.username}"
 

@@ -22,6 +22,9 @@ DUE, SLOT_S = "due", 10
 AGAIN_S = 60
 """The delay before failed work is retried, in seconds."""
 
+Step = Callable[[PeriodicContext, StorageView, str], Awaitable[None]]
+"""Processes the record with this name."""
+
 log = structlog.stdlib.get_logger(__name__)
 
 
@@ -30,13 +33,18 @@ def due_at(moment: float, folder: str, name: str) -> str:
     return f"{DUE}/{int(-(-moment // SLOT_S))}/{folder}:{name}"
 
 
-async def first_due(view: StorageView, now: float) -> tuple[str, str, str] | None:
-    """Return the index path, folder and name of the most overdue record, or None."""
+async def due_slots(view: StorageView, now: float) -> list[int]:
+    """Return the slots that are due, the oldest first."""
     slots: list[str] = []
     while page := await view.list(DUE, after=slots[-1] if slots else "", limit=1000):
         slots += [name.removesuffix("/") for name in page]
-    first = min(map(int, slots), default=None)
-    if first is None or first > now // SLOT_S:
+    return sorted(slot for slot in map(int, slots) if slot <= now // SLOT_S)
+
+
+async def first_due(view: StorageView, now: float) -> tuple[str, str, str] | None:
+    """Return the index path, folder and name of the most overdue record, or None."""
+    first = min(await due_slots(view, now), default=None)
+    if first is None:
         return None
     path = f"{DUE}/{first}"
     while entries := await view.list(path, limit=1):
@@ -48,11 +56,7 @@ async def first_due(view: StorageView, now: float) -> tuple[str, str, str] | Non
     return None
 
 
-async def do_first_due(
-    context: PeriodicContext,
-    view: StorageView,
-    pieces: Mapping[str, Callable[[PeriodicContext, StorageView, str], Awaitable[None]]],
-) -> bool:
+async def do_first_due(context: PeriodicContext, view: StorageView, pieces: Mapping[str, Step]) -> bool:
     """Process the most overdue record, and return whether there was one.
 
     pieces: the function for each folder, which receives the record's name.
@@ -60,13 +64,19 @@ async def do_first_due(
     due = await first_due(view, context.now.timestamp())
     if due is None:
         return False
-    path, folder, name = due
+    await do_due(context, view, pieces, *due)
+    return True
+
+
+async def do_due(
+    context: PeriodicContext, view: StorageView, pieces: Mapping[str, Step], path: str, folder: str, name: str
+) -> None:
+    """Process a record, and remove its index entry at `path`."""
     view.delete(path)
     async with isolated(view) as item:
         await pieces[folder](context, view, name)
     if item.is_skipped:
         view.put(due_at(context.now.timestamp() + AGAIN_S, folder, name), b"")
-    return True
 
 
 async def succeeds(

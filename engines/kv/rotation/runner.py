@@ -17,7 +17,8 @@ import structlog
 from holdfast.common.json_codec import encode
 from holdfast.core.outbound.caller import in_lane
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.helpers.due_index import do_first_due, due_at
+from holdfast.core.plugin.helpers.destination_turns import do_next_due
+from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.helpers.http_json import Server
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
@@ -48,8 +49,13 @@ _threads = Threads()
 
 
 async def rotate_due(context: PeriodicContext, view: StorageView, databases: Databases | None) -> bool:
-    """Advance the most overdue rotation. Return whether a rotation was due."""
-    return await do_first_due(context, view, {FOLDER: partial(_advance, databases)})
+    """Advance the next due rotation. Return whether a rotation was due."""
+    return await do_next_due(context, view, {FOLDER: partial(_advance, databases)}, _find_rotator_name)
+
+
+async def _find_rotator_name(view: StorageView, folder: str, secret_id: str) -> str:
+    rotation = await find(view, f"{folder}/{secret_id}", Rotation)
+    return "" if rotation is None else rotation.rotator
 
 
 async def _advance(databases: Databases | None, context: PeriodicContext, view: StorageView, secret_id: str) -> None:

@@ -94,6 +94,7 @@ class Rotation(Generic[R, S]):
         one. Its `again` argument is the current time if an earlier attempt may have succeeded. Raises NothingDone or a
         HoldfastError.
     adapt: returns the system as a request or a periodic task uses it, which may depend on Vault mode.
+    destination: names a record's system, if the mount has several.
     """
 
     folder: str
@@ -102,6 +103,7 @@ class Rotation(Generic[R, S]):
     new: Callable[[HandlerContext | PeriodicContext, S], Awaitable[str]]
     set: SetsPassword[R, S]
     adapt: Callable[[HandlerContext | PeriodicContext, S], S] = lambda _context, system: system
+    destination: Callable[[R], str] = lambda _role: ""
 
     async def begin(self, ctx: HandlerContext, view: StorageView, name: str, before: R | None, role: R) -> Response:
         """Store the new password and return the side effect that sets it. before: the stored record, if any.
@@ -136,7 +138,7 @@ class Rotation(Generic[R, S]):
             else:
                 self.schedule(view, name, stored, msgspec.structs.replace(stored, next_password=""), now)
 
-        return Response(act=SideEffect(do=do, record=record, forget=discard_intent))
+        return Response(act=SideEffect(do=do, record=record, forget=discard_intent, destination=self.destination(role)))
 
     def schedule(self, view: StorageView, name: str, before: R | None, role: R, now: float) -> None:
         """Store a record and schedule its next rotation. before: the stored record, if any."""
@@ -242,7 +244,7 @@ class RootRotation(Generic[R]):
         async def discard_intent(view: StorageView) -> None:
             await ended(view, config.password)
 
-        return Response(act=SideEffect(do=do, record=record, forget=discard_intent))
+        return Response(act=SideEffect(do=do, record=record, forget=discard_intent, destination=name))
 
     def adopt(self, view: StorageView, name: str, config: R, now: float) -> None:
         """Store root credentials from another system, and schedule the completion of their pending rotation."""

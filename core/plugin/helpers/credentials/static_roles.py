@@ -44,7 +44,7 @@ class StaticRoles(Folder[R], Generic[R, S]):
 
     def __init__(self, path: str, kind: type[R], name: str = "Name of the role.", *, tree: bool = False) -> None:
         super().__init__(path, kind, "static role", name, tree=tree)
-        self._rotation = Rotation(path, kind, self._system, self._new, self._set, self._adapt)
+        self._rotation = Rotation(path, kind, self._system, self._new, self._set, self._adapt, self._destination)
         self.run_step = self._rotation.run_step
 
     async def usage(self, context: UsageContext, view: StorageView) -> AsyncIterator[tuple[Measure, int]]:  # noqa: ARG002
@@ -70,6 +70,10 @@ class StaticRoles(Folder[R], Generic[R, S]):
     def _adapt(self, context: HandlerContext | PeriodicContext, system: S) -> S:  # noqa: ARG002
         """Return the system as this request or periodic task uses it."""
         return system
+
+    def _destination(self, role: R) -> str:  # noqa: ARG002
+        """Name the role's external system, if the mount has several."""
+        return ""
 
     def _account(self, role: R) -> str:
         """Return the string that identifies the role's account within the mount."""
