@@ -186,7 +186,8 @@ def accepted(server: Server, name: str, password: str) -> str:
     if server.nas_identifier:
         request["NAS-Identifier"] = server.nas_identifier
     try:
-        with Attempt(join_address(server.host, client.authport), classify, timeout_s):
+        with Attempt(join_address(server.host, client.authport), classify, timeout_s) as attempt:
+            attempt.may_wait_for_user = True
             response = client.SendPacket(request)
     except Timeout:
         raise Unavailable(

@@ -445,6 +445,7 @@ class Node:
                 methods=self._upkeep.methods,
                 binary=self._upkeep.binary.backends,
                 audit_search=self._auditing.search,
+                worker_destinations=self._workers.destinations,
                 system=[
                     *audit_mounts(self._auditing.devices),
                     *catalog_mounts(self._plugins, sorted(self._auditing.devices.types), self._plugin_host.settings),

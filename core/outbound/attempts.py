@@ -32,6 +32,8 @@ class Attempt:
 
     def __init__(self, address: str, classify: Callable[[Exception], Outcome], patience_s: float) -> None:
         self.patience_s = patience_s
+        self.may_wait_for_user = False
+        """Whether the response may need a second factor. A timeout then opens no breaker."""
         self._address = address
         self._classify = classify
         self._caller = current_caller()
@@ -56,6 +58,8 @@ class Attempt:
         reason = "timed out" if outcome is Outcome.TIMED_OUT else "connection failed"
         if outcome is Outcome.FAILED and isinstance(error, http.HttpError):
             reason = str(error)
+        if outcome is Outcome.TIMED_OUT and self.may_wait_for_user:
+            outcome = Outcome.UNANSWERED
         destinations.end(self._destination, self._began_s, outcome, reason)
 
     def _find_outcome(self, error: BaseException | None) -> Outcome:

@@ -46,7 +46,7 @@ class Breaker:
         """Return the current state."""
         if self._failures >= FAILURES_TO_OPEN and now_s - self._tried_s < MEMORY_S:
             return State.OPEN
-        return State.FAILING if self._failures else State.HEALTHY
+        return State.FAILING if self._failures or self._is_slow else State.HEALTHY
 
     def is_avoided(self, now_s: float) -> bool:
         """Return whether other servers should be tried first."""
@@ -78,6 +78,13 @@ class Breaker:
         if self._failures == FAILURES_TO_OPEN or began_s >= self._tried_s:
             self._probe_s = now_s + PROBE_INTERVAL_S
         self._tried_s = now_s
+
+    def record_unanswered(self, began_s: float, now_s: float) -> None:
+        """Note a timeout that a user may have caused. The server is reported and avoided, but no call is rejected."""
+        if began_s >= self._responded_s:
+            self._failures = 0
+            self._is_slow = True
+            self._tried_s = now_s
 
     def record_abandoned(self, began_s: float) -> None:
         """Replace a probe whose caller gave up too early, so that short deadlines cannot keep the breaker open."""

@@ -7,7 +7,7 @@ import math
 import re
 import threading
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 from urllib.parse import urlsplit
@@ -56,6 +56,8 @@ class Outcome(enum.StrEnum):
     RESPONDED = "responded"
     FAILED = "failed"
     TIMED_OUT = "timed_out"
+    UNANSWERED = "unanswered"
+    """A timeout during which the server may have waited for a user's second factor."""
     REJECTED = "rejected"
     """The breaker was open."""
     ABANDONED = "abandoned"
@@ -74,6 +76,7 @@ class Destination:
     outcomes: Counter[Outcome] = field(default_factory=Counter)
     last_error: str = ""
     used_s: float = 0.0
+    observed_s: float = 0.0
     warned_s: float = -math.inf
     is_reported: bool = False
     """Whether the log's latest event says that the breaker is open."""
@@ -87,8 +90,28 @@ class Status(NamedTuple):
     address: str
     state: State
     in_flight: int
-    outcomes: Counter[Outcome]
+    outcomes: dict[Outcome, int]
     last_error: str
+    observed_s: float
+    """When a call last showed the state. The processes of a node share the monotonic clock."""
+
+
+def merge_statuses(statuses: Iterable[Status]) -> list[Status]:
+    """Combine the statuses from several processes. An idle process knows nothing of a later outage or recovery."""
+    merged: dict[tuple[str, str], Status] = {}
+    for status in sorted(statuses, key=lambda status: status.observed_s):
+        key = status.mount_uuid, status.address
+        if (older := merged.get(key)) is None:
+            merged[key] = status
+            continue
+        stays_open = older.state is State.OPEN and status.state is State.FAILING
+        merged[key] = status._replace(
+            state=State.OPEN if stays_open else status.state,
+            in_flight=older.in_flight + status.in_flight,
+            outcomes=Counter(older.outcomes) + Counter(status.outcomes),
+            last_error=status.last_error or older.last_error,
+        )
+    return list(merged.values())
 
 
 class Destinations:
@@ -126,15 +149,22 @@ class Destinations:
             now_s = self.clock()
             destination.in_flight -= 1
             self._count(destination, outcome)
+            if outcome is not Outcome.ABANDONED:
+                # As in the breaker, a response outweighs the failure of a call that began before it.
+                shown_s = now_s if outcome is Outcome.RESPONDED else began_s
+                destination.observed_s = max(destination.observed_s, shown_s)
             if outcome is Outcome.RESPONDED:
                 destination.breaker.record_response(now_s)
             elif outcome is Outcome.ABANDONED:
                 destination.breaker.record_abandoned(began_s)
+            elif outcome is Outcome.UNANSWERED:
+                destination.breaker.record_unanswered(began_s, now_s)
+                destination.last_error = reason
             else:
                 is_slow = outcome is Outcome.TIMED_OUT or now_s - began_s >= SLOW_S
                 destination.breaker.record_failure(began_s, now_s, is_slow=is_slow)
                 destination.last_error = reason
-            _log_state(destination, now_s)
+            _log_state(destination, outcome, now_s)
 
     def is_avoided(self, mount_uuid: str, address: str) -> bool:
         """Return whether a mount should try its other servers first."""
@@ -154,8 +184,9 @@ class Destinations:
                     address,
                     each.breaker.state(now_s),
                     each.in_flight,
-                    each.outcomes.copy(),
+                    dict(each.outcomes),
                     each.last_error,
+                    each.observed_s,
                 )
                 for uuid, tracked in self._mounts.items()
                 for address, each in tracked.items()
@@ -174,13 +205,16 @@ class Destinations:
         }
 
 
-def _log_state(destination: Destination, now_s: float) -> None:
+def _log_state(destination: Destination, outcome: Outcome, now_s: float) -> None:
     state = destination.breaker.state(now_s)
     names = {"mount": destination.mount_path, "destination": destination.address}
     if state is State.OPEN and now_s - destination.warned_s >= LOG_INTERVAL_S:
         destination.warned_s = now_s
         destination.is_reported = True
         log.warning("circuit_breaker_open", cause=destination.last_error, **names)
+    elif outcome is Outcome.UNANSWERED and now_s - destination.warned_s >= LOG_INTERVAL_S:
+        destination.warned_s = now_s
+        log.warning("destination_timed_out", **names)
     elif state is State.HEALTHY and destination.is_reported:
         destination.is_reported = False
         log.info("circuit_breaker_closed", **names)

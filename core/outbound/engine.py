@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from holdfast.core.mounts.router import SystemMount
@@ -11,7 +11,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.outbound.breaker import State
-from holdfast.core.outbound.destinations import Outcome, Status
+from holdfast.core.outbound.destinations import Outcome, Status, merge_statuses
 from holdfast.core.outbound.resources import resources
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.storage.transaction import Transaction
@@ -20,16 +20,20 @@ DESTINATIONS_MAX = 1000
 """The maximum number of destinations in one response."""
 
 _WORST_FIRST = (State.OPEN, State.FAILING, State.HEALTHY)
+_FAILURES = (Outcome.FAILED, Outcome.TIMED_OUT, Outcome.UNANSWERED)
+
+ReadStatuses = Callable[[], Awaitable[Sequence[Status]]]
 
 
 class DestinationsEngine:
-    """Reports what the main process of the receiving node has seen."""
+    """Reports what the processes of the receiving node have seen."""
 
     type = "destinations"
     help = "The servers that auth methods, secrets engines and rotators call."
     sole_routes = ("",)
 
-    def __init__(self, node_id: str) -> None:
+    def __init__(self, node_id: str, read_workers: ReadStatuses | None = None) -> None:
+        self._read_workers = read_workers
         self._node_id = node_id
 
     def mounts(self) -> Sequence[SystemMount]:
@@ -43,7 +47,9 @@ class DestinationsEngine:
 
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
         assert isinstance(view, Transaction)
-        rows = await view.unchecked(_find_rows(view, ctx.scope))
+        of_workers = () if self._read_workers is None else await self._read_workers()
+        statuses = merge_statuses([*resources().destinations.statuses(), *of_workers])
+        rows = await view.unchecked(_find_rows(view, ctx.scope, statuses))
         rows.sort(key=lambda row: (_WORST_FIRST.index(row["state"]), row["namespace"], row["mount"], row["address"]))
         return Response(
             data={
@@ -54,11 +60,11 @@ class DestinationsEngine:
         )
 
 
-async def _find_rows(txn: Transaction, within: Scope) -> list[dict[str, Any]]:
+async def _find_rows(txn: Transaction, within: Scope, of_node: Sequence[Status]) -> list[dict[str, Any]]:
     """Look each mount up in its namespace, so that one that was disabled or moved away is not shown."""
     namespaces = await stored_namespaces(txn)
     by_scope = defaultdict[Scope, list[Status]](list)
-    for status in resources().destinations.statuses():
+    for status in of_node:
         by_scope[namespaces.locate("", status.mount_path).scope].append(status)
     rows = []
     for scope, statuses in by_scope.items():
@@ -72,9 +78,9 @@ async def _find_rows(txn: Transaction, within: Scope) -> list[dict[str, Any]]:
                     "address": status.address,
                     "state": status.state.value,
                     "in_flight": status.in_flight,
-                    "responses": status.outcomes[Outcome.RESPONDED],
-                    "failures": status.outcomes[Outcome.FAILED] + status.outcomes[Outcome.TIMED_OUT],
-                    "rejected": status.outcomes[Outcome.REJECTED],
+                    "responses": status.outcomes.get(Outcome.RESPONDED, 0),
+                    "failures": sum(status.outcomes.get(outcome, 0) for outcome in _FAILURES),
+                    "rejected": status.outcomes.get(Outcome.REJECTED, 0),
                     "last_error": status.last_error,
                 }
                 for status in statuses

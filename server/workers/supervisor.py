@@ -16,6 +16,7 @@ import structlog
 import holdfast
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.tasks import BackgroundTasks
+from holdfast.core.outbound.destinations import Status
 from holdfast.core.request import Request, Response
 from holdfast.core.shares.limit import LimitState
 from holdfast.gateways.common.usage import Usage
@@ -156,6 +157,10 @@ class Supervisor:
     async def limit_states(self) -> list[LimitState]:
         """Return the limits of all workers."""
         return [msgspec.convert(state, LimitState) for _, states in await self._query("limits") for state in states]
+
+    async def destinations(self) -> list[Status]:
+        """Return the destinations of all workers."""
+        return [msgspec.convert(row, Status) for _, rows in await self._query("destinations") for row in rows]
 
     async def _query(self, name: str) -> list[tuple[WorkerProcess, Any]]:
         results = []

@@ -143,6 +143,7 @@ class Worker:
             "reload_certificates": self._reload_certificates,
             "metrics": lambda: snapshot(self._metrics.families()),
             "limits": self._metrics.limits.states,
+            "destinations": resources().destinations.statuses,
             "calls": self._interceptor.describe_calls,
             "disable_keep_alive": self._ports.disable_keep_alive,
             "seal": self._seal,

@@ -247,6 +247,7 @@ def connected(
             open_connection(connection, endpoint)
             if binds_user_first:
                 attempt.patience_s = timeout_s
+                attempt.may_wait_for_user = True
             yield connection
     finally:
         stream = connection.socket

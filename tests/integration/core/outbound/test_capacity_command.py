@@ -2,7 +2,9 @@
 
 from support.command import Holdfast
 from support.faulty_peers import faulty_peer
-from support.running import running_cluster
+from support.integrations import answer_http
+from support.running import configured, eventually, running_cluster
+from support.stub_http_server import ReceivedRequest, stub_http_server
 
 
 def test_an_open_breaker_is_shown_only_within_its_namespace() -> None:
@@ -22,3 +24,24 @@ def test_an_open_breaker_is_shown_only_within_its_namespace() -> None:
         assert (destination["mount"], destination["last_error"]) == ("auth/github/", "Connection refused")
         assert "Destinations: none" in holdfast("operator capacity -namespace other")
         assert 'holdfast_outbound_destinations{state="open"} 1' in running.metrics(running.cluster.nodes[0])
+
+
+def test_the_calls_of_workers_are_included() -> None:
+    calls = []
+
+    def review(request: ReceivedRequest) -> tuple[int, bytes]:
+        calls.append(request)
+        return answer_http(request)
+
+    with running_cluster(1, configured(workers=1)) as running, stub_http_server(review) as url:
+        eventually(lambda: "holdfast_workers 1" in running.metrics(running.cluster.nodes[0]), "the worker serves")
+        with running.client() as client:
+            client.logical.write("sys/auth/m", {"type": "kubernetes"})
+            client.logical.write("auth/m/config", {"kubernetes_host": url, "disable_local_ca_jwt": True})
+            role = {"bound_service_account_names": "web", "bound_service_account_namespaces": "shop"}
+            client.logical.write("auth/m/role/web", role)
+        for _ in range(20):  # each connection may reach another process
+            with running.client() as client:
+                client.logical.write("auth/m/login", {"role": "web", "jwt": "pod"})
+        (destination,) = Holdfast(running).json("operator capacity")["destinations"]
+        assert (destination["state"], destination["responses"]) == ("healthy", len(calls))

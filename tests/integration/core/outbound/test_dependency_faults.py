@@ -121,7 +121,9 @@ async def check_outage(case: Case, fault: str, mount: Mount) -> None:
             await case.call(mount)
         row = await wait_for_destination(mount, is_idle=True)
         observed = row["state"], row["failures"], row["responses"], row["rejected"] > 0
-        assert observed == ("open", 1, 0, is_open), (case.plugin, case.server, fault, raised.value)
+        # A RADIUS server that does not respond may be waiting for a second factor.
+        expected = ("failing", 1 + is_open, 0, False) if case.server == "radius" else ("open", 1, 0, is_open)
+        assert observed == expected, (case.plugin, case.server, fault, raised.value)
         mount.node.time += 60
 
 

@@ -1,9 +1,18 @@
 """When a breaker opens, probes and closes, and what is logged."""
 
+import itertools
+
 from structlog.testing import capture_logs
 
 from holdfast.core.outbound.breaker import AVOID_S, MEMORY_S, Breaker, State
-from holdfast.core.outbound.destinations import PER_MOUNT_MAX, RETENTION_S, Destinations, Outcome, url_address
+from holdfast.core.outbound.destinations import (
+    PER_MOUNT_MAX,
+    RETENTION_S,
+    Destinations,
+    Outcome,
+    merge_statuses,
+    url_address,
+)
 
 
 def failed(times: int = 3, *, is_slow: bool = True) -> Breaker:
@@ -81,3 +90,19 @@ def test_tracked_destinations_are_bounded_and_expire() -> None:
 def test_an_address_omits_credentials() -> None:
     assert url_address("https://user:secret@api/secret?secret") == "api:443"
     assert "secret" not in url_address("https://user:secret/more@api")
+
+
+def test_the_process_with_the_latest_call_decides_the_state_of_a_destination() -> None:
+    clock = itertools.count().__next__
+    main, worker = Destinations(clock), Destinations(clock)
+
+    def call(process: Destinations, outcome: Outcome) -> str:
+        process.end(*process.begin("uuid", "auth/m/", "api:443"), outcome)
+        (status,) = merge_statuses([*main.statuses(), *worker.statuses()])
+        return status.state
+
+    assert call(main, Outcome.RESPONDED) == "healthy"
+    assert [call(worker, Outcome.FAILED) for _ in range(3)] == ["failing", "failing", "open"]
+    assert call(main, Outcome.ABANDONED) == "open"
+    assert call(main, Outcome.FAILED) == "open"
+    assert call(main, Outcome.RESPONDED) == "healthy"
