@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from holdfast.core.outbound.attempts import Attempt, CircuitOpen, is_caused_by
 from holdfast.core.outbound.destinations import Outcome
 from holdfast.core.plugin.side_effects import NothingDone
-from holdfast.proto.errors import Unavailable
+from holdfast.proto.errors import Overloaded, Unavailable
 
 PATIENCE_S = 3.0
 """How long a login must have waited before its timeout counts against the database."""
@@ -22,7 +22,7 @@ def login_attempt(address: str, timeout: type[Exception] = TimeoutError) -> Iter
     """
 
     def classify(error: Exception) -> Outcome:
-        if not isinstance(error, NothingDone):
+        if not isinstance(error, NothingDone) or isinstance(error.error, Overloaded):
             return Outcome.ABANDONED
         if not isinstance(error.error, Unavailable):
             return Outcome.RESPONDED

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import ipaddress
 import itertools
 import os
 import re
@@ -19,10 +20,11 @@ from psycopg import conninfo, errors, pq
 from holdfast.common.memory_file import memory_file
 from holdfast.core.outbound.attempts import prefer_working
 from holdfast.core.outbound.destinations import join_address
+from holdfast.core.outbound.threads import run_in_thread
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Overloaded, Unavailable
 
 _PLACEHOLDER_TOKENS = {USERNAME: "holdfast-username", PASSWORD: "holdfast-password"}
 """Tokens that replace the placeholders while libpq parses a URL, so that the real values need no escaping."""
@@ -130,11 +132,26 @@ async def connect(target: Target, until: Deadline, **overrides: str) -> Any:
         for number, server in enumerate(servers):
             try:
                 with login_attempt(_address(server), errors.ConnectionTimeout):
-                    return await _log_in(target, server | overrides, until, len(servers) - number)
+                    addresses = await _resolve(server)
+                    return await _log_in(target, addresses | overrides, until, len(servers) - number)
             except NothingDone as nothing:
                 failures.append(nothing.error)
     # A rejection says more than an unreachable server.
     raise NothingDone(min(failures, key=lambda failure: isinstance(failure, Unavailable)))
+
+
+async def _resolve(server: dict[str, str]) -> dict[str, str]:
+    """Add the IP addresses. The library would use the event loop's two resolver threads, which the peers also need."""
+    with contextlib.suppress(ValueError):
+        ipaddress.ip_address(server.get("hostaddr") or server.get("host", ""))
+        return server
+    try:
+        resolved = await run_in_thread(conninfo.conninfo_attempts, server)
+    except errors.Error as error:
+        raise NothingDone(_connection_error(error)) from None
+    except Overloaded as error:
+        raise NothingDone(error) from None
+    return {name: ",".join(str(each.get(name, "")) for each in resolved) for name in {*server, "hostaddr"}}
 
 
 async def _log_in(target: Target, overrides: dict[str, str], until: Deadline, servers_left: int) -> Any:

@@ -92,7 +92,7 @@ def _validation_action(name: str, challenge: Challenge) -> SideEffect:
     async def record(view: StorageView) -> None:
         await _record_result(view, name, results[0])
 
-    return SideEffect(do=look, record=record)
+    return SideEffect(do=look, record=record, destination=challenge.host)
 
 
 async def _validate_with_retries(challenge: Challenge, within_s: float) -> Problem | None:

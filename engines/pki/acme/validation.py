@@ -18,8 +18,11 @@ from typing import Any
 
 from holdfast.common import http
 from holdfast.common.proxy import IpAddress, is_local, unmapped
+from holdfast.core.outbound.caller import in_lane
+from holdfast.core.outbound.threads import run_in_thread
 from holdfast.engines.pki.acme import jws
 from holdfast.engines.pki.acme.problems import Problem
+from holdfast.proto.errors import Overloaded
 
 HTTP_PORT, HTTPS_PORT = 80, 443
 
@@ -100,11 +103,12 @@ async def _addresses(challenge: Challenge) -> list[IpAddress]:
         if challenge.resolver:
             answers = await (await _lookups()).addresses(challenge.host, challenge.resolver, STEP_S)
             return [ipaddress.ip_address(entry) for entry in answers]
-        loop = asyncio.get_running_loop()
+        # The event loop has only two resolver threads, which the connections to peers also need.
         async with asyncio.timeout(STEP_S):
-            address_infos = await loop.getaddrinfo(challenge.host, None, type=socket.SOCK_STREAM)
+            with in_lane(challenge.host):
+                address_infos = await run_in_thread(socket.getaddrinfo, challenge.host, None, 0, socket.SOCK_STREAM)
         return [ipaddress.ip_address(entry[4][0]) for entry in address_infos]
-    except (OSError, UnicodeError) as error:
+    except (OSError, UnicodeError, Overloaded) as error:
         raise Problem("dns", f"the host name cannot be resolved ({type(error).__name__})") from None
 
 

@@ -1,24 +1,29 @@
 """Failover between the servers of one mount, and bursts at a healthy database."""
 
 import asyncio
+import socket
+import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
 from support.core_node import CoreNode
-from support.faulty_peers import faulty_peer
+from support.faulty_peers import faulty_peer, faulty_udp_peer
 from support.integrations import directory
 from support.node.engines import database_node
 from support.postgres import Postgres, postgres
 from support.slapd import PASSWORDS, slapd
 
 from holdfast.auth.ldap import LdapMethod
-from holdfast.core.outbound import attempts
+from holdfast.auth.radius import RadiusMethod
+from holdfast.core.outbound import attempts, breaker
 from holdfast.core.pipeline import side_effects
 from holdfast.engines.database import attempts as database_attempts
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unauthenticated
+from holdfast.engines.pki.acme import validation
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unauthenticated, Unavailable
 
 CREATION = """CREATE ROLE "{{name}}" PASSWORD '{{password}}';"""
 
@@ -84,3 +89,52 @@ async def test_a_burst_of_credential_requests_waits(database: Postgres) -> None:
         requests.append(asyncio.create_task(node.ask("read", "database/creds/r", timeout_s=90)))
         await asyncio.sleep(0)
     assert len({user["username"] for user in await asyncio.gather(*requests)}) == 100
+
+
+@pytest.mark.parametrize("method", ["ldap", "radius"])
+async def test_an_ignored_second_factor_opens_no_breaker(method: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(breaker, "FAILURES_TO_OPEN", 1)
+    node = await CoreNode(methods=[LdapMethod(), RadiusMethod()]).bootstrap()
+    await node.ask("update", "sys/auth/m", {"type": method})
+    with faulty_peer("silent") if method == "ldap" else faulty_udp_peer("silent") as port:
+        configs = {
+            "ldap": {"url": f"ldap://127.0.0.1:{port}", "userdn": "o=acme", "request_timeout": 1},
+            "radius": {"host": "127.0.0.1", "port": port, "secret": "s", "read_timeout": 1},
+        }
+        await node.ask("update", "auth/m/config", configs[method])
+        with pytest.raises(Unavailable):
+            await node.auth("auth/m/login/ada", {"password": "p"}, token="")
+    (row,) = (await node.ask("read", "sys/destinations"))["destinations"]
+    assert (row["state"], row["failures"], row["last_error"]) == ("failing", 1, "timed out")
+
+
+@pytest.mark.parametrize("caller", ["acme", "postgresql"])
+async def test_a_name_whose_resolution_hangs_delays_no_other_name(
+    database: Postgres, caller: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    reached, released = threading.Event(), threading.Event()
+    resolve = socket.getaddrinfo
+
+    def hang(host: str, *arguments: Any, **options: Any) -> Any:
+        if host != "hung.test":
+            return resolve(host, *arguments, **options)
+        reached.set()
+        released.wait(60)
+        raise socket.gaierror
+
+    def connect(host: str) -> Any:
+        return database_node(db={**database.config, "connection_url": database.url.replace("127.0.0.1", host)})
+
+    monkeypatch.setattr(socket, "getaddrinfo", hang)
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+    challenge = validation.Challenge("http-01", "hung.test", "t", "a")
+    hung = asyncio.create_task(validation.check(challenge) if caller == "acme" else connect("hung.test"))
+    try:
+        async with asyncio.timeout(30):
+            while not reached.is_set():
+                await asyncio.wait([hung], timeout=0.01)
+            assert await asyncio.get_running_loop().getaddrinfo("localhost", None)
+            assert await count_failures(await connect("localhost")) == {database.port: 0}
+    finally:
+        released.set()
+        await asyncio.gather(hung, return_exceptions=True)

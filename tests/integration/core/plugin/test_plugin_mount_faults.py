@@ -499,6 +499,21 @@ async def test_hung_request_restarts_the_plugin(rig, monkeypatch):
 
 
 @started
+async def test_hung_plugin_does_not_delay_another_mount_of_the_same_plugin(rig):
+    await rig.ask("update", "sys/mounts/other", {"type": (await rig.ask("read", "sys/mounts/s"))["type"]})
+    await rig.ask("read", "s/process")
+    hung = [asyncio.create_task(rig.ask("read", "s/hang")) for _ in range(50)]
+    try:
+        await rig.ask("update", "other/data/a", {"value": "b"})
+        assert await rig.ask("read", "other/data/a") == {"value": "b"}
+        assert not any(request.done() for request in hung)
+    finally:
+        for request in hung:
+            request.cancel()
+        await asyncio.wait(hung)
+
+
+@started
 async def test_concurrent_large_values_pass_flow_control(rig):
     async def write_and_read(size):
         data = {"value": os.urandom(size).hex()}

@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import os
+import signal
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -432,3 +433,18 @@ async def test_rejected_pin_is_not_retried(softhsm: SoftHsm, make: Any, monkeypa
         assert (texts.count("PinIncorrect"), texts.count("not sent again"), "9999" in texts) == (1, 2, False), texts
         monkeypatch.setenv("HSM_PIN", PIN)
         await hsm.destroy("nothing")
+
+
+async def test_a_hung_hsm_does_not_delay_software_keys(make: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(processes, "PROCESSES_MAX", 1)
+    async with make() as hsm:
+        node = await mounted(hsm)
+        await node.ask("update", "transit/versions/k", {"type": "ecdsa-p256", "hsm": True})
+        (process,) = hsm._processes()
+        process.send_signal(signal.SIGSTOP)
+        hung = [asyncio.create_task(node.use("sign", "ES256")) for _ in range(50)]
+        await node.ask("update", "transit/keys/software", {"type": "rsa-2048"})
+        assert await node.ask("update", "transit/sign/software", {"input": DIGEST})
+        assert not any(request.done() for request in hung)
+        process.send_signal(signal.SIGCONT)
+        await asyncio.gather(*hung)
