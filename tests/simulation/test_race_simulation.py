@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from support.races.interleaving import Interleaver
 from support.races.run import AREAS, case_of, run_case, run_races
 from support.races.script import record
 from support.races.world import Place, World
@@ -27,6 +28,16 @@ from holdfast.storage.transaction import Transaction
 def test_interrupted_handler_has_a_serial_result(seed: int) -> None:
     result = run_case(*case_of(seed), seed, partial(run_races, subjects=4))
     assert not result.violation, result.report()
+    assert result.counts["compared with serial orders"]
+
+
+def test_run_without_an_interruption_is_not_counted_as_compared(monkeypatch: pytest.MonkeyPatch) -> None:
+    begin = Interleaver.begin
+    monkeypatch.setattr(Interleaver, "begin", lambda interleaver, _pauses: begin(interleaver, {}))
+    monkeypatch.setattr("support.races.run.EXTRA_SUBJECTS_MAX", 0)
+    result = run_case("kv", Place.LEADER, 0, partial(run_races, subjects=4))
+    assert result.counts["races (leader)"]
+    assert not result.counts["compared with serial orders"]
 
 
 @pytest.mark.parametrize("place", [Place.FOLLOWER, Place.WORKER])

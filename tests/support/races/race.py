@@ -113,10 +113,11 @@ class Race:
         world = self.world
         await world.restore(self.state)
         commits = world.commits
-        is_comparable = isinstance(self.subject, str) or self.subject.comparison is not Comparison.NOTHING
+        is_comparable = False  # without the pause, this would be a serial run
 
         async def pause() -> None:
             nonlocal is_comparable
+            is_comparable = isinstance(self.subject, str) or self.subject.comparison is not Comparison.NOTHING
             has_committed = world.commits > commits
             is_blocked = not await self._start_rival()
             if has_committed or (is_blocked and self.subject_commits > 1):

@@ -33,6 +33,9 @@ PLACES = tuple(Place)
 SUBJECTS = 8
 """The number of requests or jobs that a seed interrupts."""
 
+EXTRA_SUBJECTS_MAX = 40
+"""How many more a seed tries while it has not compared any race with a serial order."""
+
 RIVALS_TRIED = 4
 POSITIONS_MAX = 4
 DELAYS_S = (0, 2 * 3600, 40 * 86_400, 400 * 86_400)
@@ -62,7 +65,9 @@ async def run_races(world: World, subjects: int = SUBJECTS) -> None:
         script.append(delete(f"sys/namespaces/{NAMESPACE}").using(namespace="").undone())
     await world.replicate()
     recordings = await record(world, script)
-    for _ in range(subjects):
+    for drawn in range(subjects + EXTRA_SUBJECTS_MAX):
+        if drawn >= subjects and world.counts["compared with serial orders"]:
+            return
         is_job = world.place is Place.BACKGROUND or (world.place is Place.SECONDARY and world.chance(0.15))
         state, subject = await _draw_job(world, recordings) if is_job else _draw_request(world, recordings)
         await _interrupt(world, recordings, state, subject)
