@@ -5,6 +5,7 @@ A part that has passed on this commit is not repeated, so an interrupted check r
 
 import argparse
 import json
+import os
 import subprocess
 import sys
 import time
@@ -19,6 +20,9 @@ ROOT = Path(__file__).resolve().parents[2]
 
 _DIRTY = "-dirty"
 
+SIZE_VARIABLES = ("SEEDS", "RACE_S", "LIVES", "CASES", "MINUTES", "ONLY")
+"""The Makefile's variables that can shorten a part."""
+
 
 @dataclass(frozen=True)
 class Result:
@@ -30,6 +34,8 @@ class Result:
     passed: bool
     seconds: int
     finished: str
+    overrides: str = ""
+    """The size variables that were set, such as `SEEDS=2`. Such a result does not count either."""
 
 
 class ReleaseCheck:
@@ -44,7 +50,8 @@ class ReleaseCheck:
     def pending(self) -> list[str]:
         """Return the parts that have yet to pass on this commit."""
         commit = self._commit()
-        passed = {result.part for result in self._results().values() if result.passed and result.commit == commit}
+        full_runs = [result for result in self._results().values() if not result.overrides]
+        passed = {result.part for result in full_runs if result.passed and result.commit == commit}
         return [name for name in self._parts if name not in passed or commit.endswith(_DIRTY)]
 
     def run(self, names: Sequence[str]) -> bool:
@@ -80,7 +87,8 @@ class ReleaseCheck:
         if self._commit() != commit:
             commit = commit.removesuffix(_DIRTY) + _DIRTY
         finished = datetime.now(UTC).isoformat(timespec="seconds")
-        return Result(name, commit, status == 0, round(time.monotonic() - start_s), finished)
+        overrides = " ".join(f"{key}={os.environ[key]}" for key in SIZE_VARIABLES if key in os.environ)
+        return Result(name, commit, status == 0, round(time.monotonic() - start_s), finished, overrides)
 
     def _results(self) -> dict[str, Result]:
         """Return the latest result of each part."""
@@ -95,7 +103,8 @@ class ReleaseCheck:
 
 
 def _describe(result: Result) -> str:
-    return f"{'passed' if result.passed else 'FAILED'} on {result.commit} in {result.seconds} s"
+    text = f"{'passed' if result.passed else 'FAILED'} on {result.commit} in {result.seconds} s"
+    return f"{text}; does not count with {result.overrides}" if result.overrides else text
 
 
 def main() -> int:

@@ -5,14 +5,16 @@ from pathlib import Path
 
 import pytest
 from support.git_repository import commit_all
-from tiers.release import ROOT, ReleaseCheck
+from tiers.release import ROOT, SIZE_VARIABLES, ReleaseCheck
 from tiers.release_parts import PARTS
 
 EXAMPLE = {"first": "echo output; test -e test-reports/repaired", "second": "true"}
 
 
 @pytest.fixture
-def checkout(tmp_path: Path) -> Path:
+def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    for variable in SIZE_VARIABLES:
+        monkeypatch.delenv(variable, raising=False)
     (tmp_path / ".gitignore").write_text("test-reports/")
     commit_all(tmp_path)
     return tmp_path
@@ -50,6 +52,16 @@ def test_result_does_not_count_with_changes_before_or_during_the_run(checkout: P
     assert check.pending() == ["during", "before"]
     (checkout / "change").unlink()
     assert check.pending() == ["during", "before"]
+
+
+def test_shortened_run_does_not_count(
+    checkout: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("SEEDS", "2")
+    check = ReleaseCheck(checkout, EXAMPLE)
+    assert check.run(["second"])
+    assert check.pending() == ["first", "second"]
+    assert "does not count with SEEDS=2" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("name", PARTS)
