@@ -7,11 +7,14 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
+import yaml
 from support.released import install
 from support.running import (
     Running,
     assert_nothing_lost,
     await_serving,
+    configure,
+    configured,
     eventually,
     running_cluster,
     write_probe_secret,
@@ -55,6 +58,11 @@ def replace_disk(running: Running, node: LocalNode) -> None:
     eventually(lambda: running.seal_status(node).initialized, "the new disk catches up")
     running.unseal(node)
     await_serving(running, [node])
+
+
+def recover(node: LocalNode, cluster_name: str) -> None:
+    command = [Path(sys.executable).with_name("holdfast"), "operator", "raft", "recover", "apply"]
+    subprocess.run([*command, f"-data-dir={node.data_dir}", f"-confirm={cluster_name}"], check=True, timeout=120)
 
 
 def await_rejection(running: Running, old: LocalNode, rebuilt: Sequence[LocalNode]) -> None:
@@ -118,8 +126,7 @@ def test_only_copy_from_0_4_0_survives_an_empty_cluster_and_is_recovered() -> No
 
         name = running.seal_status(old).cluster_name
         running.cluster.stop()
-        recover = [Path(sys.executable).with_name("holdfast"), "operator", "raft", "recover", "apply"]
-        subprocess.run([*recover, f"-data-dir={old.data_dir}", f"-confirm={name}"], check=True, timeout=120)
+        recover(old, name)
         running.restart([old])
         await_serving(running, [old])
         start(running, others)
@@ -147,3 +154,63 @@ def test_cluster_of_0_4_0_gets_an_id_after_a_rolling_upgrade(tmp_path: Path) -> 
         client.snapshots.restore(tmp_path / "before.hfsnap")
         await_serving(running, nodes)
         assert {history_id(running, node) for node in nodes} == {assigned}
+
+
+@pytest.mark.exhaustive
+def test_member_that_missed_the_assignment_catches_up_by_log_and_by_snapshot(tmp_path: Path) -> None:
+    """The level is raised only while all members are up, so the member returns with its disk from before that."""
+
+    def prepare(cluster: LocalCluster) -> None:
+        configured(raft={"log_tail": 100})(cluster)
+        install_0_4_0(cluster)
+
+    with running_cluster(prepare=prepare) as running, running.client() as client:
+        late, *others = running.cluster.nodes
+        write_probe_secret(running)
+        for node in (*others, late):
+            node.stop()
+            shutil.copytree(node.data_dir, tmp_path / node.node_id)
+            install(node, None)
+            running.restart([node])
+            await_serving(running, [node])
+        eventually(lambda: client.logical.write("sys/feature-level", {}), "the level is raised")
+        assigned = eventually(lambda: history_id(running, others[0]), "the cluster has an ID")
+
+        for writes in (1, 400):
+            late.stop()
+            shutil.rmtree(late.data_dir)
+            shutil.copytree(tmp_path / late.node_id, late.data_dir)
+            for _ in range(writes):
+                client.kv.put("missed", {"writes": writes})
+            running.restart([late])
+            await_serving(running, [late])
+            assert history_id(running, late) == assigned
+        assert "snapshot_installed" in late.log_tail(200)
+
+
+@pytest.mark.exhaustive
+def test_quorum_recovery_keeps_the_id_and_the_rebuilt_nodes_rejoin() -> None:
+    with running_cluster() as running:
+        old, *others = running.cluster.nodes
+        write_probe_secret(running)
+        await_serving(running, [old])
+        first_id = history_id(running, old)
+        name = running.seal_status(old).cluster_name
+        old.kill()
+        rebuild(running, others)
+        eventually(lambda: history_id(running, others[0]), "the empty majority founds a cluster")
+
+        running.cluster.stop()
+        recover(old, name)
+        running.restart([old])
+        await_serving(running, [old])
+        del running.cluster.nodes[1:]
+        for node in others:
+            settings = yaml.safe_load(node.config_file.read_text())["cluster"]
+            configure(node, cluster=settings | {"initial_members": []})
+            shutil.rmtree(node.data_dir)
+            running.join(node, by=[old.api_address])
+            eventually(lambda node=node: running.seal_status(node).initialized, "the node catches up")
+            running.unseal(node)
+        await_serving(running, others)
+        assert {history_id(running, node) for node in running.cluster.nodes} == {first_id}
