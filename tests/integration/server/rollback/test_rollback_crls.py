@@ -78,3 +78,37 @@ def test_rollback_completes_only_when_the_crls_list_all_revocations(tmp_path: Pa
 
         assert not saved.run(vault).is_incomplete  # this pass has nothing left to revoke
         assert {crl: listed(vault, *crl) for crl in crls} == expected
+
+
+def add_intermediate(api: Api, mount: str) -> int:
+    csr = api.write(f"{mount}/intermediate/generate/internal", common_name="sub", key_type="ec")["data"]["csr"]
+    signed = api.write(f"{mount}/issuer/first/sign-intermediate", csr=csr, ttl="100h")["data"]
+    imported = api.write(f"{mount}/intermediate/set-signed", certificate=signed["certificate"])["data"]
+    api.write(f"{mount}/issuer/{imported['imported_issuers'][0]}", issuer_name="sub")
+    return int(signed["serial_number"].replace(":", ""), 16)
+
+
+@pytest.mark.exhaustive
+def test_rollback_publishes_revoked_intermediates_and_the_crl_of_a_reissued_root(tmp_path: Path) -> None:
+    with raft_vault() as vault, running_cluster(1) as running:
+        for mount in ("imported", "created", "reissued"):
+            add_mount(vault, mount, CRL_SETTINGS["delta"])
+        expected = {("imported", "first"): {add_intermediate(vault, "imported")}}
+        cut_over(vault, running, tmp_path / "vault.snap")
+
+        cluster = Api.of_cluster(running)
+        expected["created", "first"] = {add_intermediate(cluster, "created")}
+        for mount in ("imported", "created"):
+            expected[mount, "sub"] = {revoke_new_certificate(cluster, mount, "sub")}
+            cluster.write(f"{mount}/issuer/sub/revoke")
+        cluster.write("reissued/root/generate/existing", common_name="first", issuer_name="second", key_ref="default")
+        serials = {revoke_new_certificate(cluster, "reissued", issuer) for issuer in ("first", "second")}
+        expected["reissued", "first"] = expected["reissued", "second"] = serials
+        assert {crl: listed(cluster, *crl) for crl in expected} == expected
+        cluster.close()
+        saved = SavedCluster.of(running, tmp_path / "final.hfsnap")
+
+        vault.start(vault_command())
+        report = saved.run(vault)
+        assert {crl: listed(vault, *crl) for crl in expected} == expected
+        assert not report.is_incomplete, report
