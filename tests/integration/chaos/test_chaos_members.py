@@ -121,7 +121,8 @@ def test_cloned_node_runs_until_fault_is_healed(world: World) -> None:
     original, copy = injection.targets
     with world.cluster.client(copy) as client:
         assert client.raft.replica_state().node_id == original
-    assert world.cluster.nodes[original].running
+    node = world.cluster.nodes[original]
+    assert node.running, node.log_file.read_text()[-4000:]
     injection.heal()
     assert copy not in world.cluster.nodes
     eventually(lambda: caught_up(world, original), "the node serves")
