@@ -140,7 +140,6 @@ def test_token_revocation_ends_session(ui: Ui, api: Api) -> None:
     ui.expect_text("Your token has expired or was revoked")
 
 
-@pytest.mark.exhaustive
 def test_namespace_login_with_mfa_enrollment_and_step_up_code(ui: Ui, api: Api) -> None:
     api.write("sys/namespaces/mfa-team")
     team = {"namespace": "mfa-team"}
@@ -190,7 +189,6 @@ def test_namespace_login_with_mfa_enrollment_and_step_up_code(ui: Ui, api: Api) 
     expect(page.get_by_label("Code for phone")).to_be_hidden()
 
 
-@pytest.mark.exhaustive
 def test_control_group_read_continues_after_approval(ui: Ui, api: Api) -> None:
     api.write("secret/data/approved/db", {"data": {"pin": "9753"}})
     policy = """path "secret/data/approved/*" {

@@ -49,7 +49,6 @@ def test_a_fourth_node_joins_after_the_log_was_trimmed(running: Running) -> None
     reads_everything(running, joining, "first")
 
 
-@pytest.mark.exhaustive
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_snapshot_install_recovers_from_receiver_kill_without_data_loss(running: Running) -> None:

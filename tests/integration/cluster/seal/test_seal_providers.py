@@ -86,7 +86,6 @@ def await_health(running: Running, expected: dict[str, str]) -> None:
         eventually(lambda node=node: health(running, node) == expected, f"{node.node_id} finds {expected}")
 
 
-@pytest.mark.exhaustive
 @pytest.mark.slow
 def test_restart_unseals_with_any_live_provider_or_shares(kms: MotoKms, tmp_path: Path) -> None:
     key_file = Path(identity(tmp_path))
