@@ -11,9 +11,7 @@ from support.replication_sim.run import run_seed
 SIMULATE = Path(__file__).with_name("simulate_replication.py")
 
 
-@pytest.mark.parametrize(
-    "seed", [*range(8), *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(8, 24))]
-)
+@pytest.mark.parametrize("seed", [*range(8), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(8, 24))])
 def test_a_seed_violates_no_invariant(seed: int) -> None:
     result = run_seed(seed)
     assert not result.violation, result.report()
