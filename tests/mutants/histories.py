@@ -22,13 +22,18 @@ MUTANTS = (
     Mutant(
         "history_id_not_random",
         "all foundings look alike",
-        Edit(raft("raft"), "Raft._founding_id", "self._rng.randbytes(ID_BYTES)", "bytes(ID_BYTES)"),
+        Edit(
+            raft("raft"),
+            "Raft._founding_id",
+            "self._rng.randbytes(ID_BYTES) if is_first else b''",
+            "bytes(ID_BYTES) if is_first else b''",
+        ),
         (f"{_SIMULATION}rebuilt_and_old_machines_keep_their_data",),
     ),
     Mutant(
         "history_lost_at_restart",
         "after compaction, a restarted node has no ID",
-        Edit(raft("journal"), "Journal._load", "meta.history", "NO_HISTORY"),
+        Edit(raft("journal"), "Journal._load", "self.history = meta.history", "self.history = NO_HISTORY"),
         (f"{_SIMULATION}rebuilt_and_old_machines_keep_their_data",),
     ),
     Mutant(
@@ -52,7 +57,12 @@ MUTANTS = (
     Mutant(
         "history_led_without_id",
         "a node without the ID replaces an upgraded cluster's data",
-        Edit(_GUARD, "_admit_without_id", "isinstance(message, _FROM_FOLLOWER)", "True"),
+        Edit(
+            _GUARD,
+            "_admit_without_id",
+            "missed_assignment and isinstance(message, _FROM_FOLLOWER)",
+            "missed_assignment and True",
+        ),
         (unit("history", "node_without_the_id_gets_no_vote_and_is_not_followed"),),
     ),
     Mutant(
