@@ -27,7 +27,7 @@ from holdfast.core.namespaces.engine import namespace_mounts
 from holdfast.core.network.engine import network_mounts
 from holdfast.core.network.guard import NetworkGuard
 from holdfast.core.network.matching import find_problem
-from holdfast.core.outbound.engine import DestinationsEngine, ReadStatuses
+from holdfast.core.outbound.engine import DestinationsEngine, ReadReports
 from holdfast.core.pipeline.call import Limits
 from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.intake import Intake
@@ -63,8 +63,8 @@ class Plugins:
     """Without it, a search of the audit logs finds no device that it can read."""
     binary: Backends | None = None
     """The processes of binary plugins. `engines` and `methods` then have their `BinaryEngine`."""
-    worker_destinations: ReadStatuses | None = None
-    """Returns the destinations that the plugins in the worker processes have called."""
+    destinations: ReadReports | None = None
+    """Returns the destinations that the plugins on all nodes have called."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -137,7 +137,7 @@ def build_router(
             *Introspection(policies, router.mounted).mounts(),
             *StoredNames(engines, router.find).mounts(),
             *Diagnostics(router.mounted, intake.runtime.on_inconsistent).mounts(),
-            *DestinationsEngine(intake.node_id, plugins.worker_destinations).mounts(),
+            *DestinationsEngine(intake.node_id, plugins.destinations).mounts(),
             *ImportEngine(lambda: intake.role().primary is not None, engines.get(BINARY_TYPE)).mounts(),
             *DryRunEngine(intake, router, policies, batch).mounts(),
             *plugins.system,

@@ -93,6 +93,7 @@ from holdfast.server.config import (
     raft_timing,
     shutdown_delay_s,
 )
+from holdfast.server.destinations import ClusterDestinations
 from holdfast.server.disk import DiskWatch
 from holdfast.server.feature_level import FeatureLevelManager
 from holdfast.server.forwarding import PeerForwarder, serve_forwarded, serve_submissions
@@ -434,6 +435,9 @@ class Node:
         self._metrics.add_collector(self._import_status)
         has_auth_plugins = any(plugin.kind == "auth" and not plugin.builtin for plugin in self._plugins)
         forwarder = PeerForwarder(self._network, self._metrics, has_auth_plugins=has_auth_plugins)
+        destinations = ClusterDestinations(
+            config.node_id, self._consensus, self._network, self._workers.destinations, runtime.on_fatal
+        )
         self._core = Core(
             node_id=config.node_id,
             consensus=self._consensus,
@@ -445,7 +449,7 @@ class Node:
                 methods=self._upkeep.methods,
                 binary=self._upkeep.binary.backends,
                 audit_search=self._auditing.search,
-                worker_destinations=self._workers.destinations,
+                destinations=destinations.read,
                 system=[
                     *audit_mounts(self._auditing.devices),
                     *catalog_mounts(self._plugins, sorted(self._auditing.devices.types), self._plugin_host.settings),

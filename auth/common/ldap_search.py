@@ -16,6 +16,7 @@ from holdfast.common.gotemplate.limits import Budget
 from holdfast.common.gotemplate.render import Template
 from holdfast.common.insecure import Risk
 from holdfast.common.tls import describe_failure
+from holdfast.core.outbound.attempts import is_caused_by
 from holdfast.core.plugin import Boolean, FeatureLevel, Integer, Text
 from holdfast.core.plugin.declared import Stored, no_effect
 from holdfast.core.plugin.forms import Defaulted
@@ -231,7 +232,8 @@ def _query_with_failover(
             raise Unavailable("the LDAP server rejected binddn and bindpass: update the configuration") from None
         except (ldap3.core.exceptions.LDAPException, OSError) as error:
             if number == len(urls):
-                raise Unavailable(f"the LDAP server cannot be reached: {describe_failure(error)}") from None
+                reason = "timed out" if is_caused_by(error, TimeoutError) else describe_failure(error)
+                raise Unavailable(f"the LDAP server cannot be reached: {reason}") from None
     raise Unavailable("the LDAP server cannot be reached: url is empty")
 
 

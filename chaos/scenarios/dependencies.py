@@ -29,7 +29,8 @@ def wait_for_open_breakers(world: World) -> None:
 
     def are_open() -> bool:
         with world.cluster.client(*filter(None, [world.cluster.leader()])) as client:
-            rows = (client.logical.read("sys/destinations").data or {})["destinations"]
+            report = client.logical.read("sys/destinations").data or {}
+        rows = [row for row in report["destinations"] if row["node_id"] == report["node_id"]]
         return {row["mount"] for row in rows if row["state"] == "open"} == expected
 
     if not world.until(are_open, 15, every_s=0.5):

@@ -1,4 +1,4 @@
-"""`holdfast operator capacity`: a node's destinations, heaviest consumers and limits."""
+"""`holdfast operator capacity`: the cluster's destinations, and a node's heaviest consumers and limits."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from holdfast.client.cli.output import table
 _SECTIONS = {
     "destinations": (
         "Destinations",
-        ("mount", "address", "state", "in_flight", "responses", "failures", "rejected", "last_error"),
+        ("mount", "address", "node_id", "state", "in_flight", "responses", "failures", "rejected", "last_error"),
     ),
     "consumers": ("Heaviest consumers", ("limit", "mount", "client", "in_use", "waiting", "rejected")),
     "limits": ("Limits", ("name", "capacity", "in_use", "waiting", "reached")),
@@ -24,10 +24,10 @@ _SECTIONS = {
 @click.command(cls=Command, context_settings=SETTINGS)
 @pass_app
 def capacity(app: App) -> None:
-    """Show a node's dependencies and heaviest consumers.
+    """Show dependencies and heaviest consumers.
 
     Lists the state of each server that a mount calls, and who uses most of each limit, in this namespace and below.
-    Each node has its own report. Secrets engines call their servers from the leader.
+    The servers are listed for every node, and the limits for the node that responds.
 
     \b
     Examples:
@@ -40,6 +40,8 @@ def capacity(app: App) -> None:
             report |= client.logical.read(path).data or {}
     if report["truncated"]:
         app.warn("some destinations are omitted, the healthy ones first: select a namespace to see them")
+    if missing := ", ".join(report["missing_nodes"]):
+        app.warn(f"the destinations of {missing} are unknown: check that every node is running and upgraded")
     app.show(report, lambda: _format(report))
 
 
@@ -48,7 +50,9 @@ def _format(report: Mapping[str, Any]) -> str:
     for key, (title, columns) in _SECTIONS.items():
         rows = [[_cell(row, column) for column in columns] for row in report[key]]
         if rows:
-            parts.append(f"{title}:\n{table([column.replace('_', ' ').title() for column in columns], rows)}")
+            parts.append(
+                f"{title}:\n{table([column.removesuffix('_id').replace('_', ' ').title() for column in columns], rows)}"
+            )
         elif key != "limits":  # only the root namespace sees those
             parts.append(f"{title}: none")
     return "\n\n".join(parts)

@@ -18,7 +18,7 @@ def test_an_open_breaker_is_shown_only_within_its_namespace() -> None:
             assert holdfast.run(configure, HOLDFAST_MAX_RETRIES="0").code
 
         report = holdfast("operator capacity")
-        assert f"team/auth/github/ 127.0.0.1:{port} open" in " ".join(report.split())
+        assert f"team/auth/github/ 127.0.0.1:{port} node-1 open" in " ".join(report.split())
         assert "outbound_threads" in report
         (destination,) = holdfast.json("operator capacity -namespace team")["destinations"]
         assert (destination["mount"], destination["last_error"]) == ("auth/github/", "Connection refused")
@@ -45,3 +45,18 @@ def test_the_calls_of_workers_are_included() -> None:
                 client.logical.write("auth/m/login", {"role": "web", "jwt": "pod"})
         (destination,) = Holdfast(running).json("operator capacity")["destinations"]
         assert (destination["state"], destination["responses"]) == ("healthy", len(calls))
+
+
+def test_every_node_reports_the_calls_of_the_leader_and_names_a_missing_node() -> None:
+    with running_cluster(3) as running, faulty_peer("refuses") as port:
+        holdfast = Holdfast(running)
+        holdfast("secrets enable rabbitmq")
+        configure = f"write rabbitmq/config/connection connection_uri=http://127.0.0.1:{port} username=a password=b"
+        assert holdfast.run(configure, HOLDFAST_MAX_RETRIES="0").code
+        for node in running.cluster.nodes:
+            with running.client(node.api_address) as client:
+                (row,) = client.logical.read("sys/destinations").data["destinations"]
+            assert row["last_error"] == "Connection refused"
+        follower = next(node for node in running.cluster.nodes if node.node_id != row["node_id"])
+        follower.kill()
+        assert follower.node_id in holdfast.json("operator capacity")["missing_nodes"]

@@ -102,7 +102,7 @@ async def test_an_ignored_second_factor_opens_no_breaker(method: str, monkeypatc
             "radius": {"host": "127.0.0.1", "port": port, "secret": "s", "read_timeout": 1},
         }
         await node.ask("update", "auth/m/config", configs[method])
-        with pytest.raises(Unavailable):
+        with pytest.raises(Unavailable, match=r"timed out|no valid response"):
             await node.auth("auth/m/login/ada", {"password": "p"}, token="")
     (row,) = (await node.ask("read", "sys/destinations"))["destinations"]
     assert (row["state"], row["failures"], row["last_error"]) == ("failing", 1, "timed out")

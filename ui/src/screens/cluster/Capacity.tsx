@@ -18,10 +18,17 @@ interface OfMount {
 
 interface Destination extends OfMount {
   address: string;
+  node_id: string;
   state: keyof typeof STATES;
   in_flight: number;
   failures: number;
   last_error: string;
+}
+
+interface DestinationReport {
+  destinations: Destination[];
+  truncated: boolean;
+  missing_nodes: string[];
 }
 
 interface Consumer extends OfMount {
@@ -46,8 +53,9 @@ function useReport<T>(path: string) {
 }
 
 export function Capacity() {
-  const calls = useReport<{ destinations: Destination[]; truncated: boolean }>("sys/destinations");
+  const calls = useReport<DestinationReport>("sys/destinations");
   const usage = useReport<{ consumers: Consumer[]; limits: Limit[] }>("sys/capacity");
+  const missing = calls.data?.missing_nodes.join(", ");
   const onNode = (report?: { node_id: string }) => report && `On node ${report.node_id}`;
   return (
     <Page
@@ -55,7 +63,8 @@ export function Capacity() {
       description="The servers that this namespace depends on, and its heaviest users. Secrets engines call their servers from the leader."
     >
       {calls.data?.truncated && <Alert>Some destinations are omitted. Select a namespace to see them.</Alert>}
-      <Card title="Destinations" description={onNode(calls.data)} flush>
+      {missing && <Alert>These nodes did not report their destinations: {missing}.</Alert>}
+      <Card title="Destinations" description="On all nodes" flush>
         <Async query={calls}>{({ destinations }) => <Destinations rows={destinations} />}</Async>
       </Card>
       <Card title="Heaviest consumers" description={onNode(usage.data)} flush>
@@ -75,11 +84,12 @@ function Destinations({ rows }: { rows: Destination[] }) {
     <Table
       label="Destinations"
       rows={rows}
-      rowKey={(row) => `${mountOf(row)} ${row.address}`}
+      rowKey={(row) => `${mountOf(row)} ${row.address} ${row.node_id}`}
       empty={<Empty title="No mount has called another server recently" />}
       columns={[
         { header: "Mount", cell: mountOf },
         { header: "Address", cell: (row) => <code>{row.address}</code> },
+        { header: "Node", cell: (row) => row.node_id },
         { header: "State", cell: ({ state }) => <Badge tone={STATES[state].tone}>{STATES[state].label}</Badge> },
         { header: "In flight", cell: (row) => row.in_flight, numeric: true, secondary: true },
         { header: "Failures", cell: (row) => row.failures, numeric: true, secondary: true },
