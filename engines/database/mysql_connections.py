@@ -11,9 +11,10 @@ from urllib.parse import parse_qsl
 import pymysql
 from pymysql.constants import CLIENT, CR
 
-from holdfast.common.tls import client_context, tls_reason
+from holdfast.common.tls import tls_reason
 from holdfast.core.outbound.destinations import join_address
 from holdfast.core.outbound.threads import shut_down_at_deadline
+from holdfast.core.outbound.tls_contexts import TlsSettings, create_context, shared_context
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone
 from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
@@ -54,6 +55,16 @@ class Dsn(NamedTuple):
 
     def __repr__(self) -> str:
         return "<Dsn>"
+
+
+class _Connection(pymysql.Connection):
+    """For optional TLS, which verifies nothing, PyMySQL would load the system's CAs for each connection."""
+
+    def _create_ssl_ctx(self, sslp: ssl.SSLContext | dict[str, Any]) -> ssl.SSLContext:
+        if isinstance(sslp, ssl.SSLContext):
+            return sslp
+        assert not sslp, "mandatory TLS has its own context"
+        return shared_context(TlsSettings(verifies=False))
 
 
 def parse_dsn(target: Target) -> Dsn:
@@ -113,7 +124,7 @@ def _encode_passwords(dsn: Dsn, target: Target) -> list[bytes]:
 
 
 def _log_in(dsn: Dsn, target: Target, password: bytes, timeout_s: int) -> Any:
-    connection = pymysql.Connection(
+    connection = _Connection(
         host=target.tls.server_name or dsn.host,  # used only to verify the certificate, because the socket is ours
         user=dsn.user,
         password=password,
@@ -144,9 +155,10 @@ def _tls_context(dsn: Dsn, target: Target) -> ssl.SSLContext | None:
     """Return the context for mandatory TLS, or None if TLS is optional or disabled."""
     if dsn.tls not in ("true", "skip-verify"):
         return None
-    context = client_context(cadata=target.tls.ca or None)
-    if dsn.tls == "skip-verify":
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    settings = TlsSettings(target.tls.ca, verifies=dsn.tls == "true")
+    if not (target.tls.certificate or target.tls.private_key):
+        return shared_context(settings)
+    context = create_context(settings)
     load_client_certificate(context, target.tls)
     return context
 

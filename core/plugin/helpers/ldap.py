@@ -5,6 +5,7 @@ Connections use ldap3, from the `ldap` extra, which is imported on first use.
 
 from __future__ import annotations
 
+import socket
 import ssl
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -13,10 +14,11 @@ from typing import Annotated, Any, TypeVar
 import msgspec
 
 from holdfast.common.insecure import Risk, is_loopback
-from holdfast.common.tls import client_context, load_client_certificate
+from holdfast.common.tls import load_client_certificate
 from holdfast.core.outbound import attempts
 from holdfast.core.outbound.destinations import Outcome, url_address
 from holdfast.core.outbound.threads import shut_down_at_deadline
+from holdfast.core.outbound.tls_contexts import TlsSettings, create_context, shared_context
 from holdfast.core.plugin.contract import HandlerContext, StorageView
 from holdfast.core.plugin.declared import Written, no_effect, updated
 from holdfast.core.plugin.fields import Boolean, Duration, Text
@@ -133,16 +135,17 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
         return _DEREFERENCE[self.dereference_aliases]
 
     def tls_context(self) -> ssl.SSLContext:
-        """Create the TLS context. Raises OSError."""
-        context = client_context(cadata=self.certificate or None)
-        if self.insecure_tls:
-            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        if self.tls_min_version == "tls13":
-            context.minimum_version = ssl.TLSVersion.TLSv1_3
-        if self.tls_max_version == "tls12":
-            context.maximum_version = ssl.TLSVersion.TLSv1_2
-        if self.client_tls_cert:
-            load_client_certificate(context, self.client_tls_cert, self.client_tls_key)
+        """Return the TLS context, which must not be changed. Raises OSError."""
+        settings = TlsSettings(
+            self.certificate,
+            verifies=not self.insecure_tls,
+            minimum_version=ssl.TLSVersion.TLSv1_3 if self.tls_min_version == "tls13" else None,
+            maximum_version=ssl.TLSVersion.TLSv1_2 if self.tls_max_version == "tls12" else None,
+        )
+        if not self.client_tls_cert:
+            return shared_context(settings)
+        context = create_context(settings)
+        load_client_certificate(context, self.client_tls_cert, self.client_tls_key)
         return context
 
     def check(self) -> None:
@@ -281,6 +284,8 @@ def open_connection(connection: Any, endpoint: LdapEndpoint) -> None:
     try:
         connection.open()
         shut_down_at_deadline(connection.socket)
+        # Otherwise the first request waits 40 ms for the acknowledgment of the TLS handshake.
+        connection.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if endpoint.starttls and not connection.server.ssl:
             connection.start_tls()
     except LDAPException:

@@ -1,7 +1,8 @@
-"""Failover between the servers of one mount, and bursts at a healthy database."""
+"""Connections to directories and databases: failover, what counts as a failure, bursts and their cost."""
 
 import asyncio
 import socket
+import ssl
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -21,6 +22,7 @@ from holdfast.auth.ldap import LdapMethod
 from holdfast.auth.radius import RadiusMethod
 from holdfast.core.outbound import attempts, breaker
 from holdfast.core.pipeline import side_effects
+from holdfast.core.plugin.helpers.ldap import LdapEndpoint, connected
 from holdfast.engines.database import attempts as database_attempts
 from holdfast.engines.pki.acme import validation
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unauthenticated, Unavailable
@@ -138,3 +140,38 @@ async def test_a_name_whose_resolution_hangs_delays_no_other_name(
     finally:
         released.set()
         await asyncio.gather(hung, return_exceptions=True)
+
+
+@pytest.fixture
+def ca_loads(monkeypatch: pytest.MonkeyPatch) -> list[ssl.SSLContext]:
+    """The contexts that have loaded the system's CAs."""
+    contexts = []
+    load = ssl.SSLContext.load_default_certs
+
+    def record(context: ssl.SSLContext, *arguments: Any) -> None:
+        contexts.append(context)
+        load(context, *arguments)
+
+    monkeypatch.setattr(ssl.SSLContext, "load_default_certs", record)
+    return contexts
+
+
+def test_ldap_connections_share_a_context_only_with_the_same_settings(tmp_path: Path, ca_loads: list[Any]) -> None:
+    with slapd(tmp_path) as server:
+        for _ in range(3):
+            with connected(LdapEndpoint(url=server.secure, insecure_tls=True), server.secure, 30) as connection:
+                assert connection.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
+        assert len(ca_loads) <= 1
+        with pytest.raises(ssl.SSLCertVerificationError), connected(LdapEndpoint(url=server.secure), server.secure, 30):
+            pass
+
+
+@pytest.mark.parametrize("tls", ["preferred", "true"])
+async def test_mysql_connections_load_the_system_cas_once(tls: str, ca_loads: list[Any]) -> None:
+    with faulty_peer("refuses") as port:
+        url = "{{username}}:{{password}}" + f"@tcp(127.0.0.1:{port})/?tls={tls}"
+        config = {"plugin_name": "mysql-database-plugin", "connection_url": url, "username": "a", "password": "b"}
+        for _ in range(3):
+            with pytest.raises(HoldfastError, match="cannot be reached"):
+                await database_node(db=config)
+    assert len(ca_loads) <= 1
