@@ -57,7 +57,7 @@ class Dsn(NamedTuple):
         return "<Dsn>"
 
 
-class _Connection(pymysql.Connection):
+class _Connection(pymysql.Connection):  # type: ignore[misc]
     """For optional TLS, which verifies nothing, PyMySQL would load the system's CAs for each connection."""
 
     def _create_ssl_ctx(self, sslp: ssl.SSLContext | dict[str, Any]) -> ssl.SSLContext:
