@@ -46,7 +46,10 @@ class Consumer(NamedTuple):
 
 
 class _Group(Generic[T]):
-    """The whole resource, a namespace, a mount or a client. It exists only while it holds or awaits a slot."""
+    """The whole resource, a namespace with its descendants, a namespace alone, a mount or a client.
+
+    It exists only while it holds or awaits a slot.
+    """
 
     __slots__ = ("backlogged", "children", "in_use", "items", "name", "newest_first", "rejected", "tenant", "waiting")
 
@@ -65,6 +68,9 @@ class _Group(Generic[T]):
         self.newest_first = 0
         self.rejected = 0
 
+
+_OWN_MOUNTS = "/"
+"""Names the group of a namespace's own mounts, which is a sibling of its child namespaces."""
 
 _IN_USE = attrgetter("in_use")
 _WAITING = attrgetter("waiting")
@@ -92,8 +98,8 @@ class FairQueue(Generic[T]):
 
     def take(self, tenant: Tenant) -> bool:
         """Take a slot, unless the tenant has to wait."""
-        groups = _, namespace, mount, client = self._groups(tenant)
-        if client.waiting or not self._has_room(namespace, mount, client):
+        groups = self._groups(tenant)
+        if groups[-1].waiting or not self._has_room(groups):
             _prune(groups)
             return False
         for group in groups:
@@ -121,7 +127,7 @@ class FairQueue(Generic[T]):
 
     def pop(self) -> T | None:
         """Grant a slot to the lightest waiting tenant that has room, and return its item. Equal tenants take turns."""
-        if (client := self._find_lightest()) is None:
+        if self._root.in_use >= self._capacity or (client := self._find_lightest([self._root])) is None:
             return None
         item, continues = next(iter(client.items.items()))
         if client.newest_first and not continues:
@@ -179,30 +185,35 @@ class FairQueue(Generic[T]):
 
     def consumers(self) -> Iterator[Consumer]:
         """Yield every tenant that holds or awaits a slot."""
-        for namespace in self._root.children.values():
-            for mount in namespace.children.values():
-                for client in mount.children.values():
-                    yield Consumer(client.tenant, client.in_use, client.waiting, client.rejected)
+        groups = list(self._root.children.values())
+        while groups:
+            group = groups.pop()
+            groups += group.children.values()
+            if not group.children:
+                yield Consumer(group.tenant, group.in_use, group.waiting, group.rejected)
 
-    def _find_lightest(self) -> _Group[T] | None:
-        if self._root.in_use >= self._capacity:
-            return None
-        for namespace in sorted(self._root.backlogged, key=_IN_USE):
-            for mount in sorted(namespace.backlogged, key=_IN_USE):
-                client = min(mount.backlogged, key=_IN_USE)
-                if self._has_room(namespace, mount, client):
-                    return client
+    def _find_lightest(self, groups: list[_Group[T]]) -> _Group[T] | None:
+        """Return the lightest waiting client that has room, below the last of a chain of groups."""
+        for child in sorted(groups[-1].backlogged, key=_IN_USE):
+            if child.items:  # the heavier clients of this mount have no more room
+                return child if self._has_room([*groups, child]) else None
+            if (client := self._find_lightest([*groups, child])) is not None:
+                return client
         return None
 
-    def _has_room(self, namespace: _Group[T], mount: _Group[T], client: _Group[T]) -> bool:
+    def _has_room(self, groups: list[_Group[T]]) -> bool:
+        top_level = groups[1]
+        namespace, mount, client = groups[-3:]
+        # The mean leaves a reserve both for other top-level namespaces and for the relatives of this one.
+        by_namespace = (top_level.in_use + namespace.in_use) / 2
         # A mount's first slot may come from its namespace's reserve, because other mounts may hang in all the rest.
-        held = namespace.in_use + mount.in_use + client.in_use if mount.in_use else namespace.in_use / 2
+        held = by_namespace + mount.in_use + client.in_use if mount.in_use else by_namespace / 2
         return self._capacity - self._root.in_use > held / SLOTS_PER_RESERVED
 
     def _groups(self, tenant: Tenant) -> list[_Group[T]]:
         """Return the groups from the root down to a client, and create those that are missing."""
         groups = [self._root]
-        for name in (tenant.namespace, tenant.mount, tenant.client):
+        for name in (*tenant.namespace.removesuffix("/").split("/"), _OWN_MOUNTS, tenant.mount, tenant.client):
             children = groups[-1].children
             if name not in children:
                 children[name] = _Group(name, tenant)

@@ -65,6 +65,46 @@ def test_turns_are_divided_by_namespace_then_mount_then_client() -> None:
     assert [served[tenant] for tenant in (*NEIGHBORS, NOISY)] == [40, 20, 10, 10]
 
 
+@pytest.mark.parametrize("parent", ["", "admin/"])
+def test_child_namespaces_divide_the_turns_of_their_parent(parent: str) -> None:
+    queue = FairQueue(1)
+    quiet = Tenant(f"{parent}b/", "kv/")
+    family = [Tenant(f"{parent}a/{child}", "kv/") for child in ("", "kv/", "x/", "y/z/")]
+    for tenant in (quiet, *family):
+        for number in range(100):
+            queue.push(tenant, (tenant, number))
+    assert {consumer.tenant for consumer in queue.consumers()} == {quiet, *family}
+    served = Counter()
+    for _ in range(80):
+        tenant, _ = queue.pop()
+        served[tenant] += 1
+        queue.release(tenant)
+    assert served == {quiet: 40, **dict.fromkeys(family, 10)}
+
+
+def test_any_number_of_child_namespaces_leaves_room_for_another_namespace() -> None:
+    queue = FairQueue(200)
+    for child in range(300):
+        queue.take(Tenant(f"a/{child}/", "kv/"))
+    assert fill(queue, QUIET) >= 4
+
+
+def test_any_number_of_mounts_leaves_room_for_a_sibling_namespace() -> None:
+    queue = FairQueue(200)
+    for mount in range(300):
+        queue.take(Tenant("admin/a/", str(mount)))
+    assert queue.take(Tenant("admin/b/", "kv/"))
+
+
+def test_full_queue_counts_child_namespaces_together() -> None:
+    queue = FairQueue(1)
+    for child in range(3):
+        queue.push(Tenant(f"a/{child}/"), child)
+    for item in ("first", "second"):
+        queue.push(QUIET, item)
+    assert queue.evict() == 2
+
+
 def test_free_slot_goes_to_the_tenant_that_holds_the_fewest() -> None:
     queue = FairQueue(2)
     fill(queue, NOISY)
