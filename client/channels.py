@@ -16,7 +16,9 @@ ANSWER_BYTES_MAX = 128 * 1024 * 1024
 """The maximum response size: a batch of 100 secrets of 1 MiB, with headroom."""
 
 CONNECT_TIMEOUT_MS = 2_000
-"""The timeout of one attempt to connect to a node, including the TLS handshake."""
+"""The minimum timeout of one attempt to connect to a node, including the TLS handshake."""
+
+CONNECT_TIMEOUT_S_MAX = 10.0
 
 _CERTIFICATE = b"CERTIFICATE"
 """The end of the label of every kind of PEM certificate."""
@@ -31,6 +33,12 @@ def credentials(config: ClientConfig) -> grpc.ChannelCredentials:
     )
 
 
+def connect_timeout_ms(config: ClientConfig) -> int:
+    """Return the timeout for connecting. With no other node to try, starting over would only add to a node's load."""
+    wanted_s = config.attempt_timeout_s if len(config.addresses) > 1 else config.timeout_s / 3
+    return max(CONNECT_TIMEOUT_MS, round(min(wanted_s, CONNECT_TIMEOUT_S_MAX) * 1000))
+
+
 def options(config: ClientConfig, address: str) -> list[tuple[str, Any]]:
     """Return the channel options for `address`."""
     chosen: list[tuple[str, Any]] = [
@@ -41,7 +49,7 @@ def options(config: ClientConfig, address: str) -> list[tuple[str, Any]]:
         # Reconnect promptly to a restarted node; gRPC's default backoff grows to two minutes.
         ("grpc.initial_reconnect_backoff_ms", 100),
         ("grpc.max_reconnect_backoff_ms", 500),
-        ("grpc.min_reconnect_backoff_ms", CONNECT_TIMEOUT_MS),  # despite its name, this option is a timeout
+        ("grpc.min_reconnect_backoff_ms", connect_timeout_ms(config)),  # despite its name, this option is a timeout
         # Without a service config, gRPC resends only a call that the server is known not to have processed, such as
         # one that crosses a GOAWAY. Its error would look like any lost connection. retry.py decides on all others.
         ("grpc.enable_retries", 1),

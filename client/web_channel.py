@@ -22,7 +22,7 @@ from urllib.parse import unquote
 from grpc import StatusCode
 from grpc.aio import AioRpcError, Metadata
 
-from holdfast.client.channels import ANSWER_BYTES_MAX, CONNECT_TIMEOUT_MS
+from holdfast.client.channels import ANSWER_BYTES_MAX, connect_timeout_ms
 from holdfast.client.config import ClientConfig
 from holdfast.client.grpc_errors import DETAILS_KEY, HTTP_STATUS_KEY
 from holdfast.client.http_tls import tls_context
@@ -54,6 +54,7 @@ class WebChannel:
     def __init__(self, config: ClientConfig, address: str) -> None:
         self._address = address
         self._url = config.url(address)
+        self._connect_timeout_s = connect_timeout_ms(config) / 1000
         self._server_name = config.tls_server_name
         self._tls = tls_context(config) if config.uses_tls(address) else None
         try:
@@ -114,7 +115,7 @@ class WebChannel:
                     return connection
                 connection.close()
         with Connection(self._url, tls=self._tls, server_name=self._server_name, proxy=self._proxy) as opened:
-            opened.connect(min(timeout_s, CONNECT_TIMEOUT_MS / 1000))
+            opened.connect(min(timeout_s, self._connect_timeout_s))
             connection = http.client.HTTPConnection(self._address)
             connection.auto_open = 0  # it would reconnect without TLS
             connection.default_port = 443 if self._tls else 80
