@@ -126,6 +126,7 @@ from holdfast.server.sys.safety_copies import safety_copy_mounts
 from holdfast.server.sys.seal import SealPaths
 from holdfast.server.sys.snapshots import SnapshotPaths
 from holdfast.server.telemetry.cluster_gauges import AutopilotCollector
+from holdfast.server.telemetry.cluster_limits import observe_peer_calls, observe_raft_queues
 from holdfast.server.telemetry.http import MetricsServer
 from holdfast.server.telemetry.instrumented_consensus import InstrumentedConsensus
 from holdfast.server.telemetry.loop_lag import LoopLagMonitor
@@ -250,6 +251,8 @@ class Node:
             limits=config.raft.limits,
             timing=raft_timing(config),
         )
+        self._metrics.limits.add(*observe_raft_queues(self._raft, config.raft.limits))
+        self._metrics.limits.add(observe_peer_calls(self._network))
         self._clock_sync = ClockSync(self._clock, config.node_id, self._raft, self._network)
         self._metrics.add_collector(self._clock_sync)
         self._proposing = proposing = InstrumentedConsensus(

@@ -58,8 +58,6 @@ class _Channel:
     async def call(self, name: str, payload: bytes, deadline: float) -> bytes:
         loop = asyncio.get_running_loop()
         session = self.session
-        if len(self._pending) >= self._limits.calls_max:
-            raise Overloaded(f"Too many calls to node {session.peer} are in flight. Try again later.")
         self._last_id = call_id = self._last_id + 1
         timeout_ms = min(int((deadline - loop.time()) * 1000), int(self._limits.call_timeout_max_s * 1000))
         if timeout_ms < 1:
@@ -198,6 +196,9 @@ class CallLink:
         channel = await self._open_channel(deadline)
         if elapsed_s() - asked_at >= timeout_s:  # the machine was suspended, which the loop's clock does not count
             raise Unavailable(f"The deadline passed before the call to node {self.peer} was sent.")
+        if channel.in_flight >= self._limits.calls_max:
+            self._counters.on_call_limit()
+            raise Overloaded(f"Too many calls to node {self.peer} are in flight. Try again later.")
         self._counters.calls_sent += 1
         return await channel.call(name, payload, deadline)
 

@@ -55,6 +55,11 @@ class CallServer:
         """The number of calls being served."""
         return len(self._tasks)
 
+    @property
+    def busiest(self) -> int:
+        """The largest number of calls being served on one session."""
+        return max((len(serving.tasks) for serving in self._sessions.values()), default=0)
+
     def serve(self, name: str, handler: Handler) -> None:
         """Register the only handler for calls named `name`."""
         assert name not in self._handlers, f"{name} has a handler already"
@@ -114,6 +119,7 @@ class CallServer:
         if len(serving.tasks) >= self._limits.calls_max or (
             serving.tasks and serving.request_bytes + len(call.payload) > self._limits.call_bytes_max
         ):
+            self._counters.on_call_limit()
             raise Overloaded(
                 f"Node {self._node_id} has reached its limit of concurrent calls from this peer. Try again later."
             )

@@ -278,6 +278,20 @@ class PeerNetwork:
         if distrusted:
             asyncio.get_running_loop().call_later(DISTRUST_PAUSE_S, self._close_distrusted)
 
+    @property
+    def calls_max(self) -> int:
+        """The limit on concurrent calls in one session."""
+        return self._limits.calls_max
+
+    def count_busiest_calls(self) -> int:
+        """Return the number of concurrent calls in the busiest session."""
+        sent = (link.in_flight for link in self._call_links.values())
+        return max(self._calls.busiest, self._remote_calls.busiest, *sent)
+
+    def on_call_limit(self, listener: Callable[[], None]) -> None:
+        """Set the listener for calls that this node rejects because a session has too many."""
+        self._counters.on_call_limit = listener
+
     def stats(self) -> PeerStats:
         """Return the current counters."""
         counters, calls = self._counters, self._call_links.values()

@@ -54,6 +54,8 @@ class Counters:
     rejections: Counter[str] = field(default_factory=Counter)
     dial_failures: Counter[str] = field(default_factory=Counter)
     closed: Counter[str] = field(default_factory=Counter)
+    on_call_limit: Callable[[], None] = field(default=lambda: None)
+    """Called when a call is rejected at this end of a session, because too many are in flight."""
 
 
 class RateLimitedLog:

@@ -82,6 +82,7 @@ from holdfast.proto.errors import (
     NoLeader,
     NotFound,
     OutcomeUnknown,
+    Overloaded,
     StorageFailed,
     Unavailable,
 )
@@ -155,6 +156,9 @@ class RaftNode:
         """Called with the SHA-256 of the snapshot file that this node needs to apply a RESTORE entry. Set it before
         `start`, and supply the content with `prepare_content`.
         """
+        self.on_write_limit: Callable[[], None] = lambda: None
+        self.on_read_limit: Callable[[], None] = lambda: None
+        """Called when the queue of proposals, or that of reads, rejects one."""
         self._announced: tuple[Role, int, str, bool] | None = None
         self._turns = -1
         self._machine: Raft | None = None
@@ -369,8 +373,20 @@ class RaftNode:
             batch = self.amend(batch)
         encoded = admit(batch)
         future: asyncio.Future[Outcome] = self._loop.create_future()
-        proposal = machine.propose(encoded, lambda result: resolve_future(future, result), batch.written)
-        return await self._within(future, timeout_s, proposal.abandon)
+        try:
+            proposal = machine.propose(encoded, lambda result: resolve_future(future, result), batch.written)
+            return await self._within(future, timeout_s, proposal.abandon)
+        except Overloaded:
+            self.on_write_limit()
+            raise
+
+    def count_queued_writes(self) -> int:
+        """Return the number of proposals that wait to be appended."""
+        return 0 if self._machine is None else self._machine.proposals.queued
+
+    def count_waiting_reads(self) -> int:
+        """Return the number of reads that wait for a read barrier."""
+        return 0 if self._machine is None else self._machine.barriers.count
 
     @asynccontextmanager
     async def exclusive(self, *, timeout_s: float) -> AsyncIterator[None]:
@@ -407,7 +423,11 @@ class RaftNode:
         if machine.current():
             return machine.machine.last_revision
         future: asyncio.Future[int] = self._loop.create_future()
-        barrier = machine.read(lambda result: resolve_future(future, result))
+        try:
+            barrier = machine.read(lambda result: resolve_future(future, result))
+        except Overloaded:
+            self.on_read_limit()
+            raise
         index = await self._within(future, timeout_s, lambda: barrier.resolve(no_leader(machine.leader_id)))
         return index + machine.machine.ahead
 

@@ -36,6 +36,7 @@ from holdfast.proto.errors import (
     Unavailable,
     Unimplemented,
 )
+from holdfast.server.telemetry.cluster_limits import observe_peer_calls
 
 WELCOME = Opening.WELCOME.value
 LONG_S = 600.0
@@ -308,6 +309,7 @@ async def test_oversized_requests_and_responses_are_rejected(certs: Certs) -> No
 
 async def test_calls_over_the_limit_are_rejected_at_either_end(certs: Certs) -> None:
     async with pair(certs, patient(calls_max=2, call_bytes_max=100)) as (one, two):
+        limits = [observe_peer_calls(end.network) for end in (one, two)]
         door = asyncio.Event()
 
         async def wait(_: str, payload: bytes) -> bytes:
@@ -324,6 +326,7 @@ async def test_calls_over_the_limit_are_rejected_at_either_end(certs: Certs) -> 
         await eventually(lambda: two.network.stats().calls_being_served == 2)
         with pytest.raises(Overloaded):
             await one.network.call("node-2", "wait", b"", timeout_s=LONG_S)
+        assert [(limit.capacity, limit.in_use(), limit.reached) for limit in limits] == [(2, 2, 1)] * 2
         door.set()
         answers = await asyncio.gather(*calls, return_exceptions=True)
         assert sorted(type(answer).__name__ for answer in answers) == ["Overloaded", "bytes", "bytes"]

@@ -32,9 +32,11 @@ from holdfast.proto.errors import (
     NotFound,
     NotLeader,
     OutcomeUnknown,
+    Overloaded,
     StorageFailed,
     Unavailable,
 )
+from holdfast.server.telemetry.cluster_limits import observe_raft_queues
 from holdfast.storage.batch import Batch, Put
 from holdfast.storage.keys import frame
 
@@ -506,3 +508,20 @@ async def test_requests_do_not_wait_for_idle_tick(monkeypatch: pytest.MonkeyPatc
     await node.start()
     assert not node.overdue()
     await node.stop()
+
+
+async def test_full_queues_are_reported_as_limits() -> None:
+    limits = Limits(queue_count=2, reads=2)
+    async with running(limits=limits) as cluster:
+        leader = await cluster.leader()
+        follower, _ = await followers_of(cluster)
+        writes, _ = observe_raft_queues(leader, limits)
+        _, reads = observe_raft_queues(follower, limits)
+        pending = asyncio.gather(
+            *(leader.propose(put(b"key", b"value"), timeout_s=WAIT_S) for _ in range(3)),
+            *(follower.read_barrier(timeout_s=WAIT_S) for _ in range(3)),
+            return_exceptions=True,
+        )
+        await asyncio.sleep(0)
+        assert [(limit.in_use(), limit.reached) for limit in (writes, reads)] == [(2, 1)] * 2
+        assert sum(isinstance(outcome, Overloaded) for outcome in await pending) == 2
