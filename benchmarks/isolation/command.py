@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
+import gc
 import resource
 from collections.abc import Sequence
 from functools import partial
 
 import click
+import uvloop
 
 from holdfast.benchmarks.fleet.cluster import HttpCluster
 from holdfast.benchmarks.isolation.cases import CASES, Row, Size
@@ -71,7 +72,11 @@ def _measure(name: str, server: str, nodes: int, workers: int, size: Size) -> li
                 create = partial(StartedHoldfast, nodes=nodes, ref=spec.commit, workers=workers)
                 cluster = HttpCluster(runner.start(create))
             cluster.wait_for_voters()
-            return asyncio.run(CASES[name](cluster, size))
+            gc.disable()  # with tens of thousands of tasks, collections would make the generator lag
+            try:
+                return uvloop.run(CASES[name](cluster, size))
+            finally:
+                gc.enable()
     except click.ClickException as error:
         print_progress(f"{name}: {server}: not measured: {error.message}")
         return []
