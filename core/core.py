@@ -159,14 +159,15 @@ class Core:
     def _build_write_stages(self) -> None:
         guards, committer, admission = self._guards, self._committer, self._admission
         side_effects = SideEffectRunner(committer, guards.check_side_effects)
-        guards.limits.add(*side_effects.limits)
+        token_locks = committer.limits.new_write_locks("token_locks")
+        guards.limits.add(*side_effects.limits, token_locks.limit)
         postprocessor = Postprocessor(admission.batch, guards.lease_quotas, side_effects, self._on_acme_order)
         backends = self._plugins.binary
         self._stages = WriteStages(
             admission,
             postprocessor,
             side_effects,
-            SecondaryWrites(admission, committer, guards.role, committer.limits.new_write_locks()),
+            SecondaryWrites(admission, committer, guards.role, token_locks),
             Deferral(self._plugins.engines, self._gate),
             UniqueNames(self._plugins.engines),
             Logins(committer),
@@ -177,6 +178,9 @@ class Core:
     def _build_dispatcher(self, forwarder: Forwarder, submitter: Submitter | None, main: MainProcess | None) -> None:
         intake, local = self._intake, WritePath(self._stages, self._committer)
         receiver = BatchReceiver(intake, local.locks, self._guards.check_disk_space)
+        self._guards.limits.add(self._committer.logins.limit)
+        if main is None:
+            self._guards.limits.add(local.locks.limit, self.write_queues.limit, receiver.limit)
         self.leader_link = link = LeaderLink(intake, forwarder, submitter, receiver)
         committer = RemoteCommitter(**vars(self._committer), node_id=self._node_id, upstream=main or link)
         # Only the leader checks the disks, and only it contacts the primary.

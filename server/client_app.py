@@ -67,7 +67,7 @@ def build_client_app(
         Credentials(knows_token=inspector.knows_token, signing_token=signing_token, clock=runtime.monotonic),
         find_tenant=inspector.tenant,
         overdue=overdue,
-        has_capacity=interceptor.admits_unauthenticated,
+        has_capacity=lambda: interceptor.admits_unauthenticated() and inspector.admits_logins(),
         on_request=on_request,
         on_shed=metrics.request_shed,
         clock=runtime.monotonic,

@@ -93,9 +93,9 @@ class Limits:
     pause_s_min: float = 0.002
     pause_s_max: float = 0.2
 
-    def new_write_locks(self) -> KeyedLocks:
+    def new_write_locks(self, limit_name: str = "write_locks") -> KeyedLocks:
         """Return a set of locks at which writes queue within these limits."""
-        return KeyedLocks(waiters_max=self.waiters_max, total_max=self.writes_max)
+        return KeyedLocks(waiters_max=self.waiters_max, total_max=self.writes_max, limit_name=limit_name)
 
 
 class Target(Redacted, frozen=True):

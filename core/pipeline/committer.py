@@ -8,16 +8,17 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple, TypeVar
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Consensus, Duplicate, Outcome
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.pipeline.call import Call, Evaluated, HandOver, Limits
+from holdfast.core.pipeline.call import Call, CallKind, Evaluated, HandOver, Limits
 from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.follow_up import FollowUp
 from holdfast.core.pipeline.idempotency import Recorder, fingerprint
+from holdfast.core.shares.backlog import LoginBacklog
 from holdfast.proto.errors import (
     AlreadyExists,
     Conflict,
@@ -84,6 +85,7 @@ class Committer:
     queues: RecordQueues
     check_fence: Callable[[], None]
     """Raises Unavailable while `stop-writes-after` forbids this cluster to write."""
+    logins: LoginBacklog = field(default_factory=LoginBacklog, kw_only=True)
 
     def transaction(self) -> Transaction:
         """Begin a transaction on the local state. Raises Sealed."""
@@ -240,7 +242,8 @@ class Committer:
             return _Contended(key)
         fitted = batch if recorder is None else recorder.fit(batch)
         proposal = Proposal(fitted, stable_at, lock_key, evaluated.needs_entry, evaluated.decided_s)
-        match await self._propose(call, proposal):
+        proposing = self._propose(call, proposal)
+        match await (self.logins.track(proposing) if _is_local_login(call) else proposing):
             case Applied():
                 return evaluated
             case Duplicate(recorded):
@@ -319,3 +322,9 @@ class Committer:
         call.deadline.sent = was_sent
         call.committed = not isinstance(outcome, Conflicted)
         return outcome
+
+
+def _is_local_login(call: Call) -> bool:
+    """Return whether a call is a login from this process's own queue. Counting others would starve that queue."""
+    is_login = call.trail.issued_token is not None and call.trail.token is None
+    return is_login and call.kind is CallKind.CLIENT and not call.request.forwarded_by

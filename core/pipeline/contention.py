@@ -38,7 +38,10 @@ class RecordQueues:
     """A FIFO lock for each contended record. A request holds at most one lock, so requests cannot deadlock."""
 
     def __init__(self, limits: Limits) -> None:
-        self._locks = KeyedLocks(waiters_max=limits.waiters_max, total_max=limits.contended_max)
+        self._locks = KeyedLocks(
+            waiters_max=limits.waiters_max, total_max=limits.contended_max, limit_name="record_locks"
+        )
+        self.limit = self._locks.limit
         self._holders: dict[Call, bytes] = {}
         self._reservations: dict[Hashable, _Reservation] = {}
 
@@ -89,7 +92,7 @@ class RecordQueues:
         if self._holders.get(call) == key:
             return False
         self.leave(call)
-        await self._locks.acquire(key.hex())
+        await self._locks.acquire(key.hex(), call.deadline.at)
         self._holders[call] = key
         return True
 

@@ -50,6 +50,10 @@ class Inspector:
         except HoldfastError:
             return tokens.NOBODY
 
+    def admits_logins(self) -> bool:
+        """Return whether consensus keeps up with the logins that this process has started."""
+        return self.committer.logins.has_room()
+
     async def get_http_settings(self) -> HttpSettings:
         """Return the settings for CORS and audited headers; the defaults while the node is sealed."""
         try:

@@ -70,7 +70,8 @@ class BatchReceiver:
         self._intake = intake
         self._consensus, self._committer, self._runtime = intake.consensus, intake.committer, intake.runtime
         self._locks = locks
-        self._slots = KeyedLocks(waiters_max=0, total_max=UNLOCKED_BATCHES_MAX)
+        self._slots = KeyedLocks(waiters_max=0, total_max=UNLOCKED_BATCHES_MAX, limit_name="remote_writes")
+        self.limit = self._slots.limit
         self._check_disk_space = check_disk_space
 
     async def receive(self, sender: str, payload: bytes) -> Outcome:

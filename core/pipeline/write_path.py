@@ -161,7 +161,7 @@ class WritePath:
 
             async with (
                 self._token_turn(write),
-                slot or self.locks.hold(lock_key or f"{admitted.route.object_key}/{id(call)}"),
+                slot or self.locks.hold(lock_key or f"{admitted.route.object_key}/{id(call)}", call.deadline.at),
             ):
                 try:
                     recent = abs(self._committer.runtime.now() - admitted.context.now) < _DECISION_AGE_MAX

@@ -11,10 +11,16 @@ from holdfast.proto.errors import Overloaded
 
 RETRY_AFTER_MS = 1000
 
-MARGIN_SHARE = 0.1
+MARGIN_SHARE = 0.25
 MARGIN_S_MIN = 0.05
-MARGIN_S_MAX = 1.0
+MARGIN_S_MAX = 3.0
 """A wait ends this much before its deadline, so that even a busy node's 429 arrives before the client's timeout."""
+
+
+def end_of_wait(until: float) -> float:
+    """Return when to reject a caller that begins to wait now. until: its deadline, on the event loop's clock."""
+    remaining_s = until - asyncio.get_running_loop().time()
+    return until - min(max(MARGIN_S_MIN, remaining_s * MARGIN_SHARE), MARGIN_S_MAX)
 
 
 class FairShare(Limit):
@@ -65,10 +71,7 @@ class FairShare(Limit):
         if waiter.done():
             return False
         self._tenants[waiter] = tenant
-        timer = None
-        if until is not None:
-            margin_s = min(max(MARGIN_S_MIN, (until - loop.time()) * MARGIN_SHARE), MARGIN_S_MAX)
-            timer = loop.call_at(until - margin_s, self._abandon, waiter)
+        timer = None if until is None else loop.call_at(end_of_wait(until), self._abandon, waiter)
         try:
             return await waiter
         except asyncio.CancelledError:

@@ -41,10 +41,16 @@ BACKLOG_S = 1.0
 """Once a request has waited this long, its mount's newest go first, because their clients will wait the longest."""
 
 DEPARTURES_MAX = 32
-SHORT_WAIT_S = 2.0
-"""Once this many of a mount's clients have given up after a longer wait, its requests wait only this long, until the
-queue is empty. A rejection keeps the connection, whereas a client's timeout costs another TLS handshake.
+DEPARTURE_S = 2.0
+SHORT_WAIT_S = 0.5
+"""Once this many of a mount's clients have given up after more than `DEPARTURE_S`, its requests wait only a short time.
+
+A rejection keeps the connection, whereas a client's timeout costs another TLS handshake. A prompt one also lets the
+clients' retries end soon after the overload.
 """
+
+CALM_S = 2.0
+"""Departures are forgotten when the queue is empty and no wait has been abandoned for this long."""
 
 POLL_S = 0.01
 REST_S_MAX = 0.05
@@ -108,6 +114,7 @@ class Lane:
         self.limit = Limit(f"{name}_queue", waiting_max, self._queue.__len__, consumers=self._queue.consumers)
         self._waiting_bytes = 0
         self._departures = Counter[Tenant]()
+        self._calm_at_s = 0.0
         self._budget = ITERATION_BYTES
         self._scheduled = False
 
@@ -127,6 +134,8 @@ class Lane:
         if size > REQUEST_BYTES and self._waiting_bytes + size > WAITING_BYTES_MAX:
             self.limit.note_reached()
             return False
+        if not self._waiting and self._clock() >= self._calm_at_s:
+            self._departures.clear()
         waiter = _Waiter(loop.create_future(), size, tenant, self._clock())
         self._queue.push(tenant, waiter)
         self._waiting[waiter] = None
@@ -137,7 +146,7 @@ class Lane:
             return await waiter.admitted
         finally:
             if waiter in self._queue:  # the client has left
-                self._departures[tenant] += self._clock() - waiter.since_s > SHORT_WAIT_S
+                self._departures[tenant] += self._clock() - waiter.since_s > DEPARTURE_S
                 self._abandon(waiter)
 
     def _release(self) -> None:
@@ -182,14 +191,13 @@ class Lane:
             self._abandon(oldest)
 
     def _abandon(self, waiter: _Waiter) -> None:
+        self._calm_at_s = self._clock() + CALM_S
         self._queue.abandon(waiter)
         self._end_wait(waiter, admitted=False)
 
     def _end_wait(self, waiter: _Waiter, *, admitted: bool) -> None:
         del self._waiting[waiter]
         self._waiting_bytes -= waiter.size
-        if not self._waiting:
-            self._departures.clear()
         if not waiter.admitted.cancelled():
             waiter.admitted.set_result(admitted)
             if not admitted:

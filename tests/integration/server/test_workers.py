@@ -191,6 +191,7 @@ def test_capacity_includes_the_workers_and_every_limit_is_documented(connections
     assert limits["compute"]["capacity"] == 2 * (1 + WORKERS)
     assert limits["streams"]["capacity"] == 128, "a limit of the whole node counts once"
     assert limits["connections"]["in_use"] >= len(connections)
+    assert {"write_locks", "record_locks", "raft_writes", "raft_reads", "peer_calls"} <= limits.keys()
     page = (Path(__file__).parents[3] / "docs/reference/limits.md").read_text()
     assert [name for name in limits if f"`{name}`" not in page] == []
 

@@ -195,7 +195,7 @@ async def test_backlog_is_served_newest_first_and_shed_once_many_clients_give_up
     leaving = [rig.send(LOGIN) for _ in range(departures)]
     staying = [rig.send(LOGIN) for _ in range(50)]
     await iterations(20)
-    rig.now_s += shedding.SHORT_WAIT_S + 1
+    rig.now_s += shedding.DEPARTURE_S + 1
     for request in leaving:
         request.cancel()
     newest = rig.send(f"{LOGIN}/newest")
@@ -203,6 +203,25 @@ async def test_backlog_is_served_newest_first_and_shed_once_many_clients_give_up
     rig.has_capacity = True
     await asyncio.gather(*staying, newest)
     assert (rig.served[0], len(rig.shed)) == (f"{LOGIN}/newest", shed)
+
+
+@pytest.mark.parametrize(("pause_s", "shed"), [(0, 1), (shedding.CALM_S, 0)])
+async def test_short_wait_outlasts_an_empty_queue_until_it_is_calm(pause_s: float, shed: int) -> None:
+    rig = Rig(await CoreNode().bootstrap())
+    rig.has_capacity = False
+    leaving = [rig.send(LOGIN) for _ in range(shedding.DEPARTURES_MAX)]
+    await iterations(20)
+    rig.now_s += shedding.DEPARTURE_S + 1
+    for request in leaving:
+        request.cancel()
+    await asyncio.wait(leaving)
+    rig.now_s += pause_s
+    retry = rig.send(LOGIN)
+    await iterations(20)
+    rig.now_s += 1
+    rig.has_capacity = True
+    await retry
+    assert len(rig.shed) == shed
 
 
 async def test_no_request_starts_while_a_heartbeat_is_overdue() -> None:

@@ -2,7 +2,10 @@
 
 import asyncio
 
-from holdfast.core.pipeline.locks import KeyedLocks
+import pytest
+
+from holdfast.core.pipeline.locks import LONG_QUEUE, KeyedLocks
+from holdfast.proto.errors import Overloaded
 
 
 async def test_lock_is_fifo_and_skips_cancelled_waiters() -> None:
@@ -23,3 +26,19 @@ async def test_lock_is_fifo_and_skips_cancelled_waiters() -> None:
     assert len(locks) == 0
     async with locks.hold("a"):
         assert len(locks) == 1
+
+
+@pytest.mark.parametrize("waiters_max", [LONG_QUEUE, 100])
+async def test_full_or_slow_queue_rejects_with_a_retry_hint_and_is_counted(waiters_max: int) -> None:
+    locks = KeyedLocks(waiters_max=waiters_max, total_max=100)
+    now = asyncio.get_running_loop().time()
+    ahead = [asyncio.create_task(locks.acquire("a", now)) for _ in range(1 + LONG_QUEUE)]
+    await asyncio.sleep(0)
+    with pytest.raises(Overloaded) as rejected:
+        await locks.acquire("a", now)
+    assert rejected.value.retry_after_ms
+    assert (locks.limit.in_use(), locks.limit.waiting(), locks.limit.reached) == (1, LONG_QUEUE, 1)
+    for task in ahead:
+        await task
+        locks.release("a")
+    assert locks.limit.in_use() == locks.limit.waiting() == 0
