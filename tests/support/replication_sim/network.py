@@ -70,7 +70,9 @@ class Network:
 
 
 class Endpoint:
-    """Replaces the PeerNetwork of a node."""
+    """Replaces the PeerNetwork of a node. It does not limit concurrent calls."""
+
+    calls_max = 0
 
     def __init__(self, network: Network, name: str, authority: str) -> None:
         self._network = network
@@ -82,6 +84,12 @@ class Endpoint:
         self._peers: list[str] = []
         self._sessions: dict[str, Endpoint] = {}
         self._in_flight: defaultdict[str, deque[Callable[[], None]]] = defaultdict(deque)
+
+    def count_busiest_calls(self) -> int:
+        return 0
+
+    def on_call_limit(self, _listener: Callable[[], None]) -> None:
+        pass
 
     def trust(self, authorities: str) -> None:
         self.trusted = authorities
