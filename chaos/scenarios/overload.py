@@ -10,21 +10,32 @@ from holdfast.chaos.hosts.contract import Capability
 from holdfast.chaos.load_balancer import LoadBalancer
 from holdfast.chaos.nemesis.flood import enable_logins, flood
 from holdfast.chaos.nemesis.noisy_tenant import enable_certificates, noisy_tenant
+from holdfast.chaos.nemesis.workers import wait_for_all_workers
 from holdfast.chaos.scenario import Scenario, at, do
 from holdfast.chaos.workload.applications import Applications
 from holdfast.chaos.workload.audit import Audited
 from holdfast.chaos.workload.registers import Registers
+from holdfast.chaos.world import World
 
 FLOOD = flood("all")
 NOISE = noisy_tenant("all")
 
 
+class _ApplicationsOnWorkers(Applications):
+    """Delays the timeline until the workers serve. Otherwise the load would reach the main processes instead."""
+
+    def prepare(self, world: World) -> None:
+        wait_for_all_workers(world)
+        super().prepare(world)
+
+
 def _noisy_tenant(name: str, summary: str, workers: int) -> Scenario:
     balancer = LoadBalancer("tcp")  # its clients do not retry
+    applications = _ApplicationsOnWorkers if workers else Applications
     return Scenario(
         name=name,
         summary=summary,
-        workload=[Applications(balancer, rate=5.0)],
+        workload=[applications(balancer, rate=5.0)],
         timeline=[at(0, do("a PKI mount is enabled", enable_certificates)), at(3, NOISE, until=28)],
         duration_s=34,
         reseal=False,
