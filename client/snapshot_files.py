@@ -11,12 +11,16 @@ from pathlib import Path
 from typing import BinaryIO
 
 from holdfast.client.local_errors import LocalError
+from holdfast.proto.snapshot_archive import extract
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotMetadata, SnapshotReader
 
 
 @dataclass(frozen=True)
 class SnapshotInfo:
-    """A verified snapshot file's metadata, its size in bytes, and the hex SHA-256 of the whole file."""
+    """A verified snapshot file's metadata, its size in bytes, and the hex SHA-256 of the whole file.
+
+    For an archive from Vault's API, the size and the hash are those of the snapshot inside it.
+    """
 
     metadata: SnapshotMetadata
     size: int
@@ -27,7 +31,7 @@ def inspect(path: Path) -> SnapshotInfo:
     """Verify every byte of a snapshot file. Raises LocalError if it is unreadable, not a snapshot, or damaged."""
     try:
         with path.open("rb") as file:
-            reader = SnapshotReader(file)
+            reader = SnapshotReader(extract(file))
             reader.verify()
     except SnapshotDamaged as problem:
         raise LocalError(f"{path}: {problem.message}", field="file") from None

@@ -7,8 +7,9 @@ import os
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from io import BufferedReader
 from pathlib import Path
-from typing import Any, BinaryIO, cast
+from typing import Any, cast
 
 import grpc
 
@@ -19,6 +20,7 @@ from holdfast.client.retry import Effect
 from holdfast.client.session import ClientState
 from holdfast.client.snapshot_files import NewFile, SnapshotInfo, inspect, new_file
 from holdfast.proto.errors import Unavailable
+from holdfast.proto.snapshot_archive import extract
 from holdfast.proto.snapshot_file import STREAMED_FORMAT, check_of
 from holdfast.proto.v1 import snapshot_pb2 as pb
 
@@ -269,16 +271,17 @@ def _receive(stream: Iterator[pb.SaveSnapshotResponse], new: NewFile, progress: 
 
 
 def _messages(
-    options: pb.RestoreSnapshotRequest, file: BinaryIO, progress: Progress
+    options: pb.RestoreSnapshotRequest, file: BufferedReader, progress: Progress
 ) -> Iterator[pb.RestoreSnapshotRequest]:
     yield options
     for part in _parts(file, progress):
         yield pb.RestoreSnapshotRequest(data=part)
 
 
-def _parts(file: BinaryIO, progress: Progress) -> Iterator[pb.RestorePart]:
+def _parts(file: BufferedReader, progress: Progress) -> Iterator[pb.RestorePart]:
     size, offset = os.fstat(file.fileno()).st_size, 0
-    while data := file.read(PART_BYTES):
+    snapshot = extract(file)
+    while data := snapshot.read(PART_BYTES):
         yield pb.RestorePart(offset=offset, data=data, check=check_of(offset, data))
         offset += len(data)
-        progress(offset, size)
+        progress(file.tell(), size)

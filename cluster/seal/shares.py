@@ -40,6 +40,8 @@ _PAYLOAD_BYTES = SET_ID_BYTES + 1 + CORE_BYTES + _CHECKSUM_BYTES
 _ENCODED_CHARS = _PAYLOAD_BYTES * 8 // 6
 _HEXADECIMAL = re.compile(f"[0-9a-fA-F]{{{2 * _PAYLOAD_BYTES}}}")
 _BASE64 = re.compile(f"[A-Za-z0-9+/]{{{_ENCODED_CHARS}}}")
+_WORD = re.compile(r"hfs[0-9]+\.[\w-]+|[A-Za-z0-9+/]+")
+_LABEL = re.compile(r"\A(?:unseal |recovery )?key(?: [0-9]+)?:\s*", re.IGNORECASE)
 _CHECK_YOURS = "compare it with the original, character by character"
 
 assert _PAYLOAD_BYTES % 3 == 0, "base64 of the payload has neither padding nor spare bits"
@@ -92,12 +94,12 @@ class Shares:
 
 
 def decode(text: str) -> Share:
-    """Decode a share, ignoring surrounding whitespace.
+    """Decode a share, ignoring surrounding whitespace and a label such as "Unseal Key 1:".
 
     Raise ShareRejected with details["kind"] set to "not_a_share", "unknown_version" or "mistyped" (the prefix is
     correct, but the length, a character or the checksum is wrong).
     """
-    text = _with_prefix(text.strip())
+    text = _with_prefix(_LABEL.sub("", text.strip()))
     if not text.startswith(PREFIX):
         raise _malformed_share_error(text)
     encoded = text[len(PREFIX) :]
@@ -122,6 +124,13 @@ def decode(text: str) -> Share:
             "not_a_share", "this is not a share: its checksum matches, but its threshold or share number is 0"
         )
     return Share(set_id=body[:SET_ID_BYTES], threshold=threshold, core=core)
+
+
+def find_all(document: bytes) -> list[str]:
+    """Return the shares in a command's output or an API response, in any form that `decode` accepts."""
+    text = document.replace(b"\0", b"").decode("ascii", "replace")  # also UTF-16, which PowerShell writes
+    words = _WORD.findall(text.replace("\\/", "/"))  # JSON may escape a slash
+    return [word for word in map(_with_prefix, words) if "." in word]
 
 
 def payload_of(text: str) -> bytes | None:

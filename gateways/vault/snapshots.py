@@ -12,10 +12,10 @@ from holdfast.gateways.asgi import Receive, Send
 from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.common.interceptor import Entry, with_stall_timeout
 from holdfast.gateways.common.snapshots import FORCE_PATH, LOAD_PATH, SNAPSHOT_PATH, STREAM_S_MAX, SnapshotStreams
-from holdfast.gateways.vault.archive import Packer, unpacked
 from holdfast.gateways.vault.requests import query_flag
 from holdfast.gateways.vault.responses import NO_CONTENT, VaultResponse, build_response
 from holdfast.proto.errors import HoldfastError, Unavailable, Unimplemented
+from holdfast.proto.snapshot_archive import Packer, unpacked
 
 SNAPSHOT_PATHS = frozenset((SNAPSHOT_PATH, FORCE_PATH, LOAD_PATH))
 SNAPSHOT_ENTRY = Entry(name="Vault/snapshot", stream_s=STREAM_S_MAX)

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from holdfast.server.snapshots.loaded import LoadedFile
 
 _PATH = click.Path(path_type=Path)
-_SHARE = re.compile(r"hfs\d+\.[\w-]+")
 _EXIT_INCOMPLETE = 2
 
 
@@ -146,16 +145,16 @@ def _read_shares(key_files: Sequence[Path], threshold: int) -> list[str]:
 
     if key_files:
         try:
-            return [share for file in key_files for share in _SHARE.findall(file.read_text(errors="replace"))]
+            return [share for file in key_files for share in shares.find_all(file.read_bytes())]
         except OSError as error:  # without the name, which may be a share that was passed by mistake
             raise InvalidArgument(f"cannot read a file given with -unseal-key-file: {error.strerror}") from None
     if not sys.stdin.isatty():
-        return _SHARE.findall(sys.stdin.read())
+        return shares.find_all(sys.stdin.buffer.read())
     texts: list[str] = []
     while len(texts) < threshold:  # a mistake does not discard the shares that other people have entered
         text = click.prompt(f"Holdfast key share {len(texts) + 1} of {threshold}", hide_input=True, err=True).strip()
         try:
-            shares.decode(text)
+            text = shares.decode(text).encode()
         except HoldfastError as error:
             click.echo(error.message, err=True)
         else:

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import re
+import shutil
+import tempfile
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import datetime
@@ -22,6 +24,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountTable, find_mount_table
 from holdfast.core.plugin import StorageView
 from holdfast.proto.errors import Corruption, FailedPrecondition, Fatal, HoldfastError, NotFound
+from holdfast.proto.snapshot_archive import extract, is_archive
 from holdfast.server.snapshots.indexed_file import IndexedFile
 from holdfast.server.snapshots.targets import Stored
 from holdfast.storage.barrier import Barrier
@@ -62,7 +65,17 @@ class LoadedFile:
 
     @classmethod
     def load(cls, path: Path) -> LoadedFile:
-        """Verify and index a file. Blocks. Raises SnapshotDamaged and OSError."""
+        """Verify and index a file, which may be an archive. Blocks. Raises SnapshotDamaged and OSError."""
+        with path.open("rb") as file:
+            if not is_archive(file):
+                return cls._index(path)
+            with tempfile.NamedTemporaryFile() as copy:  # the records stay encrypted
+                shutil.copyfileobj(extract(file), copy)
+                copy.flush()
+                return cls._index(Path(copy.name))
+
+    @classmethod
+    def _index(cls, path: Path) -> LoadedFile:
         records = IndexedFile(path)
         return cls(read_head(path), records)
 

@@ -7,7 +7,7 @@
   fields: []
   difference: >
     A snapshot has Vault's archive format but Holdfast's state, so `vault operator raft snapshot inspect` cannot read it.
-    `tar -xzOf FILE --exclude=SHA256SUMS.sealed` extracts the file for `holdfast operator raft snapshot`.
+    Every `holdfast` command that takes a snapshot can.
   reason: "Security: Vault's format stores the names of secrets in plaintext, and Holdfast encrypts them."
 - requests: [GET sys/monitor]
   fields: []

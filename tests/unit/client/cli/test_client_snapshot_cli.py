@@ -9,6 +9,21 @@ from holdfast.client.cli.app import App
 from holdfast.client.cli.main import run
 from holdfast.client.grpc_errors import LocalError
 from holdfast.client.snapshot_files import inspect, new_file
+from holdfast.proto.snapshot_archive import Packer
+
+
+def archive_of(snapshot: bytes, part_bytes: int = 1000) -> bytes:
+    packer = Packer()
+    parts = [packer.pack(snapshot[at : at + part_bytes]) for at in range(0, len(snapshot), part_bytes)]
+    return b"".join(parts) + packer.end()
+
+
+@pytest.mark.parametrize("part_bytes", [511, 512, 256 * 1024, 10**6])
+def test_archive_is_read_like_the_snapshot_in_it(tmp_path: Path, part_bytes: int) -> None:
+    snapshot = file_of([(b"s%03d" % number, bytes(9000)) for number in range(70)])
+    (tmp_path / "plain").write_bytes(snapshot)
+    (tmp_path / "archive").write_bytes(archive_of(snapshot, part_bytes))
+    assert inspect(tmp_path / "archive") == inspect(tmp_path / "plain")
 
 
 def test_inspect_shows_counts_and_hashes_without_a_cluster(
@@ -31,6 +46,7 @@ def test_invalid_corrupt_or_missing_snapshot_is_local_error(
     for name, data, words in (
         ("a", b"text", "truncated"),
         ("b", bytes(damaged), "damaged"),
+        ("d", archive_of(file_of([(b"s1", b"value")]))[:-2000], "incomplete"),
         ("c", None, "No such file"),
     ):
         if data is not None:

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holdfast.gateways.vault.archive import Packer, unpacked
 from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.snapshot_archive import Packer, unpacked
 
 PARTS = [b"head", b"x" * 70_000, b"", b"y" * 512]
 

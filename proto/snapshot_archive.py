@@ -1,18 +1,22 @@
 """The snapshot format that Vault's clients expect: a gzipped tar archive whose last member, SHA256SUMS.sealed, shows
-that it is complete. Pure.
+that it is complete.
 
-Holdfast's snapshot is split into several members, because tar needs the size of a member in advance. `tar -xzOf FILE
---exclude=SHA256SUMS.sealed` extracts the file that `holdfast` saves and restores.
+Holdfast's snapshot is split into several members, because tar needs the size of a member in advance.
 """
 
 from __future__ import annotations
 
 import hashlib
+import io
 import tarfile
 import zlib
 from collections.abc import AsyncIterator, Iterator
+from typing import TYPE_CHECKING, BinaryIO
 
-from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.snapshot_file import SnapshotDamaged
+
+if TYPE_CHECKING:
+    from _typeshed import WriteableBuffer
 
 _LAST = "SHA256SUMS.sealed"
 _PART = "holdfast.snapshot."
@@ -49,7 +53,7 @@ class Packer:
 
 
 class Unpacker:
-    """Extracts the snapshot from an archive. Raises InvalidArgument for a foreign or corrupt archive."""
+    """Extracts the snapshot from an archive. Raises SnapshotDamaged for a foreign or corrupt archive."""
 
     def __init__(self) -> None:
         self._gzip = zlib.decompressobj(wbits=_GZIP)
@@ -70,7 +74,7 @@ class Unpacker:
             yield from self._read(plain)
 
     def end(self) -> None:
-        """Raise InvalidArgument unless the snapshot is complete and its checksum matches."""
+        """Raise SnapshotDamaged unless the snapshot is complete and its checksum matches."""
         if self._last is None or self._last.split()[:1] != [self._sha256.hexdigest().encode()]:
             raise _broken()
 
@@ -104,9 +108,9 @@ class Unpacker:
         except tarfile.HeaderError:
             raise _broken() from None
         if self._last is not None or not member.name.startswith((_PART, _LAST)):
-            raise InvalidArgument(
-                "the archive contains no Holdfast snapshot: a Vault snapshot cannot be restored here; migrate"
-                " its secrets from a running Vault instead"
+            raise SnapshotDamaged(
+                "the archive contains no Holdfast snapshot: a Vault snapshot cannot be restored here; import"
+                " it with `holdfast migrate vault-snapshot` instead"
             )
         if member.name == _LAST:
             self._last = b""
@@ -134,5 +138,39 @@ async def unpacked(parts: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
     unpacker.end()
 
 
-def _broken() -> InvalidArgument:
-    return InvalidArgument("the snapshot is incomplete or corrupt: save it again, or use an older one")
+def is_archive(file: io.BufferedReader) -> bool:
+    """Return whether a file that has just been opened is an archive."""
+    return file.peek(len(_GZIP_BEGINS)).startswith(_GZIP_BEGINS)
+
+
+def extract(file: io.BufferedReader) -> BinaryIO:
+    """Return a stream of the snapshot in a file, which may be an archive. Reading it raises SnapshotDamaged."""
+    return io.BufferedReader(_Extraction(file)) if is_archive(file) else file
+
+
+class _Extraction(io.RawIOBase):
+    """The snapshot in an archive, as a stream."""
+
+    def __init__(self, archive: BinaryIO) -> None:
+        self._pieces = _read_pieces(archive)
+        self._piece = io.BytesIO()
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: WriteableBuffer) -> int:
+        if count := self._piece.readinto(buffer):
+            return count
+        self._piece = io.BytesIO(next(self._pieces, b""))
+        return self._piece.readinto(buffer)
+
+
+def _read_pieces(archive: BinaryIO) -> Iterator[bytes]:
+    unpacker = Unpacker()
+    while part := archive.read(_PIECE_BYTES):
+        yield from unpacker.unpack(part)
+    unpacker.end()
+
+
+def _broken() -> SnapshotDamaged:
+    return SnapshotDamaged("the snapshot is incomplete or corrupt: save it again, or use an older one")
