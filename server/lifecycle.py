@@ -10,6 +10,7 @@ from typing import Any
 
 import structlog
 
+from holdfast.common.systemd import ServiceManager
 from holdfast.gateways.grpc.operator_calls import Handle
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.server.config import ConfigError, NodeConfig, cache_bytes
@@ -17,7 +18,6 @@ from holdfast.server.exits import EXIT_FATAL
 from holdfast.server.garbage_collector import GarbageCollector
 from holdfast.server.node import Node
 from holdfast.server.process import on_hangup, on_termination, process_age_ms, tune_garbage_collector
-from holdfast.server.systemd import ServiceManager
 
 log = structlog.stdlib.get_logger(__name__)
 

@@ -38,6 +38,7 @@ from holdfast.client.local_errors import LocalError
 from holdfast.client.renewal import RENEW_AT
 from holdfast.client.sync import Client
 from holdfast.common.clock import elapsed_s
+from holdfast.common.systemd import NOTIFY_SOCKET, ServiceManager
 from holdfast.proto.errors import HoldfastError, PermissionDenied, Unauthenticated
 
 if TYPE_CHECKING:
@@ -98,6 +99,8 @@ class Agent:
         self._unix_offset_s = wall_clock() - clock()
         self._wakeup = ChangeSignal()
         self._stopped = 0
+        self._service_manager = ServiceManager(environment.get(NOTIFY_SOCKET, ""))
+        self._reported_status = ""
         problems = list(settings.problems)
         self._login: Login | None = None
         if settings.method is not None:
@@ -168,6 +171,7 @@ class Agent:
                 self._listen()
                 return self._until_stopped()
             finally:
+                self._service_manager.notify_stopping()
                 if self._child is not None:
                     self._child.stop()  # first, because it may use the proxy until it exits
                 if self._proxy is not None:
@@ -216,9 +220,20 @@ class Agent:
             self._wakeup.clear()
             code = self._run_once()
             self._persist()
+            self._report_status()
             if code is not None:
                 return code
             self._wakeup.wait(max(0.0, min(self._next_s() - self._clock(), WAIT_S_MAX)))
+
+    def _report_status(self) -> None:
+        """Startup ends with the first attempt, even a failed one, so that an outage does not make the unit time out."""
+        status = "Retrying after an error: see the log" if self._failures else "Running"
+        if self._stopped or status == self._reported_status:
+            return
+        if not self._reported_status:
+            self._service_manager.notify_ready()
+        self._service_manager.notify_status(status)
+        self._reported_status = status
 
     def _run_once(self) -> int | None:
         """Run one iteration. Return the exit code if it was the last."""
@@ -229,7 +244,8 @@ class Agent:
             return ended
         if self._reload_requested:
             self._reload_requested = False
-            self._read_certificates()
+            with self._service_manager.reloading() if self._reported_status else contextlib.nullcontext():
+                self._read_certificates()
         self._logging_in = True
         try:
             with self._allow_interrupt():

@@ -27,6 +27,7 @@ from holdfast.client.parent_watch import WatcherGone, kill_on_exit
 from holdfast.client.renewal import RENEW_AT, keep_token
 from holdfast.common import json_codec
 from holdfast.common.clock import elapsed_s
+from holdfast.common.systemd import NOTIFY_SOCKET, ServiceManager
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied
 
 if TYPE_CHECKING:
@@ -99,9 +100,12 @@ class EnvBinding(NamedTuple):
     show_default=True,
     help="What to do when a secret changes: nothing, restart, or send a signal.",
 )
+@click.option("--notify", is_flag=True, help="Report readiness to systemd, for a program that does not do so itself.")
 @click.argument("command", nargs=-1, required=True, metavar="-- COMMAND...", type=click.Path())
 @pass_app
-def run(app: App, whole: tuple[str, ...], single: tuple[str, ...], on_change: str, command: tuple[str, ...]) -> int:
+def run(
+    app: App, whole: tuple[str, ...], single: tuple[str, ...], on_change: str, command: tuple[str, ...], *, notify: bool
+) -> int:
     """Run a program with secrets in its environment.
 
     A variable set to holdfast://PATH#FIELD is replaced by that field's value, so such settings are safe to share.
@@ -135,6 +139,8 @@ def run(app: App, whole: tuple[str, ...], single: tuple[str, ...], on_change: st
         )
         read = partial(_read, secrets, places, bindings)
         variables = read()
+        if notify:
+            ServiceManager(app.environment.get(NOTIFY_SOCKET, "")).notify_ready()
         if on_change == "ignore" and not secrets.leased:
             client.close()
             _exec(command, {**app.environment, **variables})

@@ -13,7 +13,7 @@ import pytest
 from support.running import eventually, started_cluster
 
 from holdfast.client.local import LocalCluster
-from holdfast.server.systemd import ServiceManager
+from holdfast.common.systemd import ServiceManager
 
 UNIT = Path(__file__).resolve().parents[3] / "packaging/systemd/holdfast.service"
 PROGRAMS = Path(sys.executable).parent

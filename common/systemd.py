@@ -1,18 +1,20 @@
-"""Reports the node's state to a service manager with systemd's notification protocol, sd_notify(3)."""
+"""Reports a process's state to a service manager with systemd's notification protocol, sd_notify(3)."""
 
 from __future__ import annotations
 
 import contextlib
+import logging
 import os
 import socket
 import time
 from collections.abc import Iterator
 
-import structlog
+NOTIFY_SOCKET = "NOTIFY_SOCKET"
+"""The environment variable with the service manager's address."""
 
 SEND_TIMEOUT_S = 1.0
 
-log = structlog.stdlib.get_logger(__name__)
+log = logging.getLogger(__name__)
 
 
 class ServiceManager:
@@ -24,11 +26,15 @@ class ServiceManager:
     @classmethod
     def from_environment(cls) -> ServiceManager:
         """Take the address out of the environment, so that child processes cannot report in the node's name."""
-        return cls(os.environ.pop("NOTIFY_SOCKET", ""))
+        return cls(os.environ.pop(NOTIFY_SOCKET, ""))
 
     def notify_ready(self) -> None:
-        """Report that the node's ports are open. It may be sealed, because unsealing can need an operator."""
+        """Report that startup is complete. A node may be sealed, because unsealing can need an operator."""
         self._send("READY=1")
+
+    def notify_status(self, text: str) -> None:
+        """Set the line that `systemctl status` shows to every local user."""
+        self._send(f"STATUS={text}")
 
     def notify_stopping(self) -> None:
         """Report that a graceful shutdown has begun."""
@@ -51,4 +57,4 @@ class ServiceManager:
                 sender.settimeout(SEND_TIMEOUT_S)
                 sender.sendto(message.encode(), self._address)
         except OSError as error:
-            log.warning("service_manager_not_notified", state=message.partition("=")[0], reason=str(error))
+            log.warning("the service manager was not notified of %s: %s", message.partition("=")[0], error)
