@@ -569,6 +569,7 @@ class Node:
                 consensus,
                 self._raft,
                 admitted=self._joining.admitted,
+                identify=self._network.identify,
                 clock_skew_ms=self._clock_sync.skew_ms,
                 runtime=runtime,
                 like_vault=self._like_vault,

@@ -11,7 +11,7 @@ from holdfast.cluster.peer.links import OnSession
 from holdfast.cluster.peer.session import Judge, Session, SessionOwner
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters, RateLimitedLog
-from holdfast.cluster.peer.tls import Contexts, Kind, describe
+from holdfast.cluster.peer.tls import Contexts, Kind, describe, identity
 
 
 class DialFailed(Exception):
@@ -99,6 +99,23 @@ class Dialer:
         if session.ended:
             raise self._failed(session, session.cause, session.detail)
         return session
+
+    async def identify(self, address: str) -> str:
+        """Complete only a TLS handshake. Return the peer's node ID, or "" if it is not a cluster port.
+
+        Raises DialFailed.
+        """
+        try:
+            host, port = split_address(address)
+            async with asyncio.timeout(self._limits.handshake_timeout_s):
+                transport, _ = await asyncio.get_running_loop().create_connection(
+                    asyncio.Protocol, host, port, ssl=self._contexts().clients[Kind.CALL], server_hostname=""
+                )
+        except (OSError, ValueError) as error:
+            raise DialFailed(*describe(error)) from None
+        with contextlib.closing(transport):
+            node_id, kind = identity(transport)
+        return node_id if kind is Kind.CALL else ""
 
     def _failed(self, session: Session, cause: str, detail: str) -> DialFailed:
         session.abandon(cause, detail)

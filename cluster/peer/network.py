@@ -178,6 +178,10 @@ class PeerNetwork:
         dialer = self._dialer_of_any_lineage(self._current_contexts, self._limits)
         return await call_once(dialer, address, name, payload, self._limits, timeout_s)
 
+    async def identify(self, address: str) -> str:
+        """Return the ID of the node whose cluster port is at `address`, or "" for another port. Raises DialFailed."""
+        return await self._dialer_of_any_lineage(self._current_contexts, self._limits).identify(address)
+
     # Other clusters
 
     def trust(self, authorities: str) -> None:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Protocol
 
 import msgspec
 
+from holdfast.cluster.peer.dialer import DialFailed
 from holdfast.cluster.raft.autopilot import AutopilotConfig, AutopilotState, ServerState
 from holdfast.cluster.raft.consensus import Consensus, Member, PeerProgress
 from holdfast.cluster.runtime import Runtime
@@ -17,12 +17,8 @@ from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.core.plugin.fields import nulls_as_empty
 from holdfast.core.plugin.times import go_duration, rfc3339_of
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
-from holdfast.server.config import parse_address
 from holdfast.server.join.fields import address_of, node_id_of
 from holdfast.server.sys import sys_mount
-
-REACH_TIMEOUT_S = 3.0
-"""The connection timeout when checking that a joining node is reachable."""
 
 _JOIN = {
     "node_id": Text("The id of the node, which is the common name of its certificate.", required=True),
@@ -77,6 +73,7 @@ class RaftPaths:
     """Serves `sys/storage/raft`.
 
     admitted: called with the node id after a join, also if it was already a member.
+    identify: as `PeerNetwork.identify`.
     clock_skew_ms: returns how far a member's clock is ahead of the leader's; None if that is unknown.
     like_vault: returns whether a request came through Vault's API in Vault mode.
     """
@@ -87,6 +84,7 @@ class RaftPaths:
         seat: RaftSeat,
         *,
         admitted: Callable[[str], Awaitable[None]],
+        identify: Callable[[str], Awaitable[str]],
         clock_skew_ms: Callable[[str], int | None] = lambda _node_id: None,
         runtime: Runtime,
         like_vault: Callable[[ActionContext], Awaitable[bool]] | None = None,
@@ -96,6 +94,7 @@ class RaftPaths:
         self._consensus = consensus
         self._seat = seat
         self._admitted = admitted
+        self._identify = identify
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
@@ -173,7 +172,7 @@ class RaftPaths:
             address_of(ctx.data, name)
         members = [peer.member for peer in self._consensus.status().peers]
         if not ctx.data["force"] and all(known.node_id != member.node_id for known in members):
-            await _check_reached(member.cluster_address)
+            await self._check_identity(member)
         try:
             index = await self._consensus.add_member(member, timeout_s=ctx.timeout_s)
         except AlreadyExists:
@@ -183,6 +182,24 @@ class RaftPaths:
             index = self._consensus.status().membership_index
         await self._admitted(member.node_id)
         return Response(data={"joined": True, "index": index})
+
+    async def _check_identity(self, member: Member) -> None:
+        """Raise FailedPrecondition unless this node, with a certificate of the cluster, listens at its address."""
+        address = member.cluster_address
+        try:
+            node_id = await self._identify(address)
+        except DialFailed as failure:
+            raise FailedPrecondition(
+                f"the leader cannot connect to {address}, so the node was not added: {failure}. Start the node first,"
+                " and check that this is its cluster address, that no firewall blocks it, and that its certificate is"
+                " from the cluster's CA. To add the node anyway, use force"
+            ) from None
+        if node_id != member.node_id:
+            found = f"belongs to {node_id}" if node_id else "is not a cluster port"
+            raise FailedPrecondition(
+                f"{address} {found}, so {member.node_id} was not added: give the node's ID, its cluster address and"
+                " its API address, in that order"
+            )
 
     def _is_member(self, wanted: Member) -> bool:
         members = (peer.member for peer in self._consensus.status().peers)
@@ -234,21 +251,6 @@ class RaftPaths:
             lambda config: msgspec.structs.replace(config, **change), timeout_s=ctx.timeout_s
         )
         return Response(data=_config(config))
-
-
-async def _check_reached(address: str) -> None:
-    """Raise FailedPrecondition if the address is unreachable. The peer session verifies the node's identity later."""
-    host, port = parse_address(address)
-    try:
-        async with asyncio.timeout(REACH_TIMEOUT_S):
-            _, writer = await asyncio.open_connection(host, port)
-    except (OSError, UnicodeError) as error:  # TimeoutError is an OSError; UnicodeError means an invalid host name
-        raise FailedPrecondition(
-            f"the leader cannot connect to {address}, so the node was not added: start the node first, and"
-            " check that this is its cluster address and that no firewall blocks it. To add the node anyway,"
-            " use force"
-        ) from error
-    writer.close()
 
 
 def _peer(progress: PeerProgress) -> dict[str, Any]:

@@ -20,6 +20,7 @@ from support.local_consensus import LocalConsensus
 from support.seal_managers import stream
 
 from holdfast.cluster.peer.calls import Handler
+from holdfast.cluster.peer.dialer import DialFailed
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
@@ -217,7 +218,13 @@ class FrontEndNode:
                 manager=self.sealing.providers,
                 runtime=runtime,
             ).mounts(),
-            *RaftPaths(consensus, nobody, admitted=self.admit, runtime=runtime).mounts(),
+            *RaftPaths(
+                consensus,
+                nobody,
+                admitted=self.admit,
+                identify=mock.AsyncMock(side_effect=DialFailed("connection_refused")),
+                runtime=runtime,
+            ).mounts(),
             *LeadershipPaths(consensus, folder=Path(), runtime=runtime, query_member=self._statuses.query).mounts(),
             *SnapshotPaths(nobody, None).mounts(),
             *kv_mounts(LoadedSnapshots(self.seal, nobody, None, runtime), lambda *_: None),

@@ -91,13 +91,19 @@ def _handle_vault_style_join(app: App, url: str) -> None:
     """Handle Vault's `join https://NODE`: succeed for a member, and otherwise raise LocalError with instructions."""
     address = parse_address(url)
     with app.client() as client:
+        status = client.sys.seal_status()
+        if not status.initialized:  # as in Vault, the request went to the new node, and the URL names a member
+            raise LocalError(how_to_join(status.node_id, app.config().targets[0], address), field="node_id")
         try:
             peers = client.raft.list_peers().peers
-        except HoldfastError:
-            peers = ()
+        except HoldfastError as error:
+            raise LocalError(
+                f"nothing was joined: {status.node_id} already belongs to a cluster, whose members cannot be listed:"
+                f" {error.message}"
+            ) from None
     member_id = next((peer.node_id for peer in peers if parse_address(peer.api_address) == address), None)
     if member_id is None:
-        raise LocalError(how_to_join(address), field="node_id")
+        raise LocalError(how_to_join("NODE", address, app.config().targets[0]), field="node_id")
     text = f"{member_id} at {address} is a member of this cluster. There is nothing to do."
     app.show({"data": {"node_id": member_id, "joined": True}}, lambda: text)
 

@@ -43,18 +43,19 @@ def become_node(app: App, node_id: str, cluster_address: str, api_address: str, 
     run_node([*arguments, "--format", str(app.format)])
 
 
-def how_to_join(address: str) -> str:
+def how_to_join(node_id: str, address: str, member: str) -> str:
     """Return the instructions that replace Vault's `operator raft join https://NODE`.
 
-    address: the API host:port of a node that is not known to be a member.
+    node_id, address: the ID and the API host:port of the node that is to join.
+    member: the API address of a member.
     """
-    host, _, port = address.rpartition(":")
+    host = address.rpartition(":")[0]
+    join = f"holdfast operator raft join {node_id} {host}:8201 {address}"
     return (
         f"nothing was joined: {address} is not a known member. Unlike in Vault, the cluster adds a node; the"
-        " node does not request to join. Create a join token with -address set to a member (this requires"
-        " `holdfast operator pki import-ca` once):\n  holdfast operator raft join-token create -node-id=NODE"
-        f" > join.txt\nThen run on the new machine, {host}:\n  holdfast operator raft join NODE {host}:8201"
-        f" {host}:{port} -join-token=@join.txt\nIf the node already runs with a node.yaml and this cluster's"
-        f" certificates, send this to a member instead:\n  holdfast operator raft join NODE {host}:8201"
-        f" {host}:{port}"
+        " node does not request to join. If the node already runs with this cluster's certificates, run this, with"
+        f" its cluster port in place of 8201:\n  {join} -address={member}\nOtherwise create a join token (this requires"
+        " `holdfast operator pki import-ca` once):\n  holdfast operator raft join-token create"
+        f" -node-id={node_id} -address={member} > join.txt\nThen run on the new machine, {host}:\n"
+        f"  {join} -join-token=@join.txt"
     )
