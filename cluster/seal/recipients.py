@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import base64
 import binascii
+import re
 from collections.abc import Sequence
-from itertools import takewhile
+from contextlib import suppress
 from typing import Any
 
 import msgspec
@@ -18,6 +19,14 @@ from holdfast.proto.errors import InvalidArgument, Unimplemented
 
 KEY_CHARS_MAX = 64 * 1024
 """The longest OpenPGP key or age recipient, in characters."""
+
+_ALGORITHM_OFFSET = 5
+_UNSUPPORTED_ALGORITHMS = {
+    "ElGamal": rb"[\x10\x14]",
+    "a Brainpool curve": rb"[\x12\x13]\x09\x2b\x24\x03\x03\x02\x08",
+    "secp256k1": rb"[\x12\x13]\x05\x2b\x81\x04\x00\x0a",
+}
+"""The algorithm ID and the start of the curve's OID in a key packet (RFC 9580, section 5.5.2)."""
 
 
 class Recipients(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -44,14 +53,6 @@ class Recipients(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         )
 
 
-def dearmor(message: str) -> bytes | None:
-    """Return the packets of an OpenPGP message from `Recipients.encrypt`, or None for any other text."""
-    if not message.startswith("-----BEGIN PGP MESSAGE-----"):
-        return None
-    lines = message.partition("\n\n")[2].split()
-    return base64.b64decode("".join(takewhile(lambda line: not line.startswith(("=", "-")), lines)) + "==")
-
-
 def validate_recipients(kind: str, keys: Sequence[str], count: int) -> Recipients:
     """Return exactly `count` recipients, after a trial encryption to each.
 
@@ -69,10 +70,10 @@ def validate_recipients(kind: str, keys: Sequence[str], count: int) -> Recipient
 
 def _pgp(text: str, key: str, number: int) -> str:
     certificate = _certificate(key, number)
-    try:
-        return bytes(_library("pysequoia", "pgp").encrypt(recipients=[certificate], bytes=text.encode())).decode()
-    except RuntimeError:
-        problem = _pgp_problem(certificate)
+    if not certificate.is_revoked:  # the library checks only the subkey
+        with suppress(RuntimeError):
+            return bytes(_library("pysequoia", "pgp").encrypt(recipients=[certificate], bytes=text.encode())).decode()
+    problem = _pgp_problem(certificate)
     raise InvalidArgument(f"OpenPGP key {number} {problem}, then export the public key again", field="pgp_keys")
 
 
@@ -80,6 +81,8 @@ def _pgp_problem(certificate: Any) -> str:
     """Return why a key cannot be used for encryption, and how to fix it."""
     if certificate.is_revoked:
         return "is revoked: generate a new key"
+    if algorithm := _unsupported_algorithm(certificate):
+        return f"uses {algorithm}, which is not supported: generate a Curve25519, NIST curve or RSA key"
     try:
         _ = certificate.expiration
     except RuntimeError:  # the key has no valid self-signature
@@ -88,6 +91,17 @@ def _pgp_problem(certificate: Any) -> str:
             " --cert-digest-algo SHA512 --quick-set-expire FINGERPRINT 2y`, and repeat that with '*' appended"
         )
     return "has no valid key for encryption: renew the encryption subkey or add one"
+
+
+def _unsupported_algorithm(certificate: Any) -> str:
+    """Return the name of a key's or subkey's algorithm that the library lacks, or ""."""
+    packets = _library("pysequoia", "pgp").packet
+    for packet in packets.PacketPile.from_bytes(bytes(certificate)):
+        if packet.tag in (packets.Tag.PublicKey, packets.Tag.PublicSubkey):
+            for name, pattern in _UNSUPPORTED_ALGORITHMS.items():
+                if re.match(pattern, packet.body[_ALGORITHM_OFFSET:]):
+                    return name
+    return ""
 
 
 def _certificate(key: str, number: int) -> Any:

@@ -8,10 +8,10 @@ from typing import Any
 
 from holdfast.cluster.seal.generate_root import RootStatus
 from holdfast.cluster.seal.key_policy import KeyPolicy
-from holdfast.cluster.seal.recipients import dearmor
 from holdfast.cluster.seal.reencryption import ReencryptionPass
 from holdfast.cluster.seal.rekey import RekeyStatus, ShareBackup
 from holdfast.cluster.seal.shares import payload_of
+from holdfast.common.openpgp import dearmor
 from holdfast.core.plugin import (
     Response,
 )

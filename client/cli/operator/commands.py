@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -12,10 +13,12 @@ from holdfast.client.cli.errors import EXIT_LOCAL, EXIT_REMOTE, format_for_stder
 from holdfast.client.cli.output import table
 from holdfast.client.cli.status import status_facts, status_text
 from holdfast.client.local_errors import LocalError
+from holdfast.common.openpgp import dearmor
 from holdfast.proto.errors import HoldfastError
 
 if TYPE_CHECKING:
-    from holdfast.client.operator_results import ClusterUnseal
+    from holdfast.client.operator_results import ClusterUnseal, InitResult
+    from holdfast.client.sync import Client
 
 
 @click.group("operator", cls=Group, context_settings=SETTINGS)
@@ -68,8 +71,23 @@ operator.add_later(
 @click.option(
     "--status", is_flag=True, help="Only report whether the cluster is initialized. Exit code: 0 yes, 2 no, 1 error."
 )
+@click.option(
+    "--pgp-keys",
+    multiple=True,
+    metavar="FILES",
+    help="PGP public key files to encrypt the unseal keys to, one per key.",
+)
+@click.option("--root-token-pgp-key", default="", metavar="FILE", help="PGP public key to encrypt the root token to.")
 @pass_app
-def init(app: App, key_shares: int, key_threshold: int | None, status: bool) -> None:  # noqa: FBT001
+def init(
+    app: App,
+    key_shares: int,
+    key_threshold: int | None,
+    *,
+    status: bool,
+    pgp_keys: tuple[str, ...],
+    root_token_pgp_key: str,
+) -> None:
     """Initialize a new cluster.
 
     Generates the cluster's keys, and prints the only copy of the unseal keys and the root token. A cluster can be
@@ -79,6 +97,7 @@ def init(app: App, key_shares: int, key_threshold: int | None, status: bool) -> 
     Examples:
       holdfast operator init
       holdfast operator init -key-shares=1 -key-threshold=1
+      holdfast operator init -key-shares=2 -key-threshold=2 -pgp-keys=ann.asc,bob.asc
       holdfast operator init -status
     """
     if status:
@@ -87,7 +106,10 @@ def init(app: App, key_shares: int, key_threshold: int | None, status: bool) -> 
     if threshold > key_shares or (threshold == 1 and key_shares > 1):
         raise LocalError("-key-threshold must be between 2 and -key-shares, or 1 with a single share.", field="-t")
     with app.client() as client:
-        result = client.sys.init(shares=key_shares, threshold=threshold)
+        if pgp_keys or root_token_pgp_key:
+            result = _init_encrypted(client, key_shares, threshold, ",".join(pgp_keys), root_token_pgp_key)
+        else:
+            result = client.sys.init(shares=key_shares, threshold=threshold)
     value = {
         "unseal_keys": list(result.shares),
         "unseal_keys_b64": list(result.shares),  # Vault's field name; `operator unseal` accepts them unchanged
@@ -143,7 +165,8 @@ def _unseal_cluster(app: App, share: str) -> None:
     with app.client() as client:
         ceremony = client.sys.unseal_cluster(share)
     app.show(_ceremony_facts(ceremony), lambda: _ceremony_text(ceremony))
-    if not all(member.unsealed for member in ceremony.members):
+    only_this_node = not (ceremony.done or ceremony.status.nonce)
+    if only_this_node or not all(member.unsealed for member in ceremony.members):
         click.get_current_context().exit(EXIT_REMOTE)
 
 
@@ -201,6 +224,26 @@ def step_down(app: App) -> None:
     value: dict[str, Any] = {"new_leader_id": successor or None}
     text = f"{successor} is now the leader." if successor else "The leader stepped down; another node is being elected."
     app.show(value, lambda: text)
+
+
+def _init_encrypted(client: Client, shares: int, threshold: int, key_files: str, token_key_file: str) -> InitResult:
+    """Initialize the cluster, and return the OpenPGP messages in base64, as Vault does."""
+    from holdfast.client.cli.operator.keys import read_key_files
+    from holdfast.client.operator_results import InitResult
+
+    parameters = {
+        "secret_shares": shares,
+        "secret_threshold": threshold,
+        "pgp_keys": read_key_files(key_files),
+        "root_token_pgp_key": "".join(read_key_files(token_key_file)),
+    }
+    created = client.logical.write("sys/init", parameters).data or {}
+    return InitResult(shares=tuple(map(_on_one_line, created["keys"])), root_token=_on_one_line(created["root_token"]))
+
+
+def _on_one_line(text: str) -> str:
+    packets = dearmor(text)
+    return base64.b64encode(packets).decode() if packets else text
 
 
 def _show_whether_initialized(app: App) -> int:

@@ -115,7 +115,7 @@ def _rekey_init(app: App, share: str | None, flags: dict[str, Any]) -> None:
         _confirm_recovery(app, flags["recover_from"], yes=flags["yes"])
     shares, threshold = flags["key_shares"] or 0, flags["key_threshold"] or 0
     recipients: dict[str, Any] = {
-        "pgp_keys": _read_key_files(",".join(flags["pgp_keys"])),
+        "pgp_keys": read_key_files(",".join(flags["pgp_keys"])),
         "age_recipients": [key.strip() for key in ",".join(flags["age_recipients"]).split(",") if key.strip()],
     }
     with app.client() as client:
@@ -295,7 +295,7 @@ def generate_root(app: App, /, share: str | None, **flags: Any) -> None:
         app.show({"token": token}, lambda: token)
     elif flags["init"]:
         with app.client() as client:
-            keys = _read_key_files(flags["pgp_key"])
+            keys = read_key_files(flags["pgp_key"])
             _root_show(app, _ceremony(client, flags).root_init(otp=flags["otp"], pgp_key=keys[0] if keys else ""))
     elif flags["cancel"]:
         with app.client() as client:
@@ -366,7 +366,7 @@ def decode_token(encoded: str, otp: str) -> str:
     return token.decode("ascii")
 
 
-def _read_key_files(names: str) -> list[str]:
+def read_key_files(names: str) -> list[str]:
     """Read comma-separated key files. ASCII files are returned as they are, and binary files as base64."""
     keys = []
     for name in (part.strip() for part in names.split(",") if part.strip()):

@@ -12,6 +12,7 @@ from typing import Any
 import pysequoia
 import pytest
 import requests
+from support.command import commands
 from support.running import eventually, started_cluster
 from support.vault_server import vault_command
 from support.vault_snapshots import Api, RaftVault
@@ -122,3 +123,14 @@ def test_recovery_keys_are_the_key_shares(tmp_path: Path) -> None:
         created = api.write("sys/init", **body)
         assert created["keys"] == created["keys_base64"] == []
         unseal(api, [holder.decrypt(text) for text in created["recovery_keys_base64"]], created["root_token"])
+
+
+def test_holdfast_init_encrypts_the_unseal_keys_and_the_root_token(tmp_path: Path) -> None:
+    ann, bob = holders = [Holder(tmp_path / name) for name in ("ann", "bob")]
+    with new_holdfast(tmp_path) as (api, ca_file):
+        holdfast = commands({"HOLDFAST_ADDR": api.url, "HOLDFAST_CACERT": ca_file}, tmp_path)
+        init = f"operator init -format=json -key-shares=2 -root-token-pgp-key={bob.file} -pgp-keys={ann.file}"
+        assert "2 keys are needed" in holdfast(init, code=2).err
+        created = holdfast(f"{init},{bob.file}").json
+        shares = [holder.decrypt(text) for holder, text in zip(holders, created["unseal_keys_b64"], strict=True)]
+        unseal(api, shares, bob.decrypt(created["root_token"]))

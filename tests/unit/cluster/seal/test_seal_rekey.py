@@ -233,11 +233,35 @@ E5HnJnpr5X4A/0+N3A2nIEDBaNBh8lvrlZ8gyG1edB5tPgovQ3dpX9GaAP98seSK3r8yo6kZSct1FfKO
 """
 """A public key with SHA-1 self-signatures, as created by `gpg --cert-digest-algo SHA1`."""
 
+BRAINPOOL = """
+mFMEazMDXhMJKyQDAwIIAQEHAgMEYHnZIj20j83UhojXqMYLcDFMdvdFLOThS2ZyoOABZkpQOY6wwssGL1Afl8S9jO1FlnIKM37WqJvf0MPI95dn
+ULQBaIiQBBMTCAA4FiEEt5B+J6AA+NszZcybXlX5Kn9azKQFAmszA14CGwEFCwkIBwIGFQoJCAsCBBYCAwECHgECF4AACgkQXlX5Kn9azKRUuAEA
+miPTvRNY70oTU6zjDLCqex1mqqn+kmKDxSNN/ePHggABAIL58sQ1vUz6J8wOIuMpMu4M5BJJSd5QKVl/31ZV4WIFuFcEazMDXhIJKyQDAwIIAQEH
+AgMEoHc4UOy9MC0fKuc8gHy0pNbzZmBULmsJLSobmwigUeU4F3/H9p0vpHLZMpE52512dZS1Pf5zgKzOjvCPPkjwxgMBCAeIeAQYEwgAIBYhBLeQ
+fiegAPjbM2XMm15V+Sp/WsykBQJrMwNeAhsMAAoJEF5V+Sp/WsykcO4A/A/TvHU7UDzkwtP81msd881WkusgbvxY1hD7r+mHKaHJAQCOC5feIVLV
+VjNC/8eNuwwQzrZavLb3QlOeU13IE6MqOg==
+"""
+ELGAMAL = """
+mDMEazMDhRYJKwYBBAHaRw8BAQdASAR61EHsACpwLqj9L3LLsO1qBrz83xQy4Icj+UTzcTe0AWiIkAQTFggAOBYhBP30aaZ/5RY2OMInF6tyJ+mO
+D6fvBQJrMwOFAhsBBQsJCAcCBhUKCQgLAgQWAgMBAh4BAheAAAoJEKtyJ+mOD6fvaCgBAOMftSqcw86Rydi7N34Yq7l+/r06SxoNmlP7qlJXcqzk
+AP4iO1ufXuEh66TOHqS56jIN0DHC6u7QIk4N8hgS72JcCbkCDQRrMwOFEAgA+Y2qUC0RdiyWm3xXCdE0Y3AbFugLdQRMyk0LDWCF88CKeM8HWuxs
+udAasLz6VBomCI1x3AwImL/tnB+9snb/CE3j5SXp/4M6EMBQ/Lz4/HckyoMFZhIBwvGQSNEnROB7ZwldTh4ol6HAWVk93uRCVjuHgFGRTpfItjeu
+8xhhC7D6lFBzL/bDK0EK6IqK7o/BT7pfebdQ6F6sz1JHcAf+6Fm4UWdN4v8HP42byGPRfGZWiYG1WLjo/i5SYbHTHBdpvusOPxXHIku+U7iA4O2A
+ZU249gDn8OM2XXkhi2WzE0kZxvj3VMXtwgpGV70nb0XMf3B6TSoBKDwpupWP9jFmCwADBggAnV9fplnpZprBix5XTHva+14bX4olyfmav04hPoXV
+Kc8NZwaURFmIeGIuEORejRLVdLZHDnkUm7ict3PPJQsyPCPD661C1DdMgDTN0joHqzj+T+bUjyUZtsP9mB6U5rSdBF3M7yaTArvDbDQgrntmv/en
+YDoloBRvn1kJcofAjPdsf7ETcteJB6CEXDpX6kKMM+AwdLX7JfsklVQgmhKgyiGxcM8nh0wZcT5RB1gRIIykfrG1NeVp7u76SFT8n4DOY+CS61xg
+O8GBDWsadbyAhaps+bQxVBP68X7OAFtY1rzMKGpnR8Eus0QAjAAv5kWKbqaJxkq4VpwrnyqOZwASQ4h4BBgWCAAgFiEE/fRppn/lFjY4wicXq3In
+6Y4Pp+8FAmszA4UCGwwACgkQq3In6Y4Pp+/ZhgD/Q+feECcp9tqed1ZhsxL5eelyrtCavj8xTiQhbPLrebcA/05yoxQW3C7DWZz2nA4SDnNHa3G9
+g1DcIJzUe4TBzZQK
+"""
+
 
 @pytest.mark.parametrize(
     ("kind", "keys", "problem"),
     [
         ("pgp", [OVER_SHA_1], "such as SHA-1 signatures: renew them"),
+        ("pgp", [BRAINPOOL], "uses a Brainpool curve"),
+        ("pgp", [ELGAMAL], "uses ElGamal"),
         ("pgp", ["x"], "cannot be read"),
         ("pgp", ["-----BEGIN PGP PUBLIC KEY BLOCK-----\n\nzz"], "cannot be read"),
         ("age", ["age1nonsense"], "cannot be used"),
@@ -251,6 +275,15 @@ def test_invalid_recipient_keys_are_rejected_before_rekey(kind: str, keys: list[
         validate_recipients(kind, keys, 1)
     assert refused.value.field == ("pgp_keys" if kind == "pgp" else "age_recipients")
     assert "backtrace" not in refused.value.message
+
+
+def test_revoked_openpgp_key_is_rejected() -> None:
+    key = pysequoia.Tsk.generate(user_ids=["Holder <holder@example.test>"])
+    public = key.extract_certificate()
+    validate_recipients("pgp", [str(public)], 1)
+    revoked = pysequoia.Cert.from_bytes(bytes(public) + bytes(public.revoke(key.certifier())))
+    with pytest.raises(InvalidArgument, match="is revoked"):
+        validate_recipients("pgp", [str(revoked)], 1)
 
 
 def test_missing_library_error_names_extra(monkeypatch: pytest.MonkeyPatch) -> None:
