@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from holdfast.client.sync import Client
@@ -13,6 +13,9 @@ from holdfast.proto.errors import FailedPrecondition, OutcomeUnknown
 DR = "sys/replication/dr"
 
 POLL_S = 0.5
+
+FAILING_POLLS_MAX = 60
+"""How many consecutive polls may show a failing copy without progress."""
 
 _BECOMES = {
     "secondary/enable": "secondary",
@@ -60,6 +63,35 @@ def finish_promotion(client: Client, status: Mapping[str, Any], *, base: str = D
             " remains a secondary: check the status, and promote again if that is still right"
         )
     return current
+
+
+def finish_copy(client: Client, progress: Callable[[int], None] = lambda _records: None) -> dict[str, Any]:
+    """Wait until a secondary has its primary's data and follows it, and return the status.
+
+    progress: called with the number of records received so far.
+
+    Raises FailedPrecondition if the copy keeps failing, or if the cluster stops being a secondary.
+    """
+    failing_polls = 0
+    previous = None
+    while True:
+        both = client.logical.read("sys/replication/status").data or {}
+        status = next((dict(kind) for kind in both.values() if kind["mode"] == "secondary"), None)
+        if status is None:
+            raise FailedPrecondition("another command ended this cluster's role as a secondary: check the status")
+        if status["activity"] == "following" and status.get("copied", status["whole"]):
+            return status
+        position = status["records_received"], status["ranges_compared"]
+        is_failing = status["trouble"] or status["activity"].startswith("waiting")
+        failing_polls = failing_polls + 1 if is_failing and position == previous else 0
+        if failing_polls == FAILING_POLLS_MAX:
+            raise FailedPrecondition(
+                f"this cluster is a secondary, but has no current copy: {status['trouble'] or status['activity']}."
+                " It keeps trying: correct the cause, and watch `holdfast operator replication status`"
+            )
+        previous = position
+        progress(status["records_received"])
+        time.sleep(POLL_S)
 
 
 def promote(secondary: Client, shares: Sequence[str]) -> None:

@@ -18,7 +18,7 @@ from holdfast.client.cli.migrate.rollback import deactivate, rollback
 from holdfast.client.cli.migrate.snapshot import vault_snapshot
 
 if TYPE_CHECKING:
-    from holdfast.client.cli.migrate.output import ProgressLine
+    from holdfast.client.cli.progress import ProgressLine
     from holdfast.client.migration.cloud import CloudSelection
     from holdfast.client.migration.model import Source
 
@@ -136,8 +136,8 @@ def vault(app: App, source: str, options: MigrateOptions, *, prune: bool = False
       holdfast migrate vault -source=https://vault.example:8200
       holdfast migrate vault -path=secret/team -to=team/kv -exclude='secret/team/old/*'
     """
-    from holdfast.client.cli.migrate.output import ProgressLine
     from holdfast.client.cli.migrate.sources import vault_api
+    from holdfast.client.cli.progress import ProgressLine
     from holdfast.client.migration.selection import Selection
     from holdfast.client.migration.vault import VaultSource
 
@@ -220,7 +220,8 @@ def _names(options: MigrateOptions, text_field: str, *, keep_names: bool = False
 def _run(
     app: App, source: Source, options: MigrateOptions, line: ProgressLine | None = None, *, prune: bool = False
 ) -> int:
-    from holdfast.client.cli.migrate.output import ProgressLine, as_json, as_text
+    from holdfast.client.cli.migrate.output import as_json, as_text
+    from holdfast.client.cli.progress import ProgressLine
     from holdfast.client.migration.run import migrate as carry_out
     from holdfast.client.migration.target import Target
 

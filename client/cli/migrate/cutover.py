@@ -18,7 +18,7 @@ from holdfast.client.cli.output import plain, table
 from holdfast.client.local_errors import LocalError
 
 if TYPE_CHECKING:
-    from holdfast.client.cli.migrate.output import ProgressLine
+    from holdfast.client.cli.progress import ProgressLine
     from holdfast.client.migration.json_api import JsonApi
     from holdfast.client.migration.snapshot.barrier import Barrier
     from holdfast.client.migration.verification.comparison import Difference, Result
@@ -89,7 +89,7 @@ def verify(
       holdfast migrate verify -source=https://vault-1.example:8200
       holdfast migrate verify -snapshot=final.snap -format=json
     """
-    from holdfast.client.cli.migrate.output import ProgressLine
+    from holdfast.client.cli.progress import ProgressLine
     from holdfast.client.migration.verification.stores import ClusterStore
 
     if file is not None:

@@ -80,7 +80,7 @@ def rehearse(
     holdfastd = find_holdfastd()
     check_prerequisites(key_files, seal_config)
     from holdfast.client.cli.migrate import rehearsal_output
-    from holdfast.client.cli.migrate.output import ProgressLine
+    from holdfast.client.cli.progress import ProgressLine
     from holdfast.client.migration.rehearsal import run
     from holdfast.client.migration.rehearsal.node import throwaway_node
     from holdfast.client.migration.replay.files import check_files

@@ -18,7 +18,7 @@ from holdfast.client.local_errors import LocalError
 from holdfast.proto.errors import HoldfastError
 
 if TYPE_CHECKING:
-    from holdfast.client.cli.migrate.output import ProgressLine
+    from holdfast.client.cli.progress import ProgressLine
     from holdfast.client.migration.snapshot.barrier import Barrier
     from holdfast.client.migration.snapshot.seals import Seal, SealConfig
     from holdfast.client.sync import Client
@@ -107,7 +107,7 @@ def vault_snapshot(
         raise LocalError("specify either -dry-run or -verify.")
     check_prerequisites(key_files, seal_config)
     from holdfast.client.cli.migrate import cutover, snapshot_output
-    from holdfast.client.cli.migrate.output import ProgressLine
+    from holdfast.client.cli.progress import ProgressLine
     from holdfast.client.migration.snapshot import importer
 
     line, acceptance, is_complete = ProgressLine(), Acceptance(accepted), True

@@ -16,8 +16,9 @@ from holdfast.client.cli.operation_token_option import (
 from holdfast.client.cli.operator.safety_copy import skip_option
 from holdfast.client.cli.operator.unsent import unsent
 from holdfast.client.cli.output import pairs, table
+from holdfast.client.cli.progress import ProgressLine
 from holdfast.client.cli.text import input_joined, input_line
-from holdfast.client.replication import change, finish_promotion
+from holdfast.client.replication import change, finish_copy, finish_promotion
 from holdfast.proto.errors import FailedPrecondition
 
 _BASE = "sys/replication"
@@ -35,6 +36,7 @@ _confirm = click.option(
     metavar="CLUSTER",
     help="This cluster's name, to confirm replacing the secrets that it holds.",
 )
+_no_wait = click.option("--no-wait", is_flag=True, help="Return before the primary's data has been copied.")
 _no_secondary_promoted = click.option(
     "--no-secondary-promoted",
     is_flag=True,
@@ -156,9 +158,10 @@ def stop_writes_after(app: App, duration: str, dr_operation_token: str, no_secon
 @_performance
 @_confirm
 @skip_option
+@_no_wait
 @pass_app
 def enable_secondary(
-    app: App, secondary_token: str | None, *, performance: bool, confirm: str, skip_safety_copy: bool
+    app: App, secondary_token: str | None, *, performance: bool, confirm: str, skip_safety_copy: bool, no_wait: bool
 ) -> None:
     """Enable this cluster as a replication secondary.
 
@@ -173,12 +176,8 @@ def enable_secondary(
       holdfast operator replication enable-secondary -confirm=paris -
     """
     parameters = {"token": _secondary_token(secondary_token)}
-    _change(
-        app,
-        "secondary/enable",
-        parameters | _given(confirm=confirm, skip_safety_copy=skip_safety_copy),
-        performance=performance,
-    )
+    parameters |= _given(confirm=confirm, skip_safety_copy=skip_safety_copy)
+    _follow(app, "secondary/enable", parameters, performance=performance, wait=not no_wait)
 
 
 @replication.command(context_settings=SETTINGS)
@@ -285,6 +284,7 @@ def demote(app: App, performance: bool, dr_operation_token: str, yes: bool) -> N
 @required_operation_token
 @_confirm
 @skip_option
+@_no_wait
 @pass_app
 def update_primary(
     app: App,
@@ -294,6 +294,7 @@ def update_primary(
     dr_operation_token: str,
     confirm: str,
     skip_safety_copy: bool,
+    no_wait: bool,
 ) -> None:
     """Point this secondary at a different primary.
 
@@ -308,12 +309,8 @@ def update_primary(
     parameters = {"token": _secondary_token(secondary_token, line=piped > 1)} | _given(
         confirm=confirm, skip_safety_copy=skip_safety_copy
     )
-    _change(
-        app,
-        "secondary/update-primary",
-        parameters | _operation(dr_operation_token, performance),
-        performance=performance,
-    )
+    parameters |= _operation(dr_operation_token, performance)
+    _follow(app, "secondary/update-primary", parameters, performance=performance, wait=not no_wait)
 
 
 @replication.command(context_settings=SETTINGS)
@@ -323,7 +320,8 @@ def update_primary(
 def disable(app: App, dr_operation_token: str, yes: bool) -> None:  # noqa: FBT001
     """Disable replication on this cluster.
 
-    Its data is kept, and a former secondary starts serving it.
+    Its data is kept, and a former secondary starts serving it. A secondary with secondaries of its own stays their
+    primary until you repeat the command.
 
     \b
     Examples:
@@ -343,7 +341,11 @@ def disable(app: App, dr_operation_token: str, yes: bool) -> None:  # noqa: FBT0
             for kind in both:  # disabling one kind disables both if the other has no secondaries
                 if (client.logical.read(f"{_BASE}/{kind}/status").data or {})["mode"] == "primary":
                     client.logical.write(f"{_BASE}/{kind}/primary/disable", {})
-    app.print_message("Replication is disabled.")
+        both = client.logical.read(f"{_BASE}/status").data or {}
+    if any(state["mode"] == "primary" for state in both.values()):
+        app.print_message("This cluster follows no primary, but keeps its secondaries. Repeat the command to end that.")
+    else:
+        app.print_message("Replication is disabled.")
 
 
 replication.add_command(unsent)
@@ -381,6 +383,19 @@ def _base(performance: bool) -> str:  # noqa: FBT001
 def _change(app: App, path: str, data: Mapping[str, Any] | None = None, *, performance: bool = False) -> None:
     with app.client() as client:
         _show(app, change(client, path, data or {}, base=_base(performance)))
+
+
+def _follow(app: App, path: str, data: Mapping[str, Any], *, performance: bool, wait: bool) -> None:
+    """Give this cluster a primary. An empty token only detaches it, so nothing is copied."""
+    with app.client() as client:
+        state = change(client, path, data, base=_base(performance))
+        if wait and data["token"]:
+            line = ProgressLine()
+            try:
+                state = finish_copy(client, lambda records: line.print_message(f"Copied {records:,} records"))
+            finally:
+                line.end()
+    _show(app, state)
 
 
 def _show(app: App, state: Mapping[str, Any]) -> None:

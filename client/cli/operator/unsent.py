@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, yes_option
+from holdfast.client.cli.errors import EXIT_REMOTE
 from holdfast.client.cli.output import table
 from holdfast.client.replication import DR
 from holdfast.proto.errors import FailedPrecondition
@@ -82,7 +83,8 @@ def read(app: App, path: str) -> None:
 def apply(app: App, path: str, force: bool, yes: bool) -> None:  # noqa: FBT001
     """Re-apply unsent changes at the primary.
 
-    PATH limits the changes to those at or below it. Changes that have a conflict are skipped and listed.
+    PATH limits the changes to those at or below it. Changes that have a conflict are skipped and listed, and the
+    exit code is then 2.
 
     \b
     Examples:
@@ -104,6 +106,8 @@ def apply(app: App, path: str, force: bool, yes: bool) -> None:  # noqa: FBT001
         {"data": {"applied": applied, "skipped": skipped, "skipped_count": skipped_count}},
         lambda: f"{summary}\n\n{_table(skipped)}" if skipped else summary,
     )
+    if skipped_count:
+        click.get_current_context().exit(EXIT_REMOTE)
 
 
 @unsent.command(context_settings=SETTINGS)

@@ -1,0 +1,13 @@
+"""A skipped change may be a revocation, so a script must not go on to discard it."""
+
+import pytest
+
+from holdfast.client.cli.app import App
+from holdfast.client.cli.main import run
+
+
+@pytest.mark.parametrize(("skipped", "code"), [(0, 0), (1, 2)])
+def test_unsent_apply_fails_if_a_change_was_skipped(app: App, monkeypatch, skipped: int, code: int) -> None:
+    result = {"applied": [], "more": False, "skipped": [], "skipped_count": skipped}
+    monkeypatch.setattr(App, "write", lambda *_: result)
+    assert run(["operator", "replication", "unsent", "apply", "-yes"], app) == code
