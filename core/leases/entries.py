@@ -15,7 +15,7 @@ class LeaseState(enum.StrEnum):
 
     HELD: active.
     REVOKING: being revoked, and no longer renewable.
-    IRREVOCABLE: revocation failed too many times, and an operator must intervene.
+    IRREVOCABLE: revocation keeps failing. It is still retried, and an operator is alerted.
     """
 
     HELD = "held"

@@ -26,11 +26,13 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.imports.state import Phase, import_state, is_activated
 from holdfast.core.leases import expiration, revocation_jobs, store, token_prefix_revocation
 from holdfast.core.leases.ended_tokens import EndedTokens
+from holdfast.core.leases.entries import LeaseEntry
+from holdfast.core.leases.overdue import IrrevocableScan
 from holdfast.core.leases.revocation import PROPOSE_S, Outcomes, Revoker
 from holdfast.core.leases.revocation_queue import RUNNING_MAX, RevocationQueue
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import SLOT_S
-from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.namespaces.table import Namespaces, stored_namespaces
 from holdfast.core.plugin import Engine
 from holdfast.core.shares.limit import Limit
 from holdfast.core.shares.queue import Tenant
@@ -131,6 +133,7 @@ class ExpirationManager:
         self._term = -1
         self._since = self._last_step_s = runtime.monotonic()
         self._ended_tokens = EndedTokens()
+        self._irrevocable = IrrevocableScan()
         self._job: revocation_jobs.RunningJob | None = None
         self._queue = RevocationQueue(rate_per_s, runtime.monotonic())
         self._running: set[asyncio.Task[None]] = set()
@@ -187,8 +190,10 @@ class ExpirationManager:
         if not grace:
             more = await self._run_stage(self._check_due) or more
         more = await self._run_stage(self._queue_pending) or more
+        await self._run_stage(self._queue_irrevocable)
         self._begin()
-        self._done = self._ended_tokens.all_clear and not (more or grace or self._found or at[1] is None)
+        has_work = more or self._found or self._irrevocable.in_round or self._queue.busy
+        self._done = self._ended_tokens.all_clear and not (has_work or grace or at[1] is None)
         return more
 
     async def _run_stage(self, stage: Callable[[Transaction], Awaitable[bool]]) -> bool:
@@ -323,10 +328,7 @@ class ExpirationManager:
             if room and entry is not None and not (hold_external and self._revoker.is_external(entry)):
                 ids = [lease_id for lease_id, _ in due]
                 namespaces = namespaces or await stored_namespaces(txn)
-                place = namespaces.locate("", entry.mount_path)
-                tenant = Tenant(place.scope.path, place.path)
-                batchable = self._revoker.batchable(entry)
-                self._queue.add(mount, ids, self._runtime.monotonic(), batchable=batchable, tenant=tenant)
+                self._enqueue(entry, ids, namespaces)
         self._search_at_s = clock + min(pauses_s, default=0.0)
         self._after = mounts[-1].removesuffix("/") if len(mounts) >= _MOUNTS else ""
         if not self._after:
@@ -339,6 +341,23 @@ class ExpirationManager:
             self._observer.leases_waiting(overdue_s=self._overdue_s, irrevocable=irrevocable, waiting=self._count)
             self._overdue_s, self._found, self._any = 0.0, self._any, False
         return bool(self._after)
+
+    async def _queue_irrevocable(self, txn: Transaction) -> bool:
+        """Queue the irrevocable leases whose retry is due. They stay listed as irrevocable until it succeeds."""
+        due = await self._irrevocable.next_due(txn.view(LEASES_PREFIX), self._runtime.now(), self._runtime.monotonic())
+        if due and await is_activated(txn):
+            namespaces = await stored_namespaces(txn)
+            for entry in due:
+                if self._queue.capacity(entry.mount):
+                    self._enqueue(entry, [entry.id], namespaces)
+        return False
+
+    def _enqueue(self, first: LeaseEntry, ids: list[str], namespaces: Namespaces) -> None:
+        """Queue leases of the mount that issued `first`."""
+        place = namespaces.locate("", first.mount_path)
+        tenant = Tenant(place.scope.path, place.path)
+        batchable = self._revoker.batchable(first)
+        self._queue.add(first.mount, ids, self._runtime.monotonic(), batchable=batchable, tenant=tenant)
 
     def _begin(self) -> None:
         """Start as many queued revocations as the limits allow, if this node is the leader."""

@@ -212,7 +212,7 @@ class Revoker:
                 return
 
     def _note_failure(self, view: StorageView, entry: LeaseEntry, problem: str, now: datetime) -> _Outcome:
-        """Record a failed revocation: schedule a retry, mark the lease irrevocable or, if forced, delete it."""
+        """Record a failed revocation: schedule a retry or, if forced, delete it."""
         jitter = int.from_bytes(self._runtime.random_bytes(2), "big") / 2**16
         again = retry_at(now, entry.tries + 1, jitter)
         after = expiration.failed(entry, problem, tries_max=TRIES_MAX, again=again)
@@ -220,7 +220,7 @@ class Revoker:
             store.remove(view, entry)
             return _Outcome("forced", entry.mount_type, problem, after.tries)
         store.change(view, entry, after)
-        outcome = "irrevocable" if after.state is LeaseState.IRREVOCABLE else "failed"
+        outcome = "irrevocable" if after.tries == TRIES_MAX else "failed"
         return _Outcome(outcome, entry.mount_type, problem, after.tries)
 
     def _report(self, outcomes: Iterable[_Outcome]) -> None:
@@ -263,6 +263,6 @@ def finish_revocation(view: StorageView, entry: LeaseEntry, now: datetime) -> No
 async def _load_if_due(view: StorageView, lease_id: str, now: datetime) -> LeaseEntry | None:
     """Return a lease if its revocation is due. A first attempt is always due, whatever clock marked the lease."""
     entry = await store.load(view, lease_id)
-    if entry is None or entry.state is not LeaseState.REVOKING or (entry.tries and not overdue(entry.due, now)):
+    if entry is None or entry.state is LeaseState.HELD or (entry.tries and not overdue(entry.due, now)):
         return None
     return entry

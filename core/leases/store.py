@@ -6,7 +6,7 @@ revoke/<uuid>/<slot>/<ref>     its ID, by mount and time of the next revocation 
 token/<hash>/<ref>             its ID, by owning token
 auth/<uuid>/<ref>              its ID, by the auth method of its owning batch token
 mount/<uuid>/<ref>             its ID, by issuing mount
-irrevocable/<ref>              its ID, if revocation has failed permanently
+irrevocable/<ref>              its ID, if revocation keeps failing
 postponed/<ref>                the path of its record that could not be read when it was to be revoked
 job/<name>                     a pending revocation job (see `revocation_jobs.py`)
 generation                     the number of prefix revocations so far; absent for 0

@@ -13,7 +13,7 @@ SLOT_S = 5
 """The length of a slot in seconds. Leases that expire in one slot are revoked together when it ends."""
 
 TRIES_MAX = 6
-"""The number of revocation attempts before a lease becomes irrevocable, as in Vault."""
+"""The number of revocation attempts before a lease is reported as irrevocable. Retries continue."""
 
 _BACK_OFF_S = 10
 _BACK_OFF_S_MAX = 600

@@ -275,8 +275,8 @@ async def test_failed_revocation_backs_off_and_becomes_irrevocable() -> None:
     await rig.ask("update", "lease/config/r", {"failures": 1})
     await rig.ask("update", "sys/leases/revoke", {"lease_id": given.lease_id})
     for _ in range(TRIES_MAX):
-        await rig.jobs.expire_leases()
         rig.jobs.advance(700)
+        await rig.jobs.expire_leases()
     assert rig.jobs.observer.revocations == {"failed": TRIES_MAX - 1, "irrevocable": 1}
     await rig.jobs.expire_leases()
     assert rig.jobs.observer.waiting == (0.0, 1)
