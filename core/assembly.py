@@ -15,6 +15,7 @@ from holdfast.core.dry_run.engine import DryRunEngine
 from holdfast.core.identity.mfa.logins import mfa_mounts
 from holdfast.core.imports.engine import ImportEngine
 from holdfast.core.leases.engine import lease_mounts
+from holdfast.core.leases.unmounting import Unmounter
 from holdfast.core.logins.engine import lockout_mounts
 from holdfast.core.mounts.diagnostics import Diagnostics
 from holdfast.core.mounts.introspection import Introspection
@@ -116,15 +117,16 @@ def build_router(
         async def find_rule_problem(scope: Scope, path: str) -> str:
             return await find_problem(transaction(), scope, path, router.patterns)
 
+        unmounter = Unmounter(engines, guards.check_side_effects)
         analysis = Services(policies, batch, search, router.find, router.mounted)
         return [
-            *system_mounts(engines, plugins.methods, batch),
+            *system_mounts(engines, plugins.methods, batch, unmounter),
             *password_mounts(),
             *policy_import_mounts(),
             *policy_mounts(policies, batch, router.find),
             *lockout_mounts(),
             *network_mounts(guards.network, intake.node_id, find_rule_problem),
-            *namespace_mounts(),
+            *namespace_mounts(unmounter),
             *lease_mounts(engines, guards.check_side_effects),
             *AuditSearchEngine(search).mounts(),
             *AccessAnalysisEngine(analysis).mounts(),

@@ -14,11 +14,13 @@ import structlog
 from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.background.throttle import throttle
 from holdfast.core.leases.expiration import any_left
+from holdfast.core.leases.retention import RetentionScan
 from holdfast.core.leases.revocation_jobs import end_mount
 from holdfast.core.leases.store import LEASES_PREFIX, load_indexed
 from holdfast.core.mounts.scope import LOCAL_NAMESPACES, RETAINED, Scope, retained_prefix
 from holdfast.core.mounts.table import LOCAL_MOUNTS, MOUNTS_NAME, MountTable
 from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, stored_namespaces
+from holdfast.core.plugin.deleted_connections import LOCAL_INDEX, SHARED_INDEX
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.walking import walk
 from holdfast.storage.inconsistency import (
@@ -67,6 +69,7 @@ class GarbageCollector:
         self._clean: Tables | None = None
         """On a secondary: the namespace and mount tables as of the last scan that found no local data left to delete.
         """
+        self._retention = RetentionScan()
         index.on_clear(self._clear)
         self._removed_mounts = removed_mounts
         self._removed_at: dict[str, int] = {}
@@ -79,6 +82,9 @@ class GarbageCollector:
     async def step(self, txn: Transaction) -> bool:
         """Delete one page of the data of disabled mounts and deleted namespaces. Return whether more may be ready."""
         tables = await self._index.tables()
+        for index in (SHARED_INDEX, LOCAL_INDEX):
+            if await self._collect_connections(txn, index):
+                return True
         async with isolated(txn):
             if tables.namespaces.dropping and await self._collect_namespaces(txn):
                 return True
@@ -97,6 +103,8 @@ class GarbageCollector:
         """
         await self._revoke_leases_of_removed(txn)
         tables = await self._index.tables()
+        if await self._collect_connections(txn, LOCAL_INDEX):
+            return True
         if tables is self._clean:
             return False
         clean, known = True, {scope.uuid for scope in tables.scopes}
@@ -130,10 +138,24 @@ class GarbageCollector:
 
     def _clear(self) -> None:
         self._clean = None
+        self._retention.clear()
+
+    async def _collect_connections(self, txn: Transaction, index: str) -> bool:
+        """Delete the retained connections that no cluster's leases need. Return whether there were any."""
+        _, unneeded = await txn.unchecked(self._retention.step(txn, index))
+        released = 0
+        for name, retention in unneeded.items():
+            path = f"{index}/{name}"
+            if released >= PIECE or await txn.get(path) is None:
+                break
+            if not self._secondaries_need(txn, path, path, [name]):
+                self._retention.release(txn, index, name, retention)
+                released += 1
+        return bool(released)
 
     async def _revoke_leases_of_removed(self, txn: Transaction) -> None:
         """On a secondary: revoke this cluster's leases of the mounts that the primary is removing, and report which of
-        them still have leases."""
+        them, and which deleted connections, still have leases."""
         report = None if self._removed_mounts is None else self._removed_mounts.begin_scan()
         removed: set[str] = set()
         tables = await self._index.tables()  # after `begin_scan`, so that they are at least as new as the report says
@@ -142,10 +164,11 @@ class GarbageCollector:
         for scope in tables.dropping:
             removed.update(prefix.rpartition("/")[2] for prefix in tables.mounts[scope].dropping)
         leased = [uuid for uuid in sorted(removed) if await self._has_leases(txn, [uuid])]
+        connections, _ = await txn.unchecked(self._retention.step(txn, SHARED_INDEX))
         self.dropped += len(removed - self._removed_at_primary)
         self._removed_at_primary = removed
         if report is not None and not tables.unreadable and await txn.unchanged():
-            report(leased)
+            report([*leased, *connections])
 
     def _secondaries_need(self, txn: Transaction, table: str, prefix: str, uuids: Sequence[str]) -> bool:
         """Return whether the records below a prefix must stay for a secondary. table: the path of the record that

@@ -14,7 +14,7 @@ from http import HTTPStatus
 
 import msgspec
 
-from holdfast.core.leases import expiration, importing, revocation_jobs, store
+from holdfast.core.leases import expiration, importing, prefixes, revocation_jobs, store
 from holdfast.core.leases.effects import EFFECTS, legacy_effects, legacy_prefix_effects
 from holdfast.core.leases.engine_calls import EngineFailed, LeaseHooks, private_bytes
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
@@ -24,6 +24,7 @@ from holdfast.core.leases.synchronous import revoke_now
 from holdfast.core.leases.token_prefix_revocation import is_token_prefix, revoke_tokens
 from holdfast.core.leases.token_prefix_scan import count_response
 from holdfast.core.mounts.router import Paths, SystemMount
+from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import (
     Boolean,
@@ -212,17 +213,16 @@ class LeasesEngine:
         prefix = _prefix(ctx)
         if is_token_prefix(relative := ctx.fields["prefix"].strip("/")):
             return await revoke_tokens(ctx, txn, relative)
-        if not await _ids_under(view, prefix, 1):
-            return count_response(0)
-        if _is_synchronous(ctx):
-            ids = await _ids_under(view, prefix, SYNC_MAX + 1)
-            if len(ids) <= SYNC_MAX:
-                return await self._revoke_now(txn, ids, ctx)
-            if ctx.data["sync"]:
-                raise FailedPrecondition(
-                    f"there are over {SYNC_MAX} leases under this prefix: revoke them without sync"
-                )
-        await revocation_jobs.add(view, revocation_jobs.Job(prefix=prefix), ctx.random_bytes)
+        mounts = await prefixes.mounts_under(txn, prefix)
+        ids = await prefixes.find_ids(txn, prefix, mounts, SYNC_MAX if _is_synchronous(ctx) else 0)
+        if ids is not None:
+            return await self._revoke_now(txn, ids, ctx) if ids else count_response(0)
+        if ctx.data["sync"]:
+            raise FailedPrecondition(
+                f"there are over {SYNC_MAX} leases under this prefix, or over {prefixes.SEARCHED_MAX} in its mount:"
+                " revoke them without sync"
+            )
+        await revocation_jobs.add(view, revocation_jobs.Job(prefix=prefix, mounts=mounts), ctx.random_bytes)
         return _queued(
             ctx, "the leases are being revoked in the background; sys/leases/count reports any that cannot be revoked"
         )
@@ -231,28 +231,28 @@ class LeasesEngine:
         txn, view = _txn_and_view(tree)
         if is_token_prefix(relative := ctx.fields["prefix"].strip("/")):
             return await revoke_tokens(ctx, txn, relative)
-        ids = await _ids_under(view, _prefix(ctx), SYNC_MAX + 1 if ctx.vault_api else 1)
-        if not ids:
+        prefix = _prefix(ctx)
+        mounts = await prefixes.mounts_under(txn, prefix)
+        ids = await prefixes.find_ids(txn, prefix, mounts, SYNC_MAX if ctx.vault_api else 0)
+        if ids == []:
             return count_response(0)
-        if ctx.vault_api and len(ids) <= SYNC_MAX:  # the job below removes the leases that fail here
+        if ids is not None:  # the job below removes the leases that fail here
             hooks = LeaseHooks(self._engines, ctx.random_bytes, self._check_side_effects)
             if not await revoke_now(hooks, txn, ids, ctx.now, timeout_s=_HTTP_SYNC_TIMEOUT_S):
                 return Response()
-        await revocation_jobs.add(view, revocation_jobs.Job(prefix=_prefix(ctx), force=True), ctx.random_bytes)
+        await revocation_jobs.add(view, revocation_jobs.Job(prefix=prefix, mounts=mounts, force=True), ctx.random_bytes)
         return Response(
             warnings=("the leases are removed even if revocation fails: verify that their secrets no longer work",)
         )
 
     async def _revoke_now(self, txn: Transaction, ids: Sequence[str], ctx: HandlerContext) -> Response:
-        """Revoke leases and report any failure. Vault's clients rarely retry, so their failed leases are queued."""
+        """Revoke leases. Those that fail are reported, and queued for retries."""
         hooks = LeaseHooks(self._engines, ctx.random_bytes, self._check_side_effects)
         problems = await revoke_now(hooks, txn, ids, ctx.now, timeout_s=_HTTP_SYNC_TIMEOUT_S if ctx.vault_api else None)
         if not problems:
             return Response()
-        advice = "check its external system and retry, or revoke without sync so that it is retried automatically"
-        if ctx.vault_api:
-            await expiration.mark(txn, list(problems), ctx.now, again=True)
-            advice = "check its external system; the revocation is retried automatically"
+        await expiration.mark(txn, list(problems), ctx.now, again=True)
+        advice = "check its external system; the revocation is retried automatically"
         secrets = "the secret" if len(ids) == 1 else f"{len(problems)} of {len(ids)} secrets"
         causes = ", ".join(sorted(set(problems.values())))
         return Response(
@@ -321,10 +321,10 @@ async def _count(ctx: HandlerContext, tree: StorageView) -> Response:
             first = [await view.get(f"mount/{mount}/{ref}") for ref in await view.list(f"mount/{mount}", limit=1)]
             entry = await store.load(view, first[0].decode()) if first and first[0] else None
             if entry is not None and _within(ctx, entry):
-                counts[_relative(ctx, entry.mount_path)] += await txn.count(f"{LEASES_PREFIX}/mount/{mount}")
+                counts[await _mount_path(ctx, txn, entry)] += await txn.count(f"{LEASES_PREFIX}/mount/{mount}")
     else:
         for entry in await _irrevocable(ctx, view):
-            counts[_relative(ctx, entry.mount_path)] += 1
+            counts[await _mount_path(ctx, txn, entry)] += 1
     return Response(data={"lease_count": counts.total(), "counts": dict(sorted(counts.items()))})
 
 
@@ -334,11 +334,12 @@ async def _list_all(ctx: HandlerContext, tree: StorageView) -> Response:
         raise InvalidArgument(
             "only irrevocable leases are listed here: list others at sys/leases/lookup/", field="type"
         )
-    found = (await _irrevocable(ctx, _txn_and_view(tree)[1]))[: ctx.data["limit"]]
+    txn, view = _txn_and_view(tree)
+    found = (await _irrevocable(ctx, view))[: ctx.data["limit"]]
     leases = [
         {
             "lease_id": _relative_id(ctx, entry),
-            "mount": _relative(ctx, entry.mount_path),
+            "mount": await _mount_path(ctx, txn, entry),
             "tries": entry.tries,
             "error": entry.problem,
             "expire_time": rfc3339(entry.expires),
@@ -366,13 +367,6 @@ async def _all_keys(view: StorageView, path: str) -> list[str]:
         if len(names) >= COUNTED_MAX:
             break
     return names
-
-
-async def _ids_under(view: StorageView, prefix: str, limit: int) -> list[str]:
-    walk, ids = revocation_jobs.Walk(f"entry/{prefix}" if prefix else "entry"), list[str]()
-    while len(ids) < limit and (paths := await walk.page(view, limit)):
-        ids.extend(path.removeprefix("entry/") for path in paths)
-    return ids
 
 
 def _path(pattern: str, operations: Mapping[Operation, OperationSpec], *, sudo: bool = False) -> PathSpec:
@@ -418,6 +412,14 @@ def _prefix(ctx: HandlerContext) -> str:
 
 def _within(ctx: HandlerContext, entry: LeaseEntry) -> bool:
     return entry.mount_path.startswith(ctx.scope.path)
+
+
+async def _mount_path(ctx: HandlerContext, txn: Transaction, entry: LeaseEntry) -> str:
+    """Return the current path of a lease's mount or, if that is disabled, the path at which it issued the lease."""
+    scope = (await stored_namespaces(txn)).locate("", entry.id).scope
+    table = await find_mount_table(txn, scope)
+    path = None if table is None else table.path_by_uuid.get(entry.mount)
+    return _relative(ctx, entry.mount_path if path is None else scope.path + path)
 
 
 def _relative(ctx: HandlerContext, path: str) -> str:

@@ -60,7 +60,11 @@ class LeaseHooks:
 
     def in_view(self, entry: LeaseEntry) -> bool:
         """Return whether the engine revokes a lease by changing only its own storage, not an external system."""
-        engine = self._engines.get(entry.mount_type)
+        return self.revokes_in_view(entry.mount_type)
+
+    def revokes_in_view(self, mount_type: str) -> bool:
+        """Like `in_view`, for all leases of an engine."""
+        engine = self._engines.get(mount_type)
         if engine is None:
             return False
         return engine.revoke is None or engine.revokes_in_view

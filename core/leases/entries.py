@@ -82,6 +82,10 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
         """The expiration time."""
         return (self.renewed or self.issued) + timedelta(seconds=self.ttl_s)
 
+    def was_issued_under(self, prefix: str) -> bool:
+        """Return whether the issuing path begins with all segments of a prefix that is relative to the mount."""
+        return not prefix or self.id.removeprefix(self.mount_path).startswith(f"{prefix}/")
+
     def remaining_s(self, now: datetime) -> int:
         """Return the whole seconds until expiration, or 0 if the lease has expired."""
         return max(0, int((self.expires - now).total_seconds()))

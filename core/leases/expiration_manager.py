@@ -27,7 +27,7 @@ from holdfast.core.imports.state import Phase, import_state, is_activated
 from holdfast.core.leases import expiration, revocation_jobs, store, token_prefix_revocation
 from holdfast.core.leases.ended_tokens import EndedTokens
 from holdfast.core.leases.entries import LeaseEntry
-from holdfast.core.leases.overdue import IrrevocableScan
+from holdfast.core.leases.irrevocable import IrrevocableScan
 from holdfast.core.leases.revocation import PROPOSE_S, Outcomes, Revoker
 from holdfast.core.leases.revocation_queue import RUNNING_MAX, RevocationQueue
 from holdfast.core.leases.store import LEASES_PREFIX
@@ -275,7 +275,7 @@ class ExpirationManager:
         job = self._job
         self._job = None  # restart the job unless this step commits
         more = await job.run_step(txn, self._runtime.now())
-        self._marked += expiration.PAGE
+        self._marked += expiration.PAGE if txn.writes else 0
         if await self._commit(txn) and more:
             self._job = job
         return True

@@ -7,12 +7,12 @@ and the counter is a precondition of issuing a lease.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from datetime import datetime
 
 import msgspec
 
-from holdfast.core.leases import expiration
+from holdfast.core.leases import expiration, store
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.plugin import StorageView
 from holdfast.proto.errors import Overloaded
@@ -33,6 +33,7 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
     before: only leases of earlier generations are affected; None for all.
     prefix: the prefix of the lease IDs, in whole segments; "" for all.
     mount: instead of a prefix, the UUID of the issuing mount or of the auth method of the owning tokens.
+    mounts: the mounts that the prefix reached (`prefixes.mounts_under`), for their leases from before a move.
     force: remove the leases even if their engines fail.
     tidy: revoke only leases that have already ended.
     """
@@ -40,6 +41,7 @@ class Job(msgspec.Struct, frozen=True, kw_only=True):
     before: int | None = None
     prefix: str = ""
     mount: str = ""
+    mounts: dict[str, str] = {}
     force: bool = False
     tidy: bool = False
     format: int = FORMAT
@@ -137,6 +139,8 @@ class RunningJob:
         ids = [path.removeprefix("entry/") for path in paths]
         if self._job.mount:
             ids = await expiration.ids_to_mark(txn, paths)
+        elif paths[0].startswith("mount/"):
+            ids = await txn.unchecked(self._select_moved(view, paths))
         if self._job.tidy:
             await expiration.check_due(txn, ids, now)
         else:
@@ -144,8 +148,21 @@ class RunningJob:
             await expiration.mark(txn, ids, now, before=self._job.before, again=again, force=self._job.force)
         return True
 
+    async def _select_moved(self, view: StorageView, paths: Sequence[str]) -> list[str]:
+        """Return the leases in a page of a mount's index that the prefix covers, but not by their IDs."""
+        ids = []
+        for path in paths:
+            inner = self._job.mounts[path.split("/")[1]]
+            async with isolated(view):
+                lease_id = await store.read_index(view, path)
+                if lease_id is None or inner not in lease_id or lease_id.startswith(f"{self._job.prefix}/"):
+                    continue
+                if not inner or ((entry := await store.load(view, lease_id)) and entry.was_issued_under(inner)):
+                    ids.append(lease_id)
+        return ids
+
 
 def _roots(job: Job) -> tuple[str, ...]:
     if job.mount:
         return f"mount/{job.mount}", f"auth/{job.mount}"
-    return (f"entry/{job.prefix}" if job.prefix else "entry",)
+    return *(f"mount/{uuid}" for uuid in job.mounts), f"entry/{job.prefix}" if job.prefix else "entry"

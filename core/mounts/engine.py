@@ -1,6 +1,6 @@
 """`sys/mounts` and `sys/auth`: enable, tune, move and disable secrets engines and auth methods, as in Vault.
 
-Disabling removes the mount from the table immediately; `background/garbage_collection.py` deletes its data later.
+Disabling removes the mount from the table (`leases/unmounting.py`); garbage collection deletes its data later.
 Moving changes only the path. Disabling an auth method invalidates its tokens, because every use of a token checks that
 its mount is still in the table.
 """
@@ -15,10 +15,12 @@ from typing import Any
 import msgspec
 
 import holdfast
+from holdfast.core.leases.unmounting import Unmounter
 from holdfast.core.mounts import tuning as mount_tuning
 from holdfast.core.mounts.aliases import ALIASES, translate_kv_alias, vault_options
 from holdfast.core.mounts.built_in import BUILT_IN, TOKEN_PATH, TOKEN_TUNING_NAME, TokenTuning, built_in_mounts
 from holdfast.core.mounts.paths import split
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import (
     AUTH_PREFIX,
     BINARY_TYPE,
@@ -31,6 +33,7 @@ from holdfast.core.mounts.table import (
     MountTable,
     SpecialPaths,
     check_table_size,
+    find_mount_table,
     mount_table_in,
     new_mount,
 )
@@ -65,6 +68,8 @@ from holdfast.proto.errors import (
     NotFound,
 )
 from holdfast.storage import compatibility
+from holdfast.storage.transaction import Transaction
+from holdfast.storage.view import View, transaction_of
 
 MOUNTS_MAX = 10_000
 """The maximum number of secrets engines and auth methods in a namespace."""
@@ -152,13 +157,22 @@ _EFFECTS = (
 
 
 class MountsEngine:
-    """Serves the mount paths of `sys/`. engines, methods: the available plug-ins, by type."""
+    """Serves the mount paths of `sys/`. engines, methods: the available plug-ins, by type.
+
+    unmounter: None outside a node, where there are no leases.
+    """
 
     type = "system"
     help = "Enable, tune, move and disable secrets engines and auth methods."
     sole_routes = ("auth", "mounts", "remount/status/{migration_id}")
 
-    def __init__(self, engines: Mapping[str, Engine], methods: Mapping[str, Engine] | None = None) -> None:
+    def __init__(
+        self,
+        engines: Mapping[str, Engine],
+        methods: Mapping[str, Engine] | None = None,
+        unmounter: Unmounter | None = None,
+    ) -> None:
+        self._disable = partial(_disable, unmounter)
         self._plugins: Mapping[Kind, Mapping[str, Engine]] = {Kind.SECRET: engines, Kind.AUTH: methods or {}}
         self._hooks = {kind: hooks_by_type(plugins) for kind, plugins in self._plugins.items()}
 
@@ -179,7 +193,7 @@ class MountsEngine:
                     Operation.READ: OperationSpec(_read, "Read a mount or its tuning settings."),
                     Operation.UPDATE: OperationSpec(self._write, "Enable or tune a secrets engine.", _WRITE),
                     Operation.DELETE: OperationSpec(
-                        _disable, "Disable a secrets engine and permanently delete its data."
+                        self._disable, "Disable a secrets engine and permanently delete its data."
                     ),
                 },
                 "A secrets engine mount, or its settings with /tune.",
@@ -195,7 +209,7 @@ class MountsEngine:
                 {
                     Operation.READ: OperationSpec(_read, "Read an auth method or its tuning settings."),
                     Operation.UPDATE: OperationSpec(self._write, "Enable or tune an auth method.", _WRITE),
-                    Operation.DELETE: OperationSpec(_disable, "Disable an auth method and revoke its tokens."),
+                    Operation.DELETE: OperationSpec(self._disable, "Disable an auth method and revoke its tokens."),
                 },
                 "An auth method mount, or its settings with /tune.",
                 captures=_MOUNT,
@@ -478,7 +492,7 @@ async def _exists(ctx: HandlerContext, view: StorageView) -> bool:
     return settings or path in (await mount_table_in(view)).mounts
 
 
-async def _disable(ctx: HandlerContext, view: StorageView) -> Response:
+async def _disable(unmounter: Unmounter | None, ctx: HandlerContext, view: StorageView) -> Response:
     path, settings = _parse_target(ctx)
     if settings:
         raise InvalidArgument("to disable a mount, use its path without /tune", field="path")
@@ -488,11 +502,25 @@ async def _disable(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument(f"cannot unmount {path}: the mount is built in", field="path")
     _checked_kind(ctx, path)
     table = await mount_table_in(view)
-    mounts = dict(table.mounts)
-    mount = mounts.pop(path, None)
-    if mount is not None:  # as in Vault, disabling a missing mount succeeds
-        _store_table(view, table, mounts, (*table.dropping, mount.records(ctx.scope)))
-    return Response()
+    mount = table.mounts.get(path)
+    if mount is None:  # as in Vault, disabling a missing mount succeeds
+        return Response()
+    if unmounter is None:
+        _drop(view, table, ctx.scope, mount)
+        return Response()
+
+    async def remove(txn: Transaction) -> None:
+        current = await find_mount_table(txn, ctx.scope)
+        if current is not None and mount.uuid in current.by_uuid:
+            _drop(txn.view(ctx.scope.shared()), current, ctx.scope, mount)
+
+    assert isinstance(view, View)
+    return await unmounter.remove(ctx, transaction_of(view), [mount], remove)
+
+
+def _drop(view: StorageView, table: MountTable, scope: Scope, mount: Mount) -> None:
+    others = {path: other for path, other in table.mounts.items() if other.uuid != mount.uuid}
+    _store_table(view, table, others, (*table.dropping, mount.records(scope)))
 
 
 async def _move(ctx: HandlerContext, view: StorageView) -> Response:

@@ -9,6 +9,7 @@ from holdfast.core.client_count.engine import client_count_mounts
 from holdfast.core.http_settings import http_settings_mounts
 from holdfast.core.identity import IDENTITY_PATH, IdentityEngine
 from holdfast.core.identity.counters import ENTITY_COUNTER
+from holdfast.core.leases.unmounting import Unmounter
 from holdfast.core.mounts.engine import MountsEngine
 from holdfast.core.mounts.reload import reload_mount
 from holdfast.core.mounts.router import Paths, SystemMount
@@ -36,10 +37,10 @@ class ToolsEngine:
 
 
 def system_mounts(
-    engines: Mapping[str, Engine], methods: Mapping[str, Engine], batch: BatchTokens
+    engines: Mapping[str, Engine], methods: Mapping[str, Engine], batch: BatchTokens, unmounter: Unmounter | None = None
 ) -> Sequence[SystemMount]:
     """Return the built-in mounts. engines, methods: the available plug-ins, by type."""
-    mounts = MountsEngine(engines, methods)
+    mounts = MountsEngine(engines, methods, unmounter)
     return [
         SystemMount("sys/", mounts, Scope.shared),
         SystemMount("sys/import/mount/", Paths("import-mount", "Imports mounts.", mounts.import_paths()), Scope.shared),

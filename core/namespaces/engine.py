@@ -8,12 +8,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Container, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 from uuid import UUID
 
 import msgspec
 
+from holdfast.core.leases.unmounting import Unmounter
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import check_table_size, find_mount_table
@@ -30,12 +33,14 @@ from holdfast.core.namespaces.table import (
     Namespaces,
     stored_namespaces,
 )
+from holdfast.core.pipeline.follow_up import FollowUpFailed
 from holdfast.core.plugin import FeatureLevel, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Boolean, Field, Json, Object, Text
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import CREATES_ONLY
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, Unimplemented
+from holdfast.storage.bad_records import BadRecord
 from holdfast.storage.transaction import Transaction
 
 RESERVED = ("root", "sys", "auth", "audit", "cubbyhole", "identity", "api-lock")
@@ -91,12 +96,12 @@ _SEAL_ACTIONS = ("seal", "unseal", "seal-status", "delete-sealed")
 _NO_SEAL = "a namespace has no seal of its own in Holdfast: to block its requests, use sys/namespaces/api-lock/lock"
 
 
-def namespace_mounts() -> Sequence[SystemMount]:
+def namespace_mounts(unmounter: Unmounter) -> Sequence[SystemMount]:
     """Return the system mounts for managing namespaces."""
     spec = OperationSpec(_import, "Import a namespace.", _IMPORT, imports=True)
     importing = Paths("import-namespace", spec.help, (PathSpec("{path...}", {Operation.UPDATE: spec}, tree=True),))
     return [
-        SystemMount("sys/namespaces/", NamespacesEngine(), lambda scope: scope.shared("namespace")),
+        SystemMount("sys/namespaces/", NamespacesEngine(unmounter), lambda scope: scope.shared("namespace")),
         SystemMount("sys/import/namespace/", importing, ROOT.shared("namespace")),
     ]
 
@@ -115,6 +120,9 @@ class NamespacesEngine:
         "api-lock/unlock/{path...}",
         "{path...}",
     )
+
+    def __init__(self, unmounter: Unmounter) -> None:
+        self._delete = partial(_delete, unmounter)
 
     def paths(self) -> Sequence[PathSpec]:
         listing = OperationSpec(
@@ -138,7 +146,9 @@ class NamespacesEngine:
                     Operation.PATCH: OperationSpec(
                         _patch, "Patch a namespace's custom metadata. A null value removes the key.", _METADATA
                     ),
-                    Operation.DELETE: OperationSpec(_delete, "Delete a namespace and permanently delete all its data."),
+                    Operation.DELETE: OperationSpec(
+                        self._delete, "Delete a namespace and permanently delete all its data."
+                    ),
                 },
                 "A child namespace.",
                 captures={"path": "Path of the namespace, relative to the current one."},
@@ -280,7 +290,7 @@ async def _patch(ctx: HandlerContext, tree: StorageView) -> Response:
     return Response(data=await _to_response(txn, table, path))
 
 
-async def _delete(ctx: HandlerContext, tree: StorageView) -> Response:
+async def _delete(unmounter: Unmounter, ctx: HandlerContext, tree: StorageView) -> Response:
     txn = _transaction(tree)
     table = await stored_namespaces(txn)
     scope = table.scope(f"{ctx.scope.path}{ctx.fields['path']}/")
@@ -288,12 +298,29 @@ async def _delete(ctx: HandlerContext, tree: StorageView) -> Response:
         _reject_seal_action(ctx)
         return Response()
     table.check_open(scope)
-    if any(path.startswith(scope.path) and path != scope.path for path in table.by_path):
+    if _has_children(table, scope):
         raise FailedPrecondition("the namespace has child namespaces: delete them first")
+    mount_table = None
+    with suppress(BadRecord):  # an unreadable table must not prevent the deletion
+        mount_table = await find_mount_table(txn, scope)
+    mounts = [] if mount_table is None else list(mount_table.mounts.values())
+    return await unmounter.remove(ctx, txn, mounts, partial(_drop, scope))
+
+
+async def _drop(scope: Scope, txn: Transaction) -> None:
+    """Remove a namespace from the table, which may have changed while its leases were revoked."""
+    table = await stored_namespaces(txn)
+    if table.scope(scope.path) != scope:
+        return
+    if _has_children(table, scope) or table.locked(scope.path):
+        raise FollowUpFailed("the namespace was locked or got a child during its deletion: only its leases are revoked")
     remaining = {path: namespace for path, namespace in table.by_path.items() if path != scope.path}
     txn.put(TABLE_PATH, Namespaces(remaining, (*table.dropping, *scope.everything)).encode())
     txn.delete(metadata_path(scope.path, _parent(table, scope.path)))
-    return Response()
+
+
+def _has_children(table: Namespaces, scope: Scope) -> bool:
+    return any(path.startswith(scope.path) and path != scope.path for path in table.by_path)
 
 
 def _existing(ctx: HandlerContext, table: Namespaces) -> str:

@@ -16,7 +16,7 @@ from holdfast.cluster.raft.consensus import Applied, Conflicted, Consensus, Dupl
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.pipeline.call import Call, CallKind, Evaluated, HandOver, Limits
 from holdfast.core.pipeline.contention import RecordQueues
-from holdfast.core.pipeline.follow_up import FollowUp
+from holdfast.core.pipeline.follow_up import FollowUp, FollowUpFailed
 from holdfast.core.pipeline.idempotency import Recorder, fingerprint
 from holdfast.core.shares.backlog import LoginBacklog
 from holdfast.proto.errors import (
@@ -273,7 +273,7 @@ class Committer:
         call.deadline.sent = True  # the request has taken effect in part
         try:
             return await work(partial(self.commit_change, call))
-        except Fatal:
+        except (Fatal, FollowUpFailed):
             raise
         except HoldfastError as error:
             raise OutcomeUnknown(

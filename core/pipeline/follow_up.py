@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Protocol, TypeVar
 
+from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.transaction import Transaction
 
 T = TypeVar("T")
@@ -21,3 +22,7 @@ class Commit(Protocol):
 
 FollowUp = Callable[[Commit], Awaitable[Sequence[str]]]
 """Does the work after the request's write has committed, and returns warnings for the response."""
+
+
+class FollowUpFailed(FailedPrecondition):
+    """Raised by a follow-up that knows its outcome. The client receives the message."""

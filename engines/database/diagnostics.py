@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
-from holdfast.core.plugin import StorageView
+from holdfast.core.plugin import StorageView, deleted_connections
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.engines.database.drivers import Connections, is_allowed
 from holdfast.engines.database.records import CONFIG, STATIC, Config, StaticRole, find
@@ -13,6 +13,8 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 async def diagnose_mount(connections: Connections, view: StorageView) -> AsyncIterator[Finding]:
     """Yield the findings of one mount."""
+    async for finding in deleted_connections.diagnose(view):
+        yield finding
     async for name, stored in stored_records(view, CONFIG, Config):
         for finding in await _diagnose_connection(connections, f"{CONFIG}/{name}", stored):
             yield finding

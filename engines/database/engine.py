@@ -30,6 +30,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
     Texts,
+    deleted_connections,
 )
 from holdfast.core.plugin.declared import no_effect, parameters
 from holdfast.core.plugin.diagnostics import Finding
@@ -257,7 +258,9 @@ class _Connections(Folder[Config]):
         return Response(data=data, warnings=warnings)
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Delete a connection, and close its sessions."""
+        """Delete a connection, and close its sessions. Its leases can still be revoked."""
+        name = ctx.fields["name"]
+        await deleted_connections.retain(view, f"{CONFIG}/{name}", db_name=name)
         self._connections.close(await self.find(ctx, view))
         return await super().delete(ctx, view)
 
@@ -558,7 +561,7 @@ class DatabaseEngine:
         name = usernames.generate(template, template_data)
         credential = await credentials.generate(ctx, config, role, template_data)
         private = {"username": "", "ticket": name} if config.binary else {"username": name}
-        private |= {"role": role_name, "db_name": role.db_name}
+        private |= {"role": role_name, "db_name": role.db_name} | await deleted_connections.lease_data(view)
         revocation = _lease_statements(role.revocation_statements) | {
             "hosts": find_account_hosts(role.creation_statements)
         }
@@ -623,8 +626,8 @@ class DatabaseEngine:
     ) -> Mapping[str, HoldfastError | None]:
         """Drop the users of several leases, in one batch per database."""
         outcomes: dict[str, HoldfastError | None] = {}
-        databases: dict[str, tuple[Config, dict[str, Revocation]]] = {}
-        leases: dict[tuple[str, str], list[str]] = {}
+        databases: dict[bytes, tuple[Config, dict[str, Revocation]]] = {}
+        leases: dict[tuple[bytes, str], list[str]] = {}
         for context in contexts:
             private = context.private
             try:
@@ -635,12 +638,15 @@ class DatabaseEngine:
             if not name:
                 outcomes[context.lease_id] = None
                 continue
-            leases.setdefault((private["db_name"], name), []).append(context.lease_id)
             role = await find(view, ROLES, private["role"], Role)
             if role is None and private.get("has_long_statements"):
                 role = await find(view, DELETED_ROLES, private["role"], Role)
+            if role is not None and role.db_name != private["db_name"] and not private.get("has_long_statements"):
+                role = None  # its statements are now meant for another database
             revocation = role.revocation_statements if role is not None else private["revocation_statements"]
-            config = await find(view, CONFIG, private["db_name"], Config)
+            config = await deleted_connections.find_for_revocation(
+                context, view, f"{CONFIG}/{private['db_name']}", Config, lambda config: config.address
+            )
             if config is None:
                 outcomes[context.lease_id] = FailedPrecondition(
                     "this user's connection no longer exists: create it again"
@@ -648,9 +654,11 @@ class DatabaseEngine:
             else:
                 # Leases of earlier versions have no hosts.
                 hosts = private.get("hosts") or find_account_hosts(role.creation_statements if role else ())
-                databases.setdefault(private["db_name"], (config, {}))[1][name] = Revocation(revocation, hosts)
+                key = msgspec.msgpack.encode(config)  # a deleted connection shares its name with its successor
+                leases.setdefault((key, name), []).append(context.lease_id)
+                databases.setdefault(key, (config, {}))[1][name] = Revocation(revocation, hosts)
 
-        async def drop(db_name: str, config: Config, users: Mapping[str, Revocation]) -> None:
+        async def drop(key: bytes, config: Config, users: Mapping[str, Revocation]) -> None:
             results: Mapping[str, HoldfastError | None]
             try:
                 results = await self._connections.delete(config, users, Deadline(SIDE_EFFECT_S))
@@ -658,9 +666,9 @@ class DatabaseEngine:
                 results = dict.fromkeys(users, nothing.error)
             except HoldfastError as error:
                 results = dict.fromkeys(users, error)
-            outcomes.update({lease: outcome for name, outcome in results.items() for lease in leases[db_name, name]})
+            outcomes.update({lease: outcome for name, outcome in results.items() for lease in leases[key, name]})
 
-        await asyncio.gather(*(drop(db_name, *database) for db_name, database in databases.items()))
+        await asyncio.gather(*(drop(key, *database) for key, database in databases.items()))
         for context in contexts:
             if outcomes.get(context.lease_id, True) is None:
                 self._connections.plugins.mark_deleted(context.private.get("ticket", ""))

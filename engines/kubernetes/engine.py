@@ -27,6 +27,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
     Texts,
+    deleted_connections,
 )
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
@@ -236,7 +237,9 @@ class KubernetesEngine:
         return Response(warnings=warnings)
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
-        """Report insecure settings."""
+        """Report insecure settings and retained connections."""
+        async for finding in deleted_connections.diagnose(view):
+            yield finding
         if (config := await find(view, CONFIG, Config)) is not None:
             for finding in risk_findings("config", _config_risks(config)):
                 yield finding
@@ -246,6 +249,7 @@ class KubernetesEngine:
 
     async def delete_config(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         """Delete the configuration, if it exists."""
+        await deleted_connections.retain(view, CONFIG)
         view.delete(CONFIG)
         return Response()
 
@@ -322,13 +326,14 @@ class KubernetesEngine:
             )
             return {"service_account_token": token}
 
+        private = {"account": msgspec.to_builtins(for_revocation(account))} if account.role else {}
         return Response(
             data={"service_account_name": account.name, "service_account_namespace": namespace},
             lease=NewLease(
                 ttl_s=ttl_s,
                 max_ttl_s=role.token_max_ttl,
                 renewable=False,
-                private={"account": msgspec.to_builtins(for_revocation(account))} if account.role else {},
+                private=private | await deleted_connections.lease_data(view),
             ),
             act=SideEffect(do=make),
             warnings=("the token's TTL was reduced to token_max_ttl",) if capped else (),
@@ -379,7 +384,10 @@ class KubernetesEngine:
         if "account" not in context.private:
             return
         account = msgspec.convert(context.private["account"], Account)
-        await self._threads.undo(self._cluster.remove, await _config(view), account)
+        config = await deleted_connections.find_for_revocation(
+            context, view, CONFIG, Config, lambda config: config.kubernetes_host
+        )
+        await self._threads.undo(self._cluster.remove, _require_usable(config), account)
 
 
 def _config_risks(config: Config) -> list[insecure.Risk]:
@@ -391,7 +399,10 @@ def _config_risks(config: Config) -> list[insecure.Risk]:
 
 
 async def _config(view: StorageView) -> Config:
-    config = await find(view, CONFIG, Config)
+    return _require_usable(await find(view, CONFIG, Config))
+
+
+def _require_usable(config: Config | None) -> Config:
     if config is None:
         raise FailedPrecondition("no API server is configured: write kubernetes_host and service_account_jwt to config")
     insecure.enforce(_config_risks(config))

@@ -25,6 +25,7 @@ from holdfast.core.plugin import (
     SideEffect,
     StorageView,
     Text,
+    deleted_connections,
 )
 from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
@@ -53,7 +54,17 @@ from holdfast.core.plugin.usage import combine_reports
 from holdfast.engines.ldap import ldif
 from holdfast.engines.ldap.client import LdapClient
 from holdfast.engines.ldap.library import Libraries
-from holdfast.engines.ldap.records import CONFIG, ROLES, ROOT, STATIC, Config, Role, load_config, new_password
+from holdfast.engines.ldap.records import (
+    CONFIG,
+    ROLES,
+    ROOT,
+    STATIC,
+    Config,
+    Role,
+    config_for_revocation,
+    load_config,
+    new_password,
+)
 from holdfast.engines.ldap.static_creds import StaticRoles
 from holdfast.proto.errors import HoldfastError, InvalidArgument, NotFound
 
@@ -203,7 +214,9 @@ class LdapEngine:
         return Response(warnings=warnings)
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
-        """Report insecure settings."""
+        """Report insecure settings and retained connections."""
+        async for finding in deleted_connections.diagnose(view):
+            yield finding
         config = await find(view, f"{CONFIG}/{ROOT}", Config)
         for finding in risk_findings("config", config.risks() if config else ()):
             yield finding
@@ -212,7 +225,8 @@ class LdapEngine:
                 yield finding
 
     async def delete_config(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        """Delete the configuration. Leases cannot be revoked until the engine is configured again."""
+        """Delete the configuration. Its leases can still be revoked."""
+        await deleted_connections.retain(view, f"{CONFIG}/{ROOT}")
         view.delete(f"{CONFIG}/{ROOT}")
         return Response()
 
@@ -266,9 +280,10 @@ class LdapEngine:
         removal = [msgspec.to_builtins(step) for step in steps(role.deletion_ldif, "deletion_ldif", ctx.now)]
         ttl_s, max_ttl_s = config.lease_ttls(role.default_ttl, role.max_ttl)
         dns = [step.dn for step in steps(role.creation_ldif, "creation_ldif", ctx.now) if step.how == "add"]
+        private = {"steps": removal} | await deleted_connections.lease_data(view)
         return Response(
             data={"username": name, "password": password, "distinguished_names": dns},
-            lease=NewLease(ttl_s=ttl_s, max_ttl_s=max_ttl_s, private={"steps": removal}),
+            lease=NewLease(ttl_s=ttl_s, max_ttl_s=max_ttl_s, private=private),
             act=SideEffect(do=make),
         )
 
@@ -297,7 +312,7 @@ class LdapEngine:
             await self._libraries.revoke(context, view)
             return
         steps = msgspec.convert(context.private["steps"], tuple[ldif.Step, ...])
-        await self._threads.undo(_delete_account, self._directory, await load_config(view), steps)
+        await self._threads.undo(_delete_account, self._directory, await config_for_revocation(context, view), steps)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Perform the next due rotation of a static role's password or the root password."""

@@ -29,6 +29,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
     Texts,
+    deleted_connections,
 )
 from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.declared import parameters, updated
@@ -46,6 +47,7 @@ from holdfast.engines.ldap.records import (
     CheckOut,
     Library,
     account_path,
+    config_for_revocation,
     load_config,
     new_password,
 )
@@ -259,9 +261,10 @@ class Libraries(Folder[Library]):
             view.delete(path)
 
         ttl_s, max_ttl_s = config.lease_ttls(min(ctx.data["ttl"] or library.ttl, library.ttl), library.max_ttl)
+        private = {"account": account, "lent": checkout.id} | await deleted_connections.lease_data(view)
         return Response(
             data={"service_account_name": account, "password": password},
-            lease=NewLease(ttl_s=ttl_s, max_ttl_s=max_ttl_s, private={"account": account, "lent": checkout.id}),
+            lease=NewLease(ttl_s=ttl_s, max_ttl_s=max_ttl_s, private=private),
             act=SideEffect(do=do, record=record, forget=discard_intent),
         )
 
@@ -321,7 +324,7 @@ class Libraries(Folder[Library]):
         checkout = await find(view, path, CheckOut)
         if checkout is None or checkout.id != context.private["lent"]:
             return
-        config = await load_config(view)
+        config = await config_for_revocation(context, view)
         try:
             password = await new_password(context, config)
         except FailedPrecondition:  # a deleted password policy must not leave the borrower's password valid

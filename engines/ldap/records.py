@@ -17,7 +17,16 @@ from typing import Annotated, Self
 import msgspec
 
 from holdfast.common.random_text import random_text
-from holdfast.core.plugin import Boolean, Duration, HandlerContext, Integer, StorageView, Text, Texts
+from holdfast.core.plugin import (
+    Boolean,
+    Duration,
+    HandlerContext,
+    Integer,
+    StorageView,
+    Text,
+    Texts,
+    deleted_connections,
+)
 from holdfast.core.plugin.declared import Stored, no_effect
 from holdfast.core.plugin.forms import Defaulted
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation
@@ -236,6 +245,13 @@ async def load_config(view: StorageView) -> Config:
     if config is None:
         raise FailedPrecondition("no directory is configured: write url, binddn and bindpass to config")
     return config
+
+
+async def config_for_revocation(context: LeaseContext, view: StorageView) -> Config:
+    """Return the configuration with which to revoke a lease, even if it was deleted. Raises like `load_config`."""
+    path = f"{CONFIG}/{ROOT}"
+    config = await deleted_connections.find_for_revocation(context, view, path, Config, lambda config: config.url)
+    return config or await load_config(view)
 
 
 async def new_password(context: HandlerContext | LeaseContext | PeriodicContext, config: Config) -> str:

@@ -170,10 +170,8 @@ async def test_revocation_over_vaults_api_is_synchronous_unless_sync_is_false(pa
         assert await count_lease_records(rig) == 0
 
 
-@pytest.mark.parametrize(("vault_api", "state"), [(True, "revoking"), (False, "held")])
-async def test_a_failed_synchronous_revocation_is_reported_and_does_not_stop_the_others(
-    vault_api: bool, state: str
-) -> None:
+@pytest.mark.parametrize("vault_api", [True, False])
+async def test_a_failed_synchronous_revocation_is_reported_and_does_not_stop_the_others(vault_api: bool) -> None:
     rig = await lease_node(failures=1)
     for role in ("a", "z"):
         await rig.ask("update", f"lease/config/{role}", {"ttl": "60s"})
@@ -182,7 +180,7 @@ async def test_a_failed_synchronous_revocation_is_reported_and_does_not_stop_the
     with pytest.raises(FailedPrecondition, match="failed to revoke 1 of 3 secrets"):
         await rig.ask("update", "sys/leases/revoke-prefix/lease", {"sync": True}, lenient=vault_api)
     assert len(await revoked_credentials(rig)) == 2
-    assert (await rig.ask("update", "sys/leases/lookup", {"lease_id": failing.lease_id}))["state"] == state
+    assert (await rig.ask("update", "sys/leases/lookup", {"lease_id": failing.lease_id}))["state"] == "revoking"
 
 
 async def test_an_engine_that_hangs_leaves_the_lease_queued(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,14 +1,13 @@
-"""Finds the leases whose revocation has failed, to report them and to retry the irrevocable ones."""
+"""Finds the irrevocable leases that are due for another revocation attempt."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 from datetime import datetime
 
 from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import store
 from holdfast.core.leases.entries import LeaseEntry
-from holdfast.core.leases.revocation_jobs import Walk
 from holdfast.core.leases.times import overdue
 from holdfast.core.plugin import StorageView
 from holdfast.storage.inconsistency import isolated
@@ -17,15 +16,6 @@ PAGE = 100
 
 _PAGE_PAUSE_S = 1.0
 _ROUND_PAUSE_S = 10.0
-
-
-async def failed_revocations(view: StorageView) -> AsyncIterator[LeaseEntry]:
-    """Yield the leases of all namespaces whose last revocation attempt failed, the irrevocable ones first."""
-    walk = Walk("revoke", "irrevocable")
-    while paths := await walk.page(view, PAGE):
-        for entry in await _load(view, paths):
-            if entry.tries:
-                yield entry
 
 
 class IrrevocableScan:

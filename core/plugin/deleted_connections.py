@@ -1,0 +1,113 @@
+"""Retains a deleted connection, for the sole purpose of revoking the leases that were issued through it.
+
+connection-deletions             in the mount: the number of connections deleted so far
+deleted-connections/<path>/<n>   in the mount: the record that deletion number n removed from <path>
+<index>/<mount UUID>.<n>         a `Retention`, with which `leases/retention.py` deletes that record
+
+A lease stores the counter, so no clock decides whether it belongs to a deleted connection or to its successor.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Mapping
+from typing import Any, TypeVar
+
+import msgspec
+
+from holdfast.core.plugin import records
+from holdfast.core.plugin.context import StorageView
+from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.leasing import LeaseContext
+from holdfast.core.plugin.names import all_names
+from holdfast.core.plugin.walking import walk
+from holdfast.storage.decoding import FORMAT
+from holdfast.storage.view import View, transaction_of
+
+SHARED_INDEX = "shared/core/deleted-connections"
+LOCAL_INDEX = "local/deleted-connections"
+
+_FOLDER = "deleted-connections"
+_COUNTER = "connection-deletions"
+_FINDINGS_MAX = 1000
+
+R = TypeVar("R")
+
+
+class _Counter(msgspec.Struct, frozen=True, kw_only=True):
+    deletions: int = 0
+    format: int = FORMAT
+
+
+class Retention(msgspec.Struct, frozen=True, kw_only=True):
+    """Says which leases need a deleted connection."""
+
+    mount: str
+    number: int
+    path: str
+    """The full storage path of the retained record."""
+    selector: dict[str, str]
+    """What the private data of the connection's leases contains."""
+    format: int = FORMAT
+
+    def is_needed_by(self, private: Mapping[str, Any]) -> bool:
+        """Return whether a lease of the mount needs the connection, given its private data."""
+        return _precedes(private, self.number) and all(private.get(key) == name for key, name in self.selector.items())
+
+
+async def lease_data(view: StorageView) -> dict[str, Any]:
+    """Return what a new lease must have in its private data."""
+    deletions = await _count_deletions(view)
+    return {_COUNTER: deletions} if deletions else {}
+
+
+async def retain(view: StorageView, path: str, **selector: str) -> None:
+    """Retain the connection at a path, which the caller then deletes. selector: see `Retention`."""
+    record = await view.get(path)
+    if record is None or not isinstance(view, View):  # there are no leases outside a node
+        return
+    number = await _count_deletions(view) + 1
+    retained = f"{_FOLDER}/{path}/{number}"
+    records.save(view, _COUNTER, _Counter(deletions=number))
+    view.put(retained, record)
+    mount = view.prefix.rpartition("/")[2]
+    index = SHARED_INDEX if view.prefix.startswith("shared/") else LOCAL_INDEX
+    retention = Retention(mount=mount, number=number, path=f"{view.prefix}/{retained}", selector=selector)
+    records.save(transaction_of(view), f"{index}/{mount}.{number}", retention)
+
+
+async def find_for_revocation(
+    context: LeaseContext, view: StorageView, path: str, kind: type[R], address: Callable[[R], str]
+) -> R | None:
+    """Return the connection with which to revoke a lease, or None.
+
+    That is the one that issued it, or its newest successor with the same address, whose password may be newer.
+    """
+    current = await records.find(view, path, kind)
+    if not _precedes(context.private, await _count_deletions(view)):
+        return current
+    numbers = sorted(int(name) for name in await all_names(view, f"{_FOLDER}/{path}") if name.isdigit())
+    deleted = [
+        await records.find(view, f"{_FOLDER}/{path}/{number}", kind)
+        for number in numbers
+        if _precedes(context.private, number)
+    ]
+    versions = [version for version in (*deleted, current) if version is not None]
+    return next((version for version in reversed(versions) if address(version) == address(versions[0])), None)
+
+
+async def diagnose(view: StorageView) -> AsyncIterator[Finding]:
+    """Report the deleted connections that a mount still has."""
+    for path in sorted({name.rpartition("/")[0] for name in await walk(view, _FOLDER, limit=_FINDINGS_MAX)}):
+        yield Finding(
+            path,
+            "a deleted connection is retained, with its credentials, to revoke the leases that it issued",
+            "revoke those leases in every cluster, or wait until they expire",
+        )
+
+
+async def _count_deletions(view: StorageView) -> int:
+    return (await records.find(view, _COUNTER, _Counter) or _Counter()).deletions
+
+
+def _precedes(private: Mapping[str, Any], deletion: int) -> bool:
+    return int(private.get(_COUNTER, 0)) < deletion
