@@ -19,6 +19,7 @@ from mutants import (
     permissions,
     remote_writes,
     replication,
+    revocations,
     rollback,
     seal,
     secondaries,
@@ -50,5 +51,6 @@ MUTANTS: tuple[Mutant, ...] = (
     *workers.MUTANTS,
     *remote_writes.MUTANTS,
     *engines.MUTANTS,
+    *revocations.MUTANTS,
     *rollback.MUTANTS,
 )

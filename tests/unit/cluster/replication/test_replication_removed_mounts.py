@@ -7,6 +7,7 @@ import pytest
 from support.clusters import primary_and_secondary
 from support.clusters.served import ServedCluster
 from support.core_node import run_due_work
+from support.database_samples import FakeDriver
 from support.node.jobs import Counts
 from support.virtual_time import virtual
 
@@ -17,6 +18,8 @@ from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Engine, NewLease, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.engines.database import DatabaseEngine
+from holdfast.engines.database.drivers import Connections
 from holdfast.storage.transaction import Transaction
 
 
@@ -96,3 +99,39 @@ async def test_a_removed_mount_stays_until_the_secondary_has_revoked_its_credent
         txn = Transaction(primary.consensus, primary.open_barrier())
         assert not (await mount_table(txn, ROOT)).dropping
         assert not (await stored_namespaces(txn)).dropping
+
+
+@virtual
+async def test_a_deleted_connection_stays_until_the_secondary_has_revoked_its_credentials() -> None:
+    driver = FakeDriver()
+    async with primary_and_secondary(DatabaseEngine(Connections({"fake": driver}))) as (primary, secondary):
+        await primary.ask("update", "sys/mounts/db", {"type": "database"})
+        await primary.ask("update", "db/config/c", {"plugin_name": "fake", "connection_url": "x", "allowed_roles": "*"})
+        await primary.ask("update", "db/roles/r", {"db_name": "c", "creation_statements": "make {{name}} {{password}}"})
+        await secondary.catch_up(primary)
+        user = (await secondary.ask("read", "db/creds/r"))["username"]
+        await secondary.ask("delete", "db/config/c")
+        keepers = housekeeper(primary), housekeeper(secondary)
+
+        async def is_retained() -> bool:
+            for keeper in keepers * 3:
+                await run_due_work(keeper)
+                await asyncio.sleep(2)
+            return bool((await primary.ask("read", "sys/diagnostics", {"prefix": "db/"}))["findings"])
+
+        assert await is_retained()
+        await secondary.ask("update", "sys/leases/revoke-prefix/db", {"sync": True})
+        assert user not in driver.users
+        assert not await is_retained()
+
+
+@virtual
+async def test_unmount_at_a_secondary_waits_for_its_credentials() -> None:
+    engine = UsersEngine()
+    async with primary_and_secondary(engine) as (primary, secondary):
+        await secondary.ask("update", "sys/mounts/db", {"type": "users"})
+        await secondary.ask("update", "db/config")
+        await secondary.ask("read", "db/creds")
+        await secondary.ask("delete", "sys/mounts/db")
+        assert engine.users == 0
+        assert "db/" not in await primary.ask("read", "sys/mounts")

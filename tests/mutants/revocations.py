@@ -1,0 +1,34 @@
+"""Revocation bugs: a credential keeps working after its lease has ended."""
+
+from mutants.edit import Edit
+from mutants.mutant import Mutant
+
+_OBLIGATIONS = "tests/unit/core/leases/test_revocation_obligations.py::test_"
+_CONNECTIONS = "tests/unit/core/leases/test_deleted_connections.py::test_"
+
+MUTANTS = (
+    Mutant(
+        "revocation_loses_its_connection",
+        "the users of a deleted connection can never be dropped",
+        Edit("core/plugin/deleted_connections.py", "retain", "await view.get(path)", "None"),
+        (f"{_CONNECTIONS}teardown_in_terraforms_order_drops_the_user",),
+    ),
+    Mutant(
+        "revocation_not_awaited_by_unmount",
+        "an unmount succeeds while the mount's credentials still work",
+        Edit("core/leases/unmounting.py", "Unmounter.remove", "await _has_leases(txn, mount)", "False"),
+        (f"{_OBLIGATIONS}removal_succeeds_only_when_the_credentials_are_gone",),
+    ),
+    Mutant(
+        "revocation_gives_up",
+        "a credential that expires during a long outage stays valid forever",
+        Edit("core/leases/irrevocable.py", "IrrevocableScan.next_due", "overdue(entry.due, now)", "False"),
+        (f"{_OBLIGATIONS}revocation_resumes_after_a_long_outage",),
+    ),
+    Mutant(
+        "revocation_misses_moved_leases",
+        "a revocation by prefix succeeds, and the credentials from before a move still work",
+        Edit("core/leases/prefixes.py", "mounts_under", "path.startswith(folder) or folder.startswith(path)", "False"),
+        (f"{_OBLIGATIONS}prefix_covers_leases_from_before_a_move",),
+    ),
+)
