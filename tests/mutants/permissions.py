@@ -67,7 +67,7 @@ MUTANTS = (
     Mutant(
         "permissions_records_of_a_disabled_mount_stay",
         "what was destroyed with its mount is still on the disks",
-        Edit("core/mounts/engine.py", "_disable", "(*table.dropping, mount.records(ctx.scope))", "table.dropping"),
+        Edit("core/mounts/engine.py", "_drop", "(*table.dropping, mount.records(scope))", "table.dropping"),
         _MODEL,
     ),
     Mutant(
