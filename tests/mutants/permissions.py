@@ -74,7 +74,7 @@ MUTANTS = (
         "permissions_a_token_gives_more_than_it_has",
         "whoever may make tokens may do everything",
         Edit("core/tokens/creation.py", "_policies", "asked <= held", "asked"),
-        _MODEL,
+        _life("test_child_policies_are_subset_of_parent"),
     ),
     Mutant(
         "permissions_logins_outlive_their_method",
