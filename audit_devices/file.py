@@ -89,6 +89,18 @@ class FileDevice:
         settings = _Settings(options, node_id)
         return None if settings.to_stdout or _is_pipe(settings.path) else settings.path
 
+    def check_destination(self, options: Mapping[str, str], *, node_id: str) -> None:
+        """Raise FailedPrecondition if this node would reject the destination. Blocks, and changes nothing."""
+        settings = _Settings(options, node_id)
+        if settings.to_stdout:
+            self._destinations.check_stdout()
+            return
+        self._destinations.check_path(settings.path, "file_path")
+        if not _is_pipe(settings.path):
+            _check_regular(settings.path)
+            with contextlib.suppress(FileNotFoundError), settings.path.open("rb") as file:
+                _check_content(file.fileno())
+
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
         settings = _Settings(options, node_id)
         if settings.to_stdout:
@@ -355,9 +367,7 @@ class _FileSink:
         self._destinations.check_path(settings.node_path, "file_path")
         if settings.path != settings.node_path:
             self._destinations.check_unprotected(settings.path, "file_path")
-        with contextlib.suppress(FileNotFoundError):
-            if not stat.S_ISREG(settings.path.lstat().st_mode):  # merely opening a device can have an effect
-                raise FailedPrecondition(_NOT_REGULAR)
+        _check_regular(settings.path)
         flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
         descriptor = os.open(settings.path, flags, settings.mode)
         try:
@@ -370,10 +380,7 @@ class _FileSink:
                 raise FailedPrecondition(
                     "another process is writing this file: give each node its own file, with {node_id} in file_path"
                 ) from None
-            if not is_audit_log(descriptor):
-                raise FailedPrecondition(
-                    "file_path is an existing file that is not an audit log: choose another path, or move the file away"
-                )
+            _check_content(descriptor)
             size = _whole_lines(descriptor, status.st_size)
             if size < status.st_size:
                 os.ftruncate(descriptor, size)  # a partial line, of an entry that was never acknowledged
@@ -451,6 +458,19 @@ class _PipeSink(_FileSink):
         self._chain.start_new_chain()
         os.close(self._descriptor)
         self._descriptor = -1
+
+
+def _check_regular(path: Path) -> None:
+    with contextlib.suppress(FileNotFoundError):
+        if not stat.S_ISREG(path.lstat().st_mode):  # merely opening a device can have an effect
+            raise FailedPrecondition(_NOT_REGULAR)
+
+
+def _check_content(descriptor: int) -> None:
+    if not is_audit_log(descriptor):
+        raise FailedPrecondition(
+            "file_path is an existing file that is not an audit log: choose another path, or move the file away"
+        )
 
 
 def _is_pipe(path: Path) -> bool:

@@ -63,10 +63,17 @@ class HttpDevice:
     def check(self, options: Mapping[str, str]) -> None:
         _Settings(options)
 
-    async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:  # noqa: ARG002
+    def check_destination(self, options: Mapping[str, str], *, node_id: str) -> None:  # noqa: ARG002
+        """Raise FailedPrecondition if this node would reject the destination. Blocks, and changes nothing."""
         settings = _Settings(options)
         address = urlsplit(settings.uri)
         self._destinations.check_address(address.hostname or "", address.port or (443 if settings.tls else 80), "uri")
+        if settings.authorization_file:
+            _authorization(settings.authorization_file, self._destinations)
+
+    async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
+        settings = _Settings(options)
+        await asyncio.to_thread(self.check_destination, options, node_id=node_id)
         posts = await asyncio.to_thread(_Posts, settings, self._destinations)  # it reads files
         sender = Sender(posts, chain, timeout_s=settings.timeout_s, line_bytes_max=LINE_BYTES_MAX)
         return await sender.open()

@@ -39,12 +39,17 @@ class SocketDevice:
     def check(self, options: Mapping[str, str]) -> None:
         _sender(options, Chain(lambda _: ""))
 
-    async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:  # noqa: ARG002
-        sender, value = _sender(options, chain), parse(options, _OPTIONS)
+    def check_destination(self, options: Mapping[str, str], *, node_id: str) -> None:  # noqa: ARG002
+        """Raise FailedPrecondition if this node would reject the destination. Blocks, and changes nothing."""
+        value = parse(options, _OPTIONS)
         if value["socket_type"] == "unix":
-            await asyncio.to_thread(self._destinations.check_path, value["address"], "address")
+            self._destinations.check_path(value["address"], "address")
         else:
             self._destinations.check_address(*host_and_port(value["address"], "address"), "address")
+
+    async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
+        sender = _sender(options, chain)
+        await asyncio.to_thread(self.check_destination, options, node_id=node_id)
         return await sender.open()
 
 

@@ -69,13 +69,17 @@ class SyslogDevice:
     def check(self, options: Mapping[str, str]) -> None:
         _Settings(options)
 
-    async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
+    def check_destination(self, options: Mapping[str, str], *, node_id: str) -> None:  # noqa: ARG002
+        """Raise FailedPrecondition if this node would reject the destination. Blocks, and changes nothing."""
         settings = _Settings(options)
         if settings.path:
-            await asyncio.to_thread(self._destinations.check_path, settings.path, "address")
+            self._destinations.check_path(settings.path, "address")
         else:
             self._destinations.check_address(settings.host, settings.port, "address")
-        return await settings.sender(chain, node_id).open()
+
+    async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
+        await asyncio.to_thread(self.check_destination, options, node_id=node_id)
+        return await _Settings(options).sender(chain, node_id).open()
 
 
 class _Settings:

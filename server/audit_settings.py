@@ -23,6 +23,7 @@ from holdfast.core.audit.devices import DeclaredDevice
 from holdfast.core.plugin.audit_device import AuditDeviceType, WritesLogFile
 from holdfast.proto.errors import HoldfastError, InvalidArgument
 from holdfast.server.config import AuditDeviceSettings, AuditSettings, ConfigError, NodeConfig, client_listeners
+from holdfast.server.replication import recovery_log
 
 DEVICE_TYPES: tuple[Callable[[Destinations], AuditDeviceType], ...] = (
     FileDevice,
@@ -42,6 +43,13 @@ class DiscardingAuditSettings(AuditSettings, frozen=True, kw_only=True):
     """The settings of a rehearsal's node, which opens no device. node.yaml cannot select them."""
 
 
+class OwnPaths(msgspec.Struct, frozen=True):
+    """The files and directories of a node. The fields are those of `Destinations`."""
+
+    protected: tuple[str, ...] = ()
+    shared: dict[str, tuple[str, ...]] = {}
+
+
 class DeviceSettings(TypedDict):
     """The arguments of `AuditDevices` that come from node.yaml, which the main process and the workers must share."""
 
@@ -51,18 +59,16 @@ class DeviceSettings(TypedDict):
     drill_device: DeclaredDevice | None
 
 
-def device_settings(
-    settings: AuditSettings, node_id: str, protected: tuple[str, ...], data_dir: str = ""
-) -> DeviceSettings:
+def device_settings(settings: AuditSettings, node_id: str, own: OwnPaths, data_dir: str = "") -> DeviceSettings:
     """Return the device types and the declared devices. Raises InvalidArgument.
 
-    protected: from `own_paths`. data_dir: where the audit log of a drill is written.
+    data_dir: where the audit log of a drill is written.
     """
     allowed = settings.allowed_destinations
     if allowed is not None:
         allowed = tuple(entry.replace("{node_id}", node_id) for entry in allowed)
-    types = _device_types(Destinations(protected, allowed))
-    declared = {_path(entry): _declare(entry, protected) for entry in settings.devices}
+    types = _device_types(own, allowed)
+    declared = {_path(entry): _declare(entry, own) for entry in settings.devices}
     if isinstance(settings, DiscardingAuditSettings):
         types = {name: DiscardingDevice(kind) for name, kind in types.items()}
         declared = {path: entry._replace(kind=DiscardingDevice(entry.kind)) for path, entry in declared.items()}
@@ -86,19 +92,29 @@ def _drill_device(data_dir: Path) -> DeclaredDevice:
     return DeclaredDevice(device, FileDevice())
 
 
-def own_paths(config: NodeConfig, config_file: Path | None) -> tuple[str, ...]:
+def own_paths(config: NodeConfig, config_file: Path | None) -> OwnPaths:
     """Return the files and directories of a node: its data, its configuration, all that it names, and the program."""
-    paths = [config.data_dir, *_named_files(msgspec.structs.replace(config, audit=AuditSettings()))]
+    paths = list(_named_files(msgspec.structs.replace(config, audit=AuditSettings())))
     paths += [listener.socket_path for listener in client_listeners(config).values() if listener.socket_path]
     if config.plugin_directory:
         paths.append(config.plugin_directory)
-    if config_file is not None:
-        paths.append(str(config_file))
-    if config.snapshots is not None and config.snapshots.bucket is None:
-        paths.append(config.snapshots.target)
     paths += [sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib", "scripts")]
     paths += map(str, program_paths(config_file))
-    return tuple(dict.fromkeys(os.path.abspath(path) for path in paths))
+    exclusive = dict.fromkeys(os.path.abspath(path) for path in paths)
+    shared: dict[str, tuple[str, ...]] = {}
+    for directory, reserved in _shared_directories(config, config_file):
+        if (path := os.path.abspath(directory)) not in exclusive:
+            shared[path] = (*shared.get(path, ()), *reserved)
+    return OwnPaths((*shared, *exclusive), shared)
+
+
+def _shared_directories(config: NodeConfig, config_file: Path | None) -> Iterator[tuple[str, tuple[str, ...]]]:
+    """Yield the directories that may also hold audit logs, each with the names that the node reads or writes there."""
+    yield config.data_dir, (f"{recovery_log.FILE}*", f"{Path(DRILL_LOG).stem}*")
+    if config_file is not None:
+        yield str(config_file), ("*.hcl", "*.json")
+    if config.snapshots is not None and config.snapshots.bucket is None:
+        yield config.snapshots.target, ("*.hfsnap*", "*.partial")
 
 
 def program_paths(config_file: Path | None) -> list[Path]:
@@ -112,7 +128,8 @@ def program_paths(config_file: Path | None) -> list[Path]:
 
 def check(config: NodeConfig, config_file: Path) -> None:
     """Check the `audit` section without opening a device. Raises ConfigError, with one line for each problem."""
-    settings, protected = config.audit, own_paths(config, config_file)
+    settings = config.audit
+    own = own_paths(config, config_file)
     problems = [
         f'audit.allowed_destinations[{index}]: must be an absolute path, host:port or "{STDOUT}"'
         for index, entry in enumerate(settings.allowed_destinations or ())
@@ -125,26 +142,30 @@ def check(config: NodeConfig, config_file: Path) -> None:
         try:
             if not _DEVICE_PATH.fullmatch(paths[index]) or paths[index] in paths[:index]:
                 raise InvalidArgument("path must be unique, and consist of letters, digits, '_', '.' and '-'")
-            device, kind = _declare(entry, protected)
+            device, kind = _declare(entry, own)
             if isinstance(kind, WritesLogFile) and (file := kind.log_file(device.settings, node_id=config.node_id)):
-                Destinations(protected).check_path(file, "file_path")
+                Destinations(own.protected, shared=own.shared).check_path(file, "file_path")
         except HoldfastError as error:
             problems.append(f"audit.devices[{index}]: {error.message}")
     if problems:
         raise ConfigError("\n".join(f"{config_file}: {problem}" for problem in problems))
 
 
-def _device_types(destinations: Destinations) -> dict[str, AuditDeviceType]:
-    return {kind.type: kind for kind in (make(destinations) for make in DEVICE_TYPES)}
+def _device_types(own: OwnPaths, allowed: tuple[str, ...] | None) -> dict[str, AuditDeviceType]:
+    """Return the device types. Only a log file may be in a shared directory: the other types read or connect."""
+    kinds = (
+        make(Destinations(own.protected, allowed, own.shared if make is FileDevice else {})) for make in DEVICE_TYPES
+    )
+    return {kind.type: kind for kind in kinds}
 
 
 def _path(entry: AuditDeviceSettings) -> str:
     return (entry.path or entry.type).removesuffix("/") + "/"
 
 
-def _declare(entry: AuditDeviceSettings, protected: tuple[str, ...]) -> DeclaredDevice:
+def _declare(entry: AuditDeviceSettings, own: OwnPaths) -> DeclaredDevice:
     """Return a declared device. The operator chose its destination, so only the node's own files are excluded."""
-    types = _device_types(Destinations(protected, ("/", "*:*", STDOUT)))
+    types = _device_types(own, ("/", "*:*", STDOUT))
     given = {
         name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in entry.options.items()
     }

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from pathlib import Path
 
@@ -19,6 +19,11 @@ STDOUT = "stdout"
 
 _KERNEL_DIRECTORIES = ("/proc", "/sys")
 """Their files look like empty regular files, but control the kernel and expose the node's memory."""
+
+_LOG_NAMES = ("*audit*", "*.log", "*.log.*", "log", "logs")
+"""The entries of a shared directory that may hold audit logs. Every other name is reserved for the node."""
+
+_EVERY_NAME = ("*",)
 
 _Identity = tuple[int, int]
 
@@ -32,6 +37,10 @@ class Destinations:
 
     allowed: tuple[str, ...] | None = None
     """Absolute paths, `host:port` patterns and "stdout". None allows every destination that is not protected."""
+
+    shared: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """The directories in `protected` that may also hold audit logs, each with the patterns of the node's own entries
+    whose names could be mistaken for a log's."""
 
     def check_stdout(self) -> None:
         """Reject standard output unless it is allowed."""
@@ -62,32 +71,54 @@ class Destinations:
 
     def check_unprotected(self, path: Path | str, option: str) -> None:
         """Reject a path that leads to one of the node's own files, or into one of its directories."""
-        if self._is_protected(_resolve(path)):
+        real = _resolve(path)
+        in_kernel = any(real.is_relative_to(root) for root in _KERNEL_DIRECTORIES)
+        if in_kernel or any(root.covers(real) for root in self._roots()):
             raise FailedPrecondition(
                 f"{option} leads to the node's own files (its data, configuration, keys, snapshots or program):"
                 " choose a separate directory, such as /var/log/holdfast"
             )
 
-    def _is_protected(self, real: Path) -> bool:
-        roots = list(self._roots())
-        if any(real.is_relative_to(root) for root in (*roots, *map(Path, _KERNEL_DIRECTORIES))):
-            return True
-        # A bind mount or a hard link gives a file another name, but the same identity.
-        identities = {_identity(root) for root in roots} - {None}
-        if any(_identity(part) in identities for part in (real, *real.parents)):
-            return True
+    def _roots(self) -> Iterator[_Root]:
+        """Yield the protected paths, and the targets of links in them, such as a database moved to another disk."""
+        for name in self.protected:
+            root = _Root(_resolve(name), self.shared.get(name, _EVERY_NAME))
+            yield root
+            with contextlib.suppress(OSError), os.scandir(name) as entries:
+                links = [entry.path for entry in entries if entry.is_symlink() and root.owns(entry.name)]
+                yield from (_Root(_resolve(link), _EVERY_NAME) for link in links)
+
+
+@dataclass(frozen=True)
+class _Root:
+    """A protected file or directory. reserved: the patterns of the entries that never hold audit logs."""
+
+    path: Path
+    reserved: tuple[str, ...]
+
+    def owns(self, name: str) -> bool:
+        """Return whether an entry of the directory is the node's."""
+        return _matches(name, self.reserved) or not _matches(name, _LOG_NAMES)
+
+    def covers(self, real: Path) -> bool:
+        """Return whether a resolved path is the root, or is in one of the node's entries."""
+        identity = _identity(self.path)  # a bind mount or a hard link has another name, but the same identity
+        for part in (real, *real.parents):
+            is_root = part == self.path or (identity is not None and _identity(part) == identity)
+            if is_root and (part == real or self.owns(real.relative_to(part).parts[0])):
+                return True
+        return self._has_hard_link(real)
+
+    def _has_hard_link(self, real: Path) -> bool:
         try:
             status = real.stat()
         except OSError:
             return False
-        return status.st_nlink > 1 and not real.is_dir() and any(_contains(root, status) for root in roots)
-
-    def _roots(self) -> Iterator[Path]:
-        """Yield the protected paths, and the targets of links in them, such as a database moved to another disk."""
-        for name in self.protected:
-            yield _resolve(name)
-            with contextlib.suppress(OSError), os.scandir(name) as entries:
-                yield from [_resolve(entry.path) for entry in entries if entry.is_symlink()]
+        if status.st_nlink == 1 or real.is_dir():
+            return False
+        files = (Path(directory, name) for directory, _, names in os.walk(self.path) for name in names)
+        links = (file for file in files if _identity(file) == (status.st_dev, status.st_ino))
+        return any(self.owns(link.relative_to(self.path).parts[0]) for link in links)
 
 
 UNRESTRICTED = Destinations()
@@ -113,7 +144,5 @@ def _identity(path: Path) -> _Identity | None:
     return status.st_dev, status.st_ino
 
 
-def _contains(root: Path, status: os.stat_result) -> bool:
-    """Return whether a directory tree has a hard link to a file."""
-    wanted = status.st_dev, status.st_ino
-    return any(_identity(Path(folder, name)) == wanted for folder, _, names in os.walk(root) for name in names)
+def _matches(name: str, patterns: tuple[str, ...]) -> bool:
+    return any(fnmatchcase(name.lower(), pattern) for pattern in patterns)

@@ -1,4 +1,4 @@
-"""Recognizes an audit log by its first line, so that a device never appends to, truncates or deletes another file."""
+"""Recognizes an audit log by its content, so that a device never appends to, truncates or deletes another file."""
 
 from __future__ import annotations
 
@@ -19,12 +19,35 @@ _VAULT_XML_ENTRY = re.compile(rb'<json:object name="request">.*<json:string name
 
 
 def is_audit_log(descriptor: int) -> bool:
-    """Return whether a regular file is empty, or begins with an entry of Holdfast, Vault or OpenBao. Raises OSError."""
-    head = os.pread(descriptor, _PROBE_BYTES, 0)
+    """Return whether a regular file is an audit log, or an emptied one. Raises OSError.
+
+    A log begins with an entry of Holdfast, Vault or OpenBao. If another program has overwritten or cut off its
+    beginning, it ends with an entry that the node has written since.
+    """
+    return _begins_as_log(descriptor) or _ends_with_own_entry(descriptor)
+
+
+def _ends_with_own_entry(descriptor: int) -> bool:
+    start = max(0, os.fstat(descriptor).st_size - LINE_BYTES_MAX)
+    complete_lines = os.pread(descriptor, LINE_BYTES_MAX, start).rpartition(b"\n")[0]
+    try:
+        entry = json.loads(complete_lines.rpartition(b"\n")[2])
+    except (ValueError, RecursionError):
+        return False
+    return isinstance(entry, dict) and _is_chain(entry.get("chain"))
+
+
+def _is_chain(chain: object) -> bool:
+    return isinstance(chain, dict) and {"seq", "prev", "mac"} <= chain.keys()
+
+
+def _begins_as_log(descriptor: int) -> bool:
+    start = int(os.pread(descriptor, 1, 0) == b"\n")  # `echo > FILE` leaves a newline
+    head = os.pread(descriptor, _PROBE_BYTES, start)
     if not head:
         return True
     if b"\n" not in head:
-        head = os.pread(descriptor, LINE_BYTES_MAX, 0)
+        head = os.pread(descriptor, LINE_BYTES_MAX, start)
     line, newline, _ = head.partition(b"\n")
     if not newline:
         return _PARTIAL_ENTRY.match(line) is not None  # a crash interrupted the first write
@@ -33,6 +56,6 @@ def is_audit_log(descriptor: int) -> bool:
     except (ValueError, RecursionError):
         return _VAULT_XML_ENTRY.search(line[:_PROBE_BYTES]) is not None
     if isinstance(chain := entry.get("chain"), dict):
-        return {"seq", "prev", "mac"} <= chain.keys()
+        return _is_chain(chain)
     request = entry.get("request")
     return entry.get("type") in ("request", "response") and isinstance(request, dict) and "operation" in request

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from holdfast.server.audit_settings import OwnPaths
 from holdfast.server.config import NodeConfig
 
 
@@ -21,7 +22,7 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True):
     has_hsm: bool
     sockets: dict[str, list[int]]
     usage: int
-    own_paths: tuple[str, ...]
+    own_paths: OwnPaths
 
 
 class NodeHints(msgspec.Struct, frozen=True, kw_only=True):

@@ -21,6 +21,7 @@ from holdfast.core.request import Request, Response
 from holdfast.core.shares.limit import LimitState
 from holdfast.gateways.common.usage import Usage
 from holdfast.proto.errors import Fatal, HoldfastError, from_wire
+from holdfast.server.audit_settings import OwnPaths
 from holdfast.server.client_ports import ClientPorts
 from holdfast.server.config import NodeConfig, SealSettings
 from holdfast.server.forwarding import Handle
@@ -61,7 +62,7 @@ log = structlog.stdlib.get_logger(__name__)
 class Supervisor:
     """The workers of one node. It does nothing until `start`."""
 
-    def __init__(self, config: NodeConfig, runtime: Runtime, own_paths: tuple[str, ...] = ()) -> None:
+    def __init__(self, config: NodeConfig, runtime: Runtime, own_paths: OwnPaths) -> None:
         self._config = config
         self._own_paths = own_paths
         self._runtime = runtime

@@ -104,7 +104,9 @@ def test_declared_device_reports_a_write_that_a_crash_interrupted(tmp_path: Path
     with running_cluster(2, prepare) as running:
         holdfast, leader = Holdfast(running), running.cluster.wait_serving()
         (follower,) = (node for node in running.cluster.nodes if node is not leader)
-        assert "own files" in holdfast("audit enable -path=b file", f"file_path={follower.data_dir}/a.log", code=2)
+        assert "own files" in holdfast(
+            "audit enable -path=b file", f"file_path={follower.data_dir}/journal/a.log", code=2
+        )
         holdfast("policy write billing -", stdin='path "secret/data/billing/*" { capabilities = ["create"] }')
         auth = holdfast.json("token create -policy=billing")["auth"]
 

@@ -17,7 +17,7 @@ from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.engine import audit_mounts
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Request, Response
-from holdfast.server.audit_settings import device_settings
+from holdfast.server.audit_settings import OwnPaths, device_settings
 from holdfast.server.config import AuditSettings
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.server.workers.link import Link
@@ -47,7 +47,7 @@ class NodeWithWorkers(CoreNode):
 
     def __init__(self, audit: AuditSettings | None = None, protected: tuple[str, ...] = (), **settings: Any) -> None:
         runtime = Runtime()
-        self._device_settings = device_settings(audit or AuditSettings(), "node", protected)
+        self._device_settings = device_settings(audit or AuditSettings(), "node", OwnPaths(protected))
         self.audit = AuditDevices(**self._device_settings, node_id="node", runtime=runtime)
         self._limiter = RateLimiter(runtime=Runtime(monotonic=lambda: 0.0))
         super().__init__(

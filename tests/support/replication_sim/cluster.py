@@ -34,6 +34,7 @@ from holdfast.engines.kv import KvEngine
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.proto.errors import Fatal, OutcomeUnknown, ShareRejected, Unavailable
 from holdfast.server import plugins
+from holdfast.server.audit_settings import OwnPaths
 from holdfast.server.config import ApiConfig, ClusterConfig, InitialMember, NodeConfig, SealSettings, TlsFiles
 from holdfast.server.node import Node
 from holdfast.server.pki import create_ca, issue_node
@@ -104,7 +105,7 @@ class SimulatedNode(Node):
         self._interceptor = SimpleNamespace(in_flight=0)
         self._certificates = _Unused()
         self._peer_certificate = None
-        self._workers = Supervisor(self._config, self._runtime)
+        self._workers = Supervisor(self._config, self._runtime, OwnPaths())
         self._network = self.endpoint
 
     def _open_audit(self) -> None:

@@ -113,7 +113,7 @@ async def test_reopen_repeats_the_checks(tmp_path: Path, replacement: str) -> No
     "content",
     [
         b"no newline",
-        b"\n",
+        b"\nnotes\n",
         b"\0" * 4096,
         b"MANIFEST-000005\n",
         b"secret\n" + VAULT_ENTRY,
@@ -135,12 +135,13 @@ async def test_file_that_is_not_an_audit_log_is_unchanged(tmp_path: Path, conten
     ("content", "kept"),
     [
         (b"", True),
+        (b"\n", True),
         (VAULT_ENTRY, True),
         (b"@cee: " + VAULT_ENTRY, True),
         (VAULT_ENTRY.replace(b'"1"', b'"%b"' % (b"1" * 100_000)), True),
         (ENTRY[:-3], False),
     ],
-    ids=["empty", "vault", "prefix", "long", "interrupted"],
+    ids=["empty", "emptied", "vault", "prefix", "long", "interrupted"],
 )
 async def test_audit_log_is_continued(tmp_path: Path, content: bytes, kept: bool) -> None:
     path = tmp_path / "audit.log"
@@ -230,3 +231,29 @@ async def test_pipe_is_not_read_as_a_file(tmp_path: Path, option: str) -> None:
     os.mkfifo(tmp_path / "pipe")
     with pytest.raises(FailedPrecondition, match="cannot be read"):
         await open_device(HttpDevice(), 0, uri="https://127.0.0.1:1/", **{option: tmp_path / "pipe"})
+
+
+@pytest.mark.parametrize("beginning", [b"\n", b"cleared\n", b'end of a line"}}\n'])
+async def test_log_whose_beginning_was_overwritten_is_continued(tmp_path: Path, beginning: bytes) -> None:
+    path = tmp_path / "audit.log"
+    sink = await open_device(FileDevice(), file_path=path)
+    path.write_bytes(beginning)
+    await sink.write(ENTRY)
+    await sink.close()
+    await append(FileDevice(), file_path=path)
+    assert [json.loads(line)["chain"]["seq"] for line in path.read_bytes().splitlines()[1:]] == [1, 2]
+
+
+async def test_log_in_a_shared_directory_is_rotated_and_cannot_alias_the_nodes_files(tmp_path: Path) -> None:
+    device = FileDevice(Destinations((str(tmp_path),), shared={str(tmp_path): ()}))
+    for worker in (0, 1):
+        for _ in range(20):
+            await append(device, worker, file_path=tmp_path / "a.log", rotate_bytes=1024, rotate_max_files=1)
+    assert len(list(tmp_path.iterdir())) == 4
+    (tmp_path / "state").mkdir()
+    (tmp_path / "state/1.log").touch()
+    (tmp_path / "hard.log").hardlink_to(tmp_path / "state/1.log")
+    (tmp_path / "logs").symlink_to(tmp_path / "state")
+    for name in ("hard.log", "logs/2.log", "logs/../lock"):
+        with pytest.raises(FailedPrecondition, match="own files"):
+            await append(device, file_path=tmp_path / name)

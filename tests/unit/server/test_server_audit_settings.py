@@ -54,7 +54,7 @@ def test_own_paths_include_every_file_of_the_configuration(tmp_path: Path) -> No
         hsm={"module": "hsm.so", "pin_file": "pin", "token": "t"},
         snapshots={"target": "snapshots"},
     )
-    paths = audit_settings.own_paths(config, tmp_path / "node.yaml")
+    paths = audit_settings.own_paths(config, tmp_path / "node.yaml").protected
     names = "node.yaml data api.crt api.key api-ca.crt api.sock b.crt b.key secret age.txt hsm.so pin snapshots"
     assert {str(tmp_path / name) for name in names.split()} <= set(paths)
     for module in (json, yaml, audit_settings):
@@ -69,7 +69,7 @@ def test_own_paths_include_every_file_of_the_configuration(tmp_path: Path) -> No
         ({"devices": [{"type": "printer"}]}, "no such type"),
         ({"devices": [{"type": "syslog", "options": {"log_raw": True}}]}, "log_raw is always false"),
         ({"devices": [{"type": "syslog"}, {"type": "syslog", "path": "syslog/"}]}, r"devices\[1\]: path must"),
-        ({"devices": [{"type": "file", "options": {"file_path": "FOLDER/data/audit.log"}}]}, "own files"),
+        ({"devices": [{"type": "file", "options": {"file_path": "FOLDER/data/state/audit.log"}}]}, "own files"),
     ],
 )
 def test_invalid_section_is_reported_before_the_start(tmp_path: Path, section: Any, problem: str) -> None:
@@ -157,3 +157,20 @@ async def test_declared_device_follows_a_replaced_audit_key(tmp_path: Path) -> N
         await rig.consensus.propose(txn.batch(), timeout_s=10)
         await rig.ask("read", SECRET)
     assert [json.loads(line)["chain"]["seq"] for line in file.read_text().splitlines()][:4] == [1, 2, 1, 2]
+
+
+def test_only_log_files_may_share_the_nodes_directories(tmp_path: Path) -> None:
+    cluster = {"bind": "127.0.0.1:2", "secret_file": "data/audit-secret"}
+    config = node_config(tmp_path, cluster=cluster, snapshots={"target": "snapshots"})
+    types: Any = audit_settings.device_settings(config.audit, "n1", audit_settings.own_paths(config, tmp_path / "etc"))[
+        "types"
+    ]
+    for name in ("data/audit.log", "data/audit.json", "data/logs/a", "snapshots/vault.log", "etc/audit/a.json"):
+        types["file"].check_destination({"file_path": f"{tmp_path}/{name}"}, node_id="n1")
+    in_data = ("force-init", "journal/9.log", "recovery.log", "drill-audit.worker-1.log", "audit-secret")
+    for name in (*(f"data/{name}" for name in in_data), "etc/audit.json", "etc/audit.hcl", "snapshots/audit.hfsnap"):
+        with pytest.raises(FailedPrecondition, match="own files"):
+            types["file"].check_destination({"file_path": f"{tmp_path}/{name}"}, node_id="n1")
+    options = {"uri": "https://127.0.0.1:1/", "authorization_file": f"{tmp_path}/data/audit-token"}
+    with pytest.raises(FailedPrecondition, match="own files"):
+        types["http"].check_destination(options, node_id="n1")

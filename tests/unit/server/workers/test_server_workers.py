@@ -45,6 +45,7 @@ from holdfast.proto.errors import (
     Unauthenticated,
     Unavailable,
 )
+from holdfast.server.audit_settings import OwnPaths
 from holdfast.server.client_ports import ClientPorts
 from holdfast.server.config import ApiConfig, ClusterConfig, NodeConfig, TlsFiles
 from holdfast.server.telemetry.metrics import Metrics
@@ -440,7 +441,7 @@ def start_supervisor(rig: NodeWithWorkers, tmp_path: Path) -> Supervisor:
         cluster=ClusterConfig(bind="127.0.0.1:2", advertise="localhost:2", tls=tls),
         workers=1,
     )
-    supervisor = Supervisor(config, Runtime())
+    supervisor = Supervisor(config, Runtime(), OwnPaths())
     ports = ClientPorts(config, AsyncMock(), LimitRegistry())  # they are never opened
     supervisor.start(rig.create_parts(), ports)
     return supervisor
