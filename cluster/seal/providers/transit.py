@@ -45,6 +45,7 @@ class TransitProvider:
 
     def __init__(self, *, address: str, mount: str, key: str, namespace: str, credentials: TransitCredentials) -> None:
         self._address = credentials.address or address
+        self._stored_address = address
         self._mount = mount
         self._key = key
         self._namespace = namespace
@@ -91,10 +92,17 @@ class TransitProvider:
         return value
 
     def _post(self, path: str, body: dict[str, str]) -> tuple[int, bytes]:
+        if self._address == f"{self._stored_address}:80":
+            # vault.hcl names no port, which means 80, but the key was wrapped at the default port of this provider.
+            with suppress(ProviderError):  # the server may have moved to port 80 since
+                return self._post_to(self._stored_address, path, body)
+        return self._post_to(self._address, path, body)
+
+    def _post_to(self, server: str, path: str, body: dict[str, str]) -> tuple[int, bytes]:
         headers = {"X-Vault-Token": self._token(), "X-Vault-Request": "true", "Content-Type": "application/json"}
         if self._namespace:
             headers["X-Vault-Namespace"] = self._namespace
-        address = urlsplit(self._address)
+        address = urlsplit(server)
         if address.scheme != "https" and not self._credentials.address:  # a replicated address must not bypass ca_file
             raise ProviderError(
                 Health.MISCONFIGURED,

@@ -3,6 +3,8 @@
 import os
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
+from urllib.parse import urlsplit
 
 import pytest
 from support.providers import KEY, binding_of, failure_of
@@ -183,3 +185,25 @@ def test_a_replicated_address_alone_cannot_make_the_node_send_its_token_without_
     parameters = TRANSIT.checked({"address": f"http://127.0.0.1:{server.port}", "key": "holdfast"})
     with pytest.raises(ProviderError, match=r"only if node\.yaml also names the address"):
         TRANSIT.open(parameters, TransitCredentials(token="s.token"), "").wrap(KEY, BINDING)
+
+
+@pytest.mark.parametrize(
+    ("stored", "listening", "contacted"),
+    [("", 8200, [8200]), ("", 80, [8200, 80]), (":80", 80, [80]), (":8200", 80, [80])],
+)
+def test_provider_stored_without_a_port_keeps_port_8200(
+    monkeypatch: pytest.MonkeyPatch, stored: str, listening: int, contacted: list[int]
+) -> None:
+    ports = []
+
+    def request(_method: str, url: str, **_: object) -> SimpleNamespace:  # a test cannot listen on these ports
+        ports.append(urlsplit(url).port)
+        if ports[-1] != listening:
+            raise transit.http.HttpError("refused")
+        return SimpleNamespace(status=200, body=b'{"data": {"plaintext": "YQ=="}}')
+
+    monkeypatch.setattr(transit.http, "request", request)
+    parameters = TRANSIT.checked({"address": f"http://127.0.0.1{stored}", "key": "k"})
+    one = TRANSIT.open(parameters, TransitCredentials(token="t", address="http://127.0.0.1:80"), "")
+    assert one.unwrap(b"vault:v1:a", BINDING) == b"a"
+    assert ports == contacted
