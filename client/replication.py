@@ -34,6 +34,8 @@ def change(client: Client, path: str, data: Mapping[str, Any], *, base: str = DR
     unless the status shows the expected mode or a promotion in progress.
     """
     try:
+        if "async" in data:  # releases before 0.5.0 lack the parameter
+            return dict(client.logical.write(f"{base}/{path}", data, ignore_unknown=True).data or {})
         return dict(client.logical.write(f"{base}/{path}", data).data or {})
     except OutcomeUnknown:
         status = dict(client.logical.read(f"{base}/status").data or {})
@@ -96,7 +98,8 @@ def finish_copy(client: Client, progress: Callable[[int], None] = lambda _record
 
 def promote(secondary: Client, shares: Sequence[str]) -> None:
     """Promote a DR secondary to primary with its own key shares or recovery keys. Raises HoldfastError."""
-    status = change(secondary, "secondary/promote", {"dr_operation_token": operation_token(secondary, shares)})
+    parameters = {"dr_operation_token": operation_token(secondary, shares), "async": True}
+    status = change(secondary, "secondary/promote", parameters)
     finish_promotion(secondary, status)
 
 

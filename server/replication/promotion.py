@@ -15,7 +15,7 @@ from holdfast.cluster.replication.promotion_wait import POLL_S
 from holdfast.cluster.replication.records import Mode, ReplicationState
 from holdfast.cluster.replication.replication import Replication
 from holdfast.core.request import Response
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, OutcomeUnknown, Unavailable
 from holdfast.server.replication.drill_promotion import DRILL_WARNING
 from holdfast.server.replication.gaps import find_gaps
 from holdfast.server.replication.readiness import CANNOT_AUDIT, Readiness
@@ -66,6 +66,18 @@ class Promoter:
             task.add_done_callback(self._ended)
         await asyncio.wait({task}, timeout=POLL_S if is_long else None)
         return task.result() if task.done() else None
+
+    def unfinished(self, warnings: tuple[str, ...], *, vault_api: bool) -> HoldfastError:
+        """Return the error for a promotion that outlasts a request whose success would mean that it has finished.
+
+        On OutcomeUnknown, the gRPC clients of every release read the status, and those that can wait do so. A retry
+        after the hinted delay joins the promotion.
+        """
+        left_s = self._replication.transitions.promotion_wait.left_s or 0
+        retry_s = max(1, math.ceil(left_s - REQUEST_WAIT_S_MAX / 2))
+        advice = f"Repeat the request in {retry_s} s, or poll the status until the mode is primary."
+        error = Unavailable if vault_api else OutcomeUnknown
+        return error(" ".join((*warnings, advice)), retry_after_ms=retry_s * 1000)
 
     def cancel(self) -> None:
         """Cancel the waiting promotion. Raises FailedPrecondition."""

@@ -103,6 +103,7 @@ _PROMOTE = {
     ),
     "dry_run": Boolean("Change nothing, and return the report of promote-dry-run.", default=False),
     "drill": Boolean("Whether the promotion begins a drill. Default: if this secondary knows that it was revoked."),
+    "async": Boolean("Succeed as soon as a long wait for fencing has begun. Poll the status then.", default=False),
 }
 _PROMOTE_DRILL = {
     "force": Boolean("As in promote. Also confirms a revocation that the primary could not report.", default=False)
@@ -474,12 +475,12 @@ class ReplicationPaths:
     async def _promote(self, ctx: ActionContext) -> Response:
         if ctx.data["dry_run"]:
             return await self._dry_run(ctx)
-        return await self._promote_as(ctx, drill=ctx.data["drill"])
+        return await self._promote_as(ctx, drill=ctx.data["drill"], is_async=ctx.data["async"])
 
     async def _promote_drill(self, ctx: ActionContext) -> Response:
-        return await self._promote_as(ctx, drill=True)
+        return await self._promote_as(ctx, drill=True, is_async=True)
 
-    async def _promote_as(self, ctx: ActionContext, *, drill: bool | None) -> Response:
+    async def _promote_as(self, ctx: ActionContext, *, drill: bool | None, is_async: bool) -> Response:
         mode = await self._check_operation(ctx)
         force = ctx.data["force"]
         is_drill = await self._drill.decide(requested=drill, force=force)
@@ -491,6 +492,8 @@ class ReplicationPaths:
         if (response := await self._promoter.serve(mode, (mode, force, is_drill), promote)) is not None:
             return response
         warnings = await self._promoter.progress_warnings(mode, drill=is_drill)
+        if not is_async:
+            raise self._promoter.unfinished(warnings, vault_api=ctx.request.lenient)
         return Response(data=self._status_of(mode), warnings=warnings)
 
     async def _cancel_promotion(self, ctx: ActionContext) -> Response:

@@ -233,6 +233,7 @@ def promote(
     app.confirm("Writes that the primary has not replicated yet will be missing here until you re-apply them.", yes=yes)
     parameters: dict[str, Any] = {"force": True} if force else {}
     parameters |= {"drill": False} if drill is False else {}
+    parameters |= {} if drill else {"async": True}
     path = "secondary/promote-drill" if drill else "secondary/promote"
     parameters |= _operation(dr_operation_token, performance)
     with app.client() as client:

@@ -12,7 +12,10 @@ from support.released_writes import NodePair, Parameter, node_pair
 
 pytestmark = pytest.mark.slow
 
-EXEMPT: dict[Parameter, str] = {}
+EXEMPT: dict[Parameter, str] = {
+    Parameter("sys/replication/dr/secondary/promote", "async"): "not stored; 0.4.0 always acts as if it were set",
+    Parameter("sys/replication/performance/secondary/promote", "async"): "likewise",
+}
 """The new parameters that are not rejected below a feature level, each with the reason why that is safe.
 
 A node of the last release ignores such a parameter, and drops it when it writes the record.
@@ -90,4 +93,7 @@ def test_checks_find_the_known_changes_since_0_3_0() -> None:
         assert Parameter("auth/token/roles/sample", "allowed_entity_aliases") in nodes.new_parameters() - ungated
         assert Parameter("sys/config/ui/headers/sample", "values") in nodes.new_parameters()
         assert Parameter("sys/mounts/sample", "force_no_cache") in ungated
-        assert "rejected" in compare_writes(nodes, lambda _: False)[Parameter("sys/mounts/sample", "force_no_cache")]
+        results = compare_writes(nodes, lambda parameter: parameter == Parameter("auth/azure/config", "tenant_id"))
+        assert "status 204 instead of 200" in results.pop(Parameter("auth/azure/config", "tenant_id"))
+        assert Parameter("sys/mounts/sample", "force_no_cache") in results
+        assert not any(results.values()), "a valid parameter that 0.3.0 ignored is still accepted"

@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 from support.fork_server import extend_election_timeouts
+from support.released import source_path
 from support.running import Running, configure, eventually, running_cluster
 
 from holdfast.client import errors
@@ -139,6 +140,22 @@ def test_failover_through_a_follower_with_workers_after_the_audit_receiver_was_l
         assert any("secret/data/myapp/db" in file.read_text() for file in tmp_path.glob("*.log"))
 
 
+def promote_with_release(release: str, secondary: Running, home: Path, *flags: str, code: int) -> str:
+    """Run the `promote` command of an earlier release, assert its exit code, and return its output."""
+    command = [sys.executable, "-P", str(Path(sys.executable).with_name("holdfast")), "operator", "replication"]
+    target = [f"-address={secondary.cluster.addresses[0]}", f"-ca-cert={secondary.cluster.ca_file}"]
+    process = subprocess.run(
+        [*command, "promote", "-dr-operation-token=-", *target, *flags],
+        input=(home / "operation-token.txt").read_text(),
+        env={"PYTHONPATH": str(source_path(release)), "HOME": str(home)},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert process.returncode == code, process
+    return process.stdout + process.stderr
+
+
 def test_a_mistaken_promotion_is_cancelled_and_a_fence_is_lifted_without_a_token(tmp_path: Path) -> None:
     with running_cluster(1) as london, running_cluster(1) as paris:
         terminal = Terminal(tmp_path)
@@ -151,6 +168,8 @@ def test_a_mistaken_promotion_is_cancelled_and_a_fence_is_lifted_without_a_token
             (tmp_path / "operation-token.txt").write_text(operation_token(client, paris.shares))
         shown = terminal.run(block("promote").replace("promote", "promote -no-wait"))
         assert "fencing the primary for another" in shown
+        assert "not a primary yet" in promote_with_release("0.3.0", paris, tmp_path, code=2)
+        assert "fencing the primary" in promote_with_release("0.4.0", paris, tmp_path, "-no-wait", code=0)
         assert "Promotion" not in terminal.run(block("cancel"))
 
         paris.cluster.nodes[0].kill()

@@ -13,6 +13,7 @@ from holdfast.proto.errors import AuditFailed, FailedPrecondition, NoLeader, Out
 from holdfast.server.replication.readiness import CANNOT_AUDIT
 
 PROMOTE = f"{DR}/secondary/promote"
+ASYNC = {"async": True}
 
 
 async def follow_with_fence(secondary: Site, primary: Site, seconds: int, base: str = DR) -> None:
@@ -33,11 +34,11 @@ async def assert_remains_a_secondary(secondary: Site, primary: Site, base: str =
 def test_long_promotion_reports_progress_and_waits_for_primary_to_stop() -> None:
     async def test(london: Site, paris: Site) -> None:
         await follow_with_fence(paris, london, 30)
-        began = await paris.recover(PROMOTE)
+        began = await paris.recover(PROMOTE, **ASYNC)
         assert (began.data["mode"], began.data["promotion"]["state"]) == ("secondary", "waiting")
         assert "cancel-promotion" in began.warnings[0]
         await asyncio.sleep(5)
-        repeated = await paris.recover(PROMOTE)
+        repeated = await paris.recover(PROMOTE, **ASYNC)
         assert repeated.data["promotion"]["wait_seconds"] < began.data["promotion"]["wait_seconds"] - 4
         with pytest.raises(FailedPrecondition, match="another promotion is in progress"):
             await paris.recover(PROMOTE, force=True)
@@ -56,11 +57,11 @@ def test_cancelling_a_promotion_lifts_the_fence_and_a_later_promotion_waits_in_f
         await follow_with_fence(paris, london, 30, base)
         with pytest.raises(FailedPrecondition, match="no promotion is in progress"):
             await paris.recover(f"{base}/secondary/cancel-promotion")
-        await paris.recover(f"{base}/secondary/promote")
+        await paris.recover(f"{base}/secondary/promote", **ASYNC)
         await london.until(lambda status: status["fenced"])
         assert (await paris.recover(f"{base}/secondary/cancel-promotion")).data["promotion"] is None
         await assert_remains_a_secondary(paris, london, base)
-        assert (await paris.recover(f"{base}/secondary/promote")).data["promotion"]["wait_seconds"] > 30
+        assert (await paris.recover(f"{base}/secondary/promote", **ASYNC)).data["promotion"]["wait_seconds"] > 30
 
     run_sites(test)
 
@@ -71,7 +72,7 @@ def test_the_client_polls_until_the_promotion_ends_and_fails_if_it_was_cancelled
 
     async def test(london: Site, paris: Site) -> None:
         await follow_with_fence(paris, london, 30)
-        await paris.recover(PROMOTE)
+        await paris.recover(PROMOTE, **ASYNC)
         for step in range(5):
             responses.append(await paris.cluster.request("read", "sys/replication/status"))
             if is_cancelled and step == 1:
@@ -105,7 +106,7 @@ def test_a_request_that_waits_for_a_promotion_fails_when_it_is_cancelled() -> No
 def test_an_interrupted_wait_is_abandoned_and_the_primary_accepts_writes(interruption: str) -> None:
     async def test(london: Site, paris: Site) -> None:
         await follow_with_fence(paris, london, 30)
-        await paris.recover(PROMOTE)
+        await paris.recover(PROMOTE, **ASYNC)
         if interruption == "restart":
             paris.cluster.crash()
             await paris.cluster.start()
@@ -181,5 +182,19 @@ def test_readiness_reports_a_lost_audit_receiver_and_the_promotion_works_without
             await paris.put("2")
         await paris.recover("sys/recovery/audit/first", type="second")
         assert await paris.get() == "1"
+
+    run_sites(test)
+
+
+@pytest.mark.parametrize(("vault_api", "error"), [(False, OutcomeUnknown), (True, Unavailable)])
+def test_long_promotion_succeeds_only_once_the_cluster_is_a_primary(vault_api: bool, error: type) -> None:
+    async def test(london: Site, paris: Site) -> None:
+        await follow_with_fence(paris, london, 60)
+        data = {"dr_operation_token": await paris.operation_token()}
+        with pytest.raises(error, match="not a primary yet") as raised:
+            await paris.cluster.request("update", PROMOTE, data, lenient=vault_api)
+        assert (await paris.status())["promotion"]["state"] == "waiting"
+        await asyncio.sleep(raised.value.retry_after_ms / 1000)
+        assert (await paris.recover(PROMOTE, **data)).data["mode"] == "primary"
 
     run_sites(test)
