@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
 from holdfast.client.cli.output import pairs, table
-from holdfast.proto.errors import FailedPrecondition, NotFound, Unimplemented
+from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied, Unimplemented
+
+NEWEST_LEVEL = 4
+"""The feature level of this release. A test compares it with the server's."""
 
 _PATH = "sys/feature-level"
 
@@ -45,9 +48,7 @@ def status(app: App) -> None:
 
 
 @feature_level.command("raise", cls=Command, context_settings=SETTINGS)
-@click.option(
-    "--level", type=click.IntRange(min=1), help="Feature level to raise to.  [default: the highest supported]"
-)
+@click.option("--level", type=click.IntRange(min=1), help="Feature level to raise to.  [default: that of this release]")
 @pass_app
 def raise_(app: App, level: int | None) -> None:
     """Raise the feature level. Older releases refuse the data afterwards, so save a snapshot first.
@@ -59,8 +60,25 @@ def raise_(app: App, level: int | None) -> None:
       holdfast operator feature-level raise
     """
     with app.client() as client, _explaining_old_leader():
-        response = client.logical.write(_PATH, {} if level is None else {"level": level})
+        wanted = level or NEWEST_LEVEL
+        if not app.shows_requests:
+            with app.preparing(client) as reader, suppress(PermissionDenied):  # the leader checks the level too
+                support = reader.logical.read(_PATH).data or {}
+                wanted = level or max(NEWEST_LEVEL, support["newest_level"])
+                _check_leader_support(support, wanted)
+        response = client.logical.write(_PATH, {"level": wanted})
     _show(app, response.data or {})
+
+
+def _check_leader_support(support: Mapping[str, Any], level: int) -> None:
+    """Name the outdated nodes if the leader is one of them, and would only reject the level as unknown."""
+    if support["newest_level"] < level <= NEWEST_LEVEL:
+        outdated = [member["name"] for member in support["members"] if 0 < member["supported_level"] < level]
+        problems = "; ".join(f"node {name} needs an upgrade" for name in outdated)
+        raise FailedPrecondition(
+            f"the feature level cannot be raised to {level}: {problems}. To raise it only as far as the leader"
+            f" supports, pass -level={support['newest_level']}"
+        )
 
 
 @contextmanager
