@@ -24,6 +24,7 @@ from holdfast.server.exits import EXIT_ERROR, EXIT_FATAL
 from holdfast.server.join.command import join
 from holdfast.server.recovery.command import recover
 from holdfast.server.rollback.command import rollback
+from holdfast.server.upgrade.command import upgrade_review
 from holdfast.server.vault_seal import unwrap_vault_key
 
 if TYPE_CHECKING:
@@ -261,6 +262,7 @@ cli.add_command(diagnose)
 cli.add_command(config_commands)
 cli.add_command(unwrap_vault_key)
 cli.add_command(rollback)
+cli.add_command(upgrade_review)
 
 
 def _load(path: Path, warn: Callable[[str], None]) -> NodeConfig:

@@ -77,6 +77,7 @@ cluster:
   workers: integration/server/test_workers.py
   racing requests: integration/server/test_racing_requests.py
   upgrade and downgrade: integration/server/test_feature_level.py
+  upgrade check: integration/server/test_upgrade_check.py
   released data: integration/project/test_released.py::test_released_primary_data_works
   released clients: integration/project/test_released.py::test_released_client_and_cli_work_with_current_nodes
 keys:

@@ -37,6 +37,7 @@ operator.add_later(
     {
         "capacity": "holdfast.client.cli.operator.capacity:capacity",
         "diagnose": "holdfast.client.cli.operator.diagnose:diagnose",
+        "upgrade-check": "holdfast.client.cli.operator.upgrade_check:upgrade_check",
         "drill": "holdfast.client.cli.operator.drill:drill",
         "inconsistency": "holdfast.client.cli.operator.inconsistency:inconsistency",
         "drill-state": "holdfast.client.cli.operator.drill_state:drill_state",

@@ -1,0 +1,74 @@
+"""`holdfast operator upgrade-check`: what an upgrade to this release would change for a running cluster."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import asdict
+from typing import Any
+
+import click
+
+from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.output import plain
+from holdfast.client.cli.server import find_holdfastd
+from holdfast.client.local_errors import LocalError
+from holdfast.client.upgrade.report import Report, check_upgrade
+from holdfast.client.upgrade.survey import Survey
+
+_EXIT_CODES = {"pass": 0, "fail": 1, "incomplete": 2}
+_CONCLUSIONS = {
+    "pass": "Nothing that was checked would stop a node from serving.",
+    "fail": "Do not upgrade yet: a node would stop serving.",
+    "incomplete": "A required check is incomplete, so a node might stop serving.",
+}
+
+
+@click.command("upgrade-check", cls=Command, context_settings=SETTINGS)
+@click.option("--config", type=click.Path(), metavar="FILE", help="The configuration of the node on this host.")
+@pass_app
+def upgrade_check(app: App, config: str | None) -> None:
+    """Check a running cluster before you upgrade it to this release.
+
+    Names the objects that each behaviour change affects, in all namespaces, and lists what could not be checked. It
+    changes nothing. Run it from the new installation on each node, with the node's user and environment.
+
+    The exit code is 1 if a node would stop serving, 2 if that could not be checked, and otherwise 0.
+
+    \b
+    Example:
+      holdfast operator upgrade-check -config=/etc/holdfast/node.yaml
+    """
+    with app.quiet_client(namespace="") as client:
+        report = check_upgrade(Survey(client, _review, config))
+    app.show({"verdict": report.verdict, **asdict(report)}, lambda: _format(report))
+    click.get_current_context().exit(_EXIT_CODES[report.verdict])
+
+
+def _review(arguments: Sequence[str], document: object) -> dict[str, Any]:
+    command = [find_holdfastd(), "upgrade-review", *arguments]
+    process = subprocess.run(command, input=json.dumps(document), capture_output=True, text=True, check=False)  # noqa: S603
+    if process.returncode:
+        reason = process.stderr.strip().rpartition("\n")[2]
+        raise LocalError(f"holdfastd exited with code {process.returncode}: {reason}")
+    return dict(json.loads(process.stdout.splitlines()[-1]))  # a plugin may print when it is imported
+
+
+def _format(report: Report) -> str:
+    lines = []
+    gaps: dict[str, list[str]] = defaultdict(list)
+    for result in report.results:
+        if objects := [*result.outages, *result.affected]:
+            lines.append(f"{'fail' if result.outages else 'warn'}  {result.area}")
+            lines += [f"      {plain(name)}" for name in objects]
+            lines += [f"      -> {result.advice}", ""]
+        for gap in result.not_checked:
+            gaps[gap].append(result.area + (" (required)" if result.is_required else ""))
+    for gap, areas in gaps.items():
+        lines += [f"Not checked: {plain(gap)}", f"      {', '.join(areas)}"]
+    if report.releases:
+        sections = ", ".join(f'"From {release}"' for release in report.releases)
+        lines += ["", f"See {sections} in docs/operations/upgrade-notes.md."]
+    return "\n".join([*lines, _CONCLUSIONS[report.verdict]])

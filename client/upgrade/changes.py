@@ -1,0 +1,96 @@
+"""The behaviour changes since each release. A test compares them with the rows of docs/operations/upgrade-notes.md."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from holdfast.client.upgrade import checks
+
+
+class Change(NamedTuple):
+    """A behaviour change, or a precondition of every upgrade."""
+
+    area: str
+    """The first column of its row in the upgrade notes."""
+    check: checks.Check | str
+    """Finds the affected objects. A string names what the change depends on, which the cluster does not show."""
+    advice: str = ""
+    is_required: bool = False
+    """Whether the command fails if the check is incomplete, because an outage cannot be ruled out."""
+
+
+_CLIENTS = "your clients and scripts"
+_DEPLOYMENT = "your deployment and monitoring"
+_TERRAFORM = "your Terraform configuration"
+
+PRECONDITIONS = (
+    Change("members", checks.members, "A rolling upgrade needs three unsealed voters.", is_required=True),
+    Change("configuration", checks.configuration, "The new release would not start: correct the configuration."),
+)
+
+CHANGES: Mapping[str, Sequence[Change]] = {
+    "0.4.0": (
+        Change("default TTL", checks.default_ttls, "Credentials without a TTL last 768h: set default_lease_ttl."),
+        Change("idle connections", _CLIENTS),
+        Change("database connections", checks.shared_connections, "max_open_connections now applies to each mount."),
+        Change("promote", checks.fencing, "If fencing takes over 25 s, the API returns 503 unless async=true is sent."),
+        Change("feature-level raise", _CLIENTS),
+    ),
+    "0.3.0": (
+        Change("audit destinations", checks.audit_destinations, "Replace these devices first.", is_required=True),
+        Change("wildcards", checks.policies("wildcards"), "If clients use these paths, name them in a rule."),
+        Change("recursive lists", checks.policies("recursive_lists"), "Grant list there to keep seeing their names."),
+        Change("parameters that were ignored", _CLIENTS),
+        Change("mounts that Terraform manages", _TERRAFORM),
+        Change("Terraform", _TERRAFORM),
+        Change("empty constraints", checks.unconstrained_roles, 'If a constraint was [""], write it again.'),
+        Change("lists from the web UI", checks.joined_policy_names, "Write these lists again, with one name per item."),
+        Change("PostgreSQL connections", checks.postgresql_options, "Remove these options, or the connections fail."),
+        Change("role quotas", checks.role_quotas, "These limits are now enforced on every login: review their rates."),
+        Change("cloud logins", checks.cloud_logins, "These contact the public cloud: disable those that must not."),
+        Change(
+            "auth configurations",
+            checks.mounts("auth/aws", "auth/gcp"),
+            "A write keeps an omitted external_id or custom_endpoint.",
+        ),
+        Change("identity/oidc/config", checks.oidc_issuers, "A write without issuer keeps it."),
+        Change("spelling in reads", _CLIENTS),
+        Change("PKI", checks.mounts("pki"), "New certificates have Vault's string types and order of names."),
+        Change(
+            "transit seal in vault.hcl",
+            checks.settings("transit_seals"),
+            "A stored provider keeps its port. Write the port before you add it again.",
+        ),
+        Change("metrics", checks.settings("public_metrics"), "These serve metrics without a token."),
+        Change("agent", "your agents' configuration"),
+        Change("kv move with purge protection", checks.purge_protection, "The old path of a moved secret stays taken."),
+        Change("audit search", _CLIENTS),
+        Change("audit volume", checks.replication, "A secondary writes a test event to its audit log periodically."),
+        Change("audit location", checks.audit_devices, "Collect these logs from every node and worker."),
+        Change("outbound connections", checks.outbound_logins, "Let every node reach the servers of these logins."),
+        Change("health checks", _DEPLOYMENT),
+        Change("Azure variables", checks.mounts("auth/azure"), "In Vault mode, AZURE_ variables override these."),
+        Change("way back to Vault", checks.vault_import, "This import can be rolled back only to a new Vault."),
+        Change("snapshot import", _CLIENTS),
+        Change("batch token logins", _CLIENTS),
+        Change("holdfast-bench run", _CLIENTS),
+        Change("safety copies", _DEPLOYMENT),
+        Change("enable-secondary", _CLIENTS),
+        Change("update-primary", checks.replication, "It needs -confirm if the clusters have no common history."),
+        Change("long promotions", checks.fencing, "After its 503, a promotion finishes unless you cancel it."),
+        Change("revoked secondaries", checks.replication, "Promoting a revoked secondary begins a drill."),
+        Change("scheduled snapshots", "whether the cluster was ever recovered from a lost quorum"),
+        Change("operator init", _CLIENTS),
+        Change("expiration", _DEPLOYMENT),
+        Change("systemd", _DEPLOYMENT),
+        Change("Helm chart", _DEPLOYMENT),
+        Change("alerts", _DEPLOYMENT),
+        Change("plugins", "the code of your Python plugins"),
+    ),
+    "0.2.0": (Change("releases before 0.3.0", "the changes since 0.1.0 and 0.2.0", is_required=True),),
+}
+"""By the last release that has the earlier behaviour."""
+
+SUPPORTED_LEVELS = {"0.4.0": 3, "0.3.0": 2, "0.2.0": 1}
+"""The highest feature level of each release, by which a member's release is recognized."""

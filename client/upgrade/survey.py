@@ -1,0 +1,101 @@
+"""Read-only access to a running cluster in all its namespaces, and to a node's configuration."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cached_property
+from typing import Any, NamedTuple
+
+from holdfast.client.local_errors import LocalError
+from holdfast.client.sync import Client
+from holdfast.proto.errors import HoldfastError, NotFound
+
+Review = Callable[[Sequence[str], object], dict[str, Any]]
+"""Runs `holdfastd upgrade-review` with arguments and input. Raises HoldfastError."""
+
+
+class Mount(NamedTuple):
+    """A secrets engine or an auth method. path: includes the namespace. type: has the prefix `auth/` for a method."""
+
+    namespace: str
+    path: str
+    type: str
+    entry: Mapping[str, Any]
+
+
+class Survey:
+    """Caches what the checks read. A request that fails returns nothing and is recorded, so that a check continues."""
+
+    def __init__(self, client: Client, review: Review, config: str | None) -> None:
+        self.client = client
+        self.config = config
+        self.gaps: list[str] = []
+        """What the current check could not read, and why."""
+        self._review = review
+        self._responses: dict[str, dict[str, Any] | HoldfastError] = {}
+
+    def read(self, path: str) -> dict[str, Any]:
+        """Return a path's data, or nothing if it is missing or unreadable. A path that ends in "/" is listed."""
+        if path not in self._responses:
+            send = self.client.logical.list if path.endswith("/") else self.client.logical.read
+            try:
+                self._responses[path] = send(path.removesuffix("/")).data or {}
+            except NotFound:
+                self._responses[path] = {}
+            except HoldfastError as error:
+                self._responses[path] = error
+        response = self._responses[path]
+        if isinstance(response, HoldfastError):
+            self.gaps.append(f"{path}: {response.message}")
+            return {}
+        return response
+
+    def objects(self, folder: str) -> Iterator[tuple[str, dict[str, Any]]]:
+        """Yield the path and the data of every object below a path that ends in "/"."""
+        for key in self.read(folder).get("keys", ()):
+            if key.endswith("/"):
+                yield from self.objects(folder + key)
+            else:
+                yield folder + key, self.read(folder + key)
+
+    def namespaces(self, parent: str = "") -> Iterator[str]:
+        """Yield a namespace and its descendants, as path prefixes."""
+        yield parent
+        for child in self.read(f"{parent}sys/namespaces/").get("keys", ()):
+            yield from self.namespaces(parent + child.removesuffix("/") + "/")
+
+    def mounts(self, *types: str) -> Iterator[Mount]:
+        """Yield the mounts of these types, or of all types."""
+        for namespace in self.namespaces():
+            for table, prefix in (("sys/mounts", ""), ("sys/auth", "auth/")):
+                for path, entry in self.read(namespace + table).items():
+                    kind = "sys" if prefix + path == "sys/" else prefix + entry["type"].removeprefix("ns_")
+                    if not types or kind in types:
+                        yield Mount(namespace, namespace + prefix + path, kind, entry)
+
+    @cached_property
+    def node(self) -> dict[str, Any]:
+        """The review of the node's configuration. Raises HoldfastError."""
+        if self.config is None:
+            raise LocalError("the nodes' files: run the command on each node, with -config")
+        return self._review(["node", "--", self.config], self.read("sys/audit"))
+
+    def review_policies(self) -> dict[str, Any]:
+        """Return the review of all policies. Raises HoldfastError."""
+        policies = [
+            (namespace, path.removeprefix(f"{namespace}sys/policies/acl/"), data["policy"])
+            for namespace in self.namespaces()
+            for path, data in self.objects(f"{namespace}sys/policies/acl/")
+            if data.get("policy")
+        ]
+        mounts = [
+            (mount.namespace, mount.path.removeprefix(mount.namespace), mount.type)
+            for mount in self.mounts()
+            if not is_kv_v1(mount)
+        ]
+        return self._review(["policies"], {"policies": policies, "mounts": mounts})
+
+
+def is_kv_v1(mount: Mount) -> bool:
+    """Return whether a mount is a key/value engine without versions."""
+    return mount.type == "kv" and (mount.entry.get("options") or {}).get("version") == "1"

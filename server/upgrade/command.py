@@ -1,0 +1,31 @@
+"""`holdfastd upgrade-review`, which `holdfast operator upgrade-check` runs with JSON on standard input and output."""
+
+from __future__ import annotations
+
+import json
+import sys
+from pathlib import Path
+
+import click
+
+
+@click.group("upgrade-review", hidden=True)
+def upgrade_review() -> None:
+    """Apply this release's rules to the objects of an older cluster. Changes nothing."""
+
+
+@upgrade_review.command()
+@click.argument("config", type=click.Path(path_type=Path))
+def node(config: Path) -> None:
+    """Review a node's configuration, and the cluster's audit devices on this host."""
+    from holdfast.server.upgrade.node import review_node
+
+    click.echo(json.dumps(review_node(config, json.load(sys.stdin))))
+
+
+@upgrade_review.command()
+def policies() -> None:
+    """Review the policies against the mounts."""
+    from holdfast.server.upgrade.policies import review_policies
+
+    click.echo(json.dumps(review_policies(**json.load(sys.stdin))))

@@ -1,0 +1,71 @@
+"""Finds what an upgrade changes for one node, from its configuration and its host's files. Opens no device."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, Protocol, cast
+
+from holdfast.common.durations import parse_seconds
+from holdfast.core.audit import table
+from holdfast.proto.errors import HoldfastError
+from holdfast.server import audit_settings, config_file, preflight, vault_config
+from holdfast.server.config import ConfigError, NodeConfig, client_listeners
+
+_DEFAULT_TTL_S = 768 * 3600
+
+
+class _ChecksDestination(Protocol):
+    def check_destination(self, options: Mapping[str, str], *, node_id: str) -> None: ...
+
+
+def review_node(file: Path, devices: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the facts that `client/upgrade/checks.py` reports. devices: the response of `sys/audit`."""
+    try:
+        config = config_file.load(file)
+        preflight.check(config, file=file, now=datetime.now(UTC))
+    except ConfigError as error:
+        return {"errors": str(error).splitlines()}
+    settings: dict[str, list[str]] = {"default_ttl": [], "transit_seals": [], "public_metrics": []}
+    if file.is_dir() or vault_config.is_vault_config(file, file.read_text(encoding="utf-8")):
+        settings = _translated_settings(config)
+    return {"errors": [], "node_id": config.node_id, "audit": _audit_problems(config, file, devices), **settings}
+
+
+def _translated_settings(config: NodeConfig) -> dict[str, list[str]]:
+    """Return the settings of vault.hcl that earlier releases may have translated differently."""
+    is_capped = parse_seconds(str(config.default_lease_ttl)) == _DEFAULT_TTL_S
+    is_long = (parse_seconds(str(config.max_lease_ttl)) or 0) > _DEFAULT_TTL_S
+    keys = config.seal.provider_keys
+    listeners = client_listeners(config).values()
+    return {
+        "default_ttl": ["max_lease_ttl"] if is_capped and is_long else [],
+        "transit_seals": [f"seal {name}" for name in keys if keys[name].get("address", "").endswith((":80", ":443"))],
+        "public_metrics": [f"listener {one.bind}" for one in listeners if one.unauthenticated_metrics_access],
+    }
+
+
+def _audit_problems(config: NodeConfig, file: Path, devices: Mapping[str, Any]) -> dict[str, str]:
+    """Return, for each device that the node would have, why it would be rejected, or an empty string."""
+    own = audit_settings.own_paths(config, file.resolve())
+    settings = audit_settings.device_settings(config.audit, config.node_id, own)
+    enabled = {
+        path: (
+            table.Device(type=one["type"], uuid="", created="", options=one["options"]),
+            settings["types"][one["type"]],
+        )
+        for path, one in devices.items()
+        if not one.get("declared")  # by the node that responded
+    }
+    problems = {}
+    for path, (device, kind) in {**enabled, **settings["declared"]}.items():
+        try:
+            cast("_ChecksDestination", kind).check_destination(device.settings, node_id=config.node_id)
+        except HoldfastError as error:
+            problems[path] = error.message
+        except OSError as error:
+            problems[path] = f"its file cannot be read ({error.strerror}): run the check as the node's user"
+        else:
+            problems[path] = ""
+    return problems

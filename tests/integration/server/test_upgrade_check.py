@@ -1,0 +1,125 @@
+"""`holdfast operator upgrade-check` against the nodes of earlier releases."""
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support.command import Holdfast
+from support.released import install
+from support.running import Running, configure, eventually, running_cluster
+
+pytestmark = pytest.mark.slow
+
+DATABASE = {
+    "plugin_name": "postgresql-database-plugin",
+    "connection_url": "postgresql://{{username}}:{{password}}@127.0.0.1:1/a?sslkeylogfile=/dev/null",
+    "username": "a",
+    "password": "b",
+    "verify_connection": False,
+}
+OBJECTS: dict[str, dict[str, Any]] = {
+    "sys/namespaces/team": {},
+    "team/sys/mounts/pki": {"type": "pki"},
+    "team/sys/policies/acl/reader": {"policy": 'path "pki/*" { capabilities = ["read"] }'},
+    "sys/policies/acl/top": {
+        "policy": 'path "secret/metadata/" { capabilities = ["list"] } path "secret/data/*" { capabilities = ["read"] }'
+    },
+    **{f"sys/auth/{kind}": {"type": kind} for kind in ("approle", "aws", "azure", "gcp", "jwt", "kubernetes", "cert")},
+    **{f"sys/mounts/{name}": {"type": "database"} for name in "ab"},
+    **{f"{name}/config/db": DATABASE for name in "ab"},
+    "auth/approle/role/app": {},
+    "auth/token/roles/ui": {"disallowed_policies": ["admin, ops"]},
+    "auth/jwt/role/any": {"role_type": "jwt", "user_claim": "sub", "bound_subject": "a", "bound_audiences": [""]},
+    "auth/kubernetes/config": {"kubernetes_host": "https://127.0.0.1:1"},
+    "sys/quotas/rate-limit/app": {"path": "auth/approle/", "role": "app", "rate": 5},
+    "identity/oidc/config": {"issuer": "https://127.0.0.1:1"},
+    "secret/config": {"purge_protection": True, "recovery_window": "168h"},
+    "sys/replication/dr/primary/enable": {},
+    "sys/replication/dr/primary/config": {"stop_writes_after": "60s"},
+}
+AFFECTED = {
+    "wildcards": "team/sys/policies/acl/reader",
+    "recursive lists": "sys/policies/acl/top",
+    "database connections": "a/config/db, b/config/db",
+    "PostgreSQL connections": "a/config/db: sslkeylogfile",
+    "empty constraints": "auth/jwt/role/any",
+    "lists from the web UI": "auth/token/roles/ui",
+    "role quotas": "sys/quotas/rate-limit/app",
+    "cloud logins": "auth/aws/config/client",
+    "auth configurations": "auth/aws/",
+    "identity/oidc/config": "identity/oidc/config",
+    "PKI": "team/pki/",
+    "kv move with purge protection": "secret/",
+    "outbound connections": "auth/kubernetes/config",
+    "Azure variables": "auth/azure/",
+    "audit location": "sys/audit/",
+    "audit destinations": "sys/audit/inside/",
+    "members": "with fewer than three",
+    **dict.fromkeys(
+        ("promote", "long promotions", "audit volume", "update-primary", "revoked secondaries"), "sys/replication/dr"
+    ),
+}
+
+
+def check(running: Running, *flags: str, code: int = 0, **environment: str) -> dict[str, Any]:
+    output = Holdfast(running)("operator upgrade-check -format=json", *flags, code=code, **environment)
+    return {result["area"]: result for result in json.loads(output)["results"]}
+
+
+def file_device(path: Path) -> dict[str, Any]:
+    return {"type": "file", "options": {"file_path": str(path)}}
+
+
+def test_check_of_0_3_0_names_the_affected_objects_and_predicts_the_audit_devices() -> None:
+    with running_cluster(1, lambda cluster: install(cluster.nodes[0], "0.3.0")) as running, running.client() as client:
+        (node,) = running.cluster.nodes
+        config = f"-config={node.config_file}"
+        client.logical.write("sys/audit/inside", file_device(node.data_dir / "state/audit"))
+        results = check(running, code=2)
+        assert "-config" in results["audit destinations"]["not_checked"][0]
+        assert {area for area, result in results.items() if result["affected"]} == {"members", "audit location"}
+        assert "fail  audit destinations" in Holdfast(running)("operator upgrade-check", config, code=1)
+
+        for path, data in OBJECTS.items():
+            client.logical.write(path, data)
+        log = node.data_dir / "audit.log"
+        client.logical.write("sys/audit/kept", file_device(log))
+        start = log.stat().st_size
+        results = check(running, config, HOLDFAST_NAMESPACE="team")
+        assert {area for area, result in results.items() if result["affected"]} == set(AFFECTED)
+        for area, name in AFFECTED.items():
+            assert results[area]["affected"][0].startswith(name), area
+            assert results[area]["not_checked"] == [], area
+        entries = [json.loads(line) for line in log.read_bytes()[start:].splitlines()]
+        assert {entry["request"]["operation"] for entry in entries if entry["type"] == "request"} == {"read", "list"}
+
+        node.kill()
+        install(node, None)
+        running.restart([node])
+        eventually(lambda: client.kv.put("upgraded", {"a": "b"}), "the upgraded node serves")
+        assert "secret/data/upgraded" in log.read_text()
+        assert "secret/data/upgraded" not in (node.data_dir / "state/audit").read_text()
+        assert set(check(running)) == {"members", "configuration"}
+
+
+def test_check_of_0_4_0_reports_denied_reads_and_an_invalid_configuration() -> None:
+    with running_cluster(1, lambda cluster: install(cluster.nodes[0], "0.4.0")) as running, running.client() as client:
+        (node,) = running.cluster.nodes
+        running.set_vault_mode(enabled=True)
+        client.logical.write("sys/mounts/secret/tune", {"max_lease_ttl": "9000h"})
+        results = check(running)
+        assert results["default TTL"]["affected"] == ["secret/"]
+        assert "wildcards" not in results
+
+        policy = 'path "sys/feature-level" { capabilities = ["read", "sudo"] }'
+        client.logical.write("sys/policies/acl/level", {"policy": policy})
+        token = client.logical.write("auth/token/create", {"policies": ["level"]}).auth["client_token"]
+        gaps = check(running, code=2, HOLDFAST_TOKEN=token)["database connections"]["not_checked"]
+        assert any(gap.startswith("sys/mounts: ") for gap in gaps)
+
+        configure(node, plugins=["not_installed:Engine"])
+        assert "not_installed" in check(running, f"-config={node.config_file}", code=1)["configuration"]["outages"][0]
+
+        assert "node node-1 needs an upgrade" in Holdfast(running)("operator feature-level raise", code=2)
+        Holdfast(running)("operator feature-level raise -level=3")

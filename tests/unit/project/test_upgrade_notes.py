@@ -1,0 +1,33 @@
+"""The upgrade notes, the upgrade check and the server agree."""
+
+import pytest
+from psycopg import pq
+from support.prerequisites import ROOT
+from support.released import LAST_RELEASE, SUPPORTED_LEVELS
+
+from holdfast.client.cli.operator import feature_level
+from holdfast.client.upgrade import changes, checks
+from holdfast.engines.database.postgresql_connections import FILE_OPTIONS, PLAIN_OPTIONS
+from holdfast.storage.feature_level import NEWEST_LEVEL
+
+
+@pytest.mark.parametrize("release", [release for release, level in SUPPORTED_LEVELS.items() if level > 1])
+def test_every_row_is_checked_or_reported_as_not_checked(release: str) -> None:
+    page = (ROOT / "docs/operations/upgrade-notes.md").read_text()
+    section = page.partition(f"## From {release}\n")[2].partition("\n## ")[0]
+    rows = [line.strip("| ").replace("`", "").split(" | ") for line in section.strip().splitlines()[2:]]
+    expected = [(change.area, "yes" if callable(change.check) else "no") for change in changes.CHANGES[release]]
+    assert sorted((row[0], row[-1]) for row in rows) == sorted(expected), "see client/upgrade/changes.py"
+    assert all(change.advice for change in changes.CHANGES[release] if callable(change.check))
+
+
+def test_command_knows_the_feature_levels() -> None:
+    assert feature_level.NEWEST_LEVEL == NEWEST_LEVEL
+    assert changes.SUPPORTED_LEVELS.items() <= SUPPORTED_LEVELS.items()
+    assert LAST_RELEASE in changes.SUPPORTED_LEVELS
+
+
+def test_check_knows_the_rejected_postgresql_options() -> None:
+    options = {option.keyword.decode() for option in pq.Conninfo.get_defaults()} - {"service", "passfile"}
+    found = {name for name in options if checks.REJECTED_POSTGRESQL_OPTION.search(f"postgresql://a/b?{name}=c")}
+    assert found == options - {*FILE_OPTIONS, *PLAIN_OPTIONS}
