@@ -136,7 +136,7 @@ async def _send_promotion(world: World, cluster: Cluster) -> bool:
     for _ in range(3):
         try:
             async with interference(world, cluster):
-                await command_secondary(world, cluster, "promote", {"force": True, "drill": False})
+                await command_secondary(world, cluster, "promote", {"force": True, "drill": False, "async": True})
         except (OutcomeUnknown, Unavailable, FailedPrecondition, Conflict) as error:
             world.trace.add(f"    {describe(error)}")
             failure: HoldfastError = error

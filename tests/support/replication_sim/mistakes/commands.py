@@ -41,6 +41,8 @@ def end_drill(cluster: Cluster) -> Command:
 def on_secondary(cluster: Cluster, name: str, **data: Any) -> Command:
     mode = mode_of(cluster)
     path = f"{REPLICATION}/{mode.value}/secondary/{name}"
+    if name == "promote":
+        data["async"] = True  # as the command does
     return Command(cluster, path, data, credential=Credential.OPERATION_TOKEN)
 
 
