@@ -52,6 +52,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.binary.catalog import is_version
 from holdfast.core.plugin.effects import Effect, Via, with_effects
 from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Options
@@ -284,14 +285,16 @@ class MountsEngine:
         record = MountTable({**table.mounts, path: mount}, table.dropping).encode()
         check_table_size(record, "the mount table", "disable a mount, shorten descriptions, or use another namespace")
         view.put(MOUNTS_NAME, record)
-        return Response(follow_up=None if mount.plugin is None else partial(self._start_binary, mount))
+        follow_up = None if mount.plugin is None else partial(self._start_binary, mount)
+        return Response(follow_up=follow_up, warnings=() if settings else _ignored_at_creation(ctx))
 
     async def _find_binary(self, ctx: HandlerContext, view: StorageView, kind: Kind, name: str) -> BinaryPlugin | None:
         """Return the catalog's plugin for a mount, or None. A built-in type has priority unless a version is given."""
         binary: Any = self._plugins[kind].get(BINARY_TYPE)
-        version = ctx.data["plugin_version"] or (ctx.data["config"] or {}).get("plugin_version") or ""
+        version = _plugin_version(ctx)
         is_built_in = name in self._plugins[kind] or (kind, name) in ALIASES
-        if binary is None or not _TYPE.fullmatch(name) or (is_built_in and not version):
+        selects_version = bool(version) if ctx.like_vault else is_version(version)  # Vault rejects an invalid one
+        if binary is None or not _TYPE.fullmatch(name) or (is_built_in and not selects_version):
             return None
         plugin: BinaryPlugin | None = await binary.find(kind, name, version)
         if plugin is not None:
@@ -363,7 +366,7 @@ class MountsEngine:
         kind = _checked_kind(ctx, path)
         _check_path_available(table, path)
         for name in mount_tuning.CONFIG:
-            if ctx.data[name]:
+            if ctx.data[name] and name not in mount_tuning.WITHOUT_EFFECT:
                 raise InvalidArgument(
                     f"{name} is a tuning setting: put it in config, or tune the mount after enabling it", field=name
                 )
@@ -556,6 +559,20 @@ async def _move_status(ctx: HandlerContext, view: StorageView) -> Response:
 def _is_from_vault(ctx: HandlerContext) -> bool:
     """Return whether the parameters have Vault's meanings: on its API, and in an import, which alone has a UUID."""
     return ctx.vault_api or "uuid" in ctx.data
+
+
+def _plugin_version(ctx: HandlerContext) -> str:
+    return ctx.data["plugin_version"] or (ctx.data["config"] or {}).get("plugin_version") or ""
+
+
+def _ignored_at_creation(ctx: HandlerContext) -> tuple[str, ...]:
+    """Return a warning for each parameter that enabling a mount has ignored."""
+    warnings = [f"{name} was ignored: put it in config" for name in mount_tuning.WITHOUT_EFFECT if ctx.data[name]]
+    if (version := _plugin_version(ctx)) and not is_version(version):
+        warnings.append(
+            "plugin_version was ignored, because it is not a semantic version: the type is the built-in one"
+        )
+    return tuple(warnings)
 
 
 def _parse_target(ctx: HandlerContext) -> tuple[str, bool]:

@@ -110,6 +110,15 @@ CONFIG: Mapping[str, Field] = {
     "trim_request_trailing_slashes": Boolean(NO_EFFECT, default=None),
 }
 
+WITHOUT_EFFECT = (
+    "allowed_managed_keys",
+    "delegated_auth_accessors",
+    "force_no_cache",
+    "identity_token_key",
+    "trim_request_trailing_slashes",
+)
+"""The settings that are only stored, so that it is safe to ignore one that is sent in the wrong place."""
+
 _LISTS = [name for name, field in CONFIG.items() if isinstance(field, Texts)]
 
 _REPORTED_IF_SET = ("token_type", "identity_token_key", "trim_request_trailing_slashes")

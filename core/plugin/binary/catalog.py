@@ -76,6 +76,11 @@ class Reloads(msgspec.Struct, frozen=True):
     format: int = 1
 
 
+def is_version(text: str) -> bool:
+    """Return whether a text is a semantic version."""
+    return _VERSION.fullmatch(text) is not None
+
+
 def canonical_version(version: str, field: str = "version") -> str:
     """Return a semantic version as vMAJOR.MINOR.PATCH with its labels; "" stays "". Raises InvalidArgument."""
     if not version:

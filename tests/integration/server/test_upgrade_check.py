@@ -100,6 +100,8 @@ def test_check_of_0_3_0_names_the_affected_objects_and_predicts_the_audit_device
         eventually(lambda: client.kv.put("upgraded", {"a": "b"}), "the upgraded node serves")
         assert "secret/data/upgraded" in log.read_text()
         assert "secret/data/upgraded" not in (node.data_dir / "state/audit").read_text()
+        mount = {"type": "kv", "force_no_cache": True, "plugin_version": "latest"}
+        assert len(client.logical.write("sys/mounts/ignored", mount).warnings) == 2
         assert set(check(running)) == {"members", "configuration"}
 
 
