@@ -36,6 +36,9 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change("database connections", checks.shared_connections, "max_open_connections now applies to each mount."),
         Change("promote", checks.fencing, "If fencing takes over 25 s, the API returns 503 unless async=true is sent."),
         Change("feature-level raise", _CLIENTS),
+        Change("replication commands", _CLIENTS),
+        Change("irrevocable leases", checks.irrevocable_leases, "Their revocation will be retried, and may succeed."),
+        Change("disabling a mount", _CLIENTS),
     ),
     "0.3.0": (
         Change("audit destinations", checks.audit_destinations, "Replace these devices first.", is_required=True),

@@ -211,3 +211,11 @@ def vault_import(survey: Survey) -> Findings:
     """Find an import of a Vault snapshot."""
     if state := survey.client.sys.seal_status().import_state:
         yield f"sys/import: {state}"
+
+
+def irrevocable_leases(survey: Survey) -> Findings:
+    """Count the leases whose revocation was given up."""
+    for namespace in survey.namespaces():
+        data = survey.client.logical.read(f"{namespace}sys/leases/count", {"type": "irrevocable"}).data or {}
+        if data["lease_count"]:
+            yield f"{namespace}sys/leases?type=irrevocable: {data['lease_count']}"

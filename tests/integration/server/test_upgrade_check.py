@@ -91,6 +91,7 @@ def test_check_of_0_3_0_names_the_affected_objects_and_predicts_the_audit_device
         for area, name in AFFECTED.items():
             assert results[area]["affected"][0].startswith(name), area
             assert results[area]["not_checked"] == [], area
+        assert results["irrevocable leases"]["not_checked"] == []
         entries = [json.loads(line) for line in log.read_bytes()[start:].splitlines()]
         assert {entry["request"]["operation"] for entry in entries if entry["type"] == "request"} == {"read", "list"}
 
