@@ -91,6 +91,9 @@ class Endpoint:
     def on_call_limit(self, _listener: Callable[[], None]) -> None:
         pass
 
+    async def identify(self, address: str) -> str:
+        raise NotImplementedError(f"a simulated cluster has fixed members, so {address} cannot join")
+
     def trust(self, authorities: str) -> None:
         self.trusted = authorities
 
