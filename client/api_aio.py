@@ -125,6 +125,7 @@ class AsyncSys:
     unseal_cluster = awaited(api_operators.Sys.unseal_cluster)
     seal = awaited(api_operators.Sys.seal)
     health = awaited(api_operators.Sys.health)
+    service_status = awaited(api_operators.Sys.service_status)
     leader = awaited(api_operators.Sys.leader)
     step_down = awaited(api_operators.Sys.step_down)
 

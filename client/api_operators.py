@@ -16,6 +16,7 @@ from holdfast.client.operator_results import (
     PeerList,
     ReplicaState,
     SealStatus,
+    ServiceStatus,
 )
 
 
@@ -86,6 +87,13 @@ class Sys:
         if client.sys.health().state is HealthState.ACTIVE: ...
         """
         return self._run(sys.health())
+
+    def service_status(self) -> ServiceStatus:
+        """Return whether the node serves reads and writes, the failure tolerance and the cluster's modes.
+
+        can_restart_a_node = bool(client.sys.service_status().failure_tolerance)
+        """
+        return self._run(sys.service_status())
 
     def leader(self) -> Leader:
         """Return the current leader. Needs no token.

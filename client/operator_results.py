@@ -15,6 +15,8 @@ class InitResult:
 
     shares: tuple[str, ...] = field(repr=False)
     root_token: str = field(repr=False)
+    vault_mode: bool | None = None
+    """Whether the cluster is in Vault mode; None if its release does not report that."""
 
 
 @dataclass(frozen=True)
@@ -51,6 +53,33 @@ class SealStatus:
     import_state: str = ""
     drill: bool = False
     foreign_peers: tuple[str, ...] = ()
+    ready: bool | None = None
+    """Whether the node does what its role requires; None if its release does not report that."""
+    reason: str = ""
+    """Why the node does not serve every request, such as "audit_failed"; empty if it knows of no reason."""
+    replication_dr_mode: str = ""
+    replication_performance_mode: str = ""
+
+
+@dataclass(frozen=True)
+class ServiceStatus:
+    """What a node does for clients. A value is None if the leader did not report it.
+
+    reason, next_step: why reads or writes are not served, and what to do; empty if both are.
+    failure_tolerance: how many voters can fail before the service stops.
+    replication_dr_mode, replication_performance_mode: "primary", "secondary" or "disabled".
+    """
+
+    node_id: str
+    ready: bool
+    serves_reads: bool
+    serves_writes: bool | None
+    reason: str
+    next_step: str
+    failure_tolerance: int | None
+    replication_dr_mode: str
+    replication_performance_mode: str
+    vault_mode: bool
 
 
 @dataclass(frozen=True)
@@ -68,11 +97,13 @@ class AutopilotServer:
     last_term: int
     clock_skew_ms: int | None = None
     """How far its clock is ahead of the leader's; None if that is unknown."""
+    reason: str = ""
+    """Why a member that replicates is not ready for clients, such as "sealed". It is then not healthy."""
 
 
 @dataclass(frozen=True)
 class AutopilotState:
-    """The members' health. `failure_tolerance` is how many healthy voters can fail without losing quorum."""
+    """The members' health. `failure_tolerance` is how many voters can fail before the service stops."""
 
     healthy: bool
     failure_tolerance: int
@@ -148,6 +179,7 @@ class HealthState(enum.StrEnum):
     DR_SECONDARY = "dr_secondary"
     IMPORTING = "importing"
     STOPPING = "stopping"
+    UNAVAILABLE = "unavailable"
 
 
 @dataclass(frozen=True)
@@ -162,6 +194,8 @@ class Health:
     """Whether the cluster is in a drill."""
     clock_skew_ms: int | None = None
     """How far the node's clock is ahead of the leader's; None if that is unknown."""
+    reason: str = ""
+    """Why the node does not serve every request; empty if it knows of no reason."""
 
 
 @dataclass(frozen=True)

@@ -39,6 +39,7 @@ from holdfast.core.pipeline.leader_link import LeaderLink, Submitter
 from holdfast.core.pipeline.logins import Logins
 from holdfast.core.pipeline.node_operations import ActionRunner
 from holdfast.core.pipeline.postprocess import OnAcmeOrder, Postprocessor, add_lenient_fields
+from holdfast.core.pipeline.probe import Probe
 from holdfast.core.pipeline.remote import RemoteCommitter, RemoteWritePath
 from holdfast.core.pipeline.role import NO_REPLICATION
 from holdfast.core.pipeline.secondary import SecondaryWrites
@@ -112,6 +113,7 @@ class Core:
         self._reads = ReadPath(self._intake, self._admission, self._write, self._dispatcher.hand_over)
         self.allowed = self._actions.allowed
         self.inspector = Inspector(self._admission, self._committer)
+        self.probe = Probe(self._intake, self._admission)
         self._slots = RequestSlots(self.inspector, settings.limits)
         guards.limits.add(self._slots.share)
 

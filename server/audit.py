@@ -85,6 +85,7 @@ class Auditing:
         self._barrier = barrier
         self._runtime = runtime
         self._step_down_due_s = float("-inf")
+        self._first_entry: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
     def event(self, name: str, **data: str) -> None:
@@ -94,6 +95,16 @@ class Auditing:
     async def can_audit(self) -> bool:
         """Return whether an audit device accepts a test entry on this node, or none is enabled. Raises Sealed."""
         return await self.devices.can_record(Transaction(self._consensus, self._barrier()))
+
+    def unsealed(self) -> None:
+        """Record in the background that the node was unsealed. This is also the first test of its devices."""
+        self._first_entry = self._spawn(self._event("unsealed", {}))
+
+    async def confirm_outage(self) -> bool:
+        """Return whether no audit device accepts entries on this node."""
+        if self._first_entry is not None and not self._first_entry.done():
+            await asyncio.wait([self._first_entry])
+        return await self.devices.confirm_outage()
 
     def sealed(self, reason: str) -> None:
         """Notify the audit devices that the node was sealed."""
@@ -170,7 +181,8 @@ class Auditing:
     async def _serve_can_audit(self, _caller: str, _payload: bytes) -> bytes:
         return b"yes" if await self.can_audit() else b""
 
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = asyncio.ensure_future(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
+        return task

@@ -1,4 +1,4 @@
-"""The peer call by which a member reports its seal state and its version."""
+"""The peer call by which a member reports its seal state, its readiness and its version."""
 
 from __future__ import annotations
 
@@ -21,6 +21,8 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
 
     sealed: bool
     version: str
+    unready_reason: str = ""
+    """Empty if the member is ready. Releases up to 0.4.0 omit it, and count as ready while they are unsealed."""
 
 
 class MemberStatuses:

@@ -111,6 +111,9 @@ from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.node_replication import NodeReplication
 from holdfast.server.request_limits import lease_quotas, network_guard, rate_limiter
 from holdfast.server.sealing import Sealing
+from holdfast.server.service.members import MemberHealth
+from holdfast.server.service.metrics import ServiceCollector
+from holdfast.server.service.monitor import ServiceMonitor
 from holdfast.server.snapshots.loaded import LoadedSnapshots
 from holdfast.server.snapshots.schedule import SnapshotSchedule, target_of
 from holdfast.server.sys.capacity import capacity_mount
@@ -124,6 +127,7 @@ from holdfast.server.sys.providers import SealProviderPaths
 from holdfast.server.sys.raft import RaftPaths
 from holdfast.server.sys.safety_copies import safety_copy_mounts
 from holdfast.server.sys.seal import SealPaths
+from holdfast.server.sys.service_status import ServiceStatusPaths
 from holdfast.server.sys.snapshots import SnapshotPaths
 from holdfast.server.telemetry.cluster_gauges import AutopilotCollector
 from holdfast.server.telemetry.cluster_limits import observe_peer_calls, observe_raft_queues
@@ -185,6 +189,7 @@ class Node:
         self._guard_keys()
         self._prepare_snapshots()
         self._make_leader_loops()
+        self._watch_members()
         self._serve_requests()
         self._wire_gateways()
 
@@ -441,6 +446,18 @@ class Node:
         destinations = ClusterDestinations(
             config.node_id, self._consensus, self._network, self._workers.destinations, runtime.on_fatal
         )
+        guards = Guards(
+            rate_limiter=self._rate_limiter,
+            write_queues=self._write_queues,
+            limits=self._metrics.limits,
+            lease_quotas=lease_quotas(self._consensus, self._barrier, self._metrics, runtime),
+            network=network_guard(self._metrics, self._auditing.event, runtime),
+            role=lambda: self._replication.role,
+            check_disk_space=self._disk.check,
+            check_fence=self._replication.fence.check_writes,
+            check_side_effects=self._replication.fence.check_side_effects,
+            waited_s=self._suspension.waited_s,
+        )
         self._core = Core(
             node_id=config.node_id,
             consensus=self._consensus,
@@ -460,18 +477,7 @@ class Node:
                     *self._operator_mounts(),
                 ],
             ),
-            guards=Guards(
-                rate_limiter=self._rate_limiter,
-                write_queues=self._write_queues,
-                limits=self._metrics.limits,
-                lease_quotas=lease_quotas(self._consensus, self._barrier, self._metrics, runtime),
-                network=network_guard(self._metrics, self._auditing.event, runtime),
-                role=lambda: self._replication.role,
-                check_disk_space=self._disk.check,
-                check_fence=self._replication.fence.check_writes,
-                check_side_effects=self._replication.fence.check_side_effects,
-                waited_s=self._suspension.waited_s,
-            ),
+            guards=guards,
             settings=core_settings(config),
             forwarder=forwarder,
             submitter=forwarder,
@@ -501,9 +507,29 @@ class Node:
         serve_submissions(self._network, self._core.leader_link.receiver.receive, runtime.on_fatal)
         self._raft.on_replaced(self._state_replaced)
         self._metrics.watch(self._state)
-        self._metrics.add_collector(AutopilotCollector(self._raft.autopilot_state))
+        self._watch_service(guards)
         if self._config.telemetry.vault_aliases:
             self._metrics.add_vault_aliases(cluster=self._config.cluster_name, node_id=self._config.node_id)
+
+    def _watch_members(self) -> None:
+        """Set up the leader's reports on the members' health."""
+        self._statuses = MemberStatuses(self._network, self._config.node_id, self._member_status)
+        self._member_health = MemberHealth(self._consensus, self._raft.autopilot_state, self._statuses.query)
+        self._metrics.before_scrape(self._member_health.refresh)
+        self._metrics.add_collector(AutopilotCollector(self._member_health.latest))
+
+    def _watch_service(self, guards: Guards) -> None:
+        """Set up the summary of this node's service."""
+        self._service: ServiceMonitor = ServiceMonitor(
+            state=self._health_state,
+            probe=self._core.probe,
+            guards=guards,
+            confirm_audit_outage=self._auditing.confirm_outage,
+            on_change=lambda: self._grpc_health.refresh(),
+        )
+        for name, probe in self._service.probes.items():
+            self._loops.append(self._leader_loop(name, probe.step, rest=probe.rest))
+        self._metrics.add_collector(ServiceCollector(self._service.summarize))
 
     def _replication_role_changed(self, before: ClusterRole, role: ClusterRole) -> None:
         if role.check_serving != before.check_serving:
@@ -521,11 +547,6 @@ class Node:
     def _operator_mounts(self) -> Sequence[SystemMount]:
         """Return the `sys/` mounts for operating this node and its cluster."""
         consensus, runtime = self._consensus, self._runtime
-        statuses = MemberStatuses(
-            self._network,
-            self._config.node_id,
-            lambda: MemberStatus(sealed=self._seal.sealed, version=holdfast.__version__),
-        )
         drill = DrillPaths(self._raft, self._auditing.event)
         self._metrics.add_collector(drill)
         operation_tokens = self._replication.create_operation_tokens(self._seal, self._auditing)
@@ -540,6 +561,7 @@ class Node:
                 on_quorum_return=self._config.seal.on_quorum_return,
                 bootstrap=self._bootstrap,
                 health=self._health,
+                settle=lambda: self._service.settle(),
                 reminder=lambda: f"{self._feature_level.reminder()} {self._safety_copies.reminder()}".strip(),
                 import_state=self._import_status.get_state,
                 in_drill=self._replication.in_drill,
@@ -547,6 +569,13 @@ class Node:
                 join_problem=lambda: self._automatic_join.problem,
                 seconds_until_seal=self._sealing.seconds_until_seal,
                 runtime=self._local_runtime,
+            ).mounts(),
+            *ServiceStatusPaths(
+                health=self._health,
+                members=self._member_health,
+                is_vault_mode=lambda: self._core.inspector.is_vault_mode(),
+                calls=self._network,
+                runtime=runtime,
             ).mounts(),
             *KeyPaths(
                 consensus=consensus,
@@ -568,6 +597,7 @@ class Node:
             *RaftPaths(
                 consensus,
                 self._raft,
+                self._member_health,
                 admitted=self._joining.admitted,
                 identify=self._network.identify,
                 clock_skew_ms=self._clock_sync.skew_ms,
@@ -579,7 +609,7 @@ class Node:
                 folder=self._data_dir,
                 runtime=runtime,
                 api_scheme=self._config.api.scheme,
-                query_member=statuses.query,
+                query_member=self._statuses.query,
                 like_vault=self._like_vault,
             ).mounts(),
             *SnapshotPaths(self._restorer, self._schedule).mounts(),
@@ -653,18 +683,28 @@ class Node:
             watches=len(self._watches),
         )
 
-    def _health(self) -> HealthReport:
+    def _health_state(self) -> str:
         self._sealing.check()
+        if self._is_stopping:
+            return "stopping"
+        return state_of(
+            self._consensus,
+            initialized=self._seal.initialized,
+            sealed=self._seal.sealed,
+            secondary=self._replication.state_tracker.closed,
+            importing=self._import_status.get_state() == Phase.IMPORTING,
+        )
+
+    def _member_status(self) -> MemberStatus:
+        service = self._service.summarize()
+        reason = "" if service.ready else service.reason
+        return MemberStatus(sealed=self._seal.sealed, version=holdfast.__version__, unready_reason=reason)
+
+    def _health(self) -> HealthReport:
+        service = self._service.summarize()
         return HealthReport(
-            state="stopping"
-            if self._is_stopping
-            else state_of(
-                self._consensus,
-                initialized=self._seal.initialized,
-                sealed=self._seal.sealed,
-                secondary=self._replication.state_tracker.closed,
-                importing=self._import_status.get_state() == Phase.IMPORTING,
-            ),
+            state=service.state,
+            reason=service.reason,
             node_id=self._config.node_id,
             version=holdfast.__version__,
             leader_id=self._consensus.leader_id(),
@@ -936,7 +976,8 @@ class Node:
         else:
             if self._hsm is not None:
                 self._hsm.open()
-            self._auditing.event("unsealed")
+            self._auditing.unsealed()
+            self._service.restart()
             self._workers.unsealed()
         log.info("seal_state", sealed=status.sealed, initialized=status.initialized, reason=status.last_seal_reason)
         self._grpc_health.refresh()

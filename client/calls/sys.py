@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from holdfast.client.calls.call import Call, Service, check_unsigned, moment, result, text
+from holdfast.client.calls.call import Call, Service, check_unsigned, result, text
 from holdfast.client.calls.seal_provider import healths
 from holdfast.client.grpc_errors import LocalError
 from holdfast.client.operator_results import (
@@ -15,6 +15,7 @@ from holdfast.client.operator_results import (
     Leader,
     MemberUnseal,
     SealStatus,
+    ServiceStatus,
 )
 from holdfast.client.retry import Effect
 from holdfast.proto.v1 import sys_pb2 as pb
@@ -64,6 +65,11 @@ def health() -> Call[Health]:
     return _SERVICE.call("Health", _health, Effect.READ, pinned=True)
 
 
+def service_status() -> Call[ServiceStatus]:
+    """Build the call that reads whether the first node serves reads and writes."""
+    return _SERVICE.call("ServiceStatus", _service_status, Effect.READ, pinned=True)
+
+
 def leader() -> Call[Leader]:
     """Build the call that asks any node for the leader."""
     return _SERVICE.call("Leader", _leader, Effect.READ)
@@ -75,7 +81,9 @@ def step_down() -> Call[str]:
 
 
 def _init_result(response: pb.InitResponse) -> InitResult:
-    return InitResult(tuple(response.shares), response.root_token)
+    return InitResult(
+        tuple(response.shares), response.root_token, response.vault_mode if response.HasField("vault_mode") else None
+    )
 
 
 def _status(response: pb.SealStatusResponse) -> SealStatus:
@@ -84,6 +92,16 @@ def _status(response: pb.SealStatusResponse) -> SealStatus:
         response,
         quorum_contact_age=timedelta(milliseconds=response.quorum_contact_age_ms),
         seal_providers=healths(response.seal_providers),
+        ready=response.ready if response.HasField("ready") else None,
+    )
+
+
+def _service_status(response: pb.ServiceStatusResponse) -> ServiceStatus:
+    return result(
+        ServiceStatus,
+        response,
+        serves_writes=response.serves_writes if response.HasField("serves_writes") else None,
+        failure_tolerance=response.failure_tolerance if response.HasField("failure_tolerance") else None,
     )
 
 
@@ -100,7 +118,7 @@ def _health(response: pb.HealthResponse) -> Health:
     states = {pb.HealthResponse.State.Value(f"STATE_{state.name}"): state for state in HealthState}
     state = states.get(response.state, HealthState.UNSPECIFIED)
     skew_ms = response.clock_skew_ms if response.HasField("clock_skew_ms") else None
-    return Health(state, response.node_id, response.version, moment(response, "server_time"), response.drill, skew_ms)
+    return result(Health, response, state=state, clock_skew_ms=skew_ms)
 
 
 def _leader(response: pb.LeaderResponse) -> Leader:

@@ -180,6 +180,7 @@ _OPERATOR_ROUTES: dict[str, tuple[str, str, dict[str, str]]] = {
     "SysService/Leader": ("read", "sys/leader", {}),
     "SysService/Seal": ("write", "sys/seal", {}),
     "SysService/SealStatus": ("read", "sys/seal-status", {}),
+    "SysService/ServiceStatus": ("read", "sys/service-status", {}),
     "SysService/StepDown": ("write", "sys/step-down", {}),
     "SysService/Unseal": ("write", "sys/unseal", {"key": "", "reset": "reset"}),
 }

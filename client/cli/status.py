@@ -1,7 +1,9 @@
-"""`holdfast status`: a node's seal status and Raft role."""
+"""`holdfast status`: a node's seal status, its role, and whether it serves clients."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from dataclasses import replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
@@ -15,20 +17,26 @@ from holdfast.client.durations import format_duration
 from holdfast.proto.errors import HoldfastError
 
 if TYPE_CHECKING:
-    from holdfast.client.operator_results import SealStatus
+    from holdfast.client.operator_results import SealStatus, ServiceStatus
 
 EXIT_SEALED = 2
+
+_SERVICE_TIMEOUT_S = 3.0
 
 _CONTACT_LOST = timedelta(seconds=1)
 """Quorum contact older than this is reported as lost. A healthy node has contact many times a second."""
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
+@click.option("--ready", is_flag=True, help="Exit with 2 unless the node does what its role requires.")
 @pass_app
-def status(app: App) -> None:
-    """Show a node's seal status and role.
+def status(app: App, *, ready: bool) -> None:
+    """Show a node's seal status, role and readiness.
 
-    Exit code: 0 unsealed, 1 error, 2 sealed.
+    With a token that may read sys/service-status, it also shows whether writes are served, the failure tolerance and
+    Vault mode.
+
+    Exit code: 0 unsealed, 1 error, 2 sealed. With -ready, 2 also if the node is not ready.
 
     \b
     Examples:
@@ -42,9 +50,51 @@ def status(app: App) -> None:
     except HoldfastError as error:
         click.echo(format_for_stderr(error, app.format), err=True)
         context.exit(EXIT_LOCAL)
-    app.show(status_facts(seal_status), lambda: status_text(seal_status))
-    if seal_status.sealed:
+    service = _read_service(app, seal_status)
+    if service is not None and service.reason and not seal_status.reason:  # only the leader knew it
+        next_step = f"{service.next_step} {seal_status.next_step}".strip()
+        seal_status = replace(seal_status, reason=service.reason, next_step=next_step)
+    facts = status_facts(seal_status) | _service_facts(service)
+    app.show(facts, lambda: status_text(seal_status, _service_rows(seal_status, service)))
+    if seal_status.sealed or (ready and (seal_status.ready is False or not seal_status.leader_id)):
         context.exit(EXIT_SEALED)
+
+
+def _accepts_tokens(status: SealStatus) -> bool:
+    return bool(status.ready) and status.replication_dr_mode != "secondary"
+
+
+def _read_service(app: App, status: SealStatus) -> ServiceStatus | None:
+    """Return the details that need a token, or None: the command works without them."""
+    if not (_accepts_tokens(status) and app.config().token):
+        return None
+    try:
+        with app.client(max_retries=0, namespace="", timeout_s=_SERVICE_TIMEOUT_S) as client:
+            return client.sys.service_status()
+    except HoldfastError:
+        return None
+
+
+def _service_facts(service: ServiceStatus | None) -> dict[str, Any]:
+    if service is None:
+        return {}
+    return {
+        "serves_reads": service.serves_reads,
+        "serves_writes": service.serves_writes,
+        "failure_tolerance": service.failure_tolerance,
+        "vault_mode": service.vault_mode,
+    }
+
+
+def _service_rows(status: SealStatus, service: ServiceStatus | None) -> dict[str, object]:
+    if service is None:
+        return {"Vault Mode": "unknown (needs read on sys/service-status)"} if _accepts_tokens(status) else {}
+    return {
+        "Serves Reads": service.serves_reads,
+        "Serves Writes": "unknown" if service.serves_writes is None else service.serves_writes,
+        "Failure Tolerance": "unknown" if service.failure_tolerance is None else service.failure_tolerance,
+        "Vault Mode": "on" if service.vault_mode else "off",
+    }
 
 
 def status_facts(status: SealStatus) -> dict[str, Any]:
@@ -68,13 +118,17 @@ def status_facts(status: SealStatus) -> dict[str, Any]:
         "last_seal_time": timestamp(status.last_seal_time),
         "seal_providers": [health_facts(provider) for provider in status.seal_providers],
         "next_step": status.next_step or None,
+        "ready": status.ready,
+        "reason": status.reason or None,
+        "replication_dr_mode": status.replication_dr_mode or None,
+        "replication_performance_mode": status.replication_performance_mode or None,
         **({"import_state": status.import_state} if status.import_state else {}),
         **({"drill": True} if status.drill else {}),
         **({"foreign_peers": list(status.foreign_peers)} if status.foreign_peers else {}),
     }
 
 
-def status_text(status: SealStatus) -> str:
+def status_text(status: SealStatus, service_rows: Mapping[str, object] | None = None) -> str:
     """Format a seal status as a table, with only the rows relevant to the node's state."""
     rows: dict[str, object] = {
         "Node": status.node_id,
@@ -98,6 +152,14 @@ def status_text(status: SealStatus) -> str:
     rows["Leader"] = status.leader_id or "unknown"
     if status.quorum_contact_age > _CONTACT_LOST:
         rows["Quorum Contact"] = f"lost {format_duration(_whole_seconds(status.quorum_contact_age))} ago"
+    if status.ready is not None:
+        rows["Ready"] = status.ready
+    if status.reason and not status.sealed:
+        rows["Reason"] = status.reason
+    rows.update(service_rows or {})
+    modes = {"DR": status.replication_dr_mode, "performance": status.replication_performance_mode}
+    if roles := [f"{kind} {mode}" for kind, mode in modes.items() if mode not in ("", "disabled")]:
+        rows["Replication"] = ", ".join(roles)
     rows["Cluster Name"] = status.cluster_name
     if status.cluster_id:
         rows["Cluster ID"] = status.cluster_id

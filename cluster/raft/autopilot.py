@@ -107,6 +107,8 @@ class ServerState(msgspec.Struct, frozen=True, kw_only=True):
     last_contact_s: float
     last_index: int
     last_term: int
+    reason: str = ""
+    """Why a member that replicates is not ready for clients. Only the server's reports set it."""
 
 
 class AutopilotState(msgspec.Struct, frozen=True, kw_only=True):

@@ -82,7 +82,7 @@ class _Lane:
         self.line_options: LineOptions = getattr(device, "line_options", LineOptions())
         self._deadline_s = deadline_s
         self._on_failure = on_failure
-        self._failing = False
+        self.is_failing = False
         self._pending: list[_Waiting] = []
         self._in_flight = 0
         self._tasks: set[asyncio.Task[None]] = set()
@@ -122,13 +122,13 @@ class _Lane:
             async with asyncio.timeout(self._deadline_s):
                 await record_all(self.line_options.apply(entries))
             taken = True
-            if self._failing:
-                self._failing = False
+            if self.is_failing:
+                self.is_failing = False
                 log.info("audit_device_works_again", device=self.device.name)
         except Exception as error:  # noqa: BLE001  (a plug-in: whatever it raises, the entries are not recorded)
             self._failed(type(error).__name__)
-            if not self._failing:
-                self._failing = True
+            if not self.is_failing:
+                self.is_failing = True
                 log.error("audit_device_fails", device=self.device.name, error=describe_error(error))
         finally:
             self._in_flight -= len(entries)
@@ -187,6 +187,11 @@ class AuditBroker:
     def active(self) -> bool:
         """Whether any device is enabled."""
         return bool(self._lanes)
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether devices are enabled, and the latest delivery to each has failed. A full queue does not count."""
+        return self.active and all(lane.is_failing for lane in self._lanes)
 
     async def record(self, *entries: bytes) -> None:
         """Return as soon as one device has stored the entries; the others continue until their own deadlines.

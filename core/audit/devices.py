@@ -19,7 +19,7 @@ from __future__ import annotations
 import asyncio
 import hmac
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence, Set
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
@@ -383,6 +383,21 @@ class AuditDevices:
             return True
 
         return not self._enabled or any(await asyncio.gather(*map(works, self._enabled.values())))
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether devices are enabled, and the latest delivery to each has failed."""
+        return self._broker.is_failing
+
+    async def confirm_outage(self) -> bool:
+        """Return whether no device accepts entries. Only while that seems so, a test entry is written.
+
+        The test tells an outage from one slow or oversized delivery, and detects a recovery without any request.
+        """
+        if self.is_failing:
+            with suppress(AuditFailed):
+                await self._broker.record(self._event("audit_device_test", {}).encode())
+        return self.is_failing
 
     async def event(self, name: str, data: Mapping[str, Any]) -> None:
         """Record a node event on the open devices. Never raises, because the event has already happened."""

@@ -39,7 +39,7 @@ from holdfast.core.plugin.fields import Field
 from holdfast.core.policy import Policy
 from holdfast.core.policy.acl import AccessRequest, Decision, Reason
 from holdfast.core.policy.approvals import PendingRequest, requester_token
-from holdfast.core.policy.evaluation import NOT_GRANTED, operation_spec
+from holdfast.core.policy.evaluation import NOT_GRANTED, access_in_vault_mode, operation_spec
 from holdfast.core.policy.guard import check_authorization, enforce_conditions, without_handler
 from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.store import StoredPolicies
@@ -65,6 +65,11 @@ _PUTS = (Operation.UPDATE, Operation.CREATE)
 """Operations that resolve to a create or an update, depending on whether the target exists."""
 
 _CACHEABLE = (CallKind.CLIENT, CallKind.HANDED_OVER, CallKind.STREAM)
+
+_GRANTED_IN_VAULT_MODE = (
+    "The token has the capabilities that this path needs in Vault mode, which is off:"
+    " see `holdfast operator vault-mode`"
+)
 
 _SESSION_BYTES = 2500
 """The approximate size of the data cached per token with a small entity, excluding the token's own entry."""
@@ -365,10 +370,22 @@ class Admission:
                 raise PermissionDenied("permission denied: a policy denies this operation under its canonical path")
         checked, path = (action and action.allowed_as) or (operation, None)
         access = self._access(target, token, checked, path, sudo, fields)
-        decision = await self._check_policies(target.txn, token, access)
+        try:
+            decision = await self._check_policies(target.txn, token, access)
+        except PermissionDenied as denial:
+            if await self._vault_mode_would_grant(target, token, access):
+                raise PermissionDenied(f"{denial.message}. {_GRANTED_IN_VAULT_MODE}") from None
+            raise
         if target.vault_mode:
             target.call.trail.note_grant(operation, decision, token.scope.id)
         return decision
+
+    async def _vault_mode_would_grant(self, target: Target, token: AuthenticatedToken, access: AccessRequest) -> bool:
+        """Return whether a denied token has the capabilities that Vault requires on the route."""
+        if target.vault_mode or not isinstance(target.match, MatchedPath):
+            return False
+        in_vault = access_in_vault_mode(target.match, access)
+        return in_vault != access and (await self.policy.decide(target.txn, token, in_vault)).allowed
 
     async def _check_policies(self, txn: Transaction, token: AuthenticatedToken, access: AccessRequest) -> Decision:
         """Check the token's policies. Raise PermissionDenied, but return a denial that MFA or approval can resolve."""

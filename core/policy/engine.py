@@ -21,6 +21,7 @@ from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.router import MatchedPath, Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountTable, mount_table, mount_table_in
+from holdfast.core.mounts.vault_rights import needs_create
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -44,7 +45,7 @@ from holdfast.core.plugin.presentation import POLICY, Format
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules
 from holdfast.core.policy.conditions import zone_of
-from holdfast.core.policy.evaluation import evaluate, void_capabilities
+from holdfast.core.policy.evaluation import access_in_vault_mode, evaluate, void_capabilities
 from holdfast.core.policy.lint import short_kv_paths, unmatchable_rules, weak_restrictions
 from holdfast.core.policy.names import DEFAULT_POLICY, POLICY_FOLDER, WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability
@@ -376,11 +377,48 @@ class _CapabilityQueries:
             acl = await self._acl(view, holder)
         match = partial(self._match, table, ctx.scope)
         outcome = await evaluate(partial(self._policies.ask, acl, acl.decide), match, access, vault_mode=acl.vault_mode)
+        if not (outcome.decision.allowed or acl.vault_mode):
+            in_vault_mode = await self._acl_in_vault_mode(view, ctx.scope, summary["policies"], holder)
+            if note := await self._explain_vault_mode(in_vault_mode, match, access):
+                summary["notes"] = [*notes, f"{note}: see `holdfast operator vault-mode`"]
+                summary["allowed_in_vault_mode"] = True
         return Response(
             data=summary
             | _explain(outcome.decision, acl)
             | {"deciding_path": outcome.path, "effects_not_evaluated": list(outcome.not_evaluated)}
         )
+
+    async def _acl_in_vault_mode(
+        self, view: StorageView, scope: Scope, names: Sequence[str], holder: _PolicyHolder | None
+    ) -> Acl:
+        stored = await self._policies.acl(_tree(view), scope if holder is None else holder.scope, names)
+        acl = Acl.union([stored], vault_mode=True)
+        if holder is None or holder.identity is None:
+            return acl
+        return await self._policies.render(acl, partial(acl.fill, holder.identity.subject))
+
+    async def _explain_vault_mode(
+        self, acl: Acl, match: Callable[[str, Operation], MatchedPath | None], access: AccessRequest
+    ) -> str:
+        """Return a note if Vault mode would allow a request that is denied without it, and otherwise ""."""
+
+        async def allows(query: AccessRequest) -> bool:
+            outcome = await evaluate(partial(self._policies.ask, acl, acl.decide), match, query, vault_mode=True)
+            return outcome.decision.allowed
+
+        note = "Vault mode is off, and would allow this request"
+        found = match(access.path, access.operation)
+        if await allows(access_in_vault_mode(found, access)):
+            return note
+        if (
+            found is not None
+            and access.operation is Operation.UPDATE
+            and found.spec.exists is None
+            and needs_create(found.endpoint, found.spec, vault_mode=True)
+            and await allows(replace(access, operation=Operation.CREATE))
+        ):
+            return f"{note} if the object does not exist yet"
+        return ""
 
     def _match(self, table: MountTable, scope: Scope, path: str, operation: Operation) -> MatchedPath | None:
         """Return the route of a path, or None if this namespace has no such route."""

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import msgspec
 
 from holdfast.core.mounts.router import MatchedPath
-from holdfast.core.mounts.vault_rights import needs_sudo
+from holdfast.core.mounts.vault_rights import needs_sudo, vault_rights
 from holdfast.core.plugin import OperationSpec
 from holdfast.core.plugin.effects import EffectRequest
 from holdfast.core.policy.acl import AccessRequest, Decision, Reason
@@ -92,6 +92,18 @@ async def evaluate(
         detail = "the deciding rule allows it, but a rule on a route in effects_not_evaluated can still deny it"
         own = dataclasses.replace(own, detail=detail)
     return Outcome(own, access.path, pending)
+
+
+def access_in_vault_mode(found: MatchedPath | None, access: AccessRequest) -> AccessRequest:
+    """Return a policy query with the capabilities that its route needs in Vault mode. An update remains one."""
+    if found is None or (rights := vault_rights(found.endpoint)) is None:
+        return access
+    is_update = access.operation is Operation.CREATE and rights.create is False
+    return msgspec.structs.replace(
+        access,
+        operation=Operation.UPDATE if is_update else access.operation,
+        sudo=needs_sudo(found.endpoint, declared=access.sudo, vault_mode=True),
+    )
 
 
 async def void_capabilities(

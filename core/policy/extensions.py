@@ -146,6 +146,7 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("rotate/keyring", {"update": ["update /sys/rotate"]}),
         Extension("rotate/root", unmatched=_KEY_SHARES),
         Extension("seal-provider", unmatched=_NEW_FEATURE),
+        Extension("service-status", {"read": ["read /sys/storage/raft/autopilot/state"]}),
         Extension(
             "storage/raft/safety-copies",
             {"read": ["read /sys/storage/raft/snapshot"], "delete": ["update /sys/storage/raft/snapshot"]},

@@ -15,8 +15,14 @@ HEALTH_STATUS = {
     "no_leader": 503,
     "importing": 503,
     "stopping": 503,
+    "unavailable": 503,
 }
 """Vault's HTTP status for each state."""
+
+SERVING_STATES = ("active", "standby")
+
+READY_STATES = (*SERVING_STATES, "dr_secondary")
+"""The states in which a node does what its role requires."""
 
 
 class HealthReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -36,6 +42,13 @@ class HealthReport(msgspec.Struct, frozen=True, kw_only=True):
     """How far this node's clock is ahead of the leader's; None if that is unknown."""
     round_trip_ms: int = 0
     """How long the last reading of the leader's clock took; 0 on the leader."""
+    reason: str = ""
+    """The code of the reason why the node does not serve every request; empty if it knows of none."""
+
+    @property
+    def ready(self) -> bool:
+        """Whether the node does what its role requires."""
+        return self.state in READY_STATES
 
 
 def state_of(

@@ -71,6 +71,7 @@ def _server(server: Mapping[str, Any]) -> dict[str, Any]:
         "leader": server["status"] == "leader",
         "voter": server["node_type"] == "voter",
         "healthy": server["healthy"],
+        "reason": server.get("reason"),
         "stable": _json(server["stable"]),
         "last_contact": _json(server["last_contact"]),
         "last_index": server["last_index"],

@@ -14,6 +14,7 @@ from grpc_health.v1 import health_pb2 as pb
 
 from holdfast.cluster.beat import until_beat_s
 from holdfast.gateways.common.call import Call
+from holdfast.gateways.common.health import SERVING_STATES
 from holdfast.gateways.common.limits import HEALTH_WATCHES_MAX
 from holdfast.gateways.grpc.rpc import probe, streaming_rpc
 from holdfast.proto.errors import NotFound, Overloaded
@@ -31,7 +32,7 @@ _Listed: Callable[..., Message] = GetMessageClass(_METHODS["List"].output_type) 
 class GrpcHealth:
     """The gRPC health service. Call `refresh` after a change of state; polling detects other changes.
 
-    services: full service names. state: returns the result of `health.state_of`. watches_max: the limit on watches.
+    services: full service names. state: returns a key of `HEALTH_STATUS`. watches_max: the limit on watches.
     """
 
     def __init__(
@@ -74,7 +75,7 @@ class GrpcHealth:
             self._publish(serving=self._serves())
 
     def _serves(self) -> bool:
-        return self._state() in ("active", "standby")
+        return self._state() in SERVING_STATES
 
     def _publish(self, *, serving: bool) -> None:
         shown = _Status.SERVING if serving else _Status.NOT_SERVING

@@ -26,7 +26,9 @@ class SysService:
     async def Init(self, message: pb.InitRequest, call: Call) -> pb.InitResponse:
         data = {"secret_shares": message.secret_shares, "secret_threshold": message.secret_threshold}
         result = await ask(self._handle, call, Operation.UPDATE, "sys/init", data)
-        return pb.InitResponse(shares=result["keys"], root_token=result["root_token"])
+        return pb.InitResponse(
+            shares=result["keys"], root_token=result["root_token"], vault_mode=result.get("vault_mode")
+        )
 
     @probe
     async def SealStatus(self, message: pb.SealStatusRequest, call: Call) -> pb.SealStatusResponse:
@@ -48,6 +50,10 @@ class SysService:
     async def Health(self, message: pb.HealthRequest, call: Call) -> pb.HealthResponse:
         health = await ask(self._handle, call, Operation.READ, "sys/health")
         return to_message(pb.HealthResponse, health | {"state": f"STATE_{health['state'].upper()}"})
+
+    @rpc
+    async def ServiceStatus(self, message: pb.ServiceStatusRequest, call: Call) -> pb.ServiceStatusResponse:
+        return to_message(pb.ServiceStatusResponse, await ask(self._handle, call, Operation.READ, "sys/service-status"))
 
     @probe
     async def Leader(self, message: pb.LeaderRequest, call: Call) -> pb.LeaderResponse:

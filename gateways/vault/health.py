@@ -32,6 +32,8 @@ def health_response(found: Mapping[str, Any], query: Mapping[str, Any]) -> Vault
         status = _status(query, "activecode", HEALTH_STATUS["active"])
     elif state == "no_leader":
         status = _status(query, "haunhealthycode", status)
+    elif state == "unavailable":  # a probe that accepts a sealed node tests liveness, and a restart would not help
+        status = _status(query, "haunhealthycode", _status(query, "sealedcode", status))
     else:
         status = _status(query, _CODES.get(state, ""), status)
     return VaultResponse(status, encoded(found))

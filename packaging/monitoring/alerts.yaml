@@ -18,11 +18,29 @@ groups:
       - alert: HoldfastClusterUnavailable
         expr: |
           count by (job) (last_over_time(holdfast_build_info[1d]))
-          unless on (job) (holdfast_sealed == 0 and on (job, instance) holdfast_leader_known == 1)
+          unless on (job) (
+            holdfast_sealed == 0 and on (job, instance) holdfast_leader_known == 1
+            unless on (job, instance) holdfast_ready == 0
+          )
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No node of {{ $labels.job }} is unsealed and has a leader. Restore the quorum, then unseal."
+          summary: "No node of {{ $labels.job }} is ready. Run `holdfast status` at each node."
+          runbook: docs/operations/health.md#a-node-is-not-ready
+      - alert: HoldfastNodeNotReady
+        expr: holdfast_ready == 0 and holdfast_sealed == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is unsealed but cannot serve. Run `holdfast status` at that node."
+          runbook: docs/operations/health.md#a-node-is-not-ready
+      - alert: HoldfastWritesRejected
+        expr: max by (job, reason) (holdfast_service_reason{reason=~"disk_low|fenced|primary_unreachable"}) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} rejects writes ({{ $labels.reason }}). Run `holdfast status` at the leader."
+          runbook: docs/operations/health.md#writes-are-rejected
       - alert: HoldfastQuorumContactLost
         expr: holdfast_quorum_contact_age_seconds > 10 and holdfast_sealed == 0
         labels: {severity: warning}
@@ -45,7 +63,8 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} loses its quorum if another voter fails. Pause maintenance."
+          summary: "{{ $labels.job }} may stop serving if another voter fails. Pause maintenance."
+          runbook: docs/operations/health.md#failure-tolerance
       - alert: HoldfastAutoUnsealFailing
         expr: holdfast_seal_provider_healthy == 0
         for: 10m

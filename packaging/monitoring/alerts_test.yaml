@@ -70,6 +70,24 @@ tests:
       - {expr: *firing, eval_time: 27m, exp_samples: []}
       - {expr: *firing, eval_time: 32m, exp_samples: [{labels: '{alertname="HoldfastNodeCertificateExpiring"}', value: 1}]}
 
+  - name: an unsealed leader rejects writes, then cannot serve at all, then recovers
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_build_info{job="h", instance="a"}', values: "1x20"}
+      - {series: 'holdfast_sealed{job="h", instance="a"}', values: "0x20"}
+      - {series: 'holdfast_leader_known{job="h", instance="a"}', values: "1x20"}
+      - {series: 'holdfast_service_reason{job="h", instance="a", reason="disk_low"}', values: "0x4 1x4 0x10"}
+      - {series: 'holdfast_ready{job="h", instance="a"}', values: "1x9 0x4 1x5"}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 9m, exp_samples: [{labels: '{alertname="HoldfastWritesRejected"}', value: 1}]}
+      - expr: *firing
+        eval_time: 14m
+        exp_samples:
+          - {labels: '{alertname="HoldfastClusterUnavailable"}', value: 1}
+          - {labels: '{alertname="HoldfastNodeNotReady"}', value: 1}
+      - {expr: *firing, eval_time: 18m, exp_samples: []}
+
   - name: all nodes are down
     interval: 1m
     input_series:

@@ -15,7 +15,7 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!holdfast/proto/v1/autopilot.proto\x12\x0bholdfast.v1\x1a\x1egoogle/protobuf/duration.proto\"\x1a\n\x18GetAutopilotStateRequest\"\x94\x02\n\x0f\x41utopilotServer\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0e\n\x06leader\x18\x03 \x01(\x08\x12\r\n\x05voter\x18\x04 \x01(\x08\x12\x0f\n\x07healthy\x18\x05 \x01(\x08\x12)\n\x06stable\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\x12/\n\x0clast_contact\x18\x07 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x12\n\nlast_index\x18\x08 \x01(\x04\x12\x11\n\tlast_term\x18\t \x01(\x04\x12\x1a\n\rclock_skew_ms\x18\n \x01(\x12H\x00\x88\x01\x01\x42\x10\n\x0e_clock_skew_ms\"\x96\x01\n\x19GetAutopilotStateResponse\x12\x0f\n\x07healthy\x18\x01 \x01(\x08\x12\x19\n\x11\x66\x61ilure_tolerance\x18\x02 \x01(\r\x12\x0e\n\x06leader\x18\x03 \x01(\t\x12\x0e\n\x06voters\x18\x04 \x03(\t\x12-\n\x07servers\x18\x05 \x03(\x0b\x32\x1c.holdfast.v1.AutopilotServer\"\xf2\x02\n\x16\x41utopilotConfiguration\x12!\n\x14\x63leanup_dead_servers\x18\x01 \x01(\x08H\x00\x88\x01\x01\x12\x45\n\"dead_server_last_contact_threshold\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x17\n\nmin_quorum\x18\x03 \x01(\x04H\x01\x88\x01\x01\x12<\n\x19server_stabilization_time\x18\x04 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x39\n\x16last_contact_threshold\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x1e\n\x11max_trailing_logs\x18\x06 \x01(\x04H\x02\x88\x01\x01\x42\x17\n\x15_cleanup_dead_serversB\r\n\x0b_min_quorumB\x14\n\x12_max_trailing_logs\"\"\n GetAutopilotConfigurationRequest\"_\n!GetAutopilotConfigurationResponse\x12:\n\rconfiguration\x18\x01 \x01(\x0b\x32#.holdfast.v1.AutopilotConfiguration\"^\n SetAutopilotConfigurationRequest\x12:\n\rconfiguration\x18\x01 \x01(\x0b\x32#.holdfast.v1.AutopilotConfiguration\"_\n!SetAutopilotConfigurationResponse\x12:\n\rconfiguration\x18\x01 \x01(\x0b\x32#.holdfast.v1.AutopilotConfiguration2\xee\x02\n\x10\x41utopilotService\x12\x62\n\x11GetAutopilotState\x12%.holdfast.v1.GetAutopilotStateRequest\x1a&.holdfast.v1.GetAutopilotStateResponse\x12z\n\x19GetAutopilotConfiguration\x12-.holdfast.v1.GetAutopilotConfigurationRequest\x1a..holdfast.v1.GetAutopilotConfigurationResponse\x12z\n\x19SetAutopilotConfiguration\x12-.holdfast.v1.SetAutopilotConfigurationRequest\x1a..holdfast.v1.SetAutopilotConfigurationResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!holdfast/proto/v1/autopilot.proto\x12\x0bholdfast.v1\x1a\x1egoogle/protobuf/duration.proto\"\x1a\n\x18GetAutopilotStateRequest\"\xa4\x02\n\x0f\x41utopilotServer\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0e\n\x06leader\x18\x03 \x01(\x08\x12\r\n\x05voter\x18\x04 \x01(\x08\x12\x0f\n\x07healthy\x18\x05 \x01(\x08\x12)\n\x06stable\x18\x06 \x01(\x0b\x32\x19.google.protobuf.Duration\x12/\n\x0clast_contact\x18\x07 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x12\n\nlast_index\x18\x08 \x01(\x04\x12\x11\n\tlast_term\x18\t \x01(\x04\x12\x1a\n\rclock_skew_ms\x18\n \x01(\x12H\x00\x88\x01\x01\x12\x0e\n\x06reason\x18\x0b \x01(\tB\x10\n\x0e_clock_skew_ms\"\x96\x01\n\x19GetAutopilotStateResponse\x12\x0f\n\x07healthy\x18\x01 \x01(\x08\x12\x19\n\x11\x66\x61ilure_tolerance\x18\x02 \x01(\r\x12\x0e\n\x06leader\x18\x03 \x01(\t\x12\x0e\n\x06voters\x18\x04 \x03(\t\x12-\n\x07servers\x18\x05 \x03(\x0b\x32\x1c.holdfast.v1.AutopilotServer\"\xf2\x02\n\x16\x41utopilotConfiguration\x12!\n\x14\x63leanup_dead_servers\x18\x01 \x01(\x08H\x00\x88\x01\x01\x12\x45\n\"dead_server_last_contact_threshold\x18\x02 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x17\n\nmin_quorum\x18\x03 \x01(\x04H\x01\x88\x01\x01\x12<\n\x19server_stabilization_time\x18\x04 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x39\n\x16last_contact_threshold\x18\x05 \x01(\x0b\x32\x19.google.protobuf.Duration\x12\x1e\n\x11max_trailing_logs\x18\x06 \x01(\x04H\x02\x88\x01\x01\x42\x17\n\x15_cleanup_dead_serversB\r\n\x0b_min_quorumB\x14\n\x12_max_trailing_logs\"\"\n GetAutopilotConfigurationRequest\"_\n!GetAutopilotConfigurationResponse\x12:\n\rconfiguration\x18\x01 \x01(\x0b\x32#.holdfast.v1.AutopilotConfiguration\"^\n SetAutopilotConfigurationRequest\x12:\n\rconfiguration\x18\x01 \x01(\x0b\x32#.holdfast.v1.AutopilotConfiguration\"_\n!SetAutopilotConfigurationResponse\x12:\n\rconfiguration\x18\x01 \x01(\x0b\x32#.holdfast.v1.AutopilotConfiguration2\xee\x02\n\x10\x41utopilotService\x12\x62\n\x11GetAutopilotState\x12%.holdfast.v1.GetAutopilotStateRequest\x1a&.holdfast.v1.GetAutopilotStateResponse\x12z\n\x19GetAutopilotConfiguration\x12-.holdfast.v1.GetAutopilotConfigurationRequest\x1a..holdfast.v1.GetAutopilotConfigurationResponse\x12z\n\x19SetAutopilotConfiguration\x12-.holdfast.v1.SetAutopilotConfigurationRequest\x1a..holdfast.v1.SetAutopilotConfigurationResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -25,19 +25,19 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETAUTOPILOTSTATEREQUEST']._serialized_start=82
   _globals['_GETAUTOPILOTSTATEREQUEST']._serialized_end=108
   _globals['_AUTOPILOTSERVER']._serialized_start=111
-  _globals['_AUTOPILOTSERVER']._serialized_end=387
-  _globals['_GETAUTOPILOTSTATERESPONSE']._serialized_start=390
-  _globals['_GETAUTOPILOTSTATERESPONSE']._serialized_end=540
-  _globals['_AUTOPILOTCONFIGURATION']._serialized_start=543
-  _globals['_AUTOPILOTCONFIGURATION']._serialized_end=913
-  _globals['_GETAUTOPILOTCONFIGURATIONREQUEST']._serialized_start=915
-  _globals['_GETAUTOPILOTCONFIGURATIONREQUEST']._serialized_end=949
-  _globals['_GETAUTOPILOTCONFIGURATIONRESPONSE']._serialized_start=951
-  _globals['_GETAUTOPILOTCONFIGURATIONRESPONSE']._serialized_end=1046
-  _globals['_SETAUTOPILOTCONFIGURATIONREQUEST']._serialized_start=1048
-  _globals['_SETAUTOPILOTCONFIGURATIONREQUEST']._serialized_end=1142
-  _globals['_SETAUTOPILOTCONFIGURATIONRESPONSE']._serialized_start=1144
-  _globals['_SETAUTOPILOTCONFIGURATIONRESPONSE']._serialized_end=1239
-  _globals['_AUTOPILOTSERVICE']._serialized_start=1242
-  _globals['_AUTOPILOTSERVICE']._serialized_end=1608
+  _globals['_AUTOPILOTSERVER']._serialized_end=403
+  _globals['_GETAUTOPILOTSTATERESPONSE']._serialized_start=406
+  _globals['_GETAUTOPILOTSTATERESPONSE']._serialized_end=556
+  _globals['_AUTOPILOTCONFIGURATION']._serialized_start=559
+  _globals['_AUTOPILOTCONFIGURATION']._serialized_end=929
+  _globals['_GETAUTOPILOTCONFIGURATIONREQUEST']._serialized_start=931
+  _globals['_GETAUTOPILOTCONFIGURATIONREQUEST']._serialized_end=965
+  _globals['_GETAUTOPILOTCONFIGURATIONRESPONSE']._serialized_start=967
+  _globals['_GETAUTOPILOTCONFIGURATIONRESPONSE']._serialized_end=1062
+  _globals['_SETAUTOPILOTCONFIGURATIONREQUEST']._serialized_start=1064
+  _globals['_SETAUTOPILOTCONFIGURATIONREQUEST']._serialized_end=1158
+  _globals['_SETAUTOPILOTCONFIGURATIONRESPONSE']._serialized_start=1160
+  _globals['_SETAUTOPILOTCONFIGURATIONRESPONSE']._serialized_end=1255
+  _globals['_AUTOPILOTSERVICE']._serialized_start=1258
+  _globals['_AUTOPILOTSERVICE']._serialized_end=1624
 # @@protoc_insertion_point(module_scope)

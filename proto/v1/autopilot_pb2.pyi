@@ -48,6 +48,7 @@ class AutopilotServer(_message.Message):
     LAST_INDEX_FIELD_NUMBER: _builtins.int
     LAST_TERM_FIELD_NUMBER: _builtins.int
     CLOCK_SKEW_MS_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     address: _builtins.str
     """The peer-to-peer port, host:port."""
@@ -59,6 +60,8 @@ class AutopilotServer(_message.Message):
     last_term: _builtins.int
     clock_skew_ms: _builtins.int
     """How far the member's clock is ahead of the leader's; negative if it is behind, and absent if that is unknown."""
+    reason: _builtins.str
+    """Why a member that replicates is not ready for clients, such as "sealed". It is then not healthy."""
     @_builtins.property
     def stable(self) -> _duration_pb2.Duration:
         """How long the member's health has been unchanged, within the current leader's term."""
@@ -78,10 +81,11 @@ class AutopilotServer(_message.Message):
         last_index: _builtins.int = ...,
         last_term: _builtins.int = ...,
         clock_skew_ms: _builtins.int | None = ...,
+        reason: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms", "clock_skew_ms", b"clock_skew_ms", "last_contact", b"last_contact", "stable", b"stable"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms", "address", b"address", "clock_skew_ms", b"clock_skew_ms", "healthy", b"healthy", "last_contact", b"last_contact", "last_index", b"last_index", "last_term", b"last_term", "leader", b"leader", "node_id", b"node_id", "stable", b"stable", "voter", b"voter"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms", "address", b"address", "clock_skew_ms", b"clock_skew_ms", "healthy", b"healthy", "last_contact", b"last_contact", "last_index", b"last_index", "last_term", b"last_term", "leader", b"leader", "node_id", b"node_id", "reason", b"reason", "stable", b"stable", "voter", b"voter"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__clock_skew_ms: _TypeAlias = _typing.Literal["clock_skew_ms"]  # noqa: Y015
     _WhichOneofArgType__clock_skew_ms: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms"]  # noqa: Y015
@@ -101,7 +105,7 @@ class GetAutopilotStateResponse(_message.Message):
     healthy: _builtins.bool
     """Whether every member is healthy."""
     failure_tolerance: _builtins.int
-    """How many healthy voters could fail without loss of quorum."""
+    """How many voters can fail before the service stops."""
     leader: _builtins.str
     @_builtins.property
     def voters(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...

@@ -51,7 +51,10 @@ class InitResponse(_message.Message):
 
     SHARES_FIELD_NUMBER: _builtins.int
     ROOT_TOKEN_FIELD_NUMBER: _builtins.int
+    VAULT_MODE_FIELD_NUMBER: _builtins.int
     root_token: _builtins.str
+    vault_mode: _builtins.bool
+    """Whether the new cluster is in Vault mode; absent up to release 0.4.0."""
     @_builtins.property
     def shares(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Each share is one line of printable ASCII."""
@@ -61,12 +64,15 @@ class InitResponse(_message.Message):
         *,
         shares: _abc.Iterable[_builtins.str] | None = ...,
         root_token: _builtins.str = ...,
+        vault_mode: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_vault_mode", b"_vault_mode", "vault_mode", b"vault_mode"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["root_token", b"root_token", "shares", b"shares"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_vault_mode", b"_vault_mode", "root_token", b"root_token", "shares", b"shares", "vault_mode", b"vault_mode"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__vault_mode: _TypeAlias = _typing.Literal["vault_mode"]  # noqa: Y015
+    _WhichOneofArgType__vault_mode: _TypeAlias = _typing.Literal["_vault_mode", b"_vault_mode"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__vault_mode) -> _WhichOneofReturnType__vault_mode | None: ...
 
 Global___InitResponse: _TypeAlias = InitResponse  # noqa: Y015
 
@@ -110,6 +116,10 @@ class SealStatusResponse(_message.Message):
     IMPORT_STATE_FIELD_NUMBER: _builtins.int
     DRILL_FIELD_NUMBER: _builtins.int
     FOREIGN_PEERS_FIELD_NUMBER: _builtins.int
+    READY_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    REPLICATION_DR_MODE_FIELD_NUMBER: _builtins.int
+    REPLICATION_PERFORMANCE_MODE_FIELD_NUMBER: _builtins.int
     type: _builtins.str
     """"shamir"."""
     initialized: _builtins.bool
@@ -140,6 +150,13 @@ class SealStatusResponse(_message.Message):
     """
     drill: _builtins.bool
     """Whether the cluster is in a drill, in which it does not act as production."""
+    ready: _builtins.bool
+    """Whether the node does what its role requires; absent up to release 0.4.0."""
+    reason: _builtins.str
+    """Why the node does not serve every request, such as "audit_failed"; empty if it knows of no reason."""
+    replication_dr_mode: _builtins.str
+    """The cluster's replication roles: "primary", "secondary" or "disabled"."""
+    replication_performance_mode: _builtins.str
     @_builtins.property
     def last_seal_time(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
@@ -174,12 +191,18 @@ class SealStatusResponse(_message.Message):
         import_state: _builtins.str = ...,
         drill: _builtins.bool = ...,
         foreign_peers: _abc.Iterable[_builtins.str] | None = ...,
+        ready: _builtins.bool | None = ...,
+        reason: _builtins.str = ...,
+        replication_dr_mode: _builtins.str = ...,
+        replication_performance_mode: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["last_seal_time", b"last_seal_time"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "last_seal_time", b"last_seal_time", "ready", b"ready"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "drill", b"drill", "foreign_peers", b"foreign_peers", "import_state", b"import_state", "initialized", b"initialized", "last_seal_reason", b"last_seal_reason", "last_seal_time", b"last_seal_time", "leader_id", b"leader_id", "next_step", b"next_step", "node_id", b"node_id", "nonce", b"nonce", "progress", b"progress", "quorum_contact_age_ms", b"quorum_contact_age_ms", "role", b"role", "seal_providers", b"seal_providers", "sealed", b"sealed", "shares", b"shares", "threshold", b"threshold", "type", b"type", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "drill", b"drill", "foreign_peers", b"foreign_peers", "import_state", b"import_state", "initialized", b"initialized", "last_seal_reason", b"last_seal_reason", "last_seal_time", b"last_seal_time", "leader_id", b"leader_id", "next_step", b"next_step", "node_id", b"node_id", "nonce", b"nonce", "progress", b"progress", "quorum_contact_age_ms", b"quorum_contact_age_ms", "ready", b"ready", "reason", b"reason", "replication_dr_mode", b"replication_dr_mode", "replication_performance_mode", b"replication_performance_mode", "role", b"role", "seal_providers", b"seal_providers", "sealed", b"sealed", "shares", b"shares", "threshold", b"threshold", "type", b"type", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__ready: _TypeAlias = _typing.Literal["ready"]  # noqa: Y015
+    _WhichOneofArgType__ready: _TypeAlias = _typing.Literal["_ready", b"_ready"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__ready) -> _WhichOneofReturnType__ready | None: ...
 
 Global___SealStatusResponse: _TypeAlias = SealStatusResponse  # noqa: Y015
 
@@ -342,6 +365,8 @@ class HealthResponse(_message.Message):
         """Unsealed, but the import of a Vault snapshot is incomplete, so no requests are served."""
         STATE_STOPPING: HealthResponse._State.ValueType  # 8
         """Shutting down. Requests are still served until `shutdown_delay` has passed."""
+        STATE_UNAVAILABLE: HealthResponse._State.ValueType  # 9
+        """Unsealed and with a leader, but unable to serve requests; `reason` says why."""
 
     class State(_State, metaclass=_StateEnumTypeWrapper): ...
     STATE_UNSPECIFIED: HealthResponse.State.ValueType  # 0
@@ -357,6 +382,8 @@ class HealthResponse(_message.Message):
     """Unsealed, but the import of a Vault snapshot is incomplete, so no requests are served."""
     STATE_STOPPING: HealthResponse.State.ValueType  # 8
     """Shutting down. Requests are still served until `shutdown_delay` has passed."""
+    STATE_UNAVAILABLE: HealthResponse.State.ValueType  # 9
+    """Unsealed and with a leader, but unable to serve requests; `reason` says why."""
 
     STATE_FIELD_NUMBER: _builtins.int
     NODE_ID_FIELD_NUMBER: _builtins.int
@@ -364,6 +391,7 @@ class HealthResponse(_message.Message):
     SERVER_TIME_FIELD_NUMBER: _builtins.int
     DRILL_FIELD_NUMBER: _builtins.int
     CLOCK_SKEW_MS_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
     state: Global___HealthResponse.State.ValueType
     node_id: _builtins.str
     version: _builtins.str
@@ -371,6 +399,8 @@ class HealthResponse(_message.Message):
     """Whether the cluster is in a drill, in which it does not act as production."""
     clock_skew_ms: _builtins.int
     """How far this node's clock is ahead of the leader's; negative if it is behind, and absent if that is unknown."""
+    reason: _builtins.str
+    """As in SealStatusResponse."""
     @_builtins.property
     def server_time(self) -> _timestamp_pb2.Timestamp:
         """The time on this node's own clock."""
@@ -384,16 +414,90 @@ class HealthResponse(_message.Message):
         server_time: _timestamp_pb2.Timestamp | None = ...,
         drill: _builtins.bool = ...,
         clock_skew_ms: _builtins.int | None = ...,
+        reason: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms", "clock_skew_ms", b"clock_skew_ms", "server_time", b"server_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms", "clock_skew_ms", b"clock_skew_ms", "drill", b"drill", "node_id", b"node_id", "server_time", b"server_time", "state", b"state", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms", "clock_skew_ms", b"clock_skew_ms", "drill", b"drill", "node_id", b"node_id", "reason", b"reason", "server_time", b"server_time", "state", b"state", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__clock_skew_ms: _TypeAlias = _typing.Literal["clock_skew_ms"]  # noqa: Y015
     _WhichOneofArgType__clock_skew_ms: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__clock_skew_ms) -> _WhichOneofReturnType__clock_skew_ms | None: ...
 
 Global___HealthResponse: _TypeAlias = HealthResponse  # noqa: Y015
+
+@_typing.final
+class ServiceStatusRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ServiceStatusRequest: _TypeAlias = ServiceStatusRequest  # noqa: Y015
+
+@_typing.final
+class ServiceStatusResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    READY_FIELD_NUMBER: _builtins.int
+    SERVES_READS_FIELD_NUMBER: _builtins.int
+    SERVES_WRITES_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    NEXT_STEP_FIELD_NUMBER: _builtins.int
+    FAILURE_TOLERANCE_FIELD_NUMBER: _builtins.int
+    REPLICATION_DR_MODE_FIELD_NUMBER: _builtins.int
+    REPLICATION_PERFORMANCE_MODE_FIELD_NUMBER: _builtins.int
+    VAULT_MODE_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.str
+    ready: _builtins.bool
+    """Whether the node does what its role requires."""
+    serves_reads: _builtins.bool
+    serves_writes: _builtins.bool
+    """Absent if the leader did not report it."""
+    reason: _builtins.str
+    """Why reads or writes are not served, and what to do; empty if both are."""
+    next_step: _builtins.str
+    failure_tolerance: _builtins.int
+    """How many voters can fail before the service stops; absent if the leader did not report it."""
+    replication_dr_mode: _builtins.str
+    """The cluster's replication roles: "primary", "secondary" or "disabled"."""
+    replication_performance_mode: _builtins.str
+    vault_mode: _builtins.bool
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.str = ...,
+        ready: _builtins.bool = ...,
+        serves_reads: _builtins.bool = ...,
+        serves_writes: _builtins.bool | None = ...,
+        reason: _builtins.str = ...,
+        next_step: _builtins.str = ...,
+        failure_tolerance: _builtins.int | None = ...,
+        replication_dr_mode: _builtins.str = ...,
+        replication_performance_mode: _builtins.str = ...,
+        vault_mode: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_failure_tolerance", b"_failure_tolerance", "_serves_writes", b"_serves_writes", "failure_tolerance", b"failure_tolerance", "serves_writes", b"serves_writes"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failure_tolerance", b"_failure_tolerance", "_serves_writes", b"_serves_writes", "failure_tolerance", b"failure_tolerance", "next_step", b"next_step", "node_id", b"node_id", "ready", b"ready", "reason", b"reason", "replication_dr_mode", b"replication_dr_mode", "replication_performance_mode", b"replication_performance_mode", "serves_reads", b"serves_reads", "serves_writes", b"serves_writes", "vault_mode", b"vault_mode"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__failure_tolerance: _TypeAlias = _typing.Literal["failure_tolerance"]  # noqa: Y015
+    _WhichOneofArgType__failure_tolerance: _TypeAlias = _typing.Literal["_failure_tolerance", b"_failure_tolerance"]  # noqa: Y015
+    _WhichOneofReturnType__serves_writes: _TypeAlias = _typing.Literal["serves_writes"]  # noqa: Y015
+    _WhichOneofArgType__serves_writes: _TypeAlias = _typing.Literal["_serves_writes", b"_serves_writes"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__failure_tolerance) -> _WhichOneofReturnType__failure_tolerance | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__serves_writes) -> _WhichOneofReturnType__serves_writes | None: ...
+
+Global___ServiceStatusResponse: _TypeAlias = ServiceStatusResponse  # noqa: Y015
 
 @_typing.final
 class LeaderRequest(_message.Message):

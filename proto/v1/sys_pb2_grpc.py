@@ -32,7 +32,7 @@ if _version_not_supported:
 
 class SysServiceStub(object):
     """Initialization, sealing and health. These calls need no token, except Seal and StepDown, which need a token with
-    `sudo` on the path.
+    `sudo` on the path, and ServiceStatus.
     """
 
     def __init__(self, channel):
@@ -66,6 +66,11 @@ class SysServiceStub(object):
                 request_serializer=holdfast_dot_proto_dot_v1_dot_sys__pb2.HealthRequest.SerializeToString,
                 response_deserializer=holdfast_dot_proto_dot_v1_dot_sys__pb2.HealthResponse.FromString,
                 _registered_method=True)
+        self.ServiceStatus = channel.unary_unary(
+                '/holdfast.v1.SysService/ServiceStatus',
+                request_serializer=holdfast_dot_proto_dot_v1_dot_sys__pb2.ServiceStatusRequest.SerializeToString,
+                response_deserializer=holdfast_dot_proto_dot_v1_dot_sys__pb2.ServiceStatusResponse.FromString,
+                _registered_method=True)
         self.Leader = channel.unary_unary(
                 '/holdfast.v1.SysService/Leader',
                 request_serializer=holdfast_dot_proto_dot_v1_dot_sys__pb2.LeaderRequest.SerializeToString,
@@ -80,7 +85,7 @@ class SysServiceStub(object):
 
 class SysServiceServicer(object):
     """Initialization, sealing and health. These calls need no token, except Seal and StepDown, which need a token with
-    `sudo` on the path.
+    `sudo` on the path, and ServiceStatus.
     """
 
     def Init(self, request, context):
@@ -114,6 +119,13 @@ class SysServiceServicer(object):
 
     def Health(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ServiceStatus(self, request, context):
+        """Whether this node serves reads and writes. Needs a token that may read `sys/service-status`.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -159,6 +171,11 @@ def add_SysServiceServicer_to_server(servicer, server):
                     request_deserializer=holdfast_dot_proto_dot_v1_dot_sys__pb2.HealthRequest.FromString,
                     response_serializer=holdfast_dot_proto_dot_v1_dot_sys__pb2.HealthResponse.SerializeToString,
             ),
+            'ServiceStatus': grpc.unary_unary_rpc_method_handler(
+                    servicer.ServiceStatus,
+                    request_deserializer=holdfast_dot_proto_dot_v1_dot_sys__pb2.ServiceStatusRequest.FromString,
+                    response_serializer=holdfast_dot_proto_dot_v1_dot_sys__pb2.ServiceStatusResponse.SerializeToString,
+            ),
             'Leader': grpc.unary_unary_rpc_method_handler(
                     servicer.Leader,
                     request_deserializer=holdfast_dot_proto_dot_v1_dot_sys__pb2.LeaderRequest.FromString,
@@ -179,7 +196,7 @@ def add_SysServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class SysService(object):
     """Initialization, sealing and health. These calls need no token, except Seal and StepDown, which need a token with
-    `sudo` on the path.
+    `sudo` on the path, and ServiceStatus.
     """
 
     @staticmethod
@@ -307,6 +324,33 @@ class SysService(object):
             '/holdfast.v1.SysService/Health',
             holdfast_dot_proto_dot_v1_dot_sys__pb2.HealthRequest.SerializeToString,
             holdfast_dot_proto_dot_v1_dot_sys__pb2.HealthResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ServiceStatus(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/holdfast.v1.SysService/ServiceStatus',
+            holdfast_dot_proto_dot_v1_dot_sys__pb2.ServiceStatusRequest.SerializeToString,
+            holdfast_dot_proto_dot_v1_dot_sys__pb2.ServiceStatusResponse.FromString,
             options,
             channel_credentials,
             insecure,

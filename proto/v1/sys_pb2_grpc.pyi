@@ -28,7 +28,7 @@ GRPC_VERSION: str
 
 class SysServiceStub:
     """Initialization, sealing and health. These calls need no token, except Seal and StepDown, which need a token with
-    `sudo` on the path.
+    `sudo` on the path, and ServiceStatus.
     """
 
     @_typing.overload
@@ -47,6 +47,8 @@ class SysServiceStub:
     Seal: _grpc.UnaryUnaryMultiCallable[_sys_pb2.SealRequest, _sys_pb2.SealResponse]
     """Seals this node. It discards its keys but continues to vote and replicate."""
     Health: _grpc.UnaryUnaryMultiCallable[_sys_pb2.HealthRequest, _sys_pb2.HealthResponse]
+    ServiceStatus: _grpc.UnaryUnaryMultiCallable[_sys_pb2.ServiceStatusRequest, _sys_pb2.ServiceStatusResponse]
+    """Whether this node serves reads and writes. Needs a token that may read `sys/service-status`."""
     Leader: _grpc.UnaryUnaryMultiCallable[_sys_pb2.LeaderRequest, _sys_pb2.LeaderResponse]
     StepDown: _grpc.UnaryUnaryMultiCallable[_sys_pb2.StepDownRequest, _sys_pb2.StepDownResponse]
     """Transfers leadership to another node."""
@@ -54,7 +56,7 @@ class SysServiceStub:
 @_typing.type_check_only
 class SysServiceAsyncStub(SysServiceStub):
     """Initialization, sealing and health. These calls need no token, except Seal and StepDown, which need a token with
-    `sudo` on the path.
+    `sudo` on the path, and ServiceStatus.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
@@ -70,13 +72,15 @@ class SysServiceAsyncStub(SysServiceStub):
     Seal: _aio.UnaryUnaryMultiCallable[_sys_pb2.SealRequest, _sys_pb2.SealResponse]  # type: ignore[assignment]
     """Seals this node. It discards its keys but continues to vote and replicate."""
     Health: _aio.UnaryUnaryMultiCallable[_sys_pb2.HealthRequest, _sys_pb2.HealthResponse]  # type: ignore[assignment]
+    ServiceStatus: _aio.UnaryUnaryMultiCallable[_sys_pb2.ServiceStatusRequest, _sys_pb2.ServiceStatusResponse]  # type: ignore[assignment]
+    """Whether this node serves reads and writes. Needs a token that may read `sys/service-status`."""
     Leader: _aio.UnaryUnaryMultiCallable[_sys_pb2.LeaderRequest, _sys_pb2.LeaderResponse]  # type: ignore[assignment]
     StepDown: _aio.UnaryUnaryMultiCallable[_sys_pb2.StepDownRequest, _sys_pb2.StepDownResponse]  # type: ignore[assignment]
     """Transfers leadership to another node."""
 
 class SysServiceServicer(metaclass=_abc_1.ABCMeta):
     """Initialization, sealing and health. These calls need no token, except Seal and StepDown, which need a token with
-    `sudo` on the path.
+    `sudo` on the path, and ServiceStatus.
     """
 
     @_abc_1.abstractmethod
@@ -120,6 +124,14 @@ class SysServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _sys_pb2.HealthRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_sys_pb2.HealthResponse, _abc.Awaitable[_sys_pb2.HealthResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def ServiceStatus(
+        self,
+        request: _sys_pb2.ServiceStatusRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_sys_pb2.ServiceStatusResponse, _abc.Awaitable[_sys_pb2.ServiceStatusResponse]]:
+        """Whether this node serves reads and writes. Needs a token that may read `sys/service-status`."""
 
     @_abc_1.abstractmethod
     def Leader(

@@ -7,6 +7,7 @@ from typing import Any
 
 from holdfast.server.diagnose.finding import Context, Finding, failed, passed, warned
 from holdfast.server.diagnose.node_status import NodeStatus
+from holdfast.server.service.reasons import EXPLANATIONS, Reason
 
 CLOCK_S_WARN = 1.0
 LAG_MS_WARN = 60_000
@@ -49,6 +50,20 @@ def judge_seal(node_id: str, response: NodeStatus) -> Finding:
         detail = "unsealed; unhealthy auto-unseal providers: " + "; ".join(response.providers)
         return warned(check, detail, "repair the providers before the node next needs to be unsealed")
     return passed(check, f"unsealed; {response.leader_id} leads")
+
+
+def check_service(context: Context) -> Iterator[Finding]:
+    """Report each node that does not serve every request, unless the check of its seal or of the import does."""
+    own = {"self": context.own_status} if context.running else {}
+    for node_id, response in {**own, **context.answers}.items():
+        if (explanation := EXPLANATIONS.get(response.reason)) is None:
+            continue
+        check = f"service.{node_id}"
+        detail = f"the node {explanation.problem} ({response.reason})"
+        if response.reason == Reason.DR_SECONDARY:
+            yield passed(check, detail)
+        else:
+            yield (warned if response.ready or node_id not in own else failed)(check, detail, explanation.remedy)
 
 
 def check_clocks(context: Context) -> Iterator[Finding]:

@@ -28,6 +28,7 @@ class NodeStatus:
     replication: the response of `sys/replication/status`; empty without a leader.
     import_state: the phase of a snapshot import, or "deactivated"; otherwise empty.
     foreign_peers: the peers that the node rejects because they have another history.
+    ready, reason: whether the node does what its role requires, and why it does not serve every request.
     """
 
     problem: str = ""
@@ -42,6 +43,8 @@ class NodeStatus:
     import_state: str = ""
     drill: bool = False
     foreign_peers: tuple[str, ...] = ()
+    ready: bool = False
+    reason: str = ""
 
 
 def ask(address: str, *, ca_file: Path | None, now_s: Callable[[], float], timeout_s: float) -> NodeStatus:
@@ -73,6 +76,8 @@ def ask(address: str, *, ca_file: Path | None, now_s: Callable[[], float], timeo
         replication=replication,
         import_state=seal.import_state,
         drill=seal.drill,
+        ready=seal.ready,
+        reason=seal.reason,
         foreign_peers=tuple(seal.foreign_peers),
         providers=tuple(f"{p.name} ({p.health})" for p in seal.seal_providers if p.health not in _WELL),
     )

@@ -13,7 +13,14 @@ import yaml
 from holdfast.server.config import ConfigError
 from holdfast.server.config_file import load
 from holdfast.server.diagnose.certificates import check_certificates
-from holdfast.server.diagnose.cluster import check_clocks, check_drill, check_import, check_replication, check_seals
+from holdfast.server.diagnose.cluster import (
+    check_clocks,
+    check_drill,
+    check_import,
+    check_replication,
+    check_seals,
+    check_service,
+)
 from holdfast.server.diagnose.data_folder import check_data_folder
 from holdfast.server.diagnose.finding import Check, Context, Finding, Result, failed, passed, warned
 from holdfast.server.diagnose.host import check_host
@@ -27,6 +34,7 @@ CHECKS: tuple[Check, ...] = (
     check_ports,
     check_peers,
     check_seals,
+    check_service,
     check_clocks,
     check_replication,
     check_import,

@@ -70,8 +70,9 @@ async def initialize_cluster(
     fields = encode_shares(created.texts, vault_api=vault_api, vault_mode=vault_mode)
     if recovery:
         fields = {name: [] for name in fields} | {f"recovery_{name}": texts for name, texts in fields.items()}
+    mode = {} if vault_api else {"vault_mode": vault_mode}
     return Response(
-        data={**fields, "root_token": encode_token(root_token, vault_api=vault_api)},
+        data={**fields, **mode, "root_token": encode_token(root_token, vault_api=vault_api)},
         warnings=(_RECOVERY_WARNING,) if recovery else (),
     )
 

@@ -8,7 +8,7 @@ from typing import Any, Protocol
 import msgspec
 
 from holdfast.cluster.peer.dialer import DialFailed
-from holdfast.cluster.raft.autopilot import AutopilotConfig, AutopilotState, ServerState
+from holdfast.cluster.raft.autopilot import AutopilotConfig, ServerState
 from holdfast.cluster.raft.consensus import Consensus, Member, PeerProgress
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import SystemMount
@@ -18,6 +18,7 @@ from holdfast.core.plugin.fields import nulls_as_empty
 from holdfast.core.plugin.times import go_duration, rfc3339_of
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 from holdfast.server.join.fields import address_of, node_id_of
+from holdfast.server.service.members import MemberHealth, check_ready_voter_remains
 from holdfast.server.sys import sys_mount
 
 _JOIN = {
@@ -29,8 +30,12 @@ _JOIN = {
 }
 _SERVER = {"server_id": Text("The id of the node.", required=True)}
 _REMOVE = _SERVER | {
-    "force": Boolean("Remove the node even if writes will block until other members have caught up.", default=False)
+    "force": Boolean(
+        "Remove the node even if it is the last ready voter, or writes will block until others have caught up.",
+        default=False,
+    )
 }
+_DEMOTE = _SERVER | {"force": Boolean("Demote the node even if it is the last ready voter.", default=False)}
 
 _DURATION_S_MAX = 10 * 365 * 86_400
 _AUTOPILOT = {
@@ -60,8 +65,6 @@ class RaftSeat(Protocol):
 
     async def set_voter(self, node_id: str, *, voter: bool, timeout_s: float) -> int: ...
 
-    def autopilot_state(self) -> AutopilotState: ...
-
     def autopilot_config(self) -> AutopilotConfig: ...
 
     async def set_autopilot(
@@ -82,6 +85,7 @@ class RaftPaths:
         self,
         consensus: Consensus,
         seat: RaftSeat,
+        members: MemberHealth,
         *,
         admitted: Callable[[str], Awaitable[None]],
         identify: Callable[[str], Awaitable[str]],
@@ -93,6 +97,7 @@ class RaftPaths:
         self._like_vault = like_vault
         self._consensus = consensus
         self._seat = seat
+        self._members = members
         self._admitted = admitted
         self._identify = identify
         self._runtime = runtime
@@ -131,7 +136,7 @@ class RaftPaths:
                 ),
                 PathSpec(
                     "demote",
-                    {update: node_operation(self._demote, "Demote a voter to a non-voter.", _SERVER)},
+                    {update: node_operation(self._demote, "Demote a voter to a non-voter.", _DEMOTE)},
                     "Demotes a voter.",
                     sudo=True,
                 ),
@@ -207,6 +212,7 @@ class RaftPaths:
 
     async def _remove(self, ctx: ActionContext) -> Response:
         node_id = node_id_of(ctx.data["server_id"], field="server_id")
+        await self._check_service_remains(ctx)
         index = await self._consensus.remove_member(node_id, force=ctx.data["force"], timeout_s=ctx.timeout_s)
         return Response(data={"index": index})
 
@@ -215,10 +221,16 @@ class RaftPaths:
         return Response(data={"index": await self._seat.set_voter(node_id, voter=voter, timeout_s=ctx.timeout_s)})
 
     async def _demote(self, ctx: ActionContext) -> Response:
+        await self._check_service_remains(ctx)
         return await self._promote(ctx, voter=False)
 
+    async def _check_service_remains(self, ctx: ActionContext) -> None:
+        if not ctx.data["force"]:
+            check_ready_voter_remains(await self._members.assess(), ctx.data["server_id"])
+
     async def _autopilot_state(self, ctx: ActionContext) -> Response:
-        state, now_s = self._seat.autopilot_state(), self._runtime.wall_clock()
+        state = await self._members.assess()
+        now_s = self._runtime.wall_clock()
         return Response(
             data={
                 "healthy": state.healthy,
@@ -274,10 +286,11 @@ def _server(server: ServerState, now_s: float, clock_skew_ms: int | None) -> dic
         "id": server.node_id,
         "name": server.node_id,
         "address": server.address,
-        "node_status": "alive" if server.healthy else "failed",
+        "node_status": "alive" if server.healthy or server.reason else "failed",
         "node_type": role,
         "status": "leader" if server.leader else role,
         "healthy": server.healthy,
+        "reason": server.reason,
         "last_contact": go_duration(server.last_contact_s),
         "last_index": server.last_index,
         "last_term": server.last_term,

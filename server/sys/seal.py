@@ -27,6 +27,7 @@ from holdfast.core.plugin.times import rfc3339_of
 from holdfast.gateways.common.health import HealthReport
 from holdfast.proto.errors import InvalidArgument
 from holdfast.server.import_status import advise
+from holdfast.server.service.reasons import explain
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.drill import ADVICE as DRILL_ADVICE
 from holdfast.server.sys.initialization import INIT_FIELDS, initialize_cluster
@@ -122,6 +123,16 @@ def _connection_to_leader(report: HealthReport, status: SealStatus) -> dict[str,
     }
 
 
+def _service_fields(report: HealthReport) -> dict[str, Any]:
+    """Return the part of the service summary that needs no token."""
+    return {
+        "ready": report.ready,
+        "reason": report.reason,
+        "replication_performance_mode": report.performance_mode,
+        "replication_dr_mode": report.dr_mode,
+    }
+
+
 _UNSEAL = {
     "key": dataclasses.replace(SHARE, required=False),
     "reset": Boolean("Discard the key shares submitted so far.", default=False),
@@ -137,6 +148,7 @@ class SealPaths:
         cluster-wide unseal.
     seal_providers: returns the status of the auto-unseal providers on this node.
     on_quorum_return: the value of `seal.on_quorum_return`.
+    settle: waits briefly until the health of a node that was just unsealed is known.
     reminder: returns the advice to show when nothing is more urgent; may be empty.
     import_state: returns the cluster's import state; "" while it cannot be read.
     in_drill: returns whether the cluster is in a drill.
@@ -156,6 +168,7 @@ class SealPaths:
         on_quorum_return: str,
         bootstrap: Callable[[Transaction], Awaitable[str]],
         health: Callable[[], HealthReport],
+        settle: Callable[[], Awaitable[None]],
         reminder: Callable[[], str],
         import_state: Callable[[], str] = lambda: "",
         in_drill: Callable[[], bool] = lambda: False,
@@ -172,6 +185,7 @@ class SealPaths:
         self._on_quorum_return = on_quorum_return
         self._bootstrap = bootstrap
         self._health = health
+        self._settle = settle
         self._reminder = reminder
         self._import_state = import_state
         self._in_drill = in_drill
@@ -233,7 +247,7 @@ class SealPaths:
         return Response(data={"initialized": self._seal.initialized})
 
     async def _status(self, ctx: ActionContext) -> Response:
-        return Response(data=self._status_fields())
+        return Response(data=await self._status_fields())
 
     async def _backends(self, ctx: ActionContext) -> Response:
         health = [("shamir", True), *((one.name, one.health in _WORKING) for one in self._seal_providers())]
@@ -258,13 +272,15 @@ class SealPaths:
                 {"node_id": peer.node_id, "unsealed": peer.unsealed, "already": peer.already, "reason": peer.reason}
                 for peer in await self._unseal_members()
             ]
-        return Response(data={**self._status_fields(), "members": members or [], "cluster_done": members is not None})
+        fields = await self._status_fields()
+        return Response(data={**fields, "members": members or [], "cluster_done": members is not None})
 
     async def _do_seal(self, ctx: ActionContext) -> Response:
         self._seal.seal(OPERATOR_SEALED)
         return Response()
 
     async def _read_health(self, ctx: ActionContext) -> Response:
+        await self._settle()
         report, status, now_s = self._health(), self._seal.status(), self._runtime.wall_clock()
         return Response(
             data={
@@ -272,8 +288,7 @@ class SealPaths:
                 "sealed": status.sealed,
                 "standby": report.state != "active",
                 "performance_standby": False,
-                "replication_performance_mode": report.performance_mode,
-                "replication_dr_mode": report.dr_mode,
+                **_service_fields(report),
                 "server_time_utc": int(now_s),
                 "version": report.version,
                 "cluster_name": status.cluster_name,
@@ -289,7 +304,9 @@ class SealPaths:
             }
         )
 
-    def _status_fields(self) -> dict[str, Any]:
+    async def _status_fields(self) -> dict[str, Any]:
+        await self._settle()
+        report = self._health()
         status, part, state = self._seal.status(), self._part(), self._import_state() or Phase.NONE
         providers = self._seal_providers()
         unhealthy = [
@@ -307,6 +324,7 @@ class SealPaths:
             foreign_peers=foreign_peers,
         )
         remaining_s, drill = self._seconds_until_seal(), self._in_drill()
+        step = step or f"{DRILL_ADVICE if drill else advise(state)} {self._reminder()}".strip()
         return {
             "type": status.type,
             "initialized": status.initialized,
@@ -334,7 +352,8 @@ class SealPaths:
                 for peer in self._consensus.status().peers
             ],
             "seal_providers": [provider_health(provider, message=False) for provider in providers],
-            "next_step": step or f"{DRILL_ADVICE if drill else advise(state)} {self._reminder()}".strip(),
+            "next_step": f"{explain(report.reason)} {step}".strip(),
+            **_service_fields(report),
             **({"drill": True} if drill else {}),
             **({} if state == Phase.NONE else {"import_state": state}),
             **({"foreign_peers": list(foreign_peers)} if foreign_peers else {}),

@@ -74,15 +74,19 @@ class AutopilotCollector(Collector):
         except (Unavailable, Fatal):
             return
         yield GaugeMetricFamily(
-            "holdfast_autopilot_healthy", "On the leader: 1 if all members are healthy.", value=float(state.healthy)
+            "holdfast_autopilot_healthy",
+            "On the leader: 1 if all members replicate and are ready.",
+            value=float(state.healthy),
         )
         yield GaugeMetricFamily(
             "holdfast_autopilot_failure_tolerance",
-            "On the leader: how many more voters can fail without a loss of quorum.",
+            "On the leader: how many more voters can fail before the service stops.",
             value=state.failure_tolerance,
         )
         members = GaugeMetricFamily(
-            "holdfast_autopilot_node_healthy", "On the leader: 1 for each healthy member.", labels=["node_id"]
+            "holdfast_autopilot_node_healthy",
+            "On the leader: 1 for each member that replicates and is ready.",
+            labels=["node_id"],
         )
         for server in state.servers:
             members.add_metric([server.node_id], float(server.healthy))

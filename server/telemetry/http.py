@@ -136,6 +136,8 @@ class MetricsServer:
         status = HEALTH_STATUS[report.state]
         # Liveness probes set noleadercode, and must not restart a node during an import or a shutdown.
         current = "no_leader" if report.state in ("importing", "stopping") else report.state
+        if current == "unavailable":  # a restart would not help, and would seal the node
+            current = "no_leader" if query.get("noleadercode") else "sealed"
         for name, state in _OVERRIDES.items():
             code = query.get(name, "")
             if not code:
@@ -144,7 +146,8 @@ class MetricsServer:
                 return _HttpResponse(HTTPStatus.BAD_REQUEST, f"{name} must be a status from 200 to 599\n".encode())
             if current == state:
                 status = int(code)
-        return _HttpResponse(status, msgspec.json.encode(report) + b"\n", _JSON)
+        fields = msgspec.structs.asdict(report) | {"ready": report.ready}
+        return _HttpResponse(status, msgspec.json.encode(fields) + b"\n", _JSON)
 
 
 def _encode(response: _HttpResponse) -> bytes:

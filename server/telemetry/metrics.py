@@ -112,7 +112,7 @@ class Metrics:
         self._version = version
         self._aliases_of: Callable[[list[Metric]], list[Metric]] = lambda _: []
         self._registry = _Registry()
-        self._refresh: Callable[[], Awaitable[None]] | None = None
+        self._refreshers: list[Callable[[], Awaitable[None]]] = []
         ProcessCollector(registry=self._registry)
         GCCollector(registry=self._registry)
         self.calls = CallMeter()
@@ -255,12 +255,17 @@ class Metrics:
         self, refresh: Callable[[], Awaitable[None]], merge: Callable[[Iterable[Metric]], Iterable[Metric]]
     ) -> None:
         """Include the metrics of worker processes. refresh: fetches them. merge: adds them to this process's."""
-        self._refresh, self._registry.merge = refresh, merge
+        self.before_scrape(refresh)
+        self._registry.merge = merge
+
+    def before_scrape(self, refresh: Callable[[], Awaitable[None]]) -> None:
+        """Register a function that fetches values from other processes."""
+        self._refreshers.append(refresh)
 
     async def refresh(self) -> None:
-        """Fetch the current metrics of the worker processes. Call this before a scrape."""
-        if self._refresh is not None:
-            await self._refresh()
+        """Fetch the current values from other processes. Call this before a scrape."""
+        for refresh in self._refreshers:
+            await refresh()
 
     def families(self) -> Iterable[Metric]:
         """Return all metric families."""

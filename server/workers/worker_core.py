@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -23,7 +24,7 @@ from holdfast.core.plugin import Engine
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.request import Consistency, Request, Response
 from holdfast.core.tokens.access_keys import Signer
-from holdfast.proto.errors import HoldfastError, Sealed
+from holdfast.proto.errors import AuditFailed, Fatal, HoldfastError, Sealed
 from holdfast.server.audit_settings import DeviceSettings
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.server.workers.link import Link
@@ -106,13 +107,33 @@ class WorkerCore:
             return await self.main.handle(request)  # uncounted: only its auth method knows the role for a rate limit
         if request.consistency is Consistency.STALE:
             await self.main.synchronize()  # a paused or sealed node serves nothing, not even stale data
-        return await self._core.handle(request)
+        try:
+            return await self._core.handle(request)
+        except AuditFailed:
+            if not self._audit.is_failing:
+                raise
+        return await self.main.hand_over(request)  # the node's readiness describes the main process's devices
 
     async def read_all(self, requests: Sequence[Request]) -> list[Response | HoldfastError]:
         """Serve a batch of reads like `Core.read_all`."""
         if all(request.consistency is Consistency.STALE for request in requests):
             await self.main.synchronize()
-        return await self._core.read_all(requests)
+        outcomes = await self._core.read_all(requests)
+        if self._audit.is_failing:
+            return await asyncio.gather(*map(self._hand_over_unaudited, requests, outcomes))
+        return outcomes
+
+    async def _hand_over_unaudited(
+        self, request: Request, outcome: Response | HoldfastError
+    ) -> Response | HoldfastError:
+        if not isinstance(outcome, AuditFailed):
+            return outcome
+        try:
+            return await self.main.hand_over(request)
+        except Fatal:
+            raise
+        except HoldfastError as error:
+            return error
 
     async def signer(self, key_id: str, token: str) -> Signer | None:
         """Return signing credentials like `Core.signer`."""

@@ -16,6 +16,9 @@ holdfast operator vault-mode enable -dry-run    # what would change
 holdfast operator vault-mode enable             # needs a root token and feature level 3
 ```
 
+`operator init`, `status` and the UI's cluster page show the mode. If it would lift a denial, `policy why-denied`
+says so in a note and in `allowed_in_vault_mode`.
+
 It is off unless you choose it. A snapshot import turns it on. So do `vault_mode: true` in node.yaml, which
 `holdfastd config convert` writes, and `-dev-vault-mode`; both apply only when a new cluster is initialized. Secondaries
 follow their primary. Holdfast's security restrictions hold in both modes. Responses and statuses change only on Vault's

@@ -21,6 +21,7 @@ from support.seal_managers import stream
 
 from holdfast.cluster.peer.calls import Handler
 from holdfast.cluster.peer.dialer import DialFailed
+from holdfast.cluster.raft.autopilot import AutopilotState
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
@@ -52,6 +53,7 @@ from holdfast.server.config import SealSettings
 from holdfast.server.forwarding import PeerForwarder, serve_forwarded
 from holdfast.server.member_status import MemberStatus, MemberStatuses
 from holdfast.server.sealing import Sealing
+from holdfast.server.service.members import MemberHealth
 from holdfast.server.snapshots.loaded import LoadedSnapshots
 from holdfast.server.sys.keys import KeyPaths
 from holdfast.server.sys.leadership import LeadershipPaths
@@ -188,6 +190,8 @@ class FrontEndNode:
     def operator_mounts(self) -> list[SystemMount]:
         """Return a node's operator mounts, except snapshots and autopilot, which need real consensus."""
         consensus, runtime, nobody = self.consensus, self.runtime, cast("Any", None)
+        no_autopilot = AutopilotState(healthy=True, failure_tolerance=0, leader="", voters=(), servers=())
+        members = MemberHealth(consensus, lambda: no_autopilot, self._statuses.query)
         return [
             *SealPaths(
                 version="test",
@@ -198,6 +202,7 @@ class FrontEndNode:
                 on_quorum_return="manual",
                 bootstrap=lambda txn: self.core.bootstrap(txn),
                 health=self.health,
+                settle=lambda: asyncio.sleep(0),
                 reminder=str,
                 runtime=runtime,
             ).mounts(),
@@ -221,6 +226,7 @@ class FrontEndNode:
             *RaftPaths(
                 consensus,
                 nobody,
+                members,
                 admitted=self.admit,
                 identify=mock.AsyncMock(side_effect=DialFailed("connection_refused")),
                 runtime=runtime,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -107,15 +107,40 @@ class Site:
         self.cluster.network.cut.add(frozenset((self.cluster.name, other.cluster.name)))
 
 
-def run_sites(test: Callable[..., Awaitable[None]], count: int = 2) -> None:
+Create = Callable[[Sequence[Cluster], dict[str, Receiver]], Awaitable[list[Site]]]
+
+
+async def _create_clusters(nodes: Sequence[Cluster], receivers: dict[str, Receiver]) -> list[Site]:
+    return [Site(node, await node.initialize(), receivers) for node in nodes]
+
+
+async def create_members(nodes: Sequence[Cluster], receivers: dict[str, Receiver]) -> list[Site]:
+    """Start the nodes as the unsealed members of one cluster, and return them with the leader first."""
+    for node in nodes:
+        node.members = tuple(member.name for member in nodes)
+        await node.start()
+    await asyncio.sleep(10)
+    created = (await nodes[0].request("update", "sys/init", {"secret_shares": 1, "secret_threshold": 1})).data
+    await asyncio.sleep(1)
+    for node in nodes:
+        node.shares = created["keys"]
+        await node.unseal()
+    await asyncio.sleep(3)
+    ordered = sorted(nodes, key=lambda node: not node.running_node()._raft.leads())
+    return [Site(node, created["root_token"], receivers) for node in ordered]
+
+
+def run_sites(test: Callable[..., Awaitable[None]], count: int = 2, *, create: Create = _create_clusters) -> None:
     """Call `test` with `count` unsealed clusters that do not replicate yet: london, paris and berlin."""
 
     receivers = {name: Receiver(name) for name in ("first", "second", "third")}
     device_types = [lambda _destinations, receiver=receiver: receiver for receiver in receivers.values()]
 
     async def main(world: World) -> None:
+        for cluster in world.clusters:
+            cluster.probes_readiness = True
         try:
-            await test(*[Site(cluster, await cluster.initialize(), receivers) for cluster in world.clusters[:count]])
+            await test(*await create(world.clusters[:count], receivers))
             world.raise_violations()
         finally:
             for cluster in world.clusters:

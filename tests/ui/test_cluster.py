@@ -31,6 +31,8 @@ def test_topology_shows_leader_and_sealed_follower(ui: Ui, running: Running) -> 
     expect(topology_node(page, leader.node_id)).to_contain_text("Leader")
     expect(page.locator(".topology-node").filter(has_text="Unsealed")).to_have_count(3)
     expect(stat(page, "Failure tolerance")).to_contain_text("1")
+    expect(stat(page, "This node")).to_contain_text("Ready")
+    ui.expect_text("Vault mode")
     ui.check("cluster", dark=True)
 
     ui.click("Seal this node")
@@ -42,6 +44,7 @@ def test_topology_shows_leader_and_sealed_follower(ui: Ui, running: Running) -> 
         ui.open("/cluster", token="", node=follower)
         expect(topology_node(page, follower.node_id)).to_contain_text("Sealed")
         expect(stat(page, "Leader")).to_contain_text(leader.node_id)
+        expect(stat(page, "Failure tolerance")).to_contain_text("Unknown")
         ui.check("cluster-sealed")
         ui.open("/cluster", node=leader)
         expect(topology_node(page, follower.node_id)).to_contain_text("Sealed")
@@ -74,7 +77,7 @@ def test_partitioned_node_shows_auto_seal_countdown(ui: Ui) -> None:
     with running_cluster(2, configured(seal={"quorum_loss_grace": "1h"})) as pair:
         survivor, lost = pair.cluster.nodes
         page = ui.open("/cluster", token=pair.token, node=survivor)
-        expect(stat(page, "Quorum")).to_contain_text("Healthy")
+        expect(stat(page, "Quorum")).to_contain_text("Present")
         lost.kill()
         expect(page.get_by_role("timer")).to_contain_text(re.compile(r"It seals itself in 5\dm"))
         expect(topology_node(page, lost.node_id)).to_contain_text("Unreachable")
@@ -90,6 +93,7 @@ def test_replication_shows_primary_lag_and_secondary_readiness(ui: Ui, api: Api)
     expect(page.get_by_text("Not enabled")).to_have_count(2)
     api.write("sys/replication/dr/primary/enable")
     try:
+        ui.expect_text("sys/replication/dr/primary/secondary-token id=NAME")
         with running_cluster(1) as secondary:
             token = api.write("sys/replication/dr/primary/secondary-token", {"id": "backup"})["token"]
             with secondary.client() as client:
@@ -108,6 +112,8 @@ def test_replication_shows_primary_lag_and_secondary_readiness(ui: Ui, api: Api)
             ui.open("/cluster/replication", token="", node=node)
             expect(stat(page, "Readiness")).to_contain_text("Ready to promote")
             ui.check("replication-secondary")
+            ui.open("/login", token="", node=node)
+            ui.expect_text("This cluster is a DR secondary")
     finally:
         api.write("sys/replication/dr/primary/disable")
 

@@ -117,6 +117,7 @@ def init(
         "unseal_shares": len(result.shares),
         "unseal_threshold": threshold,
         "root_token": result.root_token,
+        **({} if result.vault_mode is None else {"vault_mode": result.vault_mode}),
     }
     lines = [f"Unseal Key {number}: {share}" for number, share in enumerate(result.shares, 1)]
     lines += ["", f"Initial Root Token: {result.root_token}", ""]
@@ -125,6 +126,13 @@ def init(
         f" token securely.\nAny {threshold} of the keys unseal a node (holdfast operator unseal) after it is"
         " sealed or restarted.\nWithout them the data cannot be decrypted."
     )
+    if result.vault_mode:
+        lines += ["", "Vault mode is on."]
+    elif result.vault_mode is not None:
+        lines += [
+            "",
+            "Vault mode is off. For policies and tools written for Vault, see `holdfast operator vault-mode`.",
+        ]
     app.show(value, lambda: "\n".join(lines))
 
 

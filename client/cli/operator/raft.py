@@ -126,14 +126,18 @@ def list_peers(app: App) -> None:
 
 @raft.command("remove-peer", context_settings=SETTINGS)
 @click.argument("node_id", shell_complete=completers.peers)
-@click.option("--force", is_flag=True, help="Remove the node even if writes then stall until other nodes catch up.")
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Remove even the last unsealed voter, or if writes then stall until other nodes catch up.",
+)
 @ignored_yes_option
 @pass_app
 def remove_peer(app: App, node_id: str, *, force: bool) -> None:
     """Permanently remove a node from the cluster.
 
     The removal is rejected if the remaining voters have no healthy majority. Start them, or remove the dead nodes
-    first.
+    first. Removing the last voter that is unsealed and ready needs -force.
 
     \b
     Example:

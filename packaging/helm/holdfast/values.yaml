@@ -32,7 +32,8 @@ autoUnseal:
   key: {}  # the provider's key, such as {key_id: alias/holdfast, region: eu-central-1}
   credentials: {}  # such as {token_file: /etc/holdfast/secrets/transit/token}; empty for workload identity
 
-config: {}  # further node.yaml settings, merged over those of the chart
+# Further node.yaml settings, merged over those of the chart. Choose vault_mode (default false) before `operator init`.
+config: {}
 extraSecrets: []  # names of Secrets, each mounted at /etc/holdfast/secrets/NAME
 extraEnv: []
 extraVolumes: []

@@ -27,6 +27,7 @@ from holdfast.auth.approle import ApproleMethod
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.replication.records import Bookmark, Mode, ReplicationState, Site
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.assembly import Guards
 from holdfast.core.request import Operation, Request, Response
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.drivers import Connections
@@ -120,6 +121,15 @@ class SimulatedNode(Node):
             if loop._name in _SLOW_JOBS:
                 loop._rest = _rest_longer
 
+    def _watch_service(self, guards: Guards) -> None:
+        super()._watch_service(guards)
+        if not self._cluster.probes_readiness:
+            probes = self._service.probes
+            self._loops = [loop for loop in self._loops if loop._name not in probes]
+            for probe in probes.values():
+                probe.reason = ""
+            probes.clear()
+
     def _wire_gateways(self) -> None:
         self._loop_lag = self._app = _Unused()
         self._grpc_health = SimpleNamespace(refresh=lambda: None, start=lambda: asyncio.sleep(0))
@@ -141,6 +151,7 @@ class Cluster:
 
     members: the nodes of the cluster. If there are several, each is an instance of this class.
     engines: the plugins that the node loads. With fewer, it starts faster.
+    probes_readiness: whether the readiness probes run. Otherwise they count as passed, to save CPU time.
     node: None while the cluster is down.
     shares: the unseal keys that may be in force, newest first.
     """
@@ -151,6 +162,7 @@ class Cluster:
         self.name = name
         self.members: tuple[str, ...] = (name,)
         self.engines = (KvEngine, ApproleMethod, lambda: DatabaseEngine(Connections({PLUGIN: database})))
+        self.probes_readiness = False
         self.network = network
         self.database = database
         self.folder = folder / name

@@ -14,10 +14,12 @@ export interface SealStatus {
   last_seal_reason: string;
   next_step: string;
   drill?: boolean;
+  ready: boolean;
+  reason: string;
 }
 
-const SEALED_POLL_MS = 2000;
-const UNSEALED_POLL_MS = 15_000;
+const UNREADY_POLL_MS = 2000;
+const READY_POLL_MS = 15_000;
 
 /** `status` is the last known status; `error` is set while the node does not respond. */
 export const seal = new Store<{ status?: SealStatus; error?: unknown }>({});
@@ -38,7 +40,7 @@ export async function refreshSeal(): Promise<void> {
   );
   if (call !== latestCall) return;
   seal.set(result);
-  timer = setTimeout(refreshSeal, result.error || result.status?.sealed ? SEALED_POLL_MS : UNSEALED_POLL_MS);
+  timer = setTimeout(refreshSeal, result.error || !result.status?.ready ? UNREADY_POLL_MS : READY_POLL_MS);
 }
 
 export function watchSeal(): void {

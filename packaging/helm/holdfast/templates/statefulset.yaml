@@ -91,7 +91,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 300
-          # A restart helps neither a sealed pod nor one without a leader, so both are live.
+          # A restart does not help a pod that is sealed, has no leader or cannot audit, so every unready pod is live.
           livenessProbe:
             httpGet: {scheme: HTTPS, port: metrics, path: {{ quote $running }}}
             periodSeconds: 10

@@ -98,6 +98,12 @@ def test_higher_maximum_ttl_does_not_raise_the_default(setting: str, default: st
     assert read(HCL.replace('"24h"', '"8760h"') + setting).default_lease_ttl == default
 
 
+@pytest.mark.parametrize("setting", ["", "vault_mode = true", "vault_mode = false"])
+def test_file_that_does_not_choose_vault_mode_warns(setting: str) -> None:
+    assert ("Vault mode off" in warnings_of(HCL + setting)) == (not setting)
+    assert read(HCL + setting).vault_mode == ("true" in setting)
+
+
 def test_settings_with_an_equivalent_are_obeyed() -> None:
     config = read(HCL + 'default_lease_ttl = "1h"')
     assert (config.node_id, config.cluster_name, config.data_dir) == ("vault-1", "prod", "/opt/vault/data")

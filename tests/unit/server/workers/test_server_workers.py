@@ -25,7 +25,7 @@ from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.pipeline.submission import Submission, sign
 from holdfast.core.plugin import Operation
 from holdfast.core.reads.read_path import ReadPath
-from holdfast.core.request import Consistency
+from holdfast.core.request import Consistency, Request
 from holdfast.core.shares.limit import LimitRegistry
 from holdfast.engines.kv.engine import KvEngine
 from holdfast.engines.pki import PkiEngine
@@ -407,6 +407,23 @@ async def test_a_worker_serves_nothing_until_the_node_has_recorded_its_chain(tmp
         (tmp_path / "audit.log").mkdir()
         with pytest.raises(AuditFailed):
             await read(rig.workers[0])
+
+
+async def test_a_worker_whose_audit_file_fails_hands_its_reads_over(tmp_path: Path) -> None:
+    own = tmp_path / "audit.worker-1.log"
+    async with node_with_workers() as rig:
+        await rig.ask("update", SECRET, value(1))
+        await enable_audit(rig, tmp_path / "audit.log")
+        worker = rig.workers[0]
+        assert await read(worker) == 1
+        own.unlink()
+        own.mkdir()
+        assert await read(worker) == 1
+        request = Request(operation=Operation.READ, path=SECRET, token=rig.token)
+        assert [response.data["data"] for response in await worker.core.read_all([request] * 2)] == [
+            value(1)["data"]
+        ] * 2
+    assert (tmp_path / "audit.log").read_text().count('"operation":"read"') == 6
 
 
 async def test_a_worker_that_cannot_create_its_audit_file_uses_the_file_of_the_node(tmp_path: Path) -> None:

@@ -1,6 +1,7 @@
 import { ArrowRightLeft, Lock, LockOpen } from "lucide";
 import type { ComponentChildren } from "preact";
 import { api, messageOf } from "../../api/client";
+import { Advice } from "../../app/ServiceBanner";
 import { useSession } from "../../app/session";
 import {
   Alert,
@@ -22,13 +23,14 @@ import {
 import { formatCount, formatDuration } from "../../lib/format";
 import { capitalize } from "../../lib/text";
 import {
-  failureTolerance,
   hasQuorum,
   IN_ROOT,
   type Member,
   membersOf,
   type NodeStatus,
+  replicationRoleOf,
   roleOf,
+  serviceOf,
   stateOf,
   useLeaderView,
   useNodeStatus,
@@ -56,11 +58,6 @@ export function ClusterFrame({
       {children}
     </Page>
   );
-}
-
-/** The server's advice marks commands with backticks. */
-function Advice({ text }: { text: string }) {
-  return <>{text.split("`").map((part, index) => (index % 2 ? <code key={index}>{part}</code> : part))}</>;
 }
 
 export function Overview() {
@@ -159,7 +156,7 @@ function Notices({ node }: { node: NodeStatus }) {
       </Alert>
     );
   }
-  return advice ? <Alert tone={hasQuorum(node) ? "info" : "danger"}>{advice}</Alert> : null;
+  return advice ? <Alert tone={hasQuorum(node) && node.ready ? "info" : "danger"}>{advice}</Alert> : null;
 }
 
 /** As in the node's log and the alert rule. */
@@ -184,18 +181,24 @@ function Members({ node }: { node: NodeStatus }) {
   const members = membersOf(node, view);
   const center = members.find(({ leader, local }) => (view?.raft ? leader : local));
   const quorum = hasQuorum(node);
-  const tolerance = quorum ? failureTolerance(members) : 0;
+  const tolerance = quorum ? (view?.autopilot ?? view?.service)?.failure_tolerance : 0;
+  const service = serviceOf(node, view);
   const voters = members.filter(({ voter }) => voter);
   const limitation = !session
-    ? "Log in to see the seal state and the lag of each member."
+    ? "Log in to see the failure tolerance, and the state and the lag of each member."
     : denied
-      ? "More details need read on sys/ha-status, and read and sudo on configuration and autopilot/state in sys/storage/raft."
+      ? "More details need read on sys/ha-status and sys/service-status, and read and sudo on configuration and autopilot/state in sys/storage/raft."
       : session.limitedUses
         ? "More details need a token without a use limit."
         : "";
   return (
     <>
       <Notices node={node} />
+      {!node.reason && view?.service?.next_step && (
+        <Alert tone="warning">
+          <Advice text={view.service.next_step} />
+        </Alert>
+      )}
       <ClockSkew members={members} />
       <div class="stats">
         <Stat
@@ -203,16 +206,20 @@ function Members({ node }: { node: NodeStatus }) {
           tone={quorum ? "success" : "danger"}
           note={`${voters.filter(({ connected }) => connected).length} of ${formatCount(voters.length, "voter")} connected`}
         >
-          {quorum ? "Healthy" : "Lost"}
+          {quorum ? "Present" : "Lost"}
         </Stat>
         <Stat label="Leader" note={view?.raft && `Term ${view.raft.term}`}>
           {quorum ? node.leader_id : "None"}
         </Stat>
-        <Stat label="Failure tolerance" tone={tolerance ? "neutral" : "warning"} note="Voters that can still fail">
-          {tolerance}
+        <Stat
+          label="Failure tolerance"
+          tone={tolerance === 0 ? "warning" : "neutral"}
+          note="Voters that can still fail"
+        >
+          {tolerance ?? "Unknown"}
         </Stat>
-        <Stat label="This node" tone={node.sealed ? "warning" : "neutral"} note={node.node_id}>
-          {node.sealed ? "Sealed" : "Unsealed"}
+        <Stat label="This node" tone={service.tone} note={node.node_id}>
+          {service.label}
         </Stat>
       </div>
       {center && (
@@ -227,6 +234,8 @@ function Members({ node }: { node: NodeStatus }) {
             ["Cluster name", node.cluster_name],
             ["Version", node.version.replace(/.*\+holdfast\./, "")],
             ["Raft role", capitalize(node.role)],
+            ["Replication role", replicationRoleOf(node)],
+            ["Vault mode", view?.service && (view.service.vault_mode ? "On" : "Off")],
             ["Unseal keys", node.initialized ? `${node.t} of ${formatCount(node.n, "share")}` : undefined],
             ["Unseal progress", node.sealed && node.initialized ? `${node.progress} of ${node.t}` : undefined],
             [

@@ -85,7 +85,11 @@ export function Replication() {
                         sys/replication/dr/unsent.
                       </Alert>
                     )}
-                    {status.mode === "primary" ? <Primary status={status} /> : <Secondary status={status} />}
+                    {status.mode === "primary" ? (
+                      <Primary mode={mode} status={status} />
+                    ) : (
+                      <Secondary status={status} />
+                    )}
                   </>
                 )}
               </Card>
@@ -97,7 +101,7 @@ export function Replication() {
   );
 }
 
-function Primary({ status }: { status: PrimaryStatus }) {
+function Primary({ mode, status }: { mode: string; status: PrimaryStatus }) {
   const { secondaries, stop_writes_after_seconds: limit } = status;
   const following = secondaries.filter(
     ({ connection_status, state }) => connection_status === "connected" && state === "following",
@@ -127,7 +131,12 @@ function Primary({ status }: { status: PrimaryStatus }) {
         label="Secondaries"
         rows={secondaries}
         rowKey={({ node_id }) => node_id}
-        empty={<Empty title="No secondary follows this primary">Create an activation token to add one.</Empty>}
+        empty={
+          <Empty title="No secondary follows this primary">
+            To add one, create an activation token with{" "}
+            <code>holdfast write sys/replication/{mode}/primary/secondary-token id=NAME</code>.
+          </Empty>
+        }
         columns={[
           { header: "Secondary", cell: ({ node_id }) => <strong>{node_id}</strong> },
           { header: "Cluster", secondary: true, cell: ({ cluster_name }) => cluster_name },

@@ -20,6 +20,10 @@ export interface NodeStatus {
   last_seal_reason: string;
   last_seal_time: string | null;
   next_step: string;
+  ready: boolean;
+  reason: string;
+  replication_dr_mode: string;
+  replication_performance_mode: string;
   peers: { node_id: string; voter: boolean; connected: boolean }[];
   seal_providers: { name: string; type: string; health: string; last_success: string | null }[];
 }
@@ -38,7 +42,15 @@ interface RaftConfiguration {
 }
 
 interface AutopilotState {
-  servers: Record<string, { clock_skew_ms?: number | null }>;
+  failure_tolerance: number;
+  servers: Record<string, { clock_skew_ms?: number | null; reason?: string }>;
+}
+
+interface ServiceStatus {
+  reason: string;
+  next_step: string;
+  failure_tolerance: number | null;
+  vault_mode: boolean;
 }
 
 /** What the leader reports. A part is missing if the token may not read it. */
@@ -46,6 +58,7 @@ export interface LeaderView {
   nodes?: HaNode[];
   raft?: RaftConfiguration;
   autopilot?: AutopilotState;
+  service?: ServiceStatus;
 }
 
 export interface Member {
@@ -57,6 +70,8 @@ export interface Member {
   connected: boolean;
   /** Undefined where the state is unknown. */
   sealed?: boolean;
+  /** Why the member is not ready. */
+  reason?: string;
   address?: string;
   version?: string;
   lag?: number;
@@ -103,14 +118,15 @@ export function useLeaderView(node: NodeStatus): { view?: LeaderView; denied: bo
           deniedPaths.add(path);
         }
       };
-      const [ha, raft, autopilot] = await Promise.all([
+      const [ha, raft, autopilot, service] = await Promise.all([
         read<{ nodes: HaNode[] }>("sys/ha-status"),
         read<RaftConfiguration>("sys/storage/raft/configuration"),
         read<AutopilotState>("sys/storage/raft/autopilot/state"),
+        node.ready ? read<ServiceStatus>("sys/service-status") : undefined,
       ]);
-      return { nodes: ha?.nodes, raft, autopilot };
+      return { nodes: ha?.nodes, raft, autopilot, service };
     },
-    [available, node.leader_id],
+    [available, node.leader_id, node.ready],
     { refreshMs: LEADER_REFRESH_MS },
   );
   // The node's own view is always current, so an outdated view of the leader is dropped.
@@ -131,6 +147,7 @@ export function membersOf(node: NodeStatus, view: LeaderView = {}): Member[] {
         leader: id === node.leader_id && hasQuorum(node),
         connected: progress?.connected ?? connected,
         sealed: local ? node.sealed : (ha?.sealed ?? undefined),
+        reason: local ? (node.ready ? "" : node.reason) : view.autopilot?.servers[id]?.reason,
         address: ha?.api_address,
         version: ha?.version,
         lag: progress && view.raft && Math.max(0, view.raft.commit_index - progress.match_index),
@@ -141,15 +158,24 @@ export function membersOf(node: NodeStatus, view: LeaderView = {}): Member[] {
     .sort((a, b) => a.id.localeCompare(b.id, "en", { numeric: true }));
 }
 
-/** Return how many more voters can fail before the quorum is lost. */
-export function failureTolerance(members: Member[]): number {
-  const voters = members.filter(({ voter }) => voter);
-  return Math.max(0, voters.filter(({ connected }) => connected).length - Math.floor(voters.length / 2) - 1);
+/** Describe what this node does for clients. */
+export function serviceOf(node: NodeStatus, view?: LeaderView) {
+  if (node.sealed) return { label: "Sealed", tone: "warning" } as const;
+  if (!node.ready) return { label: "Not ready", tone: "danger" } as const;
+  if (node.reason === "dr_secondary") return { label: "DR secondary", tone: "neutral" } as const;
+  if (node.reason || view?.service?.reason) return { label: "Rejects writes", tone: "warning" } as const;
+  return { label: "Ready", tone: "success" } as const;
 }
 
-export function stateOf({ connected, sealed }: Member) {
+export function replicationRoleOf(node: NodeStatus): string {
+  const modes = Object.entries({ DR: node.replication_dr_mode, Performance: node.replication_performance_mode });
+  return modes.flatMap(([kind, mode]) => (mode === "disabled" ? [] : `${kind} ${mode}`)).join(", ") || "None";
+}
+
+export function stateOf({ connected, sealed, reason }: Member) {
   if (!connected) return { label: "Unreachable", tone: "danger" } as const;
   if (sealed) return { label: "Sealed", tone: "warning" } as const;
+  if (reason) return { label: "Not ready", tone: "danger" } as const;
   return { label: sealed === false ? "Unsealed" : "Connected", tone: sealed === false ? "success" : "info" } as const;
 }
 

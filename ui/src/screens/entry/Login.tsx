@@ -3,6 +3,7 @@ import { messageOf, request } from "../../api/client";
 import { discardDraft, keptDraft } from "../../app/keptDraft";
 import { logInWithAuth, logInWithToken, logoutReason } from "../../app/lifecycle";
 import { currentLocation, currentNamespace, href, setQuery } from "../../app/router";
+import { ServiceBanner } from "../../app/ServiceBanner";
 import { Alert, Button, Form, Loading, Segmented, TextField } from "../../components";
 import { useStore } from "../../lib/store";
 import { EntryPage } from "./EntryPage";
@@ -43,6 +44,7 @@ export function Login() {
   if (requirement) return <Mfa requirement={requirement} onCancel={() => setRequirement(undefined)} />;
   return (
     <EntryPage title="Log in">
+      <ServiceBanner />
       {reason && <Alert>{reason}</Alert>}
       {hasDraft && (
         <Alert tone="warning" title="This tab holds an unsaved draft">

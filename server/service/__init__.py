@@ -1,0 +1,1 @@
+"""Whether clients are served: the one summary behind every health signal. See DESIGN.md."""

@@ -1,0 +1,92 @@
+"""The leader's view of which members serve clients, and of how many can fail before the service stops."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+
+from msgspec.structs import replace
+
+from holdfast.cluster.raft.autopilot import AutopilotState
+from holdfast.cluster.raft.consensus import Consensus, PeerProgress
+from holdfast.proto.errors import FailedPrecondition
+from holdfast.server.member_status import MemberStatus
+from holdfast.server.service.reasons import Reason
+
+SILENT_MS_MAX = 1000
+"""A member that has been silent for longer is not queried, so that it delays no scrape."""
+
+
+def with_readiness(state: AutopilotState, reasons: Mapping[str, str]) -> AutopilotState:
+    """Return Raft's view, restricted to the members that are ready. reasons: why a member is not, by node ID.
+
+    The service needs a majority of voters that replicate, ready or not, and one ready voter to lead them.
+    """
+    servers = tuple(
+        replace(server, healthy=False, reason=reason)
+        if server.healthy and (reason := reasons.get(server.node_id))
+        else server
+        for server in state.servers
+    )
+    ready_voters = sum(server.healthy and server.voter for server in servers)
+    return replace(
+        state,
+        servers=servers,
+        healthy=all(server.healthy for server in servers),
+        failure_tolerance=max(0, min(state.failure_tolerance, ready_voters - 1)),
+    )
+
+
+def check_ready_voter_remains(state: AutopilotState, leaving_id: str) -> None:
+    """Raise FailedPrecondition if a member is the last ready voter. Raft itself checks that a majority remains."""
+    voters = [server for server in state.servers if server.voter]
+    unready = [f"{server.node_id}: {server.reason}" for server in voters if server.reason]
+    if unready and [server.node_id for server in voters if server.healthy] == [leaving_id]:
+        raise FailedPrecondition(
+            f"{leaving_id} is the last voter that is unsealed and ready ({', '.join(unready)}), so the cluster would"
+            " stop serving: unseal or repair another voter first, or confirm with force"
+        )
+
+
+class MemberHealth:
+    """Adds the members' readiness to autopilot's reports. Autopilot's own decisions never see it.
+
+    raft_state: returns autopilot's view; raises Unavailable except on the leader.
+    query: returns a member's own status, or None if it is unknown.
+    """
+
+    def __init__(
+        self,
+        consensus: Consensus,
+        raft_state: Callable[[], AutopilotState],
+        query: Callable[[str], Awaitable[MemberStatus | None]],
+    ) -> None:
+        self._consensus = consensus
+        self._raft_state = raft_state
+        self._query = query
+        self._reasons: dict[str, str] = {}
+
+    async def refresh(self) -> None:
+        """On the leader, query the members."""
+        peers = self._consensus.status().peers if self._consensus.leads() else ()
+        reasons = await asyncio.gather(*map(self._find_reason, peers))
+        self._reasons = {peer.member.node_id: reason for peer, reason in zip(peers, reasons, strict=True)}
+
+    def latest(self) -> AutopilotState:
+        """Return the state with the readiness as of the last `refresh`. Raises Unavailable except on the leader."""
+        return with_readiness(self._raft_state(), self._reasons)
+
+    async def assess(self) -> AutopilotState:
+        """Query the members, and return the state. Raises Unavailable except on the leader."""
+        await self.refresh()
+        return self.latest()
+
+    async def _find_reason(self, peer: PeerProgress) -> str:
+        responds = peer.leader or (peer.connected and peer.last_contact_ms <= SILENT_MS_MAX)
+        status = await self._query(peer.member.node_id) if responds else None
+        if status is None:
+            if not peer.eligible:
+                return Reason.SEALED.value
+            previous = self._reasons.get(peer.member.node_id, "")
+            return "" if previous == Reason.SEALED else previous
+        return Reason.SEALED.value if status.sealed else status.unready_reason
