@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+import re
 import socket
 import ssl
 from collections.abc import Iterator, Mapping, Sequence
@@ -12,6 +13,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 import redis
+import structlog
 
 from holdfast.common.insecure import Risk
 from holdfast.common.tls import client_context, tls_reason
@@ -30,6 +32,13 @@ _DEFAULT_RULES = ("~*", "+@read")
 
 _FAILURES = (redis.RedisError, OSError, ValueError)
 """ValueError is raised for a malformed host name or response."""
+
+_NO_ACL_FILE = "not configured to use an ACL file"
+"""The servers have no error code for this."""
+
+_OTHER_NODES = re.compile(rb"^(role:(?!master)|connected_slaves:[1-9]|cluster_enabled:1)", re.MULTILINE)
+
+log = structlog.stdlib.get_logger(__name__)
 
 
 class RedisDriver:
@@ -151,8 +160,12 @@ def _parse_rules(statements: Sequence[str]) -> Sequence[str]:
 
 
 def _verify(config: Config, until: Deadline) -> None:
-    with _connect(config, until):
-        pass
+    connection: Any
+    with _connect(config, until) as connection, contextlib.suppress(*_FAILURES):  # INFO is not a required permission
+        connection.send_command("INFO")
+        if isinstance(info := connection.read_response(), bytes) and _OTHER_NODES.search(info):
+            message = "users are created and revoked on this server only, not on its replicas, primary or cluster peers"
+            log.warning("database_has_other_nodes", server=_address(connection), message=message)
 
 
 def _create(config: Config, user: NewUser, until: Deadline) -> None:
@@ -161,6 +174,7 @@ def _create(config: Config, user: NewUser, until: Deadline) -> None:
         if config.username_template and _exists(connection, user.name, until):
             raise NothingDone(FailedPrecondition("the user already exists: add {{random 20}} to username_template"))
         _acl(connection, until, "SETUSER", user.name, "ON", _hash_rule(user.password), *_parse_rules(user.statements))
+        _save(connection)
 
 
 def _set_password(config: Config, username: str, password: str, until: Deadline) -> None:
@@ -168,6 +182,7 @@ def _set_password(config: Config, username: str, password: str, until: Deadline)
         if not _exists(connection, username, until):
             raise NothingDone(FailedPrecondition("the database has no user with this name: create the user first"))
         _acl(connection, until, "SETUSER", username, "RESETPASS", _hash_rule(password))
+        _save(connection)
 
 
 def _delete(config: Config, names: Sequence[str], until: Deadline) -> dict[str, HoldfastError | None]:
@@ -181,8 +196,40 @@ def _delete(config: Config, names: Sequence[str], until: Deadline) -> dict[str, 
                 outcomes[name] = nothing.error
             except Unavailable as error:
                 outcomes[name] = error
-                break
-    return outcomes
+                return {name: outcome or error for name, outcome in outcomes.items()}  # nothing was saved
+        unsaved = _save(connection)
+    return {name: outcome or unsaved for name, outcome in outcomes.items()}
+
+
+def _save(connection: Any) -> HoldfastError | None:
+    """Write the users to the server's ACL file, if it has one, so that a restart does not undo a change.
+
+    Log a failure, and return it unless the user may not save. A new password works in any case.
+    """
+    failure: HoldfastError | None
+    try:
+        connection.send_command("ACL", "SAVE")
+        connection.read_response()
+    except redis.exceptions.NoPermissionError:
+        failure = None
+    except redis.ResponseError as error:
+        if _NO_ACL_FILE in str(error):
+            return None
+        failure = FailedPrecondition(
+            "the database cannot write its ACL file: see its log. If the file is meant to be read-only, add"
+            " -acl|save to the connection's user"
+        )
+    except _FAILURES:
+        failure = Unavailable("the connection to the database was lost: check that the server is healthy")
+    else:
+        return None
+    remedy = "if the server has a writable ACL file, grant +acl|save to the connection's user"
+    log.warning("database_acl_not_saved", server=_address(connection), message=failure.message if failure else remedy)
+    return failure
+
+
+def _address(connection: _Connection) -> str:
+    return join_address(connection.host, connection.port)
 
 
 def _exists(connection: _Connection, name: str, until: Deadline) -> bool:

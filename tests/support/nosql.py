@@ -123,16 +123,19 @@ def mongodb_server() -> Iterator[Mongodb]:
 
 
 @contextmanager
-def valkey_server() -> Iterator[Valkey]:
+def valkey_server(acl_file: Path | None = None) -> Iterator[Valkey]:
     """Run a server, and remove it afterwards."""
     program, (port, tls_port) = require("valkey"), free_ports(2)
     with tempfile.TemporaryDirectory(prefix="holdfast-valkey-") as name:
         server = Valkey(port, tls_port, Certificates(Path(name), None))
         options = f"""
             --bind 127.0.0.1 --port {port} --tls-port {tls_port} --tls-cert-file server.crt --tls-key-file server.key
-            --tls-ca-cert-file ca.crt --tls-auth-clients optional --user default off
-            --user {ADMIN} on >{PASSWORD} ~* +@all
+            --tls-ca-cert-file ca.crt --tls-auth-clients optional
         """
+        users = ["user default off", f"user {ADMIN} on >{PASSWORD} ~* +@all"]
+        if acl_file is not None and not acl_file.exists():
+            acl_file.write_text("\n".join(users))
+        options += f"--aclfile {acl_file}" if acl_file else " ".join(f"--{user}" for user in users)
         with _running([program, *options.split()], Path(name), "Ready to accept connections"), server.admin:
             yield server
 

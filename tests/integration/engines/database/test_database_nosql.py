@@ -272,3 +272,38 @@ async def test_mongodb_member_cannot_be_a_unix_socket(tmp_path: Path, monkeypatc
         with pytest.raises(NothingDone):
             await Connections().verify(Config(plugin_name="mongodb-database-plugin", connection_url=url), Deadline(3))
     assert contacted == {"AF_INET"}
+
+
+async def test_valkey_changes_survive_a_restart(tmp_path: Path) -> None:
+    with valkey_server(tmp_path / "acl") as server:
+        rig = await start(server)
+        name, password, lease_id = await issue(rig)
+        assert name in (tmp_path / "acl").read_text()
+        await revoke(rig, lease_id)
+    with valkey_server(tmp_path / "acl") as server:
+        assert not server.logs_in(name, password)
+        await (await start(server)).ask("update", "database/rotate-root/db")
+    with valkey_server(tmp_path / "acl") as server:
+        assert not server.logs_in(ADMIN, PASSWORD)
+
+
+async def test_valkey_revocation_fails_until_it_is_saved(tmp_path: Path) -> None:
+    directory = tmp_path / "present"
+    directory.mkdir()
+    with valkey_server(directory / "acl") as server:
+        rig = await start(server)
+        name, _, lease_id = await issue(rig)
+        hidden = directory.rename(tmp_path / "hidden")
+        with pytest.raises(FailedPrecondition, match="failed to revoke"):
+            await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
+        hidden.rename(directory)
+        await rig.jobs.expire_leases()
+        assert name not in (directory / "acl").read_text()
+
+
+async def test_valkey_replica_is_reported(valkey: Valkey) -> None:
+    with valkey_server() as server, capture_logs() as logs:
+        await start(server)
+        server.admin.replicaof("127.0.0.1", valkey.port)
+        await start(server)
+    assert [entry["event"] for entry in logs].count("database_has_other_nodes") == 1
