@@ -101,3 +101,6 @@ encodes_any_country = _from(FeatureLevel.V0_4)
 
 compares_histories = _from(FeatureLevel.V0_5)
 """Members read the history ID that precedes a Raft message."""
+
+revokes_tokens_by_mount = _from(FeatureLevel.V0_5)
+"""Members reject a token whose revoked prefix begins with the UUID of its auth method."""

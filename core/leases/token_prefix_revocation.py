@@ -15,12 +15,14 @@ from __future__ import annotations
 import msgspec
 
 from holdfast.core.leases import token_prefix_scan
+from holdfast.core.leases.prefixes import mounts_under
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.token_prefix_scan import count_response, find_tokens, revoke_page
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.tokens import revoked_prefixes
+from holdfast.core.tokens.entries import TokenEntry
 from holdfast.core.tokens.store import tokens_prefix
 from holdfast.storage import compatibility
 from holdfast.storage.decoding import FORMAT, decode_record
@@ -49,15 +51,26 @@ def is_token_prefix(prefix: str) -> bool:
 
 async def revoke_tokens(ctx: HandlerContext, txn: Transaction, prefix: str) -> Response:
     """Revoke the tokens created under a path prefix in the request's namespace. Count them if there are few."""
-    if not compatibility.checks_revoked_prefixes(await txn.feature_level()):
-        return await token_prefix_scan.revoke_tokens(ctx, txn, prefix)
+    level = await txn.feature_level()
+    mounts = await mounts_under(txn, ctx.scope.path + prefix) if "/" in prefix else {}
+    canonical = [revoked_prefixes.canonical_path(uuid, inner) for uuid, inner in mounts.items()]
+    if not compatibility.checks_revoked_prefixes(level):
+        return await token_prefix_scan.revoke_tokens(ctx, txn, prefix, canonical)
     view = txn.view(tokens_prefix(ctx.scope))
     before = await revoked_prefixes.load(view)
-    revoked = before.adding(prefix)
-    revoked_prefixes.save(view, revoked)
+    revoked = before.adding(prefix, canonical)
+    stored = revoked if compatibility.revokes_tokens_by_mount(level) else before.adding(prefix)
+    revoked_prefixes.save(view, stored)
     txn.view(LEASES_PREFIX).put(f"{_PENDING}/{_name(ctx.scope)}", ctx.scope.path.encode())
     found = await find_tokens(txn, ctx.scope, lambda entry: revoked.covers(entry) and not before.covers(entry))
-    return Response() if found is None else count_response(len(found))
+    response = Response() if found is None else count_response(len(found))
+    if stored == revoked:
+        return response
+
+    def is_missed(entry: TokenEntry) -> bool:
+        return revoked.covers(entry) and not stored.covers(entry)
+
+    return await token_prefix_scan.also_revoke(txn, ctx.scope, is_missed, response)
 
 
 async def run_step(txn: Transaction) -> bool:

@@ -20,7 +20,7 @@ from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.tokens import store
 from holdfast.core.tokens.entries import TokenEntry
-from holdfast.core.tokens.revoked_prefixes import is_below, is_revocable
+from holdfast.core.tokens.revoked_prefixes import canonical_paths, is_below, is_revocable
 from holdfast.core.tokens.store import AuthenticatedToken, tokens_prefix
 from holdfast.core.tokens.tidy import page
 from holdfast.storage.decoding import decode_record
@@ -87,18 +87,27 @@ async def revoke_page(txn: Transaction, scope: Scope, after: str, matches: Match
     return await _revoke(view, await txn.unchecked(_select(view, hashes, matches)), matches), after
 
 
-async def revoke_tokens(ctx: HandlerContext, txn: Transaction, prefix: str) -> Response:
+async def revoke_tokens(ctx: HandlerContext, txn: Transaction, prefix: str, canonical: Sequence[str]) -> Response:
     """Delete the tokens under a prefix: in this transaction if there are few, and otherwise in a follow-up."""
-    matches = partial(_was_created_below, prefix)
+    matches = partial(_was_created_below, prefix, canonical=canonical)
     found = await find_tokens(txn, ctx.scope, matches)
     if found is None:
         job = f"{LEASES_PREFIX}/{_JOBS_PREFIX}/{ctx.random_bytes(12).hex()}"
         txn.put(job, msgspec.msgpack.encode(TokensBelow(namespace=ctx.scope.path, prefix=prefix, until=ctx.now)))
-        return Response(follow_up=partial(_scan, ctx.scope, prefix, job))
+        return Response(follow_up=partial(_scan, ctx.scope, matches, job, repeats=_has_successors(prefix)))
     response = count_response(await _revoke(txn.view(tokens_prefix(ctx.scope)), found, matches))
     if not _has_successors(prefix):
         return response
-    return msgspec.structs.replace(response, follow_up=partial(_scan, ctx.scope, prefix, ""))
+    return msgspec.structs.replace(response, follow_up=partial(_scan, ctx.scope, matches, "", repeats=True))
+
+
+async def also_revoke(txn: Transaction, scope: Scope, matches: Matches, response: Response) -> Response:
+    """At feature level 3, delete the tokens that only a canonical prefix covers, before a response is sent."""
+    found = await find_tokens(txn, scope, matches)
+    if found is None:
+        return msgspec.structs.replace(response, follow_up=partial(_scan, scope, matches, "", repeats=False))
+    await _revoke(txn.view(tokens_prefix(scope)), found, matches)
+    return response
 
 
 async def run_step(txn: Transaction) -> bool:
@@ -122,17 +131,18 @@ async def run_step(txn: Transaction) -> bool:
     return True
 
 
-async def _scan(scope: Scope, prefix: str, job: str, commit: Commit) -> Sequence[str]:
-    """Delete all tokens under a prefix, then the job, if any. Return warnings.
+async def _scan(scope: Scope, matches: Matches, job: str, commit: Commit, *, repeats: bool) -> Sequence[str]:
+    """Delete all matching tokens, then the job, if any. Return warnings.
 
-    A token that the scan has not reached can create a successor behind it, so scan until none is found.
+    repeats: a token that the scan has not reached can create a successor behind it, so scan until none is found.
     """
-    matches, scans, pages, found = partial(_was_created_below, prefix), 0, 0, True
+    scans = pages = 0
+    found = True
     while found and (scans < 2 or pages < REPEATED_PAGES_MAX):
         scans, after, found = scans + 1, "", False
         while True:
             count, after = await commit(partial(revoke_page, scope=scope, after=after, matches=matches))
-            pages, found = pages + 1, found or (count > 0 and _has_successors(prefix))
+            pages, found = pages + 1, found or (count > 0 and repeats)
             if not after:
                 break
 
@@ -148,8 +158,9 @@ def _has_successors(prefix: str) -> bool:
     return is_below(prefix, _CREATION_PATH) or is_below(_CREATION_PATH, prefix)
 
 
-def _was_created_below(prefix: str, entry: TokenEntry) -> bool:
-    return is_revocable(entry) and is_below(entry.path, prefix)
+def _was_created_below(prefix: str, entry: TokenEntry, canonical: Sequence[str] = ()) -> bool:
+    is_below_canonical = any(is_below(path, other) for path in canonical_paths(entry) for other in canonical)
+    return is_revocable(entry) and (is_below(entry.path, prefix) or is_below_canonical)
 
 
 async def _select(view: StorageView, hashes: Sequence[str], matches: Matches) -> list[str]:

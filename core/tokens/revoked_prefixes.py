@@ -3,10 +3,13 @@
 Token validation reads the record, so writing it revokes any number of tokens at once. Timestamps cannot tell which
 tokens existed then, because an earlier leader's clock may have been ahead. Instead each revocation increments a
 generation, and each token stores the generation in which it was created. Creating a token reads the record too, so it
-conflicts with a concurrent revocation. The record is written only at feature level 3.
+conflicts with a concurrent revocation. The record is written only from feature level 3. From level 4, it also
+has the `canonical_path` of each prefix.
 """
 
 from __future__ import annotations
+
+from collections.abc import Sequence
 
 import msgspec
 
@@ -36,15 +39,20 @@ class RevokedPrefixes(msgspec.Struct, frozen=True, kw_only=True):
         """Return whether a token itself is revoked. Its ancestors are not considered."""
         if not self.prefixes or not is_revocable(entry):
             return False
-        path, generation = entry.path, entry.generation or 0
-        while path and self.prefixes.get(path, 0) <= generation:
-            path = path.rpartition("/")[0]
-        return bool(path)
+        generation = entry.generation or 0
+        for path in (entry.path, *canonical_paths(entry)):
+            prefix = path
+            while prefix:
+                if self.prefixes.get(prefix, 0) > generation:
+                    return True
+                prefix = prefix.rpartition("/")[0]
+        return False
 
-    def adding(self, prefix: str) -> RevokedPrefixes:
+    def adding(self, prefix: str, canonical: Sequence[str] = ()) -> RevokedPrefixes:
         """Return the record with a new revocation, which replaces those of longer prefixes."""
         others = {other: number for other, number in self.prefixes.items() if not is_below(other, prefix)}
-        return RevokedPrefixes(generation=self.generation + 1, prefixes=others | {prefix: self.generation + 1})
+        added = dict.fromkeys((prefix, *canonical), self.generation + 1)
+        return RevokedPrefixes(generation=self.generation + 1, prefixes=others | added)
 
     def after(self, generation: int) -> RevokedPrefixes:
         """Return the record without the revocations up to a generation, whose tokens have all been deleted."""
@@ -58,6 +66,26 @@ class RevokedPrefixes(msgspec.Struct, frozen=True, kw_only=True):
 def is_revocable(entry: TokenEntry) -> bool:
     """Return whether a token can be revoked by prefix. Batch and non-expiring tokens cannot."""
     return bool(entry.ttl_s) and entry.type != "batch"
+
+
+def canonical_path(mount_uuid: str, inner: str) -> str:
+    """Return a path within an auth method, in a form that depends neither on the mount's path nor on letter case."""
+    return f"{mount_uuid}/{inner.lower()}".removesuffix("/")
+
+
+def canonical_paths(entry: TokenEntry) -> list[str]:
+    """Return the canonical paths under which a login's token counts.
+
+    A token does not record where its mount's path ended, so every ending is included. So is the username that the
+    method reported, which the request may have spelled differently or sent in its body.
+    """
+    if not entry.mount or is_below(entry.path, "auth/token"):
+        return []
+    segments = entry.path.split("/")
+    endings = ["/".join(segments[start:]) for start in range(2, len(segments))]
+    if "login" in segments[2:] and (username := (entry.metadata or {}).get("username")):
+        endings.append(f"login/{username}")
+    return [canonical_path(entry.mount, ending) for ending in endings]
 
 
 def is_below(path: str, prefix: str) -> bool:

@@ -238,3 +238,21 @@ async def test_level_2_stores_nothing_that_release_0_3_would_misread() -> None:
     assert await view.get("revoked-prefixes") is None
     for name in await view.list("id"):
         assert "generation" not in msgspec.msgpack.decode(await view.get(f"id/{name}") or b"")
+
+
+@pytest.mark.parametrize("level", [FeatureLevel.V0_3, FeatureLevel.V0_4, FeatureLevel.V0_5])
+@pytest.mark.parametrize("other_tokens", [0, 8])
+async def test_prefix_covers_other_spellings_and_logins_from_before_a_move(
+    level: FeatureLevel, other_tokens: int
+) -> None:
+    node = await with_users("amy", "amy2")
+    await set_level(node, level)
+    for _ in range(other_tokens):
+        await node.token_by("auth/token/create", {"ttl": "1h"})
+    tokens = [await login(node, name) for name in ("amy", "Amy", "amy2")]
+    await node.ask("update", "sys/remount", {"from": "auth/userpass", "to": "auth/staff/people"})
+    await node.ask("update", "sys/leases/revoke-prefix/auth/staff/people/login/AMY")
+    tokens.append(await node.token_by("auth/staff/people/login/amy", {"password": PASSWORD}, token=""))
+    assert [await lives(node, token) for token in tokens] == [False, False, True, True]
+    await node.ask("update", "sys/leases/revoke-prefix/auth/staff")
+    assert not any([await lives(node, token) for token in tokens])
